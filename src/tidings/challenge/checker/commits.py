@@ -1,7 +1,7 @@
 """Checks committed offsets, which Maelstrom and Jepsen do not check.
 
-A list must show every commit that was acknowledged before it began, and no offset that was never
-committed.
+A list operation must show every commit that was acknowledged before the operation began. It must
+not show an offset that was never committed.
 
     lost-commit       a list omits a key, or shows less than an acknowledged commit
     rewound-commit    the same, where the lower offset was committed later or concurrently
@@ -33,11 +33,11 @@ from tidings.errors import InvalidRequest
 
 
 class _Call(NamedTuple):
-    """A commit or a list."""
+    """A commit or list operation."""
 
     invocation: Event
     completion: Event
-    """The invocation itself if the call never completed."""
+    """The completion event, or the invocation if the call never completed."""
 
     @property
     def outcome(self) -> str:
@@ -45,7 +45,7 @@ class _Call(NamedTuple):
 
     @property
     def done_at(self) -> float:
-        """The index after which the call can no longer take effect."""
+        """The event index by which the call has certainly taken effect, or infinity."""
         return self.completion.index if self.outcome == "ok" else math.inf
 
 

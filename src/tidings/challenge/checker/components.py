@@ -49,7 +49,7 @@ def components(nodes: Iterable[int], successors: Successors) -> list[list[int]]:
 
 
 def _pop_component(path: list[int], on_path: dict[int, None], root: int) -> list[int]:
-    """Pop the component that starts at `root` off the path."""
+    """Pop the component that starts at `root` from the `path` stack."""
     start = len(path) - 1
     while path[start] != root:
         start -= 1
@@ -61,7 +61,7 @@ def _pop_component(path: list[int], on_path: dict[int, None], root: int) -> list
 
 
 def shortest_cycle(start: int, component: Sequence[int], successors: Successors) -> list[int]:
-    """Return the nodes of a shortest cycle through `start`, beginning with it.
+    """Return the nodes of a shortest cycle that begins at `start`.
 
     The cycle stays within `component`, a strongly connected component that contains `start`. The
     graph must have no self-edges.

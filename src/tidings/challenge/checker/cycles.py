@@ -1,4 +1,4 @@
-"""Finds dependency cycles: operations that each precede the next, and therefore themselves.
+"""Finds dependency cycles, in which an operation transitively precedes itself.
 
 An operation precedes another for one of three reasons:
 
@@ -39,7 +39,7 @@ def check_cycles(evidence: Evidence, findings: Findings, *, ww_deps: bool) -> No
 
 
 def _has_transactions(evidence: Evidence) -> bool:
-    """Whether any operation both sends and polls. Otherwise wr edges alone form no cycle."""
+    """Whether any operation both sends and polls. If none does, wr edges alone form no cycle."""
     return any(operation.sends and operation.polls for operation in evidence.operations)
 
 
@@ -78,25 +78,25 @@ class _Graph:
     ww: dict[int, list[int]] = field(default_factory=dict)
 
     def time_nodes(self) -> Sequence[int]:
-        """Return every moment: each operation can be reached from one."""
+        """Return all moment nodes. Every operation is reachable from one of them."""
         return range(0, 2 * self.events_end, 2)
 
     def successors(self, node: int) -> list[int]:
-        """Follow all edges."""
+        """Return the successors of `node` along all edges."""
         if node & 1:
             return self.data_successors(node) + self._end_of(node)
         return self._moments_after(node)
 
     def data_successors(self, node: int) -> list[int]:
-        """Follow ww and wr."""
+        """Return the successors of `node` along ww and wr edges."""
         return self.ww_successors(node) + self.wr.get(node, [])
 
     def ww_successors(self, node: int) -> list[int]:
-        """Follow ww."""
+        """Return the successors of `node` along ww edges."""
         return self.ww.get(node, [])
 
     def ww_and_time_successors(self, node: int) -> list[int]:
-        """Follow ww and realtime."""
+        """Return the successors of `node` along ww and realtime edges."""
         if node & 1:
             return self.ww_successors(node) + self._end_of(node)
         return self._moments_after(node)
@@ -129,7 +129,7 @@ def _build_graph(evidence: Evidence, *, ww_deps: bool) -> _Graph:
 
 
 def _senders_to(evidence: Evidence, reader: Operation) -> list[Operation]:
-    """Return the distinct other operations that sent the messages this one polled."""
+    """Return the other operations that sent the messages polled by `reader`, without duplicates."""
     senders: dict[Operation, None] = {}
     for key, batch in reader.polls.items():
         for sender in map(evidence.sender_of.get(key, {}).get, batch.messages):
@@ -168,7 +168,7 @@ class _Component:
             self._report(graph.successors, "G1c-realtime", "strong-PL-2", findings)
 
     def _report(self, follow: Successors, cycle_name: str, level: str, findings: Findings) -> bool:
-        """If the `follow` edges form a cycle, report it and the level that it violates."""
+        """If the `follow` edges form a cycle, report it and the consistency level it violates."""
         members = dict.fromkeys(self.nodes)
         narrowed = components(members, lambda node: [to for to in follow(node) if to in members])
         if not narrowed:

@@ -48,7 +48,7 @@ _HEXADECIMAL = re.compile(r"[+-]?0[xX][0-9A-Fa-f]+N?")
 _RATIO = re.compile(r"[+-]?[0-9]+/[0-9]+")
 _FLOAT = re.compile(r"[+-]?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?M?")
 _INTEGERS = range(-(2**63), 2**64)
-"""The range that JSON libraries support."""
+"""The integer range that JSON libraries support."""
 _INTEGER_CHARS_MAX = 21
 _ESCAPE = re.compile(r"\\(u[0-9A-Fa-f]{4}|.)", re.DOTALL)
 
@@ -85,7 +85,7 @@ def read_edn(text: str) -> Json:
 
     Raises:
         IncompleteForm: The input is truncated.
-        InvalidRequest: It is not EDN, or not exactly one value. The message has the position.
+        InvalidRequest: The input is not exactly one EDN value. The message gives the position.
     """
     values = read_edn_values(text)
     if len(values) != 1:
@@ -94,11 +94,11 @@ def read_edn(text: str) -> Json:
 
 
 def read_edn_values(text: str) -> list[Json]:
-    """Parse all values in a string. It may contain only comments.
+    """Parse all values in a string. A string with only comments yields an empty list.
 
     Raises:
         IncompleteForm: The input is truncated.
-        InvalidRequest: It is not EDN. The message has the line and column.
+        InvalidRequest: The input is not EDN. The message gives the line and column.
     """
     form = _Form("", 0, [])
     enclosing: list[_Form] = []
@@ -174,7 +174,7 @@ def _read_map(text: str, form: _Form) -> dict[Json, Json]:
 
 
 def _read_key(key: Json) -> Json:
-    """Return a valid JSON key. Other values are encoded as strings."""
+    """Return a string or integer map key unchanged, and any other key as a JSON string."""
     if isinstance(key, str) or type(key) is int:
         return key
     return msgspec.json.encode(key).decode()

@@ -12,16 +12,19 @@ class Evidence:
     """An indexed history."""
 
     operations: Sequence[Operation]
-    """In order of completion."""
+    """The operations, in order of completion."""
     sender_of: dict[str, dict[Message, Operation]]
-    """By key and message, the last operation that tried to send it."""
+    """The last operation that tried to send each message, by key and message."""
     polled: dict[str, dict[Message, None]]
-    """By key, the messages that successful polls returned."""
+    """The messages that successful polls returned, by key."""
     orders: dict[str, VersionOrder]
-    """By key. A key without any observed offset has no entry."""
+    """The version order of each key. A key without any observed offset has no entry."""
 
     def took_effect(self, operation: Operation) -> bool:
-        """Whether its sends are certainly in the log: they were acknowledged, or one was polled."""
+        """Whether the operation's sends are certainly in the log.
+
+        This is the case if they were acknowledged, or if one of the messages was polled.
+        """
         return operation.type == "ok" or (
             operation.type == "info"
             and any(

@@ -51,7 +51,7 @@ class Event(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     error: Any = None
     """Why the operation failed or has an unknown outcome. The checker ignores it."""
     seek_to_beginning: bool = False
-    """On an assign: every assigned key is read from its start."""
+    """For an assign operation, whether every assigned key is read from the beginning."""
     rebalanced: list[str] = []
     """The keys that the group assigned to or revoked from the client during the operation."""
 
@@ -64,7 +64,7 @@ _NAMES = ("history.jsonl", "history.edn", "history.jsonl.gz", "history.edn.gz")
 
 
 def find_history(path: Path) -> Path:
-    """Return the path of the history: `path` itself, or the file in the folder of a run.
+    """Return the history file in the run folder `path`, or `path` itself if it is not a folder.
 
     Raises:
         InvalidRequest: The folder has no history. The message suggests where to look.
@@ -174,7 +174,7 @@ def _reader_of(path: Path) -> Callable[[bytes], list[Event]]:
 
 
 def _read_edn_events(text: bytes) -> list[Event]:
-    """Return the events on a line, which may be in a vector. A comment has none."""
+    """Return the events on a line, which may be wrapped in a vector. A comment has no events."""
     events = []
     for value in read_edn_values(text.decode()):
         is_vector = isinstance(value, list) and all(isinstance(item, dict) for item in value)

@@ -75,7 +75,7 @@ def require_kafka_workload(history: Sequence[Event]) -> None:
     """Check that the history has sends, polls or transactions.
 
     Raises:
-        InvalidRequest: It has none. The message lists the operations that it has.
+        InvalidRequest: The history has none. The message lists the operations found instead.
     """
     kinds = dict.fromkeys(event.f for event in history if isinstance(event.process, int))
     if kinds.keys() & set(TRANSFERS):

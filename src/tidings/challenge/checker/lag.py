@@ -1,8 +1,8 @@
 """Computes a lower bound on how far polls were behind in real time.
 
-An offset stops being the last one of its key once any operation returns a higher one. If a poll
-begins after that and still leaves its process at that offset, it lags by at least the time between
-the two.
+An offset becomes outdated when any operation returns a higher offset of the same key. If a later
+poll still leaves its process at the outdated offset, the lag is at least the time from that moment
+to the start of the poll.
 """
 
 from bisect import bisect_left
@@ -16,7 +16,10 @@ from tidings.challenge.checker.verdict import Lag
 
 @dataclass(slots=True)
 class _Growth:
-    """When a key's highest known offset increased: two parallel, ascending lists."""
+    """The increases in a key's highest known offset, as parallel lists of offsets and times.
+
+    Both lists are ascending.
+    """
 
     offsets: list[int] = field(default_factory=list)
     times_ns: list[int] = field(default_factory=list)
@@ -75,7 +78,7 @@ class _Consumer:
     positions: dict[str, int] = field(default_factory=dict)
     """The highest offset seen in each key, or -1 if the key is only assigned."""
     expiries: dict[str, float] = field(default_factory=dict)
-    """For each position, when it was first known not to be the last offset of its key."""
+    """The time at which each position became outdated, because a higher offset was seen."""
 
     def assign(self, keys: dict[str, None]) -> None:
         kept = {key: self.positions.get(key, UNKNOWN_OFFSET) for key in keys}

@@ -1,7 +1,7 @@
-"""Pairs a history's events into operations, with their outcomes and the messages they moved.
+"""Pairs a history's events into operations, with their outcomes and sent or polled messages.
 
 Malformed histories are rejected here, so the checks need no validation. A message may be any JSON
-value. One that is not hashable is represented by its JSON encoding.
+value. An unhashable value is represented by its JSON encoding.
 """
 
 from collections.abc import Sequence
@@ -41,7 +41,7 @@ class Batch:
         return max(self.offsets, default=UNKNOWN_OFFSET)
 
     def offset_of(self, message: Message) -> list[int]:
-        """Return a list with the offset of a message in this batch, or an empty list if unknown."""
+        """Return a message's offset as a one-element list, or an empty list if it is unknown."""
         offset = self.offsets[self.messages.index(message)]
         return [] if offset == UNKNOWN_OFFSET else [offset]
 
@@ -52,7 +52,7 @@ class Operation:
 
     invocation: Event
     completion: Event
-    """The invocation itself if the operation never completed."""
+    """The completion event, or the invocation if the operation never completed."""
     invoked_at: int
     """The invocation's position in the history."""
     completed_at: int
@@ -70,7 +70,7 @@ class Operation:
 
 
 TRANSFERS = ("send", "poll", "txn")
-"""The kinds of operations that move messages."""
+"""The kinds of operations that send or poll messages."""
 
 _SEQUENCES = (list, tuple)
 _SUBSCRIPTIONS = ("assign", "subscribe")

@@ -1,4 +1,4 @@
-"""Checks polls: their records must be in order, have no gaps, and have been sent.
+"""Checks that polled records are in order, have no gaps, and were actually sent.
 
     int-poll-skip, int-nonmonotonic-poll    within one operation
     poll-skip, nonmonotonic-poll            between consecutive operations of a process
@@ -19,7 +19,7 @@ _WITHIN = ("int-poll-skip", "int-nonmonotonic-poll")
 
 
 def check_polls(evidence: Evidence, findings: Findings) -> None:
-    """Report every anomaly of this module."""
+    """Report all poll anomalies listed in the module docstring."""
     _check_within_operations(evidence, findings)
     _check_between_operations(evidence, findings)
     _check_phantoms(evidence, findings)
@@ -38,8 +38,9 @@ def _check_within_operations(evidence: Evidence, findings: Findings) -> None:
 def _check_between_operations(evidence: Evidence, findings: Findings) -> None:
     """Track each process's position in each key.
 
-    Only a successful poll moves it. An assignment that did not definitely fail resets the keys that
-    it omits. A poll that returns a key without records also resets that key.
+    Only a successful poll moves the position. An assign or subscribe that did not definitely fail
+    clears the positions of keys that are no longer assigned. A poll that returns a key without
+    records also clears that key's position.
     """
     last_polls: dict[int, dict[str, Operation]] = {}
     for operation in evidence.operations:

@@ -1,4 +1,4 @@
-"""Checks records: each must have one offset, each offset one record, and none may be lost.
+"""Checks that records and offsets correspond one to one, and that no record is lost.
 
     inconsistent-offsets    one offset held different messages
     duplicate               one message was seen at several offsets
@@ -15,7 +15,7 @@ from tidings.challenge.checker.version_order import VersionOrder
 
 
 def check_records(evidence: Evidence, findings: Findings) -> None:
-    """Report every anomaly of this module."""
+    """Report all record anomalies listed in the module docstring."""
     for key, order in evidence.orders.items():
         _check_offsets(key, order, findings)
         _check_duplicates(key, order, findings)
@@ -68,7 +68,7 @@ def _check_duplicates(key: str, order: VersionOrder, findings: Findings) -> None
 def _check_lost_writes(
     evidence: Evidence, key: str, order: VersionOrder, findings: Findings
 ) -> None:
-    """Report messages that took effect below the highest polled record, but were never polled.
+    """Report messages that were written below the highest polled offset but never polled.
 
     A message at several offsets counts as polled at the first and as missing only at the last, so
     that a duplicate alone is not a lost write.
@@ -131,9 +131,9 @@ def _check_unseen(evidence: Evidence, findings: Findings) -> None:
 def _check_last_polls(evidence: Evidence, findings: Findings) -> None:
     """Reproduce a quirk of Jepsen's `unseen`, so that the verdicts agree.
 
-    After each operation, Jepsen subtracts the polled messages from the sent ones, but keeps the
-    polled ones of a new key. This is visible only after the last operation, for a key that had no
-    acknowledged send and no earlier successful poll.
+    After each operation, Jepsen subtracts the polled messages from the sent messages, but for a new
+    key it keeps the polled messages instead. This is visible only after the last operation, for a
+    key that had no acknowledged send and no earlier successful poll.
     """
     acknowledged = [op for op in evidence.operations if op.type == "ok" and op.f in TRANSFERS]
     if not acknowledged:

@@ -15,7 +15,7 @@ _WITHIN = ("int-send-skip", "int-nonmonotonic-send")
 
 
 def check_sends(evidence: Evidence, findings: Findings) -> None:
-    """Report every anomaly of this module."""
+    """Report all send anomalies listed in the module docstring."""
     _check_within_operations(evidence, findings)
     _check_between_operations(evidence, findings)
 
@@ -30,7 +30,10 @@ def _check_within_operations(evidence: Evidence, findings: Findings) -> None:
 
 
 def _check_between_operations(evidence: Evidence, findings: Findings) -> None:
-    """Track each process's last send to each key. An assignment resets the keys it omits."""
+    """Track each process's last send per key.
+
+    An assign or subscribe clears the entries of keys that are no longer assigned.
+    """
     last_sends: dict[int, dict[str, Operation]] = {}
     for operation in evidence.operations:
         if operation.type == "fail":

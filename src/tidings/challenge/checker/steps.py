@@ -1,6 +1,7 @@
-"""Checks a step from one record of a key to the next, which may skip records or go back.
+"""Checks the steps between consecutively polled or sent records for skips and rewinds.
 
-Polls and sends both consist of such steps, within one operation and between consecutive ones.
+A step leads from one record of a key to the next, within an operation or between consecutive
+operations.
 """
 
 import itertools
@@ -39,7 +40,10 @@ def check_within(
     *,
     messages: list[Message],
 ) -> None:
-    """Report the unusual steps of one operation. `names` name a skip and a step back."""
+    """Report the skips and backward steps within one operation.
+
+    `names` holds the anomaly names for a skip and for a backward step.
+    """
     for earlier, later, delta in unusual_steps(order, messages):
         name, describe_step = (names[0], skip) if delta > 1 else (names[1], step_back)
         if findings.admit(name):
@@ -53,7 +57,7 @@ def skip(
     step: tuple[Message, Message],
     operations: list[Operation],
 ) -> Anomaly:
-    """Describe a step over records that are known to exist."""
+    """Describe a step that skips records known to exist."""
     earlier, later = (order.rank_of[message] for message in step)
     skipped = range(earlier + 1, later)
     descriptions = [_name_record(order, rank) for rank in skipped[:_RECORDS_NAMED_MAX]]
@@ -105,6 +109,6 @@ def _name_record(order: VersionOrder, rank: int) -> str:
 
 
 def _indexes(operations: list[Operation], order: VersionOrder, ranks: list[int]) -> list[int]:
-    """Return the events of a step, and those that reveal the offsets of its records."""
+    """Return the indexes of a step's events, and of the events that reveal its records' offsets."""
     step_indexes = [operation.completion.index for operation in operations]
     return list(dict.fromkeys(step_indexes + [order.witness(rank) for rank in ranks]))

@@ -18,10 +18,10 @@ _ALWAYS_ALLOWED: tuple[str, ...] = (
     "PL-1-cycle-exists",
     "strong-PL-1-cycle-exists",
 )
-"""Sends of concurrent transactions interleave in Kafka by design."""
+"""Always allowed, because Kafka interleaves the sends of concurrent transactions by design."""
 
 _ALLOWED_WITH_SUBSCRIBE = ("poll-skip", "nonmonotonic-poll")
-"""A rebalance between two polls may move a consumer's position."""
+"""Allowed with subscribe, because a rebalance between two polls may move a consumer's position."""
 
 _ALLOWED_WITH_WW_DEPS = (
     "G1c",
@@ -30,18 +30,18 @@ _ALLOWED_WITH_WW_DEPS = (
     "PL-2-cycle-exists",
     "strong-PL-2-cycle-exists",
 )
-"""Without isolation between sends, cycles through their order are normal."""
+"""Allowed with ww dependencies, because such cycles are normal when sends are not isolated."""
 
 
 class Anomaly(msgspec.Struct, frozen=True, kw_only=True):
     """One instance of an anomaly, with the events that prove it."""
 
     name: str
-    """The name in Jepsen's kafka workload, or one of ours, such as `phantom`."""
+    """The anomaly's name in Jepsen's kafka workload, or a Tidings-specific name like `phantom`."""
     sentence: str
     """What happened, in one line."""
     event_indexes: list[int]
-    """The distinct `Event.index` values that prove it, in the order of the argument."""
+    """The distinct `Event.index` values of the events that prove the anomaly, in proof order."""
     key: str | None = None
     """The affected key. None for a cycle, which may involve several."""
     offsets: list[int] = []
@@ -51,7 +51,7 @@ class Anomaly(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Tally(msgspec.Struct, kw_only=True):
-    """The outcomes of one kind of operation. One that never completed counts as info."""
+    """Outcome counts for one kind of operation. Unfinished operations count as info."""
 
     ok: int = 0
     fail: int = 0
@@ -59,10 +59,10 @@ class Tally(msgspec.Struct, kw_only=True):
 
 
 class Lag(msgspec.Struct, frozen=True, kw_only=True):
-    """How long a record had been known when a poll began that missed it."""
+    """The lag of a poll: how long a record that it missed had been known when the poll began."""
 
     lag_s: float
-    """Seconds since the process's highest record stopped being the last one of its key."""
+    """Seconds since a record beyond the process's position first became known."""
     key: str
     process: int
     time_s: float
@@ -81,16 +81,16 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     anomalies: dict[str, list[Anomaly]]
     """The first `INSTANCES_MAX` instances of each anomaly, allowed or not, sorted by name."""
     anomaly_counts: dict[str, int]
-    """How many instances of each there are."""
+    """The number of instances of each anomaly."""
     tallies: dict[str, Tally]
     """The outcomes of client operations, by `f`."""
     worst_realtime_lag: Lag | None
     """The poll that was furthest behind, or None. Lag is not an anomaly."""
     unplaced_event_indexes: list[int]
-    """The first `INSTANCES_MAX` successful operations with a missing or negative offset.
+    """Event indexes of successful operations with a missing or negative offset.
 
-    This is not an anomaly. Such a record has no position in the log, so neither its order nor a gap
-    before it can be checked.
+    Only the first `INSTANCES_MAX` are kept. This is not an anomaly. Such a record has no position
+    in the log, so neither its order nor a gap before it can be checked.
     """
     event_count: int
     """The length of the history."""
@@ -98,7 +98,7 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
 
 @dataclass(slots=True)
 class Findings:
-    """Collects anomalies, a bounded number of each kind."""
+    """Collects anomalies, keeping a bounded number of each kind."""
 
     anomalies: dict[str, list[Anomaly]] = field(default_factory=dict)
     counts: dict[str, int] = field(default_factory=dict)
@@ -109,7 +109,7 @@ class Findings:
         return self.counts[name] <= INSTANCES_MAX
 
     def keep(self, anomaly: Anomaly) -> None:
-        """Keep an instance that was admitted."""
+        """Store an instance for which `admit` returned True."""
         self.anomalies.setdefault(anomaly.name, []).append(anomaly)
 
 

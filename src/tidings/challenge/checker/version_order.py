@@ -6,7 +6,7 @@ operation. An offset where no client saw a message is not a gap, because brokers
 control records. Distances are therefore measured in *ranks*: positions among the known offsets.
 
 If an offset held several messages (`inconsistent-offsets`), one of them represents it in the order.
-We choose the same one as Jepsen, by the iteration order of Clojure's hash sets, so that the other
+It is chosen as in Jepsen, by the iteration order of Clojure's hash sets, so that the other
 anomalies agree too.
 """
 
@@ -25,7 +25,7 @@ class Log:
     message_at: dict[int, Message] = field(default_factory=dict)
     """The first message seen at each offset."""
     witness_at: dict[int, int] = field(default_factory=dict)
-    """`Event.index` of the event that first showed it."""
+    """The `Event.index` of the first event that showed a message at each offset."""
     rivals_at: dict[int, dict[Message, int]] = field(default_factory=dict)
     """Conflicting messages at an offset, each with the event that first showed it."""
 
@@ -43,7 +43,7 @@ class Log:
                 self.rivals_at.setdefault(offset, {}).setdefault(message, event_index)
 
     def messages_at(self, offset: int) -> dict[Message, int]:
-        """Return every message seen at an offset with the event that first showed it."""
+        """Map every message seen at an offset to the index of the first event that showed it."""
         first = {self.message_at[offset]: self.witness_at[offset]}
         return first | self.rivals_at.get(offset, {})
 
@@ -61,7 +61,7 @@ class VersionOrder:
     """The rank of each message. For a duplicate, its last rank."""
 
     def records(self) -> Iterator[tuple[int, Message]]:
-        """Yield (rank, message) for everything seen, ranks ascending."""
+        """Yield (rank, message) for every observed record, in ascending order of rank."""
         rivals_at = self.log.rivals_at
         for rank, offset in enumerate(self.offsets):
             if offset in rivals_at:
@@ -108,7 +108,7 @@ def _clojure_set_position(message: Message) -> tuple[int, ...]:
 
 
 def _murmur3(number: int) -> int:
-    """Return the hash of a 64-bit integer in Clojure: Murmur3 (32 bits, seed 0), but 0 for 0."""
+    """Hash a 64-bit integer as Clojure does: Murmur3 (32 bits, seed 0), except that 0 maps to 0."""
     if number == 0:
         return 0
     code = 0

@@ -16,7 +16,7 @@ from tidings.types import Json
 
 
 class AppendOnlyLists:
-    """Reads and extends such lists. Every method can raise Indeterminate or Unavailable."""
+    """Reads and extends append-only lists. Every method can raise Indeterminate or Unavailable."""
 
     def __init__(self, network: Network, rng: random.Random) -> None:
         self._kv = KeyValue(network, "seq-kv", timeout_s=CALL_TIMEOUT_S)
@@ -39,7 +39,7 @@ class AppendOnlyLists:
     async def read_newest(self, name: str) -> list[Json]:
         """Return the list, usually in its latest state.
 
-        The renewal and the read are sent concurrently, so the read may still be stale if it arrives
+        The view is renewed concurrently with the read, so the read may still be stale if it arrives
         first. Waiting for the renewal would also make the result older.
         """
         results: list[list[Json]] = []

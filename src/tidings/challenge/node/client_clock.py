@@ -1,4 +1,4 @@
-"""A clock for client timeouts, which keeps running while this process does not."""
+"""A clock for client timeouts that keeps running while this process is suspended."""
 
 from collections.abc import Callable
 
@@ -6,7 +6,7 @@ from tidings.ports import Clock
 
 
 class ClientClock:
-    """Counts seconds, including those in which the process is paused or the machine sleeps.
+    """Measures elapsed time, including while the process is paused or the machine sleeps.
 
     The event loop's time stops while the machine sleeps, and the wall clock can be set back. This
     clock is never slower than either. If the wall clock is set forward, pending requests appear

@@ -20,7 +20,7 @@ KNOWN_KEYS_MAX = 65_536
 class CommittedOffsets:
     """Commits and lists offsets.
 
-    A commit takes one call if no other node has committed since the last.
+    A commit takes one call if no other node has committed since this node's last commit.
     """
 
     def __init__(self, network: Network, rng: random.Random) -> None:
@@ -30,7 +30,7 @@ class CommittedOffsets:
         self._known: LruCache[str, int] = LruCache(KNOWN_KEYS_MAX)
 
     async def commit(self, offsets: Mapping[str, int]) -> None:
-        """Raise each key's committed offset to the given one, unless it is already higher.
+        """Advance each key's committed offset to the given value, unless it is already higher.
 
         Raises:
             Indeterminate: Some keys may not have been committed.

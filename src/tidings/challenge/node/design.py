@@ -38,8 +38,8 @@ class Network(Protocol):
 class Design(Protocol):
     """One way to build the log on lin-kv and seq-kv.
 
-    The four requests may run concurrently and may raise any `TidingsError`. The node converts it to
-    an error reply, which is definite only if the exception is.
+    The four request methods may run concurrently and may raise any `TidingsError`. The node
+    converts the exception to an error reply, which is definite only if the exception is.
     """
 
     async def run(self) -> None:
@@ -49,7 +49,7 @@ class Design(Protocol):
         """Append `message` to `key`; return its offset once it is durable in the services."""
 
     async def poll(self, offsets: Mapping[str, int]) -> Polled:
-        """Return records of each key from the given offset on; keys without any may be left out."""
+        """Return each key's records, starting at the given offset. Empty keys may be omitted."""
 
     async def commit_offsets(self, offsets: Mapping[str, int]) -> None:
         """Store the highest processed offset of each key. A committed offset never decreases."""

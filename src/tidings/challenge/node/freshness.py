@@ -1,8 +1,8 @@
 """Forces seq-kv to show its latest state.
 
 seq-kv may serve a read from a stale state. Before Maelstrom 0.2.3, a client that only read never
-saw the latest one. A write moves the client to the latest state, so the node writes a new value to
-a key that only it uses.
+saw the latest state. A write moves the client to the latest state, so the node writes a new value
+to a key that no other node uses.
 """
 
 import asyncio

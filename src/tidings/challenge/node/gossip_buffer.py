@@ -1,4 +1,4 @@
-"""The updates that a `gossip` node has yet to send. The buffer is bounded, and may be lost."""
+"""A bounded buffer of a `gossip` node's unsent updates. Losing them is harmless."""
 
 import asyncio
 
@@ -10,7 +10,7 @@ BUFFERED_RECORDS_MAX = 4_096
 
 
 class GossipBuffer:
-    """Accumulates updates until they are taken."""
+    """Accumulates updates until `take` is called."""
 
     def __init__(self) -> None:
         self._records: dict[str, list[tuple[int, Record]]] = {}

@@ -1,4 +1,4 @@
-"""Group commit: while one batch of a key is being published, the next one accumulates."""
+"""Group commit: accumulates a key's next batch while the previous batch is being published."""
 
 import asyncio
 import logging
@@ -10,7 +10,7 @@ from tidings.errors import Indeterminate, TidingsError, Unavailable
 from tidings.types import Json
 
 PUBLISH_TIMEOUT_S = 4.2
-"""The timeout of one batch, slightly shorter than that of a request."""
+"""The timeout for publishing a batch, slightly shorter than the request timeout."""
 
 BATCH_MESSAGES_MAX = 256
 PENDING_MESSAGES_MAX = 8_192

@@ -62,7 +62,7 @@ options:
 
 
 def main(*chosen: str) -> None:
-    """Parse the command line and run a node, of the design `chosen` if one is given.
+    """Parse the command line and run a node. `chosen`, if given, selects the design.
 
     A node must start quickly, so this does not import an argument parser.
     """

@@ -12,7 +12,7 @@ key is prefixed with `~`.
 """
 
 RESERVED_PREFIXES = ("~", "ol", "nonce")
-"""The prefixes of seq-kv names that do not start with a client's key."""
+"""The prefixes of seq-kv names that are not derived directly from a client's key."""
 
 
 def _escaped(key: str) -> str:

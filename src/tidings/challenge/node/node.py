@@ -53,10 +53,10 @@ Its client waits for 5 s, and Maelstrom needs a moment to read the reply.
 """
 
 INIT_TIMEOUT_S = 9.5
-"""The same for `init`, whose sender waits for 10 s."""
+"""Like `REPLY_TIMEOUT_S`, but for `init`, whose sender waits for 10 s."""
 
 REQUESTS_IN_FLIGHT_MAX = 4_096
-"""Maximum number of concurrent client requests. Further ones get a definite error."""
+"""Maximum number of concurrent client requests. Additional requests get a definite error."""
 
 FINISH_TIMEOUT_S = 1.0
 """How long a stopping node waits for requests in flight."""
@@ -67,7 +67,7 @@ LOGGED_LINE_BYTES_MAX = 200
 MakeDesign = Callable[[Network, random.Random], Design]
 
 WriteLine = Callable[[bytes, float], None]
-"""Takes a line, and the deadline after which it must be dropped."""
+"""A callback that writes a line, or drops it if the given deadline passes first."""
 
 logger = logging.getLogger(__name__)
 
@@ -136,7 +136,7 @@ def _raise_if_error(reply: Body) -> Body:
 
 @dataclass(frozen=True, slots=True)
 class _Caller:
-    """A client that awaits a reply, and the deadline for it."""
+    """A client that awaits a reply, and the reply deadline."""
 
     request: Header
     reply_by_s: float
@@ -176,7 +176,7 @@ class Node:
         self._finishing = asyncio.Event()
 
     async def run(self) -> None:
-        """Serve until `finish` was called and the requests in flight are answered or abandoned.
+        """Serve until `finish` is called and all in-flight requests are answered or abandoned.
 
         Raises:
             ExceptionGroup: The design's background work failed.

@@ -1,4 +1,4 @@
-"""Offsets from a counter in lin-kv: `next_<key>`."""
+"""Allocates offsets from a counter in lin-kv, stored as `next_<key>`."""
 
 import random
 

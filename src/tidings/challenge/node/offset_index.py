@@ -8,7 +8,7 @@ A counter allocates consecutive offsets, so each offset below `end_offset` is on
 
 - I1  It is always safe to forget a known offset: the next poll reads it again.
 - I2  A missing offset is overdue only if it was allocated at least `HOLE_TIMEOUT_S` ago. Only
-      overdue offsets get a tombstone. A premature one merely costs the writer a new offset.
+      overdue offsets get a tombstone. A premature tombstone merely costs the writer a new offset.
 """
 
 from bisect import bisect_left, insort
@@ -57,7 +57,7 @@ class OffsetIndex:
         del self._known[: bisect_left(self._known, self.pruned_offset)]
 
     def overdue(self, missing: Iterable[int], now: float) -> list[int]:
-        """Return the offsets in the ascending `missing` that are overdue (I2).
+        """Return the overdue offsets in `missing`, which must be sorted (I2).
 
         Call it whenever a poll finds missing offsets. The first call starts the timer.
         """

@@ -16,11 +16,11 @@ POLL_RECORDS_MAX = 1_024
 """Maximum number of records per key in one poll. The client polls again for the rest."""
 
 PollKey = Callable[[str, int], Awaitable[list[tuple[int, Json]]]]
-"""Returns the records of a key from an offset on; may raise any `TidingsError`."""
+"""Returns a key's records, starting at an offset; may raise any `TidingsError`."""
 
 
 async def poll_each(offsets: Mapping[str, int], poll_key: PollKey) -> Polled:
-    """Poll every key and return those with records; a key that fails is left out.
+    """Poll every key and return the non-empty results. Keys that fail are omitted.
 
     Raises:
         Unavailable: No key could be read.

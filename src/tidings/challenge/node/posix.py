@@ -71,5 +71,5 @@ else:
                 fcntl.fcntl(descriptor, fcntl.F_SETPIPE_SZ, size_bytes)
 
     def read_into(descriptor: int, buffer: memoryview) -> int:
-        """Read the available bytes into a buffer, and return their number."""
+        """Read the available bytes into a buffer, and return the number of bytes read."""
         return os.readv(descriptor, [buffer])

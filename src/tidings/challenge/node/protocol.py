@@ -33,7 +33,7 @@ from tidings.errors import (
 from tidings.types import Json
 
 LINE_BYTES_MAX = 16 * 1024 * 1024
-"""Longer lines are skipped. No message from the workload or a service comes close."""
+"""Maximum line length; longer lines are skipped. Workload and service messages are far smaller."""
 
 CALLS_OUTSTANDING_MAX = 65_536
 """Maximum number of this node's requests that await a reply."""
@@ -81,7 +81,7 @@ CODE_OF_ERROR: dict[type[TidingsError], ErrorCode] = {
     Indeterminate: ErrorCode.TIMEOUT,
     Corrupt: ErrorCode.CRASH,
 }
-"""The error code for each exception type. Any other is a `CRASH`, which is indefinite."""
+"""The error code for each exception type. Other exceptions map to `CRASH`, which is indefinite."""
 
 
 class Malformed(Exception):
@@ -98,7 +98,7 @@ class Malformed(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Header:
-    """The addresses and `msg_id` of a request, as needed to reply."""
+    """The addresses and `msg_id` of a request, which are needed to reply."""
 
     source: str
     destination: str
@@ -106,7 +106,7 @@ class Header:
 
 
 class Message(msgspec.Struct, frozen=True):
-    """One line, decoded."""
+    """A decoded message."""
 
     src: str
     dest: str
@@ -145,7 +145,7 @@ class _Outline(msgspec.Struct):
 
 
 class Init(msgspec.Struct, frozen=True):
-    """The first request, with the names of this node and all others."""
+    """The first request. It carries this node's id and the ids of all nodes."""
 
     node_id: str
     node_ids: list[str]
@@ -162,7 +162,7 @@ class Send(msgspec.Struct, frozen=True):
 
 
 class Poll(msgspec.Struct, frozen=True):
-    """Read each key from an offset on."""
+    """Read each key, starting at the given offset."""
 
     offsets: dict[str, _Offset]
 
@@ -191,7 +191,7 @@ class PollStep(msgspec.Struct, frozen=True, array_like=True, tag="poll"):
 
 
 class Transact(msgspec.Struct, frozen=True):
-    """Send, poll and commit atomically: an addition to Maelstrom's kafka workload."""
+    """Send, poll and commit atomically. This is an extension of Maelstrom's kafka workload."""
 
     txn: Annotated[list[SendStep | PollStep], msgspec.Meta(max_length=STEPS_MAX)]
     offsets: dict[str, _Offset] = {}
@@ -217,7 +217,7 @@ _encoder = msgspec.json.Encoder()
 
 
 def decode(line: bytes) -> Message:
-    """Return the message on a line.
+    """Decode a line into a message.
 
     Raises:
         Malformed: The line is not a message. The exception has the request's header, if readable.
@@ -251,7 +251,7 @@ def parse(body: Body, shape: type[Shape]) -> Shape:
 
 
 def encode(source: str, destination: str, body: Body) -> bytes:
-    """Return the line for `body`, including its newline."""
+    """Encode a message as a line, including the trailing newline."""
     return _encoder.encode({"src": source, "dest": destination, "body": body}) + b"\n"
 
 
@@ -261,7 +261,7 @@ def error_body(code: int, text: str) -> Body:
 
 
 def error_of(failure: TidingsError) -> Body:
-    """Return the error body for `failure`; it is definite only if the failure is."""
+    """Return the error body for `failure`, with a definite code only if the failure is definite."""
     # Stores raise subclasses of these.
     codes = [
         CODE_OF_ERROR[error_type]

@@ -60,7 +60,7 @@ class Records:
         return created
 
     async def read(self, key: str, offsets: Iterable[int]) -> dict[int, Record]:
-        """Return the records at these offsets. A missing one may still be stored later.
+        """Return the records found at these offsets. Missing records may still be stored later.
 
         Raises:
             Indeterminate: Nothing was found, and a read timed out.
@@ -109,7 +109,7 @@ class Records:
 
 
 def gapless(offsets: Iterable[int], by_offset: dict[int, Record]) -> list[tuple[int, Record]]:
-    """Return the records at `offsets` in order, up to the first missing one."""
+    """Return the records at `offsets` in order, stopping at the first gap."""
     records = []
     for offset in offsets:
         if offset not in by_offset:

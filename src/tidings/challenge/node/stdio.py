@@ -25,10 +25,10 @@ from tidings.challenge.node.posix import enlarge_pipe, read_into, set_blocking
 from tidings.challenge.node.protocol import LineSplitter
 
 PIPE_BYTES = 1024 * 1024
-"""The requested capacity of the input pipe. Maelstrom buffers anything beyond it."""
+"""The requested capacity of the input pipe. Maelstrom buffers any excess."""
 
 WRITE_BYTES = 256 * 1024
-"""A write stops accumulating lines at this size."""
+"""Lines are batched into a single write until it reaches this size."""
 
 CHECK_INTERVAL_S = 0.1
 """How often the node checks whether stdin is empty."""
@@ -123,7 +123,7 @@ class Output:
         return batch, size_bytes
 
     def _put_back(self, batch: list[tuple[bytes, float]], end: int, written: int) -> None:
-        """Requeue the unwritten part of a batch of `end` bytes."""
+        """Requeue the unwritten part of a batch. `end` is the batch size in bytes."""
         while written < end:
             line, until_s = batch.pop()
             end -= len(line)
@@ -197,7 +197,7 @@ class Input:
         self._ended = False
 
     async def run(self) -> None:
-        """Read until the end."""
+        """Read lines until end of input."""
         self._recheck()
         try:
             while not self._ended:
@@ -263,7 +263,7 @@ def _wake(readable: "asyncio.Future[None]") -> None:
 async def serve(
     make_node: Callable[[WriteLine], Node], now_s: Callable[[], float], started_s: float
 ) -> None:
-    """Run a node on stdin and stdout until either closes, or until SIGTERM or SIGINT.
+    """Run a node on stdin and stdout until either is closed, or until SIGTERM or SIGINT.
 
     Args:
         make_node: Creates the node from the function that writes its lines.

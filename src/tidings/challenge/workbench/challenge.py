@@ -58,7 +58,7 @@ EXIT_INTERRUPTED: Final = 130
 
 
 def challenge(settings: Settings, display: Display) -> int:
-    """Execute one run, save and check it, and return the exit status.
+    """Execute one run, save and check its history, and return the exit status.
 
     Args:
         settings: The options of the run. Everything is saved in `settings.store`.
@@ -211,7 +211,7 @@ def _status(run: RunRecord) -> int:
 
 
 def _without_unseen(verdict: Verdict) -> Verdict:
-    """Remove `unseen`: without final polls, every recent record is unseen."""
+    """Remove `unseen` anomalies, which are expected for recent records without final polls."""
     bad = [name for name in verdict.bad if name != "unseen"]
     anomalies = {name: cases for name, cases in verdict.anomalies.items() if name != "unseen"}
     return msgspec.structs.replace(verdict, valid=not bad, bad=bad, anomalies=anomalies)

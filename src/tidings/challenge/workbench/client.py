@@ -33,7 +33,7 @@ DEFINITE_ERRORS: Final = frozenset({1, 10, 11, 12, 14, 20, 21, 22, 30})
 """Error codes that guarantee that the request did not and will not take effect."""
 
 LARGE_OFFSET: Final = 1_000_000
-"""Higher offsets get a warning: Jepsen's checker allocates a slot for every lower offset."""
+"""Offsets above this cause a warning, since Jepsen's checker allocates a slot per lower offset."""
 
 _encode = msgspec.json.Encoder().encode
 _decode_body = msgspec.json.Decoder(dict[str, Json]).decode
@@ -59,7 +59,7 @@ class MalformedReply(RequestFailed):
 
 
 class Carrier(Protocol):
-    """The part of `tidings.challenge.workbench.network.Network` that clients use."""
+    """The subset of `tidings.challenge.workbench.network.Network` that clients use."""
 
     def attach_client(self, endpoint: Callable[[Message], None]) -> str:
         """Register a client and return its name. `endpoint` receives its messages."""
@@ -119,7 +119,7 @@ class Connection:
         return self._interpret(*response, reply_type)
 
     def close(self) -> None:
-        """Leave the network. A node that replies afterwards is muted."""
+        """Disconnect from the network. A node that replies afterwards is muted."""
         self._network.detach_client(self._name)
 
     def _time_out(self) -> None:
@@ -242,7 +242,7 @@ class KafkaClient:
     async def _record(
         self, operation: Operation, request: Callable[[], Awaitable[dict[str, int]]]
     ) -> dict[str, int]:
-        """Call `request`, and record it in the commit history with the offsets it returns."""
+        """Call `request`, and record the call and its returned offsets in the commit history."""
         recorder, process = self._commit_recorder, self._connection.label
         if recorder is None:
             return await request()
@@ -323,12 +323,12 @@ class KafkaClient:
 
 
 def _poll_step(records_by_key: RecordsByKey) -> Json:
-    """Return a completed poll in the format of a history."""
+    """Convert a poll result to the history format."""
     return ["poll", {key: list(map(list, pairs or ())) for key, pairs in records_by_key.items()}]
 
 
 def _requested_step(step: Json) -> Json:
-    """Return the request for a completed step of a transaction."""
+    """Convert a completed transaction step back to its request form."""
     match step:
         case ["send", key, [_, message]]:
             return ["send", key, message]

@@ -21,7 +21,7 @@ from tidings.challenge.workbench.replies import InitOk
 from tidings.challenge.workbench.settings import INIT_TIMEOUT_S, Settings
 
 LOGS: Final = "node-logs"
-"""The folder in the store that holds each node's stderr."""
+"""The subfolder of the store folder that holds each node's stderr."""
 
 
 class NodeState(Enum):
@@ -48,16 +48,16 @@ class Cluster:
         self._failure: asyncio.Future[NodeFailed] = asyncio.get_running_loop().create_future()
         self.states = dict.fromkeys(settings.node_ids, NodeState.DOWN)
         self.muted: dict[str, str] = {}
-        """The nodes whose output is ignored, each with the closed client that it replied to."""
+        """Maps each muted node (whose output is ignored) to the closed client it replied to."""
         self.on_muted: Callable[[], None] | None = None
         """Called when `muted` has changed."""
 
     def in_state(self, *states: NodeState) -> list[str]:
-        """Return the nodes that are in one of `states`, in order."""
+        """Return the nodes whose state is in `states`, in order."""
         return [node_id for node_id, state in self.states.items() if state in states]
 
     async def start(self) -> None:
-        """Start every node that is down, and wait for each one's `init_ok`.
+        """Start every node that is down, and wait until each has replied with `init_ok`.
 
         Raises:
             NodeFailed: A node did not start, or did not reply in time.
@@ -96,7 +96,7 @@ class Cluster:
         raise await asyncio.shield(self._failure)
 
     async def drain(self) -> None:
-        """Find out why requests timed out; see `NodeProcess.drain`. Only `stop` may follow."""
+        """Diagnose request timeouts; see `NodeProcess.drain`. Afterwards, only `stop` is valid."""
         async with asyncio.TaskGroup() as group:
             for node_id, process in self._processes.items():
                 if self.states[node_id] is not NodeState.PAUSED:

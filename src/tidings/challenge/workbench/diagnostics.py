@@ -19,11 +19,11 @@ LINE_CHARS_MAX: Final = 300
 
 
 class ProtocolError(msgspec.Struct, kw_only=True):
-    """One kind of mistake, with its first occurrence."""
+    """One kind of protocol violation, with its first occurrence."""
 
     node: str
     problem: str
-    """A predicate that follows the node's name, such as "wrote an empty line"."""
+    """A phrase to print after the node's name, such as "wrote an empty line"."""
     line: str
     advice: str
     count: int = 1
@@ -69,7 +69,7 @@ class Diagnostics:
             self.unanswered[client, msg_id] = (node, request)
 
     def report_unexplained_timeout(self) -> None:
-        """Report the first request that timed out, unless another error may be the cause."""
+        """Report the first timed-out request, unless another error could explain the timeout."""
         if self.unanswered and not self._errors:
             node, request = next(iter(self.unanswered.values()))
             self.report(

@@ -35,7 +35,7 @@ class PlainDisplay:
         self._next_s = STATUS_INTERVAL_S
 
     def begin(self, settings: Settings, traffic: Traffic) -> None:
-        """Reset the figures; see `Display`."""
+        """Reset the statistics; see `Display`."""
         self._progress = Progress(settings, traffic)
         self._next_s = STATUS_INTERVAL_S
 
@@ -110,7 +110,7 @@ def make_display(say: Say, echo: Say) -> Display:
 
 
 def render(snapshot: Snapshot, settings: Settings) -> RenderableType:
-    """Return the display of one snapshot."""
+    """Render a snapshot for the terminal."""
     table = Table.grid(padding=(0, 2))
     table.add_column(style="dim", min_width=9)
     table.add_column()

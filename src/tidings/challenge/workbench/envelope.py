@@ -1,7 +1,7 @@
 """Parses the lines that nodes write, and formats the lines that they read.
 
-A line is accepted exactly if Maelstrom accepts it. It must start with a JSON object that has the
-strings `src` and `dest`, optionally `body` and an integer `id`, and no other field. The rest of
+A line is accepted if and only if Maelstrom accepts it. It must start with a JSON object that has
+the strings `src` and `dest`, optionally `body` and an integer `id`, and no other field. The rest of
 the line is ignored. The body is encoded again, so the receiver always gets compact, valid JSON.
 
 Source: Maelstrom's process.clj and net.clj.
@@ -17,7 +17,7 @@ from tidings.types import Json
 
 _FIELDS: Final = ("src", "dest", "body", "id")
 _EMPTY_BODIES: Final[tuple[Json, ...]] = (None, [], "")
-"""Maelstrom reads each of these as an empty object."""
+"""Body values that Maelstrom treats as an empty object."""
 
 _SHAPE: Final = '{"src": "n0", "dest": "c1", "body": {"type": …}}'
 
@@ -40,14 +40,14 @@ class MalformedMessage(Exception):
 
 
 class ParsedLine(NamedTuple):
-    """The message on a line."""
+    """A message parsed from a line of node output."""
 
     message: Message
     has_trailing_text: bool
 
 
 def format_line(message: Message, message_id: int) -> bytes:
-    """Return the line, without its newline, that delivers `message` to a node."""
+    """Format `message` as an input line for a node, without the trailing newline."""
     return _encode(
         {"id": message_id, "src": message.src, "dest": message.dest, "body": message.body}
     )

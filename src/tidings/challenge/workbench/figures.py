@@ -1,4 +1,4 @@
-"""Computes the figures of a run from its history and its traffic."""
+"""Computes the statistics of a run from its history and network traffic."""
 
 from collections.abc import Iterable, Sequence
 from math import ceil
@@ -32,9 +32,9 @@ class Figures(msgspec.Struct, kw_only=True):
     """The statistics of one history."""
 
     operations: int
-    """How many operations clients invoked, of every kind."""
+    """The total number of operations that clients invoked."""
     kinds: dict[str, KindFigures]
-    """By `f`, the most frequent first."""
+    """The statistics for each operation name (`f`), most frequent first."""
     errors: dict[str, int]
     """The most frequent errors, and their counts."""
 
@@ -47,14 +47,14 @@ class MessageFigures(msgspec.Struct, kw_only=True):
     servers: int
     lost: int
     by_peer: dict[str, int]
-    """The server messages: between nodes, and to and from each service."""
+    """Server message counts by peer: other nodes, or each service (both directions)."""
     per_operation: float
-    """Messages that involve no client, per operation invoked, as Maelstrom counts them."""
+    """Server messages (those without a client) per invoked operation, as Maelstrom counts them."""
     per_operation_by_peer: dict[str, float]
 
 
 def measure(history: Iterable[Event]) -> Figures:
-    """Return the figures of the client operations. One that never completed counts as info."""
+    """Return statistics for the client operations. Unfinished operations count as info."""
     kinds: dict[str, KindFigures] = {}
     errors: dict[str, int] = {}
     durations_ms: dict[str, list[float]] = {}

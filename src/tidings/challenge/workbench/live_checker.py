@@ -1,7 +1,7 @@
 """Detects anomalies during a run, event by event.
 
-It finds a subset of the checker's anomalies, under the same names. Unpolled messages can be
-detected only at the end. Each record costs a few dictionary lookups.
+It finds a subset of the checker's anomalies, under the same names. Messages that are never polled
+can be detected only at the end of the run. Each record costs a few dictionary lookups.
 """
 
 from bisect import bisect_left, insort
@@ -13,7 +13,7 @@ from tidings.challenge.checker.operations import Message, hashable_message
 from tidings.types import Json
 
 GAPS_MAX: Final = 1000
-"""Maximum number of steps over unknown offsets that are remembered per key."""
+"""Maximum number of gaps (unknown offsets that a poll skipped) tracked per key."""
 
 
 @dataclass(slots=True)
@@ -27,7 +27,7 @@ class _Key:
     failed: dict[Message, None] = field(default_factory=dict)
     """Messages whose send failed with a definite error."""
     gaps: list[tuple[int, int, str]] = field(default_factory=list)
-    """Poll steps over unknown offsets: from, to, and the anomaly if a record appears there."""
+    """Unknown offsets that polls skipped: (from, to, anomaly to count if a record appears)."""
 
 
 class LiveChecker:
@@ -97,7 +97,7 @@ class LiveChecker:
             self._count("duplicate")
 
     def _fill_gaps(self, key: _Key, offset: int) -> None:
-        """Count the polls that skipped an offset which turns out to hold a record."""
+        """Count an anomaly for each poll that skipped `offset`, now known to hold a record."""
         still_open = []
         for gap in key.gaps:
             low, high, name = gap

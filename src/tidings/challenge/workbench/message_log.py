@@ -1,10 +1,10 @@
-"""Logs every message of a run to a file, once it has arrived or been lost.
+"""Logs every message of a run to a file when the message arrives or is lost.
 
 The file has one JSON object per line, and is compressed with gzip:
 
     {"id": 7, "sent": 1200345000, "arrived": 1210345000, "src": "n1", "dest": "n0", "body": {…}}
 
-Times are nanoseconds since the start of the operations; messages sent earlier have negative ones.
+Times are nanoseconds since the start of the operations; messages sent earlier have negative times.
 `arrived` is null for a message that was lost, or still in flight at the end. Lines are in order of
 arrival. Messages beyond `MESSAGES_MAX` are not logged.
 """
@@ -20,7 +20,7 @@ from tidings.challenge.workbench.network import Message, Tap
 from tidings.errors import InvalidRequest
 
 MESSAGES: Final = "messages.jsonl.gz"
-"""The name of the file in the store."""
+"""The name of the message log in the store folder."""
 
 MESSAGES_MAX: Final = 5_000_000
 """Maximum number of logged messages per run."""
@@ -30,7 +30,7 @@ _BATCH_MESSAGES: Final = 512
 
 
 class LoggedMessage(msgspec.Struct, kw_only=True, gc=False):
-    """One line of the file."""
+    """One line of the message log."""
 
     id: int
     sent: int
@@ -41,7 +41,7 @@ class LoggedMessage(msgspec.Struct, kw_only=True, gc=False):
 
 
 class MessageLog:
-    """A `Tap` that writes the file."""
+    """A `Tap` that writes the message log."""
 
     def __init__(self, path: Path, now_s: Callable[[], float]) -> None:
         self._file = gzip.open(path, "wb", compresslevel=_COMPRESSION)  # noqa: SIM115 - see close
@@ -57,7 +57,7 @@ class MessageLog:
         self._origin_ns = self._now_ns()
 
     def sent(self, message: Message) -> int:
-        """Record a sent message, and return its number."""
+        """Record a sent message, and return its sequence number."""
         self._count += 1
         if self._count <= MESSAGES_MAX:
             self._in_flight[self._count] = LoggedMessage(
@@ -70,14 +70,14 @@ class MessageLog:
         return self._count
 
     def arrived(self, number: int) -> None:
-        """Write a message that has reached its receiver."""
+        """Log a message that has reached its receiver."""
         message = self._in_flight.pop(number, None)
         if message is not None:
             message.arrived = self._now_ns()
             self._enqueue(message)
 
     def lost(self, number: int) -> None:
-        """Write a message that is lost."""
+        """Log a message that was lost."""
         message = self._in_flight.pop(number, None)
         if message is not None:
             self._enqueue(message)
@@ -149,7 +149,7 @@ class MessageEcho:
 
 
 def read_messages(path: Path) -> Iterator[LoggedMessage]:
-    """Yield the messages of a file.
+    """Yield the messages in a log file.
 
     Raises:
         InvalidRequest: The file cannot be read, or a line is not a message.

@@ -27,7 +27,7 @@ Note = Callable[[str, Json], None]
 
 
 class Nemesis(Protocol):
-    """One fault."""
+    """Injects one kind of fault."""
 
     async def begin(self, target: Json) -> None:
         """Begin the fault."""
@@ -37,7 +37,7 @@ class Nemesis(Protocol):
 
 
 class NetworkNemesis:
-    """A network fault. Calls `change` with the target to begin, and with `healthy` to end."""
+    """A network fault. Calls `change` with the target to start, and with `healthy` to stop."""
 
     def __init__(
         self, name: str, change: Callable[[Json], None], healthy: Json, note: Note
@@ -122,7 +122,7 @@ def make_nemesis(fault: Fault, *, network: Network, cluster: Cluster, note: Note
 async def run_nemesis(
     nemesis: Nemesis, periods: Sequence[PlannedFault], started_s: float, finished: asyncio.Event
 ) -> None:
-    """Apply the planned faults until `finished` is set, then end the active one.
+    """Apply the planned faults until `finished` is set, then end any active fault.
 
     Args:
         nemesis: Implements the fault.

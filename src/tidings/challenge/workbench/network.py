@@ -41,12 +41,12 @@ from tidings.challenge.workbench.services import (
 from tidings.challenge.workbench.settings import LatencyDistribution
 
 SLOW_LATENCY_MIN_S: Final = 0.01
-"""The minimum base latency that a slow network multiplies."""
+"""The lower bound on the base latency to which a slowdown factor is applied."""
 BETWEEN_NODES: Final = "nodes"
-"""The category of messages between nodes. Others count under their service's name."""
+"""The traffic category for node-to-node messages. Service messages use the service's name."""
 
 CallLater = Callable[..., object]
-"""`asyncio.AbstractEventLoop.call_later`: a delay in seconds, a function, its arguments."""
+"""A function like `asyncio.AbstractEventLoop.call_later`: (delay in seconds, callback, *args)."""
 
 
 class Message(msgspec.Struct, gc=False):
@@ -85,7 +85,7 @@ class Tap(Protocol):
     """Observes every message."""
 
     def sent(self, message: Message) -> int:
-        """Record a sent message, and return its number."""
+        """Record a sent message, and return its sequence number."""
 
     def arrived(self, number: int) -> None:
         """Record that a message has reached its receiver."""
@@ -121,18 +121,18 @@ def default_services(seed: int) -> dict[str, Service]:
 
 @dataclass(slots=True)
 class Traffic:
-    """Messages counted as they are sent."""
+    """Message counts, updated when each message is sent."""
 
     clients: int = 0
     """Messages to or from a client."""
     by_peer: dict[str, int] = field(default_factory=dict)
-    """All other messages: between nodes, and to and from each service."""
+    """All other messages, by peer: other nodes, or each service (both directions)."""
     lost: int = 0
     """Messages that were sent and never arrived."""
 
     @property
     def servers(self) -> int:
-        """How many messages involve no client."""
+        """The number of messages that involve no client."""
         return sum(self.by_peer.values())
 
     @property
@@ -151,7 +151,10 @@ class Latency:
         self._factor = 1.0
 
     def slow(self, factor: float) -> None:
-        """Multiply the mean, or `SLOW_LATENCY_MIN_S` if that is higher. 1 restores it."""
+        """Set the mean latency to `factor` times its base value (at least `SLOW_LATENCY_MIN_S`).
+
+        A factor of 1 restores normal latency.
+        """
         self._factor = factor
 
     def draw_s(self) -> float:
@@ -230,19 +233,19 @@ class Network:
         self._clients[name] = None
 
     def partition(self, blocked: Mapping[str, Iterable[str]]) -> None:
-        """Make each receiver in `blocked` drop all messages of the given senders."""
+        """Partition the network. `blocked` maps each receiver to the senders it cannot hear."""
         self._unheard = {receiver: frozenset(senders) for receiver, senders in blocked.items()}
 
     def slow(self, factor: float) -> None:
-        """Multiply the latency. 1 restores it."""
+        """Multiply the latency by `factor`. A factor of 1 restores normal latency."""
         self._latency.slow(factor)
 
     def lose(self, probability: float) -> None:
-        """Lose this fraction of the messages that involve no client. 0 turns loss off."""
+        """Drop this fraction of the messages that involve no client. 0 disables loss."""
         self._loss = probability
 
     def duplicate(self, probability: float) -> None:
-        """Deliver this fraction of the messages between nodes twice. 0 turns that off."""
+        """Deliver this fraction of node-to-node messages twice. 0 disables duplication."""
         self._duplication = probability
 
     def send(self, message: Message) -> None:

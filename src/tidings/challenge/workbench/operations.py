@@ -1,4 +1,4 @@
-"""Operations and their outcomes, and the recorder of the history."""
+"""Operations, their outcomes, and the history recorder."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -21,7 +21,7 @@ class Operation:
 
 @dataclass(frozen=True, slots=True)
 class Completion:
-    """The outcome of an operation, and its completed value."""
+    """The outcome of an operation, and its result value."""
 
     type: CompletionType
     value: Json
@@ -29,7 +29,7 @@ class Completion:
 
 
 class Recorder:
-    """Records a history, in the order of the calls.
+    """Records the events of a history in call order.
 
     Args:
         now_s: Returns the current time.

@@ -1,4 +1,4 @@
-"""The kinds of partition, each defined by which nodes drop messages from which others.
+"""The kinds of network partition, defined by the senders that each node cannot hear.
 
     halves    a random minority (or half) and the rest cannot hear each other
     bridge    two halves cannot hear each other, but one node is connected to both
@@ -44,7 +44,7 @@ def halve(nodes: Sequence[str], rng: Random) -> BlockedSenders:
 
 
 def cut_off_third(nodes: Sequence[str], rng: Random) -> BlockedSenders:
-    """Separate the largest random group of fewer than a third of the nodes from the rest."""
+    """Separate a random group from the rest: as many nodes as possible, but under a third."""
     shuffled = rng.sample(nodes, len(nodes))
     count = (len(nodes) - 1) // 3
     return split(shuffled[:count], shuffled[count:])
@@ -87,4 +87,4 @@ PARTITIONS: Final[dict[PartitionKind, Callable[[Sequence[str], Random], BlockedS
 }
 
 NODES_MIN: Final = {PartitionKind.BRIDGE: 3, PartitionKind.RING: 3, PartitionKind.THIRD: 4}
-"""The number of nodes that these kinds need to have an effect. The others need two."""
+"""The minimum cluster size at which each kind of partition has an effect. Other kinds need two."""

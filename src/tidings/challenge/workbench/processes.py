@@ -127,7 +127,7 @@ class NodeProcess(asyncio.SubprocessProtocol):
             await self.kill()
 
     async def drain(self) -> None:
-        """Close stdin, and report replies that were missing a newline or a flush.
+        """Close stdin, and report replies that lacked a newline or were never flushed.
 
         Most programs exit at the end of their input and flush stdout as they do, which reveals
         the replies that were stuck in their buffers. The node is unusable afterwards.
@@ -182,7 +182,7 @@ class NodeProcess(asyncio.SubprocessProtocol):
         self._loop.call_later(PIPE_CLOSE_S, self._finish)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Finish: the process has exited, and all of its output has been read."""
+        """Clean up after the process has exited and all of its output has been read."""
         del exc
         self._finish()
 
@@ -298,7 +298,7 @@ def _status(returncode: int | None) -> str:
 
 
 async def start_process(process: NodeProcess, command: Sequence[str]) -> None:
-    """Start `command` as `process`.
+    """Start `command` as a subprocess, and connect it to `process`.
 
     Raises:
         NodeFailed: The command could not be executed.

@@ -42,7 +42,7 @@ FINAL_POLL_INTERVAL_S: Final = 0.2
 """The mean time between two final polls of one worker."""
 
 HANDLING_S: Final = 0.0003
-"""How much longer Maelstrom takes to relay a message than the workbench does."""
+"""The extra time that Maelstrom takes to relay a message, compared with the workbench."""
 
 OPERATION_S: Final = 0.0002
 """How long Jepsen takes to choose the next operation. Jepsen does not catch up after a delay."""
@@ -58,7 +58,7 @@ class Display(Protocol):
     """Shows the progress of a run."""
 
     def say(self, line: str) -> None:
-        """Show a step of the run, or part of its summary."""
+        """Show a progress message, or part of the run's summary."""
 
     def echo(self, line: str) -> None:
         """Show a line of a node's stderr."""
@@ -92,11 +92,11 @@ class Outcome:
     is_interrupted: bool = False
     """Whether the user ended the run early, before the final polls."""
     failure: str | None = None
-    """Why the run failed, if it did."""
+    """The reason why the run failed, or None."""
 
 
 def precise_loop() -> asyncio.AbstractEventLoop:
-    """Return a loop for `run`. With epoll, timers would be rounded up to milliseconds."""
+    """Return an event loop with precise timers for `run`. epoll rounds them up to milliseconds."""
     return asyncio.SelectorEventLoop(selectors.SelectSelector())
 
 
@@ -206,7 +206,7 @@ class _Worker:
 
 
 class Run:
-    """The phases of a run, on a cluster that has not been started yet.
+    """Executes the phases of a run on a cluster that has not been started yet.
 
     Args:
         settings: The options.
@@ -279,9 +279,9 @@ class Run:
         await self._final_phase(workers)
 
     async def audit_commits(self) -> None:
-        """List committed offsets on every node. Call it after the phases.
+        """List committed offsets on every node. Call this after `execute`.
 
-        The workload lists rarely, and mostly keys that have no commits yet.
+        The workload itself lists offsets rarely, and mostly for keys that have no commits yet.
         """
         commits = [
             event.value
@@ -389,7 +389,7 @@ class Run:
         self._say(f"{line}: {reason}" if reason else line)
 
     def _note_muted(self) -> None:
-        """Record the currently muted nodes, with the reason if there is a new one."""
+        """Record the muted nodes in the history, with the reason if a node was newly muted."""
         muted = self._cluster.muted
         count_before, self._muted_count = self._muted_count, len(muted)
         if count_before:

@@ -14,25 +14,25 @@ from tidings.challenge.workbench.settings import Fault, PartitionKind, Settings
 from tidings.types import Json
 
 LOSSES: Final = (0.05, 0.2, 0.5)
-"""The fractions of messages that are lost."""
+"""The possible message loss rates."""
 
 SLOWDOWNS: Final = (3.0, 10.0, 30.0)
-"""The factors by which latency is multiplied."""
+"""The possible latency multipliers."""
 
 DUPLICATIONS: Final = (0.1, 0.5, 1.0)
-"""The fractions of messages between nodes that arrive twice."""
+"""The possible duplication rates for messages between nodes."""
 
 
 @dataclass(frozen=True, slots=True)
 class PlannedFault:
-    """One period of a fault."""
+    """One scheduled period of a fault."""
 
     begin_s: float
     """Seconds since the start of the operations."""
     end_s: float
-    """The fault ends earlier if the operations do."""
+    """The planned end time. The fault ends earlier if the operations finish first."""
     target: Json
-    """The dropped senders by node for a partition, the nodes for kill and pause, or a number."""
+    """The blocked senders by node (partition), the affected nodes (kill, pause), or a number."""
 
 
 def plan_fault(fault: Fault, settings: Settings) -> list[PlannedFault]:
@@ -66,7 +66,7 @@ def _targets(fault: Fault, settings: Settings, rng: Random) -> Callable[[], Json
 
 
 def _kinds(settings: Settings) -> Sequence[PartitionKind]:
-    """Return the kinds of partition that affect a cluster of this size, or all if none does."""
+    """Return the partition kinds that affect a cluster of this size, or all kinds if none does."""
     count = settings.node_count
     effective = [kind for kind in settings.partition_kinds if count >= NODES_MIN.get(kind, 2)]
     return effective or settings.partition_kinds

@@ -28,11 +28,11 @@ PRECONDITION_FAILED: Final = 22
 _encode = msgspec.json.Encoder(order="deterministic").encode
 
 _ABSENT: Final = object()
-"""The value of a key that does not exist. Null is an ordinary value."""
+"""A sentinel for a key that does not exist. Null is an ordinary value."""
 
 
 class UnsupportedRequest(Exception):
-    """A service does not know the type of a request. The message lists the types it knows."""
+    """A service does not support the request type. The message lists the supported types."""
 
 
 class Service(Protocol):
@@ -47,7 +47,7 @@ class Service(Protocol):
 
 
 def missing_field(body: Body) -> str | None:
-    """Return a field that a request to a service should have, but lacks."""
+    """Return the first required field that a service request lacks, or None."""
     match body.get("type"):
         case "read":
             fields = ["key", "msg_id"]
@@ -63,9 +63,9 @@ def missing_field(body: Body) -> str | None:
 
 
 def _key_of(body: Body) -> str:
-    """Return the key of a request as a string that is equal only for equal keys.
+    """Return a request's key as a canonical string, so that only equal keys compare equal.
 
-    A string stands for itself. Any other value, and a string that starts with NUL, becomes NUL
+    A string is returned unchanged. Any other value, and a string that starts with NUL, becomes NUL
     followed by its JSON encoding.
     """
     key = body.get("key")
@@ -154,11 +154,11 @@ class SeqKV:
     The last `states_max` states are kept. A request runs on a random state between the last one
     that the client saw (or the oldest one kept) and the latest. A client that keeps reading
     therefore sees the latest state eventually, as it does since Maelstrom 0.2.3. A request that
-    would change its state runs again on the latest state and creates a new one, even if the second
-    run changes nothing. A request that fails on a stale state is not retried.
+    would modify the chosen state runs again on the latest state and creates a new state, even if
+    the second run changes nothing. A request that fails on a stale state is not retried.
 
-    Unlike here, a client in Maelstrom that is more than 32 states behind can go back in time
-    within the last 32.
+    Maelstrom differs in one respect: a client that is more than 32 states behind can go back in
+    time within the last 32 states.
     """
 
     # A state is a number. The versions of a key are (first state with the value, value), in
@@ -218,7 +218,7 @@ class SeqKV:
 
 
 class LwwKV:
-    """Two independent replicas. Each request runs on a random one, and `cas` never creates a key.
+    """Two independent replicas. Each request runs on a random replica; `cas` never creates a key.
 
     Maelstrom documents that the replicas converge, but 0.2.4 discards the result of every merge.
     """

@@ -39,7 +39,7 @@ class PartitionKind(StrEnum):
 
 
 DEFAULT_PARTITIONS: Final = tuple(kind for kind in PartitionKind if kind != PartitionKind.THIRD)
-"""All but `third`, which is the same as `one` in a cluster of up to six nodes."""
+"""All kinds except `third`, which is equivalent to `one` in a cluster of up to six nodes."""
 
 CLIENT_TIMEOUT_S: Final = 5.0
 """How long a client waits for one reply."""
@@ -74,7 +74,7 @@ class Settings:
     partition_kinds: tuple[PartitionKind, ...] = DEFAULT_PARTITIONS
     """The kinds of partition to choose from."""
     nemesis_interval_s: float = 10.0
-    """The mean time between the starts and stops of one fault."""
+    """The mean time from a fault's start to its stop, and from its stop to its next start."""
     max_writes_per_key: int = 16
     key_count: int = 10
     """The number of keys in use at a time."""
@@ -92,7 +92,7 @@ class Settings:
     """The time limit of the final polls."""
     seed: int = 0
     log_stderr: bool = False
-    """Whether the nodes' stderr is also copied to this process's."""
+    """Whether the nodes' stderr is also copied to this process's stderr."""
     log_net_send: bool = False
     """Whether each message is shown when it is sent."""
     log_net_recv: bool = False

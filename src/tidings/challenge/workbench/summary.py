@@ -59,7 +59,7 @@ def commit_summary(commits: Verdict, *, is_strict: bool) -> str:
 
 
 def protocol_error_lines(errors: Sequence[ProtocolError]) -> Iterator[str]:
-    """Show each protocol error with its line and remedy."""
+    """Format each protocol error with the offending line and the remedy."""
     for error in errors:
         yield f"protocol error: {error}"
         yield ""
@@ -74,14 +74,14 @@ def never_ok(verdict: Verdict) -> list[str]:
 
 
 def muted_lines(history: Sequence[Event]) -> Iterator[str]:
-    """Show which nodes were muted, when and why."""
+    """Yield lines that say which nodes were muted, when and why."""
     for event in history:
         if event.f == "start-mute" and event.error:
             yield f"from {event.time / 1e9:.1f} s on: {event.error}."
 
 
 def anomaly_lines(verdict: Verdict, history: Sequence[Event]) -> Iterator[str]:
-    """Show some instances of each anomaly with the operations that prove them."""
+    """Format a few instances of each anomaly, with the operations that prove them."""
     for name, instances in verdict.anomalies.items():
         count = verdict.anomaly_counts[name]
         yield ""
@@ -134,7 +134,7 @@ def _near(pairs: Sequence[Json], anomaly: Anomaly) -> Json:
 
 
 def figure_lines(figures: Figures) -> Iterator[str]:
-    """Show the outcomes and latencies of each kind of operation, and the top errors."""
+    """Format the outcomes and latencies of each kind of operation, and the most frequent errors."""
     latency_names = "".join(f"{name:>10}" for name in QUANTILES)
     yield f"{'':<10}{'ok':>9}{'fail':>7}{'info':>7}{'available':>11}{latency_names}"
     for f, kind in figures.kinds.items():
@@ -146,7 +146,7 @@ def figure_lines(figures: Figures) -> Iterator[str]:
 
 
 def message_lines(messages: MessageFigures) -> Iterator[str]:
-    """Show how many messages the servers needed."""
+    """Format the server message counts."""
     split = ", ".join(
         f"{peer} {count:.2f}" for peer, count in messages.per_operation_by_peer.items() if count
     )
@@ -159,7 +159,7 @@ def message_lines(messages: MessageFigures) -> Iterator[str]:
 
 
 def lag_lines(verdict: Verdict) -> Iterator[str]:
-    """Show the poll that was furthest behind."""
+    """Format the worst poll lag."""
     lag = verdict.worst_realtime_lag
     if lag is not None:
         yield (

@@ -6,8 +6,8 @@ It is pure: given the time, randomness and completed operations, it returns the 
 - Half of the operations are sends, and half are polls. `key_count` keys are live, each twice as
   popular as the previous one. After `max_writes_per_key` sends, a key is replaced by a new one. The
   messages of a key are 1, 2, 3, …
-- With transactions, an operation has up to `max_txn_length` sends and polls. One with several
-  steps is a `txn`.
+- With transactions, an operation has up to `max_txn_length` sends and polls. An operation with
+  several steps is a `txn`.
 - With probability 1/64, an operation is preceded by an assign of its keys. A third of these
   assigns also include every key with records that were sent but not polled.
 - A client crashes at the start, and then every 30 s / concurrency on average.
@@ -136,9 +136,10 @@ class KafkaWorkload:
 
 
 class FinalPolls:
-    """The final operations of one worker, which read everything from the beginning.
+    """Generates a worker's final operations, which read all keys from the beginning.
 
-    Pass every completed operation to `observe`. It is done once all `targets` have been polled.
+    Pass every completed operation to `observe`. The final polls are done once all `targets` have
+    been polled.
     """
 
     def __init__(self, targets: dict[str, int]) -> None:

@@ -51,7 +51,7 @@ from tidings.stores.maelstrom_kv import KeyValue
 from tidings.types import Json
 
 KEYS_MAX = 65_536
-"""Maximum number of keys with an index. An evicted key is read again when a client polls it."""
+"""Maximum number of keys with an index. An evicted key is reloaded when a client polls it."""
 
 GOSSIP_INTERVAL_S = 0.2
 """How long updates accumulate before they are sent."""
@@ -60,14 +60,14 @@ DIGEST_INTERVAL_S = 2.0
 """The mean interval between digests, each sent to a random peer."""
 
 DIGEST_KEYS_MAX = 1_024
-"""A digest covers this many of the most recently used keys."""
+"""The number of keys in a digest. The most recently used keys are chosen."""
 
 PROBE_INTERVAL_S = 2.0
-"""After this long without updates, a poll at a key's end reads its counter from lin-kv."""
+"""A poll at the end of a key reads its counter from lin-kv after this long without updates."""
 
 
 class Gossip:
-    """The design described in the module docstring."""
+    """The `gossip` design; see the module docstring."""
 
     def __init__(self, network: Network, rng: random.Random) -> None:
         self._network = network
@@ -119,7 +119,10 @@ class Gossip:
         return [offsets[number] for number in range(len(messages))]
 
     async def _store(self, key: str, offset: int, record: Record) -> bool:
-        """Store a record at an offset of this node. Return False if it has a tombstone (G3)."""
+        """Store a record at an offset allocated to this node.
+
+        Return False if the offset already has a tombstone (G3).
+        """
         backoff = Backoff(self._rng)
         while True:
             try:
@@ -135,7 +138,7 @@ class Gossip:
             return stored
 
     async def poll(self, offsets: Mapping[str, int]) -> Polled:
-        """Return the known records from each offset on; see `Design.poll`.
+        """Return the known records, starting at each offset; see `Design.poll`.
 
         Raises:
             Unavailable: No service replied, and nothing was in memory.
@@ -156,7 +159,7 @@ class Gossip:
             start_offset = wanted.stop
 
     async def _read(self, key: str, index: OffsetIndex, offsets: range) -> dict[int, Record]:
-        """Return the values at these offsets, and fill the overdue ones with tombstones."""
+        """Return the values at these offsets, and fill overdue offsets with tombstones."""
         records = await self._records.read(key, offsets)
         missing = [offset for offset in offsets if offset not in records]
         if missing:
@@ -174,7 +177,7 @@ class Gossip:
             index.learn_end(await self._counter.read(key))
 
     async def _fill_holes(self, key: str, holes: Sequence[int]) -> dict[int, Record]:
-        """Try to create a tombstone at each offset. Return those that now have one (G3)."""
+        """Try to create a tombstone at each offset. Return the tombstones by offset (G3)."""
         tombstones: dict[int, Record] = {}
 
         async def fill(offset: int) -> None:
@@ -189,7 +192,7 @@ class Gossip:
         return tombstones
 
     async def commit_offsets(self, offsets: Mapping[str, int]) -> None:
-        """Commit offsets and prune below them; see `Design.commit_offsets`."""
+        """Commit offsets and prune the index below them; see `Design.commit_offsets`."""
         await self._committed.commit(offsets)
         for key, offset in offsets.items():
             self._prune(key, offset)

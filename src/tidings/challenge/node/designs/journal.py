@@ -6,14 +6,14 @@
              journal/index/<n>           the locations of the records in 256 slots
              journal/checkpoint/<slot>   the state, so that a new node need not start at slot 0
 
-A send waits until the entry that holds it is in lin-kv, and gets its offset from the fold of the
-journal. Each node batches operations briefly, and one preferred node publishes for all. A poll is
-served from memory. See `tidings.engine.log`.
+A send waits until the entry that holds it is in lin-kv, and gets its offset when the entries are
+applied in slot order. Each node batches operations briefly, and one preferred node publishes for
+all. A poll is served from memory. See `tidings.engine.log`.
 
 Costs, in messages between servers: an entry costs 2 (swap and reply), plus one forward and one
 gossip message for each other node that contributed to it, regardless of its size. A poll costs
-none. Concurrent lists share 2. A transaction costs the same as one send, because all of its changes
-are in one entry.
+none. Concurrent list requests share 2 messages. A transaction costs the same as one send, because
+all of its changes are in one entry.
 
 What breaks it: nothing known. When the preferred publisher is dead or unreachable, the others soon
 publish their own operations; they then compete for slots, which costs messages and time.
@@ -37,7 +37,7 @@ from tidings.types import Json, Offset, TopicPartition
 JOURNAL = "journal"
 
 GROUP = "kafka"
-"""Clients of the workload share one set of committed offsets."""
+"""The single consumer group whose committed offsets all workload clients share."""
 
 LANES = 8
 """Submissions in flight per node, so that an operation need not wait for earlier ones.
@@ -56,7 +56,7 @@ message for each other node. Waiting therefore bounds the messages per operation
 """
 
 LOOK_AHEAD_SLOTS = 1
-"""Each slot needs a separate call here, and a call for an empty slot is wasted."""
+"""How many slots to read ahead. Each slot costs a call here, which is wasted if it is empty."""
 
 POLL_BYTES_MAX = 1024 * 1024
 """Maximum message bytes per key in one poll."""
@@ -81,13 +81,13 @@ class Peers:
 
 
 class Journal:
-    """The design described in the module docstring."""
+    """The `journal` design; see the module docstring."""
 
     def __init__(self, log: Log) -> None:
         self._log = log
 
     async def run(self) -> None:
-        """Recover from the services, then follow and publish."""
+        """Recover the state from the services, then follow the journal and publish entries."""
         await self._log.run()
 
     async def send(self, key: str, message: Json) -> int:
@@ -95,7 +95,7 @@ class Journal:
         return await self._log.append(_partition(key), _encoder.encode(message), create_topic=True)
 
     async def poll(self, offsets: Mapping[str, int]) -> Polled:
-        """Return the records known to this node from each offset on; see `Design.poll`."""
+        """Return locally known records, starting at each offset; see `Design.poll`."""
         polled: Polled = {}
         for key, offset in offsets.items():
             name = _partition(key)
@@ -106,7 +106,7 @@ class Journal:
         return polled
 
     async def commit_offsets(self, offsets: Mapping[str, int]) -> None:
-        """Commit; the engine's committed offset is the next to read. See `Design`."""
+        """Commit offsets; see `Design`. The engine stores the next offset to read."""
         # Skip keys for which another client has already committed a higher offset.
         next_offsets = {
             name: Offset(offset + 1)

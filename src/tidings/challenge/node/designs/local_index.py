@@ -33,7 +33,7 @@ from tidings.types import Json
 
 
 class LocalIndex:
-    """The design described in the module docstring."""
+    """The `local-index` design; see the module docstring."""
 
     def __init__(self, network: Network, rng: random.Random) -> None:
         self._rng = rng
@@ -80,7 +80,7 @@ class LocalIndex:
             return
 
     async def poll(self, offsets: Mapping[str, int]) -> Polled:
-        """Return this node's own records from each offset on; see `Design.poll`.
+        """Return this node's own records, starting at each offset; see `Design.poll`.
 
         Raises:
             Unavailable: No key could be read from seq-kv.

@@ -1,4 +1,4 @@
-"""`naive`: the whole log of a key is one value.
+"""`naive`: stores each key's entire log as a single value.
 
     lin-kv   co_<key>   committed offset
     seq-kv   <key>      [[message, offset, tag], …]: everything ever sent to the key
@@ -30,11 +30,11 @@ from tidings.errors import TidingsError
 from tidings.types import Json
 
 Entry = tuple[Json, int, str]
-"""Message, offset, tag."""
+"""A log entry: (message, offset, tag)."""
 
 
 class Naive:
-    """The design described in the module docstring."""
+    """The `naive` design; see the module docstring."""
 
     def __init__(self, network: Network, rng: random.Random) -> None:
         self._rng = rng
@@ -71,7 +71,7 @@ class Naive:
             await backoff.pause()
 
     async def poll(self, offsets: Mapping[str, int]) -> Polled:
-        """Return possibly stale records from each offset on; see `Design.poll`.
+        """Return possibly stale records, starting at each offset; see `Design.poll`.
 
         Raises:
             Unavailable: No key could be read from seq-kv.

@@ -42,19 +42,19 @@ from tidings.errors import TidingsError
 from tidings.types import Json
 
 KNOWN_KEYS_MAX = 65_536
-"""Maximum number of keys whose lowest possibly free offset is cached."""
+"""Maximum number of keys for which the next offset to try is cached."""
 
 
 @dataclass(slots=True)
 class Claim:
-    """A record, and its offset once it has one."""
+    """A record to store, and its offset once one is assigned."""
 
     record: Record
     offset: int | None = None
 
 
 class OffsetList:
-    """The design described in the module docstring."""
+    """The `offset-list` design; see the module docstring."""
 
     def __init__(self, network: Network, rng: random.Random) -> None:
         self._rng = rng
@@ -128,7 +128,7 @@ class OffsetList:
                 await backoff.pause()
 
     async def poll(self, offsets: Mapping[str, int]) -> Polled:
-        """Return the listed records from each offset on, possibly stale; see `Design.poll`.
+        """Return the listed records, starting at each offset; see `Design.poll`. May be stale.
 
         Raises:
             Unavailable: No key could be read from seq-kv.

@@ -1,7 +1,7 @@
 """The report of a run: a single self-contained HTML file.
 
-`load` reads a run into a `record`, and `page` assembles the report. Most of it is rendered here as
-SVG; the browser draws only the message diagram. The size of every part is bounded.
+`load` reads a run into a `record`, and `page` assembles the report. Most of the report is rendered
+here as SVG; the browser draws only the message diagram. The size of every part is bounded.
 
 - `story` explains an anomaly, and `diagram` draws it.
 - `charts` plots the values of `series` over time, and marks the `fault_periods`.

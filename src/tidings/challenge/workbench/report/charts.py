@@ -20,7 +20,7 @@ HEIGHT: Final = 236
 LEFT: Final = 58
 RIGHT: Final = 10
 STRIP: Final = 5
-"""The height of a fault's strip; there is room for six above the frame."""
+"""The height of the strip that marks a fault. Six strips fit above the frame."""
 
 TOP: Final = 6 * STRIP + 2
 BOTTOM: Final = 26
@@ -47,7 +47,7 @@ class Scale:
         return HEIGHT - BOTTOM - fraction * (HEIGHT - BOTTOM - TOP)
 
     def ticks(self) -> list[float]:
-        """Return round values within the range."""
+        """Return the tick positions: round values within the scale's range."""
         if self.is_logarithmic:
             first, last = ceil(log10(self.low) - 1e-9), floor(log10(self.high) + 1e-9)
             return [float(10**power) for power in range(first, last + 1)]
@@ -57,7 +57,7 @@ class Scale:
 
 
 def linear(*series: Sequence[Value], at_least: float = 1.0) -> Scale:
-    """Return a scale from 0 to the highest value."""
+    """Return a linear scale from 0 that covers all values, and `at_least`."""
     highest = max((value for values in series for value in values if value is not None), default=0)
     return Scale(0.0, max(highest * 1.05, at_least))
 
@@ -105,7 +105,7 @@ class Frame:
                 self.layers.append(tag("polyline", points=" ".join(points), class_=style))
 
     def draw(self) -> Markup:
-        """Return the chart."""
+        """Render the chart as SVG."""
         return tag(
             "div",
             tag(
@@ -170,7 +170,7 @@ class Frame:
 
 
 def legend(entries: Mapping[str, str]) -> Markup:
-    """Return a legend, given the CSS class of each name."""
+    """Return a legend. `entries` maps each label to its CSS class."""
     return tag(
         "p",
         *(
@@ -182,7 +182,7 @@ def legend(entries: Mapping[str, str]) -> Markup:
 
 
 def fault_legend(faults: Sequence[FaultPeriod]) -> dict[str, str]:
-    """Return the legend of the bands."""
+    """Return the legend entries for the shaded fault periods."""
     return {period.fault: f"band f-{period.fault}" for period in faults}
 
 

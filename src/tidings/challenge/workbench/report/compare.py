@@ -21,7 +21,7 @@ from tidings.web.document import document
 from tidings.web.markup import Markup, join, tag
 
 COMPARISON: Final = "compare.html"
-"""The name of the file in the store."""
+"""The name of the comparison page in the store folder."""
 
 _BAR_WIDTH: Final = 560
 _BAR_ROW: Final = 34
@@ -30,7 +30,7 @@ _BAR_LABELS: Final = 150
 
 @dataclass(frozen=True, slots=True)
 class ComparedRun:
-    """The data of a run that a comparison needs."""
+    """The data of one run in a comparison."""
 
     run_name: str
     valid: bool
@@ -52,7 +52,7 @@ class ComparedRun:
 
 
 def summarize(run: RunRecord) -> ComparedRun:
-    """Extract the data of `run`. The charts omit the final polls."""
+    """Extract the comparison data from `run`. The charts omit the final polls."""
     end_s = run.settings["time_limit_s"] if run.settings else run.duration_s
     bins = cut(end_s)
     operations = [op for op in run.operations if op.completion.time <= end_s * 1e9]
@@ -98,7 +98,7 @@ HEADINGS: Final = (
 
 
 def rows(compared: Sequence[ComparedRun]) -> list[list[str]]:
-    """Return the table, one row for each run."""
+    """Return the rows of the comparison table, one per run."""
     return [
         [
             run.run_name,
@@ -116,7 +116,7 @@ def rows(compared: Sequence[ComparedRun]) -> list[list[str]]:
 
 
 def table_lines(compared: Sequence[ComparedRun]) -> Iterator[str]:
-    """Return the table as plain lines."""
+    """Format the comparison table as lines of plain text."""
     cells = [list(HEADINGS), *rows(compared)]
     widths = [max(len(row[index]) for row in cells) for index in range(len(HEADINGS))]
     for row in cells:
@@ -190,7 +190,7 @@ def _overlay(
 
 
 def _bars(by_run: Mapping[str, Mapping[str, float]]) -> Markup:
-    """Draw one bar per run, split by the peers of the messages."""
+    """Draw a stacked bar of message counts for each run, with one segment per peer."""
     peers = dict.fromkeys(peer for parts in by_run.values() for peer in parts)
     used = [peer for peer in peers if any(parts.get(peer) for parts in by_run.values())]
     colors = {peer: f"c{index % 8}" for index, peer in enumerate(used)}

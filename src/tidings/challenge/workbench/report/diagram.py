@@ -26,13 +26,13 @@ _MESSAGE_CHARS: Final = 4
 
 
 def picture(story: Story) -> Markup:
-    """Return the picture of a story, as SVG."""
+    """Render a story's diagram as SVG."""
     columns = choose_columns(story)
     return _grid(story, columns) if columns else _chain(story.steps)
 
 
 def choose_columns(story: Story) -> list[int]:
-    """Return the affected offsets and their neighbors. A cycle has none."""
+    """Return the affected offsets and their neighbors, or an empty list for a cycle."""
     affected = [offset for offset in story.anomaly.offsets if offset >= 0]
     observed = sorted({o for step in story.steps for o, _ in step.pairs if o >= 0} | {*affected})
     if not observed:

@@ -22,7 +22,10 @@ class FaultPeriod:
 
 
 def find_fault_periods(history: Iterable[Event], duration_s: float) -> list[FaultPeriod]:
-    """Return the fault periods, ordered by their ends. An unfinished one lasts until the end."""
+    """Return the fault periods, sorted by end time.
+
+    A fault that is still active lasts until the end of the run.
+    """
     active: dict[str, tuple[float, str]] = {}
     periods: list[FaultPeriod] = []
     for event in history:
@@ -42,7 +45,7 @@ def find_fault_periods(history: Iterable[Event], duration_s: float) -> list[Faul
 
 
 def _parse_action(f: str) -> tuple[str, bool]:
-    """Return the fault and whether it begins."""
+    """Parse a nemesis action into the fault name and whether the action starts the fault."""
     if f in _ENDS:
         return _ENDS[f], False
     if f in _BEGINNINGS:

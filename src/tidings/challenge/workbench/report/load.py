@@ -27,7 +27,7 @@ INTERRUPTED: Final = "interrupted: the verdict covers only a partial history, wi
 
 
 class Results(msgspec.Struct):
-    """The facts in `results.json` that the histories do not contain."""
+    """The fields of `results.json` that cannot be derived from the histories."""
 
     settings: dict[str, Json]
     interrupted: bool = False

@@ -1,7 +1,7 @@
 """Packs messages into a report, in compressed parts that the browser unpacks on demand.
 
-A report holds at most `PACKED_BYTES_MAX`. If not all parts fit, those around anomalies take
-priority, then those around faults, then the first one, then an even sample of the rest.
+A report holds at most `PACKED_BYTES_MAX`. If not all parts fit, the parts around anomalies take
+priority, then the parts around faults, then the first part, then an even sample of the rest.
 
 Each part is base64 of gzipped JSON: a list of [sent, arrived, sender, receiver, body]. Times are in
 microseconds since the start, `arrived` is null for a lost message, and names are indexes into a
@@ -23,26 +23,26 @@ from tidings.types import Json
 PART_MESSAGES: Final = 1000
 PACKED_BYTES_MAX: Final = 4 * 2**20
 BODY_CHARS_MAX: Final = 4000
-"""Longer bodies are truncated."""
+"""Maximum length of a message body. Longer bodies are truncated."""
 
 _COMPRESSION: Final = 6
 
 
 class Part(msgspec.Struct, kw_only=True):
-    """Consecutively sent messages."""
+    """A chunk of consecutively sent messages."""
 
     begin_us: int
     end_us: int
     count: int
     data: str | None = None
-    """None if it did not fit."""
+    """The packed messages, or None if they did not fit in the report."""
 
 
 class PackedMessages(msgspec.Struct, kw_only=True):
     """All messages of a run."""
 
     names: list[str]
-    """Senders and receivers."""
+    """The names of all senders and receivers."""
     parts: list[Part]
     kept: int
     total: int
@@ -114,7 +114,10 @@ def _body(raw: msgspec.Raw) -> str:
 
 
 def message_rates(messages: Iterable[LoggedMessage], bins: Bins) -> dict[str, list[float]]:
-    """Return messages per second by peer (clients, nodes, each service), and lost ones."""
+    """Return the messages per second in each bin, by peer (clients, nodes, each service).
+
+    Lost messages are also counted under "lost".
+    """
     rates: dict[str, list[float]] = {}
     for message in messages:
         if message.sent < 0:
@@ -134,10 +137,10 @@ def peer_of(message: LoggedMessage) -> str:
 
 
 def is_client(name: str) -> bool:
-    """Whether `name` is a client's: c followed by a number."""
+    """Whether `name` is a client id: "c" followed by a number."""
     return name[:1] == "c" and name[1:].isdecimal()
 
 
 def is_node(name: str) -> bool:
-    """Whether `name` is a node's: n followed by a number."""
+    """Whether `name` is a node id: "n" followed by a number."""
     return name[:1] == "n" and name[1:].isdecimal()

@@ -1,4 +1,4 @@
-"""Plots the offsets of individual keys: when each was acknowledged, and when each node served it.
+"""Plots individual keys: when each offset was acknowledged, and when each node served it.
 
 A step line shows the highest offset that one node's polls had returned so far. Where it is below
 the dots, the node was behind. If it ends below them, the node never returned the last records.
@@ -16,13 +16,13 @@ from tidings.web.markup import Markup, join, tag
 _T = TypeVar("_T")
 
 LIFE_MIN_S: Final = 0.2
-"""The shortest time that the chart of a key covers."""
+"""The minimum key lifetime used to compute a chart's time range."""
 
 KEYS_MAX: Final = 16
 """How many keys are drawn: those with anomalies first, then those with the most sends."""
 
 POINTS_MAX: Final = 300
-"""Maximum number of dots, and of steps per line."""
+"""Maximum number of dots per chart, and of steps per line."""
 
 
 @dataclass(slots=True)
@@ -32,11 +32,11 @@ class KeyTrack:
     sends: list[tuple[float, int, str]] = field(default_factory=list)
     """The acknowledged sends: time, offset and node."""
     fronts: dict[str, list[tuple[float, int]]] = field(default_factory=dict)
-    """By polled node, the time and value of each increase in its highest offset."""
+    """For each polled node, the (time, offset) of each increase in its highest returned offset."""
 
 
 def track_keys(run: RunRecord) -> dict[str, KeyTrack]:
-    """Return the tracks of the keys worth drawing."""
+    """Return the `KeyTrack` of each key selected for plotting."""
     counts: dict[str, int] = {}
     for operation in run.operations:
         for key in operation.sends:

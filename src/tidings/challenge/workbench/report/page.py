@@ -1,4 +1,4 @@
-"""Assembles a report: the verdict, the anomalies, then the figures."""
+"""Assembles a report: the verdict, the anomalies, then the statistics."""
 
 from collections.abc import Iterator, Sequence
 from importlib.resources import files
@@ -23,7 +23,7 @@ from tidings.web.document import document
 from tidings.web.markup import Markup, join, tag
 
 REPORT: Final = "report.html"
-"""The name of the file in the store."""
+"""The name of the report in the store folder."""
 
 _FAULT_MARGIN_S: Final = 0.25
 
@@ -60,7 +60,7 @@ def render_report(run: RunRecord) -> str:
 
 
 def asset(name: str) -> str:
-    """Return a file that is part of every page."""
+    """Return the contents of a static asset that is embedded in every page."""
     return (files("tidings.challenge.workbench.report") / "assets" / name).read_text(
         encoding="utf-8"
     )

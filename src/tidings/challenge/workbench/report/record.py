@@ -15,19 +15,19 @@ from tidings.types import Json
 
 @dataclass(frozen=True, kw_only=True)
 class RunRecord:
-    """One run."""
+    """The report data of one run."""
 
     name: str
     """A short name of the run."""
     history: Sequence[Event]
     verdict: Verdict
     reasons: Sequence[str]
-    """Why the run is invalid. Empty if it is valid."""
+    """The reasons why the run is invalid. Empty if it is valid."""
     figures: Figures
     notes: Sequence[str] = ()
-    """Remarks at the top of the report, such as that the run was interrupted."""
+    """Notes at the top of the report, for example that the run was interrupted."""
     settings: dict[str, Json] | None = None
-    """The options, by the names of `Settings`; None if the folder lacks them."""
+    """The options, keyed by `Settings` field name; None if the run's folder does not have them."""
     messages: MessageFigures | None = None
     rate: float | None = None
     """Operations per second in the main phase."""

@@ -15,14 +15,14 @@ BINS_MAX: Final = 160
 LATENCY_ROWS: Final = 36
 LATENCY_MIN_MS: Final = 0.1
 LATENCY_DECADES: Final = 5
-"""Latencies are drawn from 0.1 ms to 10 s."""
+"""The number of powers of ten on the latency axis, which spans 0.1 ms to 10 s."""
 
 _WIDTHS_S: Final = (0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 20, 60, 120, 300, 600, 1800, 3600)
 
 
 @dataclass(frozen=True, slots=True)
 class Bins:
-    """Equal intervals of a run's duration."""
+    """A division of a run's duration into equal intervals."""
 
     width_s: float
     count: int
@@ -52,7 +52,7 @@ def cut(duration_s: float) -> Bins:
 
 
 def rates(operations: Iterable[Operation], bins: Bins) -> dict[str, list[float]]:
-    """Return successful operations per second by kind, and all others under "not ok".
+    """Return successful operations per second by kind, and unsuccessful ones under "not ok".
 
     Crashes are not requests, and do not count.
     """
@@ -71,9 +71,9 @@ class Latencies:
     """The latencies of successful operations."""
 
     p50_ms: dict[str, list[float | None]]
-    """By kind and bin. None where no operation completed."""
+    """The median latency by kind and bin, or None where no operation completed."""
     p99_ms: list[float | None]
-    """By bin, across all kinds."""
+    """The 99th percentile latency by bin, across all kinds."""
     heat: list[list[int]]
     """The number of operations by bin and `latency_row`."""
     not_ok: list[int]
@@ -81,7 +81,7 @@ class Latencies:
 
 
 def latency_row(latency_ms: float) -> int:
-    """Return the row of a latency: from 0 for the shortest to `LATENCY_ROWS` - 1."""
+    """Return the heat map row of a latency, from 0 (shortest) to `LATENCY_ROWS` - 1."""
     fraction = log10(max(latency_ms, LATENCY_MIN_MS) / LATENCY_MIN_MS) / LATENCY_DECADES
     return min(LATENCY_ROWS - 1, int(fraction * LATENCY_ROWS))
 

@@ -1,6 +1,6 @@
 """Explains an anomaly through its events: the sends, the polls, and the missing records.
 
-The checker names the events that prove an anomaly. A story adds related ones: the sends of the
+The checker names the events that prove an anomaly. A story adds related events: the sends of the
 affected records, and later polls of the same key.
 """
 
@@ -23,7 +23,7 @@ SENDERS_MAX: Final = 6
 LATER_POLLS_MAX: Final = 3
 STEPS_MAX: Final = 16
 WINDOW_MARGIN_S: Final = 0.05
-"""The time before and after a story that its message diagram shows."""
+"""The extra time that a message diagram shows before and after a story."""
 
 WINDOW_S_MAX: Final = 2.0
 
@@ -49,7 +49,7 @@ MEANINGS: Final = {
     "int-nonmonotonic-send": "Two sends of one transaction took effect in reverse order.",
     "nonmonotonic-send": "A client's later send got a lower offset than its earlier one.",
 }
-"""The meaning of each anomaly; all cycles share the text `CYCLE_MEANING`."""
+"""The explanation of each anomaly. All cycle anomalies share `CYCLE_MEANING`."""
 
 CYCLE_MEANING: Final = (
     "Operations depend on each other in a cycle: each one observed or followed the previous "
@@ -79,7 +79,7 @@ class Story:
 
     anomaly: Anomaly
     steps: list[Step]
-    """In chronological order."""
+    """The steps, in chronological order."""
     left_out: int
     """The number of further events that are not shown."""
     missing: str
@@ -87,7 +87,7 @@ class Story:
 
     @property
     def window_s(self) -> tuple[float, float]:
-        """The period that its message diagram initially shows."""
+        """The time range that the story's message diagram shows initially."""
         last_s = self.steps[-1].event.time / 1e9 if self.steps else 0.0
         first_s = min((step.event.time for step in self.steps), default=0) / 1e9
         first_s = max(first_s, last_s - WINDOW_S_MAX)
@@ -142,7 +142,7 @@ class StoryBuilder:
                 yield sender
 
     def _later_polls(self, anomaly: Anomaly) -> Iterator[Operation]:
-        """Yield later polls that returned records beyond the lost one."""
+        """Yield later polls that returned records beyond the lost record."""
         sent_ns = max((op.completion.time for op in self._senders(anomaly)), default=0)
         lowest = min(anomaly.offsets, default=0)
         count = 0
@@ -227,5 +227,5 @@ def _missing(anomaly: Anomaly) -> str:
 
 
 def meaning(name: str) -> str:
-    """Return what an anomaly of that name means."""
+    """Return the explanation of the named anomaly."""
     return MEANINGS.get(name, CYCLE_MEANING)
