@@ -8,7 +8,7 @@ from tidings.client.errors import BrokerRefused
 from tidings.services.visitors import Visitor, visitor
 
 IDLE_MAX = 4
-"""The maximum number of idle clusters in the pool."""
+"""The maximum number of idle cluster clients in the pool."""
 
 Reach = Callable[[Visitor], Awaitable[Cluster]]
 """Connects to the cluster with a visitor's permissions."""
@@ -23,7 +23,7 @@ class ConnectionPool:
 
     @asynccontextmanager
     async def cluster(self) -> AsyncIterator[Cluster]:
-        """Lend a cluster to one request for its exclusive use.
+        """Check out a cluster client for the exclusive use of one request.
 
         Raises:
             Unavailable: No broker can be reached.

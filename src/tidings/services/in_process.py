@@ -26,8 +26,9 @@ _SIZE_BYTES = 4
 async def reach_inside(broker: Broker, listeners: Sequence[Listening], who: Visitor) -> Cluster:
     """Return a cluster client that acts with a visitor's permissions.
 
-    This broker authorizes and handles every request. Only a change to a group with a different
-    coordinator is also sent to that coordinator, which sees this broker's address.
+    This broker authorizes and handles every request. A request that changes a group coordinated by
+    another broker is also sent to that coordinator, which sees this broker's address. Nothing else
+    is forwarded.
 
     Raises:
         Unavailable: The broker cannot answer, or the visitor's user was deleted.

@@ -1,4 +1,4 @@
-"""The sender of an HTTP request, and state that is kept separately for each sender."""
+"""Identifies the sender of an HTTP request (the visitor), and keeps per-visitor state."""
 
 from collections.abc import Callable
 from contextvars import ContextVar
@@ -21,7 +21,7 @@ class Visitor(NamedTuple):
     host: str = ""
     """The IP address, or empty if all addresses have the same permissions."""
     user: User | None = None
-    """None if the service has no logins."""
+    """The logged-in user, or None if the service does not require logins."""
 
 
 _ANONYMOUS = Visitor()

@@ -6,9 +6,9 @@
 - `topics`, `records`, `groups`, `transactions`, `brokers`, `acls`, `users`, `quotas`, `tables` and
   `sql` have the request handlers. `schemas` forwards requests to a schema registry. `configs` has
   helpers for topic and broker configs.
-- `record_views` formats the records that a search selects, `content` their keys and values, and
-  `schema_decoding` decodes those that have a schema.
-- `producer` sends one record, and `upload` the rows of a file.
+- `record_views` formats the records that a search selects, and `content` renders their keys and
+  values. `schema_decoding` decodes keys and values that have a schema.
+- `producer` sends one record, and `upload` sends the rows of a file.
 - `cache` caches slow results, and `lag_history` samples consumer lag while the console is open.
 - `middleware` adds security headers, and `responses` has helpers for requests and responses.
 - `page` has the static files, and `files` serves them.

@@ -44,10 +44,10 @@ _OPERATIONS = {
 
 
 class Rule(msgspec.Struct, forbid_unknown_fields=True):
-    """ACLs that differ only in their operation."""
+    """A group of ACLs that differ only in their operation."""
 
     principal: str
-    """The prefix `User:` is optional."""
+    """The principal. The prefix `User:` is optional."""
     operations: list[str]
     resource: str
     name: str = CLUSTER_NAME
@@ -84,7 +84,7 @@ def routes(pool: ConnectionPool) -> list[Route]:
         return Json({}, 201)
 
     async def remove(request: Request) -> Response:
-        """Remove exactly the ACLs of a rule."""
+        """Remove the ACLs that make up a rule, and no others."""
         acls = list(_acls_of(await body_of(request, Rule)))
         async with pool.cluster() as cluster:
             for acl in acls:

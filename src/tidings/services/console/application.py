@@ -45,9 +45,10 @@ def console_application(
     registry: ASGIApp | None = None,
     table_of: tables.TableOf | None = None,
 ) -> Starlette:
-    """Return the console for the cluster that `reach` connects to, displayed as `address`.
+    """Return the console application for the cluster that `reach` connects to.
 
-    With `knows_visitors`, permissions are per visitor. Otherwise, all share those of `reach`.
+    `address` is the cluster address to display. If `knows_visitors` is true, each visitor has their
+    own permissions. Otherwise, all visitors share the permissions of `reach`.
     """
     pool = ConnectionPool(reach)
     history = LagHistory(pool)

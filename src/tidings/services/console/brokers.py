@@ -1,4 +1,4 @@
-"""Broker configs, and the broker and store activity that Tidings metrics report."""
+"""Handlers for broker configs, and for broker and store activity from Tidings metrics."""
 
 import asyncio
 from functools import partial
@@ -39,7 +39,7 @@ class _Size(NamedTuple):
     """The total size of all records."""
 
     all_bytes: int | None
-    """None if the visitor may not see it."""
+    """The size in bytes, or None if the visitor is not authorized to see it."""
 
 
 class Activity:
@@ -147,7 +147,7 @@ async def _size(cluster: Cluster) -> _Size:
 
 
 async def _from_metrics(activity: Activity) -> dict[str, object]:
-    """Return the data shown by `tidings top` and `tidings cluster`, or why it is unavailable."""
+    """Return the data that `tidings top` and `tidings cluster` show, or why it is unavailable."""
     if activity.url is None:
         return {"metrics": None}
     result: dict[str, object] = {"metrics": without_password(activity.url)}

@@ -1,15 +1,17 @@
-"""Caches slow results, for a time that is proportional to their cost."""
+"""Caches expensive results for a time proportional to their computation time."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Generic, TypeVar
 
 KEPT_S = 2.0
-"""The minimum lifetime of a value."""
+"""The minimum lifetime of a cached value."""
 
 KEPT_TIMES = 20
-"""The lifetime as a multiple of the computation time. This limits an open page to about 5% of a
-core."""
+"""A value's lifetime as a multiple of its computation time.
+
+This limits an open page to about 5% of a core.
+"""
 
 T = TypeVar("T")
 

@@ -8,13 +8,13 @@ from tidings.client.search import is_json, unescape
 from tidings.services.console.schema_decoding import Registered
 
 PREVIEW_CHARACTERS = 2000
-"""The maximum length of a key or value in a list."""
+"""The maximum length of a key or value in the record list."""
 
 WHOLE_CHARACTERS = 1024 * 1024
 """The maximum length in the detail view. The full value can be downloaded."""
 
 _BINARY = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
-"""Characters that do not occur in text."""
+"""Matches characters that indicate binary data rather than text."""
 
 
 class Content(NamedTuple):

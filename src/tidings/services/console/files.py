@@ -59,5 +59,5 @@ def _version() -> str:
 
 @lru_cache(maxsize=1)
 def _digest(files: tuple[tuple[Path, int], ...]) -> str:
-    """Return a hash of the files' contents. The modification times are the cache key."""
+    """Return a hash of the files' contents. Their modification times serve as the cache key."""
     return sha256(b"".join(file.read_bytes() for file, _ in files)).hexdigest()[:12]

@@ -40,14 +40,17 @@ class Move(msgspec.Struct, forbid_unknown_fields=True):
     value: int = 0
     """A timestamp in milliseconds since the epoch, an offset, or a number of records."""
     topic: str | None = None
-    """None selects all topics with committed offsets."""
+    """The topic to reset, or None for all topics with committed offsets."""
     partition: int | None = None
     is_try: bool = True
-    """Return the new offsets without committing them."""
+    """Dry run: return the new offsets without committing them."""
 
 
 def routes(pool: ConnectionPool, history: LagHistory) -> list[Route]:
-    """Return the routes of this module. `id` is a query parameter, as it may hold any character."""
+    """Return the routes of this module.
+
+    The group id is passed in the query parameter `id`, since it may contain any character.
+    """
     figures = PerVisitor(TimedCache[list[Row]])
 
     async def listed(request: Request) -> Response:
@@ -159,7 +162,7 @@ async def _rows(cluster: Cluster, groups: Sequence[ListedGroup]) -> list[Row]:
 
 
 def _lag(offsets: Sequence[GroupOffset]) -> dict[str, int]:
-    """Return a group's total lag, and how far its offsets exceed the partition end offsets."""
+    """Return a group's total lag, and the total by which its offsets exceed the end offsets."""
     return {
         "lag": sum(offset.lag for offset in offsets),
         "beyond_end": sum(offset.beyond_end for offset in offsets),

@@ -48,7 +48,7 @@ class Pace(NamedTuple):
 
     per_s: float
     caught_up_s: float | None
-    """The time to catch up at this rate, or None if the lag is not shrinking."""
+    """The estimated time to catch up at this rate, or None if the lag is not shrinking."""
 
 
 class Recording:
@@ -103,7 +103,7 @@ class Recording:
 
 
 _Seen = tuple[Visitor, str]
-"""A visitor and a group. Visitors may have access to different subsets of the group's topics."""
+"""A (visitor, group) key, since visitors may have access to different topics of a group."""
 
 
 class LagHistory:
@@ -118,7 +118,7 @@ class LagHistory:
         self._visit: tuple[float, Visitor] | None = None
 
     def visited(self) -> None:
-        """Start sampling all groups, up to the limit, since the visitor may open any of them."""
+        """Start sampling all groups, up to the limit, in case the visitor opens one of them."""
         self._visit = asyncio.get_running_loop().time(), visitor.get()
 
     def look(self, group: str, offsets: Sequence[GroupOffset]) -> Recording:

@@ -18,10 +18,10 @@ _HEADERS = {
 
 
 class RequestContext:
-    """Records the sender of a request, and keeps other sites from embedding responses."""
+    """Middleware that records each request's sender and stops other sites embedding responses."""
 
     def __init__(self, application: ASGIApp, *, knows_visitors: bool) -> None:
-        """Without `knows_visitors`, all visitors have the same permissions."""
+        """If `knows_visitors` is false, all visitors have the same permissions."""
         self._application = application
         self._knows_visitors = knows_visitors
 

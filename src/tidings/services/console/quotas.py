@@ -16,7 +16,7 @@ class QuotaChange(msgspec.Struct, forbid_unknown_fields=True):
     """New limits for a set of clients. Null removes a limit."""
 
     clients: dict[str, str | None]
-    """See `client.Clients`."""
+    """The clients to which the limits apply; see `client.Clients`."""
     limits: dict[str, str | None]
     """Numeric limits by quota name. Byte rates may have units, such as `10MiB`."""
 

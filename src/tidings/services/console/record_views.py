@@ -1,4 +1,4 @@
-"""Formats the records that a filter selects, for the page or for a download."""
+"""Formats the records that match a filter, for the web page or for download."""
 
 from collections.abc import Callable
 from functools import partial
@@ -63,7 +63,7 @@ def for_page(
 
 
 def for_file(record: ConsumedRecord, schemas: Schemas) -> bytes:
-    """Return a record as the line that `tidings consume --json --decode` prints."""
+    """Format a record as a line of `tidings consume --json --decode` output."""
 
     def decoded(part: str, data: bytes | None) -> object:
         registered = schemas.decode(

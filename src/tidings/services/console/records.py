@@ -42,7 +42,7 @@ LOOK_S = 5.0
 """The time after which a search request stops and returns its resume position."""
 
 LIVE_STEP_MAX = 50
-"""The maximum number of records per live view update. The rest are only counted."""
+"""The maximum number of records per live view update. Additional records are only counted."""
 
 LIVE_PAUSE_S = 0.25
 """The pause between live view updates."""
@@ -195,7 +195,7 @@ async def _file(pool: ConnectionPool, schemas: Schemas, request: Request) -> Asy
 def _filter(
     schemas: Schemas, request: Request, render: Callable[[ConsumedRecord, Schemas], T]
 ) -> View[T]:
-    """Build a request's record filter, which is the same as in `tidings consume`."""
+    """Build the record filter for a request. It works like the filter of `tidings consume`."""
     text = request.query_params.get("filter", "")
     now_ms = SystemClock().now_ms()
     selection = RecordFilter(
@@ -222,7 +222,7 @@ def _time_zone(request: Request) -> tzinfo:
 
 
 async def _leaders(cluster: Cluster, request: Request) -> Mapping[int, int]:
-    """Return the leaders of the requested partitions: all, or one."""
+    """Return the leader of the requested partition, or of all partitions if none is specified."""
     partition = number_of(request, "partition")
     return await cluster.leaders(request.path_params["topic"], partition=partition)
 

@@ -42,7 +42,7 @@ class Json(Response):
 
 
 FAILURES = (BrokerRefused, TidingsError, HTTPException, ExceptionGroup, ClientDisconnect)
-"""The errors that `failure` explains."""
+"""The exception types that `failure` converts to an HTTP status and message."""
 
 
 async def body_of(request: Request, kind: type[T]) -> T:

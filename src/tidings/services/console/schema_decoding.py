@@ -22,7 +22,7 @@ class Registered(NamedTuple):
 
 
 class Schemas:
-    """The registered schemas. A visitor sees either all of them or none."""
+    """The registered schemas. A visitor has access either to all schemas or to none."""
 
     def __init__(self) -> None:
         self.registered = RegisteredSchemas()
@@ -57,7 +57,10 @@ class Schemas:
         return Registered(decoded.text, name, decoded.schema.subject, decoded.schema.version)
 
     def latest(self, subject: str) -> dict[str, object] | None:
-        """Return a subject's latest schema, or None if it or the `registry` extra is missing."""
+        """Return a subject's latest schema, or None if there is none.
+
+        Also returns None if the `registry` extra is not installed.
+        """
         version = self.registered.version(subject) if extras.REGISTRY.is_installed() else None
         if version is None:
             return None

@@ -10,7 +10,7 @@ from tidings.services.console.responses import Json
 from tidings.services.visitors import Visitor, visitor
 
 TableOf = Callable[[Visitor, str], Awaitable[object]]
-"""Returns the table status of a topic for a visitor, or None if there is none."""
+"""Returns a topic's table status for a visitor, or None if no status is available."""
 
 
 def routes(table_of: TableOf | None) -> list[Route]:

@@ -42,7 +42,7 @@ class NewTopic(msgspec.Struct, forbid_unknown_fields=True):
     partitions: int = BROKER_DEFAULT
     replicas: int = BROKER_DEFAULT
     configs: dict[str, str] = {}
-    """Values may have units, such as `7d`."""
+    """The topic configs. Values may have units, such as `7d`."""
     is_try: bool = False
     """Only validate the request."""
 
@@ -62,7 +62,7 @@ class TopicFigures(msgspec.Struct):
     records: int
     per_s: float
     size_bytes: int | None
-    """None if the visitor may not see it."""
+    """The size in bytes, or None if the visitor is not authorized to see it."""
     is_internal: bool
 
 
@@ -84,7 +84,7 @@ def routes(pool: ConnectionPool) -> list[Route]:
             return Json(await _listed(cluster, caches.own(), request))
 
     async def create(request: Request) -> Response:
-        """Create a topic. With `is_try`, only validate it and return the error, if any."""
+        """Create a topic. With `is_try`, only validate the request and return the error, if any."""
         body = await body_of(request, NewTopic)
         try:
             async with pool.cluster() as cluster:
@@ -129,7 +129,10 @@ def routes(pool: ConnectionPool) -> list[Route]:
         return Json({})
 
     async def empty(request: Request) -> Response:
-        """Delete all records, or those before the first record at or after a time."""
+        """Delete all records, or only the records that precede the time `before`.
+
+        Each partition is truncated up to its first record at or after that time.
+        """
         topic, time_ms = request.path_params["topic"], number_of(request, "before")
         async with pool.cluster() as cluster:
             await _check_id(cluster, request)
@@ -178,7 +181,7 @@ async def _check_id(cluster: Cluster, request: Request) -> None:
 
 
 async def _places(cluster: Cluster, topic: str, time_ms: int) -> dict[int, int]:
-    """Return the first offset of each partition at or after a time."""
+    """Return each partition's first offset with a timestamp at or after `time_ms`."""
     leaders = await cluster.leaders(topic)
     # The order matters: records that arrive between the two calls are newer than the requested
     # time.
@@ -225,7 +228,7 @@ class _Measured(NamedTuple):
     starts: Mapping[Place, int]
     ends: Mapping[Place, int]
     sizes: Mapping[Place, int] | None
-    """None if the visitor may not see them."""
+    """The partition sizes, or None if the visitor is not authorized to see them."""
     records: Mapping[Place, int]
 
 

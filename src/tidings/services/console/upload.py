@@ -76,7 +76,7 @@ def routes(pool: ConnectionPool) -> list[Route]:
 
 
 class _Upload:
-    """An uploaded file with its options. Its methods block, and raise InvalidRequest."""
+    """An uploaded file and its options. The methods are blocking and may raise InvalidRequest."""
 
     def __init__(self, request: Request, data: bytes, schemas: Schemas) -> None:
         query = request.query_params

@@ -1,6 +1,7 @@
 """The addresses (URLs) at which readers find table files.
 
-Every file is a blob named `table/<origin>/<number>`, and its address ends with that name:
+Every file is a blob named `table/<origin>/<number>`, where the origin identifies a reserved range
+of file names. A file's address ends with its name:
 
     s3://tidings/<topic id>/table/<origin>/<number>.avro      only the broker serves this bucket
     s3://<bucket>/<path>/table/<origin>/<number>.avro         the blob itself, in an S3 store
@@ -17,7 +18,7 @@ from uuid import NAMESPACE_URL, uuid5
 from tidings.core.table_documents import EXTENSION, FOLDER, file_name
 
 BROKER_ONLY = "s3://tidings/", EXTENSION
-"""The address prefix and suffix used when the blobs are not in S3."""
+"""The address prefix and suffix to use when the blobs are not stored in S3."""
 
 _FOLDER = FOLDER.rstrip("/")
 _NAME = re.compile(r"table/[0-9a-z]+/[0-9]+(?!.*table/)")
@@ -59,18 +60,21 @@ class Addresses(NamedTuple):
 
 
 def name_in(address: str) -> str:
-    """Return the file name in an address, regardless of which store the file was written to."""
+    """Extract the file name from an address, regardless of which store it points to."""
     name = _NAME.search(address)
     assert name is not None, f"{address} is not a table file"
     return name[0]
 
 
 def requested_file(path: str) -> tuple[str, str] | None:
-    """Return the origin and the name of the file that a reader requests, or None."""
+    """Parse a request path into the file's origin and name. Return None if it does not match."""
     file = _PATH.fullmatch(path)
     return None if file is None else (file[1], file_name(file[1], int(file[2])))
 
 
 def origin_tag(topic_id: bytes) -> str:
-    """Return the prefix of the origins that are reserved for a topic's table."""
+    """Return the tag that prefixes every origin reserved for a topic's table.
+
+    The tag is derived from the topic id.
+    """
     return f"{zlib.crc32(topic_id):08x}"

@@ -35,7 +35,7 @@ CHECK_INTERVAL_S = 600.0
 """The interval between cleanup rounds."""
 
 STEP_MS = 60 * 60 * 1000
-"""The time that files spend in each state."""
+"""The time that files spend in each cleanup state."""
 
 DOCUMENTS_MAX = 500
 """The maximum number of documents saved at once."""
@@ -44,7 +44,7 @@ DELETED_MAX = 10_000
 """The maximum number of files deleted per table and round. Table writes pause during a round."""
 
 FALLBACK_ROUNDS = 6
-"""Every Nth round covers all tables, because their preferred brokers may have tables disabled."""
+"""Every Nth round covers all tables, in case a preferred broker has table writing disabled."""
 
 logger = logging.getLogger(__name__)
 
@@ -61,7 +61,7 @@ class Cleaner:
         self._rounds = 0
 
     async def look(self, is_preferred: Callable[[str], bool]) -> bool:
-        """Run a round if one is due, and return whether it ran."""
+        """Run a cleanup round if one is due, and return whether it ran."""
         now_s = asyncio.get_running_loop().time()
         if now_s < self._next_s or not self._log.state.shared.size_of(RESERVED):
             return False
@@ -142,7 +142,7 @@ class Cleaner:
         return abs(self._clock.now_ms() - since_ms) >= STEP_MS
 
     async def _needed(self, topic: str, topic_id: bytes) -> list[str]:
-        """Return the names of all files that a table needs, or none if its topic was deleted."""
+        """Return the names of all files that a table needs. Empty if the topic was deleted."""
         if not topic:
             return []
         table = await read_newest(self._log, self._blobs, topic, topic_id)
@@ -153,7 +153,10 @@ class Cleaner:
     def _stepped(
         self, origin: str, files: ReservedFiles, needed: Mapping[str, None]
     ) -> ReservedFiles | None:
-        """Remove the deleted files from a document, and mark those that are now unneeded."""
+        """Return an updated reservation: deleted files are removed, and newly unneeded ones marked.
+
+        Returns None if no files remain.
+        """
         left = [number for number in files.numbers if number not in files.unneeded]
         unneeded = [number for number in left if file_name(origin, number) not in needed]
         if not left:
@@ -178,9 +181,9 @@ class Cleaner:
 
 
 def _origin(name: str) -> str:
-    """Return the origin in the name of a reservation document."""
+    """Extract the origin from the name of a reservation document."""
     return name.rpartition("/")[2]
 
 
 _Reserved = Mapping[str, tuple[int, ReservedFiles]]
-"""Reservation documents with their versions, by name."""
+"""Maps the name of each reservation document to its version and contents."""

@@ -16,14 +16,14 @@ FETCH_BYTES_MAX = 1024 * 1024
 
 
 class Committed:
-    """The committed records of a topic, from given offsets up to the last stable offsets.
+    """Reads a topic's committed records, from the given offsets to the last stable offsets.
 
     Aborted records and transaction markers are skipped. For each partition, `offsets` holds the
     offset after the last record passed to `take`.
     """
 
     def __init__(self, log: Log, topic: str, offsets: Sequence[int]) -> None:
-        """A partition without an offset starts at its first record."""
+        """A partition that is missing from `offsets` is read from its first record."""
         self._log = log
         self._topic = topic
         topic_state = log.state.topics.get(topic)
@@ -84,7 +84,7 @@ class Committed:
         return []
 
     def take(self, batches: Sequence[StoredBatch]) -> None:
-        """Advance the offsets past a prefix of the batches that `next` returned."""
+        """Advance the offsets past `batches`, which must be a prefix of the result of `next`."""
         for batch in batches:
             self.offsets[batch.partition] = batch.last_offset + 1
 
@@ -96,7 +96,7 @@ class Committed:
     def _committed_of(
         self, name: TopicPartition, offset: int, batches: Sequence[RecordBatch]
     ) -> list[StoredBatch]:
-        """Return the batches before the end offset. Markers and aborted batches have no data."""
+        """Return the batches below the end offset, emptying markers and aborted batches."""
         end = self._ends[name.partition]
         batches = [batch for batch in batches if batch.base_offset < end]
         if not batches:

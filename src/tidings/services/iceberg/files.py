@@ -56,7 +56,7 @@ class Files:
 
     @property
     def may_be_added(self) -> bool:
-        """Whether the stored files can still be committed, because their reservations are open."""
+        """Whether the stored files can still be committed, which requires open reservations."""
         documents = self._log.state.shared.by_name
         return all(
             name in documents and documents[name].version == version
@@ -64,9 +64,10 @@ class Files:
         )
 
     def forget(self) -> None:
-        """Stop tracking earlier files, which were committed or abandoned, before a new change.
+        """Start a new change: stop tracking earlier files, which were committed or abandoned.
 
-        If `cleanup` closed a reservation during a pause, the remaining names are discarded too.
+        If `cleanup` closed a reservation while this writer was paused, the remaining reserved names
+        are discarded too.
         """
         if not self.may_be_added:
             self._versions, self._next = {}, RESERVED_FILES
@@ -97,8 +98,8 @@ class Files:
     async def store(self, files: Mapping[str, bytes], *, frees_space: bool = False) -> None:
         """Store files under the names from the latest call to `names`.
 
-        If the disk is nearly full, files are stored only with `frees_space`, which marks a change
-        that allows other files to be deleted.
+        If the disk is nearly full, files are stored only if `frees_space` is true, meaning that the
+        change allows other files to be deleted.
 
         Raises:
             Unavailable: A file could not be stored, or the disk is nearly full.

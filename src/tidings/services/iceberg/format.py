@@ -7,7 +7,7 @@ import msgspec
 
 
 class TopicInfo(msgspec.Struct, frozen=True, array_like=True):
-    """The topic of a table."""
+    """Describes the topic that a table is built from."""
 
     name: str
     topic_id: bytes
@@ -46,16 +46,16 @@ class Change(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Addition(Protocol):
-    """Rows to be added to a table."""
+    """A pending append: the rows to be added to a table in one commit."""
 
     async def add(self, batches: Sequence[StoredBatch]) -> int:
         """Add records, and return the number of batches accepted.
 
-        If fewer batches are accepted than were given, the addition is full.
+        If fewer batches are accepted than were given, the pending append is full.
         """
 
     async def close(self, names: Names) -> Mapping[str, bytes]:
-        """Return the data files with all rows, by name."""
+        """Write all rows to data files, and return the files by name."""
 
     async def onto(self, base: bytes | None, names: Names, offsets: Sequence[int]) -> Change | None:
         """Return the change that appends these rows to the table metadata `base`.
@@ -79,7 +79,7 @@ class Rebuild(Protocol):
     """A rewrite of all of a table's data files."""
 
     async def next_file(self, names: Names) -> Mapping[str, bytes]:
-        """Rewrite the next data file and return it, keyed by name. Empty when all are done."""
+        """Rewrite the next data file. Return {name: contents}, or an empty mapping when done."""
 
     async def onto(self, base: bytes, names: Names) -> Change | None:
         """Return the change that swaps in the new files, or None if the table has changed."""
@@ -98,7 +98,10 @@ class TableFormat(Protocol):
         """Merge small files, or return None if there are too few."""
 
     async def drop(self, base: bytes, names: Names, before_ms: int) -> Change | None:
-        """Return a change that drops files entirely older than `before_ms`, or None if none are."""
+        """Return a change that drops the files whose records are all older than `before_ms`.
+
+        Returns None if there are no such files.
+        """
 
     async def files_of(self, base: bytes) -> Sequence[str]:
         """Return the names of all files that a table's snapshots reference."""

@@ -1,4 +1,4 @@
-"""How far a table is behind its topic."""
+"""Computes how far a table lags behind its topic."""
 
 from tidings.core.state import State
 from tidings.core.table_documents import TableDocument

@@ -1,8 +1,8 @@
-"""The protocol by which any broker may add a topic's records to its table, at any time.
+"""The commit protocol, which lets any broker add a topic's records to its table at any time.
 
 1. Read the table's document. It holds the current metadata file name and the offsets.
 2. Read committed records starting at these offsets, and store the new files.
-3. Save a document with the new metadata and the new offsets, if its version is unchanged.
+3. Save the document with the new metadata and offsets, provided that its version is unchanged.
 
 A writer that crashes leaves unreferenced files, which `cleanup` deletes. A writer whose save gets
 no response reads the document again.
@@ -58,12 +58,15 @@ class Loaded(NamedTuple):
 
     @property
     def offsets(self) -> Sequence[int] | None:
-        """The offsets; None if there is no table yet."""
+        """The document's offsets, or None if there is no table yet."""
         return None if self.document is None else self.document.offsets
 
 
 def known_table(log: Log, topic: str, topic_id: bytes) -> Known:
-    """Return the locally known table, ignoring one left by a deleted topic of the same name."""
+    """Return the table from this broker's local state.
+
+    A table left over from a deleted topic of the same name is ignored.
+    """
     shared = log.state.shared.by_name.get(table_name(topic))
     if shared is None:
         return Known(None, 0)
@@ -187,7 +190,7 @@ class Table:
         return True
 
     async def _replace(self, table: Loaded, merger: Merger) -> None:
-        """Commit merged files, on top of whatever was added meanwhile."""
+        """Commit merged files, on top of any rows that were appended in the meantime."""
         await self._files.store(merger.files)
         for _ in range(TRIES_MAX):
             if table.document is None or table.base is None:
@@ -201,9 +204,10 @@ class Table:
             table = await self._load()
 
     async def rebuild(self) -> None:
-        """Rewrite all rows with the topic's type hints, then clear its config `table.rebuild`.
+        """Rewrite all rows with the topic's type hints, then clear the `table.rebuild` config.
 
-        The config stays set if another broker changes the table, or the hints change, meanwhile.
+        The config stays set if the hints change or another broker changes the table during the
+        rebuild.
 
         Raises:
             UnknownTopicOrPartition, Unavailable, Indeterminate, Corrupt: See `append`.
@@ -289,7 +293,7 @@ class Table:
 
 
 def changed(document: TableDocument, change: Change) -> TableDocument:
-    """Return a table's document after a change."""
+    """Return a table's document with `change` applied."""
     return replace(
         document,
         metadata=change.metadata,
@@ -301,7 +305,7 @@ def changed(document: TableDocument, change: Change) -> TableDocument:
 
 
 async def _fill(addition: Addition, reading: Committed) -> tuple[bool, bool]:
-    """Add records until the addition is full. Return whether it has rows and whether it is full."""
+    """Add records to `addition` until it is full. Return (has rows, is full)."""
     has_rows = False
     while batches := await reading.next():
         added_count = len(batches)

@@ -1,7 +1,8 @@
-"""Keeps the tables of all topics with `table.enable=true` up to date, on every broker.
+"""Runs on every broker, and keeps the tables of topics with `table.enable=true` up to date.
 
 Any broker can write any table at any time. To avoid duplicate work, each table has a preferred
-broker, as each group has a coordinator. Other brokers take over if the table keeps lagging.
+broker, just as each consumer group has a coordinator. Other brokers take over if the table keeps
+lagging.
 """
 
 import asyncio
@@ -63,7 +64,7 @@ logger = logging.getLogger(__name__)
 
 
 class ClosableFormat(TableFormat, Protocol):
-    """A format that holds resources while it is used."""
+    """A `TableFormat` that holds resources while it is in use."""
 
     async def close(self) -> None:
         """Release the resources. The next call acquires them again."""
@@ -82,7 +83,7 @@ class Writer:
         *,
         rng: random.Random,
     ) -> None:
-        """`is_preferred` says whether this broker should write the table of a topic."""
+        """`is_preferred` returns whether this broker is the preferred writer of a topic's table."""
         self._log = log
         self._blobs = blobs
         self._clock = clock
@@ -121,7 +122,7 @@ class Writer:
             await self._format.close()
 
     async def _tidy(self, tables: list[str]) -> None:
-        """Release the state, files and worker that are no longer needed."""
+        """Drop the state of disabled tables, delete unneeded files, and stop an idle worker."""
         for topic in [
             name
             for name in (*self._tables, *self._without_since_s, *self._rebuild_since_s)
@@ -134,7 +135,7 @@ class Writer:
             await self._format.close()
 
     async def _drop_old(self, tables: list[str]) -> None:
-        """Apply `table.retention`, if it is due."""
+        """Apply `table.retention` if `DROP_INTERVAL_S` has elapsed."""
         if _now_s() < self._next_drop_s:
             return
         self._next_drop_s = _now_s() + DROP_INTERVAL_S
@@ -161,7 +162,7 @@ class Writer:
             by_topic.pop(topic, None)
 
     async def _look(self, topic: str) -> None:
-        """Write a table if it is due."""
+        """Write a table if a write is due."""
         topic_state = self._log.state.topics.get(topic)
         if topic_state is None or self._paused_until_s.get(topic, 0) > _now_s():
             return
@@ -178,7 +179,7 @@ class Writer:
         await self._attempt(topic, self._write(topic, topic_state))
 
     async def _attempt(self, topic: str, work: Awaitable[None]) -> None:
-        """Run an operation on a table, and pause the table if it fails."""
+        """Run an operation on a table. If it fails, pause writes to that table."""
         self._used_s = _now_s()
         try:
             await work

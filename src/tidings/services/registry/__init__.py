@@ -1,4 +1,4 @@
-"""A schema registry backed by the log, with the REST API that common serializers use.
+"""A schema registry backed by the log, serving the REST API that common serializers use.
 
 `service` reads the topic `_schemas` to its end, `routes` calls the handler of a request, and
 `service` appends the records that the handler returns. If another broker appended first, it repeats

@@ -56,7 +56,7 @@ class RequestHandler(Protocol):
 def registry_application(
     find: Callable[[], RequestHandler], rights_of: Callable[[Client], Rights] = lambda _: Rights()
 ) -> ASGIApp:
-    """Return the ASGI application for the registry that `find` returns."""
+    """Return the ASGI application that serves the registry returned by `find`."""
 
     async def application(scope: Scope, receive: Receive, send: Send) -> None:
         http_request = HttpRequest(scope, receive)
@@ -101,7 +101,7 @@ async def _answer(
 
 
 def _header(notes: Sequence[str]) -> str:
-    """Return notes as a quoted header value: ASCII only, and of limited length."""
+    """Format notes as a quoted header value, restricted to ASCII and truncated."""
     text = "; ".join(notes)[:NOTES_MAX].replace("\\", "/").replace('"', "'")
     return "".join(character if " " <= character <= "~" else "?" for character in text)
 

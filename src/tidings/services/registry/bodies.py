@@ -14,7 +14,7 @@ FAULTS_MAX = 10
 """The maximum number of schema problems in an error message."""
 
 LATEST = -1
-"""The version number with which a reference selects the latest version."""
+"""The version number that selects the latest version in a schema reference."""
 
 
 class Body(msgspec.Struct, rename="camel"):
@@ -69,7 +69,7 @@ def parse(registry: Registry, schema: SchemaVersion) -> ParsedSchema:
 
 
 def check_new(parsed: ParsedSchema) -> None:
-    """Reject a schema with defects that are tolerated only on import."""
+    """Reject a schema that has defects which are tolerated only in import mode."""
     faults = parsed.faults()
     if faults:
         raise Refused(42201, f"Invalid schema: {'; '.join(faults[:FAULTS_MAX])}")

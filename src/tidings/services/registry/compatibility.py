@@ -17,7 +17,7 @@ AT_ONCE = 100
 
 
 def check_all(registry: Registry, request: Request, subject: str) -> Reply:
-    """Return whether a schema could be registered."""
+    """Check a schema against its subject's versions, as registering it would."""
     return _check(registry, request, subject, None)
 
 
@@ -65,7 +65,7 @@ def compare(
     parsed: ParsedSchema,
     others: Sequence[SchemaVersion] | None = None,
 ) -> Findings:
-    """Compare a schema with the given versions, by default those that its level requires."""
+    """Compare a schema with `others`, or with the versions required by the compatibility level."""
     level = registry.level(new.subject)
     if not (level.reads_old or level.is_read):
         return Findings([], [])

@@ -1,4 +1,4 @@
-"""Rewrites URLs with a context prefix, which clients use instead of qualifying each subject.
+"""Rewrites URLs that have a context prefix, an alternative to qualifying each subject name.
 
 /contexts/.test/subjects/orders/versions   is   /subjects/:.test:orders/versions
 """

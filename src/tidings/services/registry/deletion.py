@@ -71,7 +71,7 @@ def delete_version(registry: Registry, request: Request, subject: str, version: 
 def _without(
     registry: Registry, subject: str, versions: Sequence[SchemaVersion]
 ) -> dict[Key, Json]:
-    """Return tombstones for versions, and for the subject's settings if no version remains."""
+    """Return tombstones for `versions`, and for the subject's settings if no version remains."""
     changes: dict[Key, Json] = {Key(SCHEMA, subject, schema.version): None for schema in versions}
     if len(versions) == len(registry.catalog.subjects[subject]):
         for kind in (CONFIG, MODE):
@@ -83,7 +83,10 @@ def _without(
 def _check_unused(
     registry: Registry, versions: Sequence[SchemaVersion], *, is_permanent: bool
 ) -> None:
-    """Reject deleting referenced versions. `is_permanent` also counts soft-deleted referrers."""
+    """Refuse to delete versions that other schemas reference.
+
+    If `is_permanent` is true, references from soft-deleted schemas count too.
+    """
     leaving = {(schema.subject, schema.version) for schema in versions}
     for version in versions:
         for user in registry.catalog.referring(version.subject, version.version):

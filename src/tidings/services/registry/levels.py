@@ -37,7 +37,7 @@ class _Config(msgspec.Struct, rename="camel", forbid_unknown_fields=True, omit_d
 
 
 def config(registry: Registry, request: Request, subject: str | None = None) -> Reply:
-    """Return the settings of a subject, or the global ones."""
+    """Return a subject's settings, or the global settings."""
     subject = subject or GLOBAL
     configs = registry.catalog.settings[CONFIG]
     if request.flag("defaultToGlobal"):
@@ -69,7 +69,7 @@ def set_config(registry: Registry, request: Request, subject: str | None = None)
 
 
 def delete_config(registry: Registry, _request: Request, subject: str | None = None) -> Reply:
-    """Remove settings, so that the defaults apply again, and return the old ones."""
+    """Remove settings so that the defaults apply again, and return the removed settings."""
     subject = subject or GLOBAL
     registry.check_writable(subject)
     before = registry.catalog.settings[CONFIG].get(subject)
@@ -77,7 +77,7 @@ def delete_config(registry: Registry, _request: Request, subject: str | None = N
 
 
 def _removing(registry: Registry, kind: str, subject: str | None) -> Sequence[Record]:
-    """Return the tombstone for a setting. A missing subject-level setting is an error."""
+    """Return the tombstone that deletes a setting. A missing subject-level setting is an error."""
     if subject in registry.catalog.settings[kind]:
         return registry.catalog.records({Key(kind, subject): None})
     if subject is not None:
@@ -91,7 +91,7 @@ def _told(settings: dict[str, Json]) -> dict[str, Json]:
 
 
 def _named(subject: str | None) -> dict[str, Json]:
-    """Return the subject field of a record's value."""
+    """Return the `subject` field for a record value, or an empty dict for the global scope."""
     return {} if subject is None else {"subject": subject}
 
 
@@ -99,7 +99,7 @@ def _named(subject: str | None) -> dict[str, Json]:
 
 
 def mode(registry: Registry, request: Request, subject: str | None = None) -> Reply:
-    """Return the mode of a subject, or the global one."""
+    """Return a subject's mode, or the global mode."""
     subject = subject or GLOBAL
     modes = registry.catalog.settings[MODE]
     if request.flag("defaultToGlobal"):
@@ -150,7 +150,7 @@ def _clearing(registry: Registry, subject: str | None) -> dict[Key, Json]:
 
 
 def delete_mode(registry: Registry, _request: Request, subject: str | None = None) -> Reply:
-    """Remove a mode, so that the default applies again, and return the old one."""
+    """Remove a mode so that the default applies again, and return the removed mode."""
     subject = subject or GLOBAL
     before = registry.catalog.settings[MODE].get(subject, {})
     return Reply({"mode": before.get("mode", READWRITE)}, _removing(registry, MODE, subject))

@@ -95,7 +95,7 @@ def _shown(request: Request, schemas: list[SchemaVersion]) -> list[SchemaVersion
 
 
 def _with_id(registry: Registry, request: Request, text: str) -> list[SchemaVersion]:
-    """Return the versions that use a schema id, those in the requested subject first."""
+    """Return the versions that use a schema id. Versions of the requested subject come first."""
     if not text.isascii() or not text.isdigit() or len(text) > len(str(VERSION_MAX)):
         raise Refused(404, f"A schema id must be an integer up to {VERSION_MAX}, not {text!r}")
     subject = request.text("subject")

@@ -19,7 +19,7 @@ SCHEMA_BYTES_MAX = 900_000
 
 
 def register(registry: Registry, request: Request, subject: str) -> Reply:
-    """Register a schema as a new version, with a new id unless its content already has one."""
+    """Register a schema as a new version. The id is reused if the content already has one."""
     check_name(subject)
     body = request.read(Body)
     new = schema_of(registry, subject, body)
@@ -90,7 +90,7 @@ def _id_of(registry: Registry, new: SchemaVersion, parsed: ParsedSchema) -> int:
 
 
 def _import(registry: Registry, request: Request, new: SchemaVersion, body: Body) -> Reply:
-    """Register a schema under its id from another registry, without compatibility checks."""
+    """Import a schema with its id from another registry, without compatibility checks."""
     if max(body.id or 0, body.version or 0) > VERSION_MAX:
         raise Refused(42205, f"Ids and versions must not exceed {VERSION_MAX}")
     new = replace(
@@ -160,7 +160,7 @@ def _is_normalized(registry: Registry, request: Request, subject: str) -> bool:
 def _known(
     registry: Registry, schema: SchemaVersion, parsed: ParsedSchema, *, deleted: bool = False
 ) -> SchemaVersion | None:
-    """Return the subject's newest version with the same content, preferring live versions."""
+    """Return the subject's newest version with the same content, preferring non-deleted ones."""
     versions = [
         version
         for version in reversed(registry.catalog.subjects.get(schema.subject, {}).values())

@@ -1,4 +1,4 @@
-"""Clients for other clusters' registries, over HTTP or read-only through the schemas topic."""
+"""Clients for other clusters' registries: over HTTP, or read-only through the schemas topic."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -38,7 +38,10 @@ RESPONSE_BYTES_MAX = 64 * 1024 * 1024
 
 
 def remote_registry(connect: Callable[[], Awaitable[Cluster]], url: str | None) -> ASGIApp:
-    """Return a proxy for the registry at `url`, or else a read-only view of the schemas topic."""
+    """Return a proxy for the registry at `url`.
+
+    If `url` is None, return a read-only registry that is backed by the cluster's schemas topic.
+    """
     registry: RequestHandler = TopicRegistry(connect) if url is None else UrlRegistry(url)
     return registry_application(lambda: registry)
 
@@ -47,7 +50,7 @@ class TopicRegistry:
     """Serves read requests from the topic `_schemas` of a cluster."""
 
     def __init__(self, connect: Callable[[], Awaitable[Cluster]]) -> None:
-        """Read with the client that `connect` returns."""
+        """`connect` returns the cluster client that is used to read the topic."""
         self._connect = connect
         self._topic = SchemaTopic()
         self._registry = Registry(self._topic.catalog)

@@ -18,7 +18,7 @@ class Refused(Exception):
     """An error response."""
 
     def __init__(self, code: int, message: str) -> None:
-        """Refuse a request; the first three digits of the code are the HTTP status."""
+        """The first three digits of `code` are the HTTP status."""
         super().__init__(message)
         self.code = code
 
@@ -33,7 +33,7 @@ class Reply:
     """A reply, sent after its records have been appended to the topic."""
 
     body: Json
-    """A string is sent verbatim, everything else as JSON."""
+    """The response body. A string is sent verbatim, and any other value as JSON."""
     records: Sequence[Record] = ()
     notes: Sequence[str] = ()
     """Warnings to show to the user."""
@@ -49,11 +49,11 @@ class Request:
     query: Mapping[str, Sequence[str]] = field(default_factory=dict)
     body: bytes = b""
     knows_guids: bool = False
-    """Whether the client accepts fields that early registries did not have."""
+    """Whether the client accepts newer response fields, such as GUIDs."""
 
     @property
     def asks_for_id(self) -> bool:
-        """Whether this is a schema lookup by id, as deserializers send it."""
+        """Whether this request looks up a schema by id, as deserializers do."""
         return tuple(self.path[-3:-1]) == ("schemas", "ids")
 
     def flag(self, name: str) -> bool:

@@ -47,7 +47,7 @@ class _Seen(NamedTuple):
     is_whole: bool
     """Whether `end` was the topic's end offset."""
     topic_id: bytes
-    """Empty if there is no topic."""
+    """The topic id, or empty if the topic does not exist."""
     registry: Registry
 
 
@@ -150,7 +150,7 @@ class RegistryService:
     # Reading ------------------------------------------------------------------------------------
 
     async def _catch_up(self) -> "_Seen":
-        """Read the topic to its end, or to an open transaction.
+        """Read the topic to its end, or up to the first open transaction.
 
         Raises:
             Unavailable: A store did not respond, or the topic cannot be used.

@@ -36,12 +36,12 @@ LEVELS = {
 
 READWRITE, READONLY, IMPORT = "READWRITE", "READONLY", "IMPORT"
 READONLY_OVERRIDE = "READONLY_OVERRIDE"
-"""As a context's mode, this also overrides the modes of its subjects."""
+"""A read-only mode that, when set on a context, also overrides the modes of its subjects."""
 
 MODES = (READWRITE, READONLY, READONLY_OVERRIDE, IMPORT)
 
 ALL_CONTEXTS = ":.__GLOBAL:"
-"""The subject whose settings apply to contexts that have none of their own."""
+"""The pseudo-subject whose settings apply to contexts without their own settings."""
 
 
 class Registry:
@@ -54,7 +54,7 @@ class Registry:
         """The id of the Kafka cluster."""
 
     def names(self, subject: str) -> list[str]:
-        """Return the names to try for a subject. An unqualified one may be in any context."""
+        """Return the names to look up for a subject. An unqualified name may be in any context."""
         if subject.startswith(":"):
             return [subject]
         contexts = self.catalog.contexts()
@@ -64,7 +64,7 @@ class Registry:
         ]
 
     def version(self, subject: str, text: str, *, deleted: bool = False) -> SchemaVersion:
-        """Return the requested version of a subject. `deleted` includes soft-deleted ones.
+        """Return the requested version of a subject. With `deleted`, soft-deleted versions count.
 
         Raises:
             Refused: The subject or version does not exist.
@@ -127,7 +127,7 @@ class Registry:
         return READONLY if mode == READONLY_OVERRIDE else mode
 
     def check_writable(self, subject: str | None) -> None:
-        """Refuse to change a read-only subject."""
+        """Raise Refused if the subject is read-only."""
         if self.mode(subject) == READONLY:
             raise not_in_mode(subject, "is in read-only mode")
 

@@ -43,7 +43,7 @@ class BrokerRegistry:
 def registry_part(
     registry: BrokerRegistry, host: str, port: int, *, option: str, takes_any_port: bool
 ) -> WebPart:
-    """Return the `WebPart` with which a broker serves the registry."""
+    """Return the `WebPart` that serves the registry on a broker."""
     return WebPart(
         NAME,
         host,

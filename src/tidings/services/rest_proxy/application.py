@@ -25,7 +25,7 @@ _FAILURES = (Failure, HTTPException, TidingsError, BrokerRefused, ExceptionGroup
 
 
 def proxy_application(reach: Reach, registry: ASGIApp | None, rng: Random) -> Starlette:
-    """Return the proxy for the cluster that `reach` connects to, with its schema registry."""
+    """Return the proxy application for the cluster that `reach` connects to, using `registry`."""
     pool = ConnectionPool(reach)
     consumers = Consumers(reach, rng)
     schemas = ProxySchemas(registry)

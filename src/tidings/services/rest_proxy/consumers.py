@@ -25,11 +25,14 @@ INSTANCE = "/consumers/{group}/instances/{instance}"
 """The URL path of an instance."""
 
 SHARED_INSTANCES = 1000
-"""The size of the shared pool, in which any owner may create instances."""
+"""The number of instances in the shared pool, which is available to every owner."""
 
 RESERVED_INSTANCES = 1000
 RESERVED_PER_OWNER = 10
-"""Owners with fewer instances than this may use the reserve, so no owner can lock out the rest."""
+"""Once the shared pool is full, only owners with fewer instances than this can create more.
+
+They use the reserved instances, so that one owner cannot lock out the others.
+"""
 
 IDLE_S_MAX = 300.0
 """An instance is deleted after this long without a request."""
@@ -221,7 +224,7 @@ class Consumers:
         """Return the instance that the request path identifies.
 
         Raises:
-            Failure: It does not exist, or belongs to someone else.
+            Failure: The instance does not exist, or belongs to another visitor.
         """
         instance = self._instances.get(_key_of(request))
         if instance is None:

@@ -17,7 +17,7 @@ SCHEMA_TYPES: dict[str, str] = {"avro": "AVRO", "jsonschema": "JSON", "protobuf"
 """The schema registry's names for the formats that have schemas."""
 
 NULL = msgspec.Raw(b"null")
-"""A field that is null or missing."""
+"""The value of a null or missing field."""
 
 _GENERIC = (
     "application/vnd.kafka.v2+json",
@@ -32,7 +32,7 @@ _SPECIFIC = re.compile(r"application/vnd\.kafka\.([a-z]+)(?:\.v2)?\+json")
 
 
 def format_of(content_type: str) -> Format:
-    """Return the format that a Content-Type names. Generic types stand for `binary`.
+    """Return the format specified by a Content-Type. Generic media types mean `binary`.
 
     Raises:
         Failure: The type is not supported.
@@ -49,7 +49,7 @@ def format_of(content_type: str) -> Format:
 
 
 def accepted_format(accept: str) -> Format:
-    """Return the first format that an Accept header names, or else `binary`.
+    """Return the first embedded format in an Accept header, or `binary` if there is none.
 
     Raises:
         Failure: The header accepts no supported format.

@@ -22,7 +22,7 @@ from tidings.types import Json
 PLAIN = "application/vnd.kafka.v2+json"
 
 BODY_BYTES_MAX = 2 * 1024 * 1024
-"""The limit for requests without records, which are decoded in one call on the event loop."""
+"""The body size limit for requests without records, which are decoded on the event loop at once."""
 
 T = TypeVar("T")
 
@@ -59,7 +59,7 @@ class Failure(Exception):
     """An error response."""
 
     def __init__(self, code: int, text: str) -> None:
-        """`code` is an HTTP status, or an API error code that starts with the status."""
+        """`code` is an HTTP status, or an API error code that begins with the HTTP status."""
         self.code = code
         self.text = text
         super().__init__(text)
@@ -81,7 +81,7 @@ def no_content() -> Response:
 
 
 async def body_of(request: Request, kind: type[T]) -> T:
-    """Parse the body of a request. An empty body stands for `{}`.
+    """Parse the body of a request. An empty body is treated as `{}`.
 
     Raises:
         Failure: The body is invalid or too large.
@@ -93,7 +93,7 @@ async def body_of(request: Request, kind: type[T]) -> T:
 
 
 def decode_body(body: bytes, kind: type[T]) -> T:
-    """Decode JSON, or raise Failure. An empty body stands for `{}`."""
+    """Decode JSON, or raise Failure. An empty body is treated as `{}`."""
     try:
         return msgspec.json.decode(body.strip() or b"{}", type=kind)
     except (ValueError, RecursionError) as error:

@@ -185,7 +185,7 @@ def _places(partitions: Sequence[Partition]) -> list[Place]:
 def _by_place(items: Iterable[_P]) -> dict[Place, _P]:
     """Index items by partition. A partition may repeat only with ascending offsets.
 
-    Some clients list every record that they received in a commit. The last entry wins.
+    In a commit, some clients list every record that they received. The last entry wins.
     """
     by_place: dict[Place, _P] = {}
     for item in items:

@@ -1,4 +1,4 @@
-"""The body of a produce request, and its decoding in slices.
+"""Decodes the body of a produce request incrementally, in slices.
 
 The JSON decoder holds the GIL, so decoding 16 MiB in one call would stop the broker's event loop
 even from a thread.
@@ -14,12 +14,12 @@ from tidings.services.rest_proxy.formats import NULL
 from tidings.services.rest_proxy.messages import Failure, PartitionNumber, decode_body
 
 SLICE_BYTES = 64 * 1024
-"""A slice ends with the first record that reaches this size."""
+"""The target slice size. A slice ends at the first record boundary at or after this size."""
 
 _TOKEN = re.compile(
     rb'(?:[^"\[\]{}]{1,4096}+|"(?:[^"\\]++|\\.)*+"){0,64}+(?:([\[{])|([\]}])(\s*+,)?)?', re.DOTALL
 )
-"""Skips a bounded amount of JSON, up to an opening bracket or a closing one with its comma."""
+"""Matches a bounded amount of JSON through the next bracket, plus a comma after a closing one."""
 
 _OPENING, _CLOSING, _COMMA = 1, 2, 3
 _ARRAY_DEPTH = 2
@@ -62,7 +62,10 @@ def decode_records(body: bytes) -> NewRecords:
 
 
 def _slices(body: bytes) -> Iterator[tuple[int, int]]:
-    """Yield consecutive ranges of records, each ending with a comma. The last records remain."""
+    """Yield the byte ranges of consecutive slices of records, each ending with a comma.
+
+    The records after the last slice are left to the caller.
+    """
     depth, position, start = 0, 0, None
     while (token := _TOKEN.match(body, position)) and token.end() > position:
         position = token.end()
@@ -81,7 +84,7 @@ def _slices(body: bytes) -> Iterator[tuple[int, int]]:
 
 
 def _decode(document: bytes, first_index: int) -> NewRecords:
-    """Decode a part of a request. Errors name a record by its index in the whole request."""
+    """Decode part of a request. Error messages give a record's index in the whole request."""
     try:
         return decode_body(document, NewRecords)
     except Failure as failure:

@@ -128,7 +128,7 @@ def _serialize(
 
 
 def _results(outcomes: Sequence[Outcome]) -> msgspec.Raw:
-    """Return the outcomes as JSON. If nothing was stored, raise the error for the whole request."""
+    """Return the outcomes as JSON. If every record failed, raise an error for the request."""
     failure = first_failure(outcomes)
     if failure is not None and all(outcome.error is not None for outcome in outcomes):
         unknown = (o.error for o in outcomes if isinstance(o.error, Indeterminate))
@@ -142,7 +142,7 @@ def _results(outcomes: Sequence[Outcome]) -> msgspec.Raw:
 
 
 def _clear(*lists: list[Any]) -> None:
-    """Free the items of long lists gradually. Freeing all at once would hold the GIL."""
+    """Clear long lists gradually, since freeing all items at once would hold the GIL too long."""
     for items in lists:
         while items:
             del items[-_CLEAR_STEP:]

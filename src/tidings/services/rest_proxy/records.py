@@ -105,7 +105,10 @@ class _Handlers:
         return _response(form, await self.convert(form, poll.records))
 
     async def convert(self, form: Format, records: Sequence[Read]) -> list[bytes]:
-        """Convert records to JSON, stopping at the first failure. Raise if none was converted."""
+        """Convert records to JSON, stopping at the first failure.
+
+        Raises Failure if the first record cannot be converted.
+        """
         documents: list[bytes] = []
         try:
             for read in records:

@@ -38,7 +38,7 @@ class Serializer(NamedTuple):
 
 
 class ProxySchemas:
-    """Serializes and deserializes with schemas. Without a registry, both fail."""
+    """Serializes and deserializes with registered schemas. Both fail if there is no registry."""
 
     def __init__(self, registry: ASGIApp | None) -> None:
         """Use the registry that runs on the same broker as the proxy."""
@@ -54,7 +54,9 @@ class ProxySchemas:
         text: str | None,
         schema_id: int | None,
     ) -> Serializer | None:
-        """Return the serializer for a schema or id, if either is given. Registers new schemas.
+        """Return the serializer for a schema or schema id, or None if neither is given.
+
+        A new schema is registered first.
 
         Raises:
             Failure: The schema is invalid, unknown, or in a different format.

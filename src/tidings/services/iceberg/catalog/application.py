@@ -33,7 +33,7 @@ logger = logging.getLogger(__name__)
 def catalog_application(
     broker: Broker, prefix: str, suffix: str, *, direct: Mapping[str, str] | None = None
 ) -> Starlette:
-    """Return a broker's catalog. A file's address is `prefix`, its name, and `suffix`.
+    """Return a broker's catalog application. File addresses are `prefix` + name + `suffix`.
 
     If `direct` is given, readers fetch files straight from that address with their own
     credentials, and `direct` holds the client properties that they need.
@@ -144,7 +144,7 @@ async def _explain(_request: Request, error: Exception) -> Response:
 
 
 def _found(request: Request, body: object) -> Response:
-    """Respond to a GET, or to a HEAD that only tests for existence."""
+    """Respond with `body`, or with 204 to a HEAD request, which only tests for existence."""
     return Response(status_code=204) if request.method == "HEAD" else _json(body)
 
 

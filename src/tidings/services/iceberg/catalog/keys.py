@@ -1,6 +1,7 @@
-"""Temporary keys, which every broker of the cluster can verify without storing them.
+"""Temporary access keys that any broker in the cluster can verify without storing them.
 
-A key consists of an id that encodes its purpose and a secret that only brokers can derive from it.
+A key consists of an id, which encodes the key's purpose, and a secret that only brokers can derive
+from the id.
 """
 
 import hmac
@@ -22,7 +23,7 @@ KEY_MS = 60 * 60 * 1000
 """How long a key is valid."""
 
 CLOCK_SKEW_MS_MAX = 15 * 60 * 1000
-"""How far the clock of the broker that issued a key may be ahead."""
+"""The maximum time by which the issuing broker's clock may be ahead."""
 
 
 class UserKey(msgspec.Struct, frozen=True, array_like=True, tag=True):

@@ -110,7 +110,7 @@ class Objects:
         return key
 
     async def _document(self, topic_id: bytes, origin: str) -> SharedDocument | None:
-        """Return the document that reserves an origin for this topic, or None."""
+        """Return the document that reserves `origin` for this topic's table, or None."""
         name, shared = reserved_name(topic_id, origin), self._broker.log.state.shared
         if name not in shared.by_name:
             await self._broker.catch_up()

@@ -39,10 +39,10 @@ class Signed(NamedTuple):
 
     method: str
     path: str
-    """Percent-encoded, as it was sent."""
+    """The request path, percent-encoded as it was sent."""
     query: str
     headers: Mapping[str, str]
-    """By lowercase name."""
+    """The headers, keyed by lowercase name."""
 
 
 def signature_of(authorization: str) -> Signature | None:

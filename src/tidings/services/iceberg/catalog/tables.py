@@ -28,13 +28,13 @@ ENDPOINTS = (
     "GET /v1/{prefix}/namespaces/{namespace}/tables/{table}/credentials",
     "POST /v1/{prefix}/namespaces/{namespace}/tables/{table}/metrics",
 )
-"""The supported endpoints. Readers that honor this list request no others."""
+"""The supported endpoints. Readers that honor this list do not request other endpoints."""
 
 REGION = "us-east-1"
 """A dummy region. Readers require one, but its value has no effect."""
 
 PREFIXES_MAX = 500
-"""The maximum number of per-origin credentials. Beyond that, one covers the whole folder."""
+"""The maximum number of per-origin credentials. Above it, one credential covers the folder."""
 
 
 class Refused(Exception):
@@ -73,7 +73,7 @@ class Tables:
     """The tables that a client may read."""
 
     def __init__(self, broker: Broker, keys: Keys, store: Addresses, *, is_direct: bool) -> None:
-        """With `is_direct`, readers get the files from S3 instead of the broker."""
+        """If `is_direct` is true, readers fetch files from S3 instead of from the broker."""
         self._broker = broker
         self._keys = keys
         self._store = store
@@ -104,8 +104,9 @@ class Tables:
     ) -> LoadedTable:
         """Return a table's metadata, and the config for reading its files from this broker.
 
-        A reader that does not request credentials may use its own on the S3 store, as Snowflake
-        does. So it gets the metadata file's real address, which the broker serves too.
+        A reader that does not request credentials may access the S3 store with its own credentials,
+        as Snowflake does. Such a reader gets the metadata file's real address, which the broker
+        serves too.
 
         Raises:
             Refused: There is no such table, or the client may not read it.
@@ -162,7 +163,7 @@ class Tables:
     async def _access(
         self, client: Client, name: str, topic_id: bytes, endpoint: str
     ) -> dict[str, str]:
-        """Return the S3 properties that a client needs to fetch a table's files from here."""
+        """Return the S3 properties a client needs to fetch a table's files from this broker."""
         key = await self._keys.make(TableKey, topic_id, client.principal)
         return {
             "s3.endpoint": endpoint,
@@ -188,5 +189,5 @@ def no_table(name: str) -> Refused:
 
 
 def config(direct: Mapping[str, str] | None) -> Json:
-    """Return the catalog's config. A reader's own settings override `direct`."""
+    """Return the catalog's config, with `direct` as defaults that a reader may override."""
     return {"defaults": direct or {}, "overrides": {}, "endpoints": list(ENDPOINTS)}

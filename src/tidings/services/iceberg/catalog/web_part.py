@@ -1,6 +1,6 @@
 """Adds the catalog and the table writer to a broker.
 
-A broker without tables imports neither.
+Neither is imported until the broker has a table.
 """
 
 import asyncio
@@ -34,7 +34,7 @@ def catalog_part(
     around: tuple[str, str],
     direct: Mapping[str, str] | None,
 ) -> WebPart:
-    """Return the `WebPart` with which a broker serves the catalog.
+    """Return the `WebPart` that serves the catalog on a broker.
 
     `around` is the prefix and suffix of file addresses. If `direct` is given, readers fetch files
     straight from the store with their own credentials and the client properties in `direct`.

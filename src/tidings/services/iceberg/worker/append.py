@@ -27,11 +27,13 @@ ROWS_BYTES_MAX = 64 * 1024 * 1024
 """The row and size limits per commit. The records are held in memory, uncompressed."""
 
 RETYPED_BYTES_MAX = 32 * 1024 * 1024
-"""The maximum size of a table that is rewritten when an always-empty list or object gets values.
-Larger tables store those values as JSON instead."""
+"""The size limit for rewriting a table when a previously always-empty list or object gets values.
+
+Larger tables store those values as JSON instead.
+"""
 
 OFFSETS_LISTED_MAX = 100
-"""The maximum number of partitions whose offsets a snapshot summary lists, for information."""
+"""The maximum number of partition offsets listed in a snapshot summary (informational only)."""
 
 _FIXED: Mapping[str, Type] = {
     "partition": INT,
@@ -71,7 +73,7 @@ class FileWriter:
         rows: Callable[[], Iterator[pa.RecordBatch]],
         new_io: Callable[[], TableIO],
     ) -> tuple[DataFile, dict[str, bytes]]:
-        """Write rows to one file. Return its `DataFile`, and its content keyed by name."""
+        """Write rows to one file. Return its `DataFile` and {name: contents}."""
 
         def attempt() -> tuple[DataFile, dict[str, bytes]]:
             io = new_io()
@@ -107,7 +109,7 @@ class Addition:
         return Metadata.new(self._topic.name, self._topic.topic_id, location, now_ms)
 
     def add(self, batches: Sequence[StoredBatch]) -> int:
-        """Add records, and return the number of batches accepted before the addition was full."""
+        """Add batches until the size limit for a commit is reached. Return the number accepted."""
         if self._is_full():
             return 0
         for batch_count, rows in rows_of(batches):
@@ -125,7 +127,7 @@ class Addition:
         return self._row_count >= ROWS_MAX or self._size_bytes >= ROWS_BYTES_MAX
 
     def close(self, names: Names) -> dict[str, bytes]:
-        """Return the new data files by name, or nothing if there are no rows."""
+        """Return the new data files by name. Empty if there are no rows."""
         batches, self._batches = self._batches, []
         stored = columns_of(self._writer.schema)
         if self._row_count and all(rows["key"].null_count == len(rows) for rows in batches):
@@ -150,7 +152,7 @@ class Addition:
         return written | self._retype(Names(names.origin, names.first + len(written)))
 
     def _retype(self, names: Names) -> dict[str, bytes]:
-        """Rewrite the earlier rows if the new schema has replaced one of their fields."""
+        """Rewrite the table's existing rows if the new schema has replaced one of their fields."""
         old, new = self._metadata.schema, self._writer.schema
         if old is None or new is None or old.field_ids <= new.field_ids:
             return {}

@@ -1,4 +1,4 @@
-"""The broker's side of the worker process, which starts when a table needs it."""
+"""The broker's client for the worker process, which is started on demand."""
 
 import asyncio
 import logging
@@ -68,7 +68,7 @@ class WorkerProcess:
         return _Addition(self)
 
     async def _send_schemas(self) -> None:
-        """Send new records of the topic `_schemas` to the process."""
+        """Send new records from the `_schemas` topic to the worker process."""
         topic = self._log.state.topics.get(SCHEMAS)
         topic_id = b"" if topic is None else topic.topic_id
         if topic_id != self._schema_topic:
@@ -163,7 +163,7 @@ class WorkerProcess:
                     return message
 
     async def _discard_if_dead(self) -> None:
-        """Forget a process that died while it was idle, so that no commit fails because of it."""
+        """Discard a worker process that died while idle, so that the next commit does not fail."""
         if self._child is not None and not self._child.is_alive:
             logger.warning("the table worker process died, and will restart")
             await self.close()

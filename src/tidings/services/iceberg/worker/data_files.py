@@ -38,7 +38,7 @@ def read_rows(file: bytes, schema: Schema) -> Iterator[pa.RecordBatch]:
 
 
 def without_placeholders(rows: pa.RecordBatch, schema: Schema) -> pa.RecordBatch:
-    """Reset placeholder fields so that the rows can be converted to any type assigned later."""
+    """Reset placeholder fields (whose type is still unknown), so they can be cast to any type."""
     types = columns_of(schema)
     return _conformed(
         rows,

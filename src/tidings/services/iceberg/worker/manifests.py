@@ -79,7 +79,7 @@ def without(
 
 
 ENTRIES_MIN = 100
-"""Manifests with fewer entries are combined whenever files are removed."""
+"""Manifests with fewer entries than this are merged whenever files are removed."""
 
 
 def _as(
@@ -121,7 +121,7 @@ def write_list(
 
 
 def files_of(metadata: Metadata, io: TableIO) -> Iterator[str]:
-    """Return the addresses of all files that the snapshots need."""
+    """Yield the addresses of all files that the table's snapshots reference."""
     seen: dict[str, None] = {}
     for address in metadata.manifest_lists:
         yield address

@@ -1,7 +1,7 @@
 """The messages between the broker and its worker process.
 
 The worker responds to each request with `Done` or `Failed`. Before that, it may request files and
-send log records.
+send logging records.
 """
 
 from collections.abc import Sequence
@@ -33,19 +33,19 @@ class Begin(_Message, frozen=True):
 
 
 class Add(_Message, frozen=True):
-    """Add records to the current addition."""
+    """Add records to the current append."""
 
     batches: Sequence[StoredBatch]
 
 
 class Close(_Message, frozen=True):
-    """Write the current addition's rows to data files."""
+    """Flush the rows of the current append to data files."""
 
     names: Names
 
 
 class Append(_Message, frozen=True):
-    """Return the change that appends the current addition to the table."""
+    """Return the change that commits the current append to the table."""
 
     base: bytes | None
     names: Names
@@ -119,13 +119,13 @@ Request = (
 
 
 class Read(_Message, frozen=True):
-    """Requests a file."""
+    """The worker's request for a file's contents."""
 
     name: str
 
 
 class LogRecord(_Message, frozen=True):
-    """A log record."""
+    """A logging record that the worker forwards to the broker."""
 
     level: int
     text: str

@@ -1,4 +1,4 @@
-"""Rewrites a table with its hinted types, using its rows and the original bytes in `raw`.
+"""Rewrites a table with the hinted types, using its rows and the original bytes in `raw`.
 
 The topic is not read, because it may no longer have the records.
 """
@@ -71,7 +71,7 @@ class Rebuild:
         return Converter(self._schemas, Target.TABLE, self._topic.hints, self._types)
 
     def next_file(self, names: Names) -> dict[str, bytes]:
-        """Rewrite the next data file and return it, keyed by name. Empty when all are done."""
+        """Rewrite the next data file. Return {name: contents}, or an empty dict when done."""
         converter = self._converter()
         if not self._new:
             self._learn(converter)
@@ -118,7 +118,7 @@ class Rebuild:
                 yield pa.record_batch(arrays)
 
     def _restored(self, column: Column, rows: pa.RecordBatch) -> list[Decoded | None]:
-        """Return the keys or values of rows as they were before the conversion."""
+        """Reconstruct the original record keys or values from table rows."""
         old = self._old_types.get(column.name)
         values, raw = _cells(rows, column.name), _cells(rows, RAW_COLUMNS[column.name])
         headers = schema_headers(column.name, _original_headers(rows["headers"]))
@@ -150,7 +150,7 @@ class Rebuild:
 
 
 def _overridden(stored: Type, hint: Type) -> Type:
-    """Apply hints to a type. An untyped `list` or `map` hint has its item type inferred again."""
+    """Apply a hint to a stored type. For a bare `list` or `map` hint, the item type is inferred."""
     match stored, hint:
         case Struct(fields), Struct(hints):
             return Struct(
@@ -192,7 +192,10 @@ def _restored(value: Any, old: Type, new: Type) -> Any:  # noqa: ANN401 -- any v
 
 
 def _encoded(record: Decoded | None) -> bytes | None:
-    """Return the bytes for `raw` when a row fit its former type and so has no stored original."""
+    """Return the bytes to store in `raw`, encoding the value as JSON if there are no originals.
+
+    The original bytes were not stored if the row fit its former type.
+    """
     if record is None:
         return None
     return to_json(record.value, []).encode() if record.data is None else record.data

@@ -15,7 +15,7 @@ logger = logging.getLogger(__name__)
 
 
 class _Extraction(Iterator[Stored]):
-    """Yields the batches that have records, and counts all batches."""
+    """Iterates over the non-empty batches. `count` is the number consumed, including empty ones."""
 
     def __init__(self, batches: Sequence[StoredBatch]) -> None:
         self._batches = batches
@@ -31,7 +31,7 @@ class _Extraction(Iterator[Stored]):
 
 
 def rows_of(batches: Sequence[StoredBatch]) -> Iterator[tuple[int, pa.RecordBatch]]:
-    """Yield the records of batches in chunks with the columns of `RAW`.
+    """Yield the batches' records in chunks that have the `RAW` schema.
 
     Each chunk comes with the number of batches consumed so far. A malformed batch becomes one row,
     with the whole batch as its value.
@@ -62,7 +62,7 @@ def _spans(batches: Sequence[StoredBatch]) -> dict[int, range]:
 
 
 def _alone(batch: StoredBatch, spans: dict[int, range]) -> pa.RecordBatch:
-    """Return the records of one batch, or the batch itself as a row."""
+    """Return the records of one batch. An unreadable batch is returned as a single row."""
     try:
         stored = [Stored(batch.partition, batch.base_offset, batch.data)] if batch.data else []
         chunks = list(record_batches(stored, spans))

@@ -66,7 +66,7 @@ class Snapshot:
 
 
 def change_of(metadata: Metadata, io: TableIO) -> Change:
-    """Write the metadata file, and return it with the other new files."""
+    """Write the metadata file, and return a `Change` that holds all new files."""
     name = io.write(metadata.encode())
     return Change(io.written, name, *map(metadata.total, TOTALS))
 

@@ -1,4 +1,4 @@
-"""Maps column types to Iceberg schemas, and Iceberg schemas to data file schemas."""
+"""Converts column types to Iceberg schemas, and Iceberg schemas to data file schemas."""
 
 import itertools
 import re
@@ -33,7 +33,7 @@ _DOCS: Mapping[Type, str] = {
     types.UNTYPED: "No type yet: only nulls or empty lists so far",
     types.EMPTY: "No type yet: only empty objects so far",
 }
-"""Field docs that mark what a string field represents. They are persisted in table schemas."""
+"""Field doc strings that identify the type stored in a string field. Persisted in table schemas."""
 
 _DOCUMENTED = {doc: type_ for type_, doc in _DOCS.items()}
 
@@ -70,7 +70,7 @@ def _type_of(type_: IcebergType, doc: str | None = None) -> Type:
 def evolved(columns: Mapping[str, Type], before: Schema | None, last_id: int) -> tuple[Schema, int]:
     """Return a schema with these columns, and the highest field id that was ever assigned.
 
-    The fields of `before` keep their ids, unless they were placeholders for another type.
+    The fields of `before` keep their ids, except for placeholders that are assigned another type.
     The caller assigns the schema id.
     """
     ids = itertools.count(last_id + 1)

@@ -23,7 +23,7 @@ FILE_BYTES_MAX = 32 * 1024 * 1024
 
 
 class Merger:
-    """A larger file that replaces small ones."""
+    """Merges small data files into one larger file."""
 
     def __init__(self, base: bytes, names: Names, store: Store) -> None:
         """Merge one set of small files from the table whose metadata is `base`."""
@@ -37,7 +37,7 @@ class Merger:
             rows = (batch for file in files for batch in read_rows(file, schema))
             self._new = write_rows(rows, schema, io)
         self.files: Mapping[str, bytes] = io.written
-        """The new file keyed by name, or empty if there were too few files to merge."""
+        """The new file as {name: contents}, or empty if there were too few files to merge."""
 
     def onto(self, base: bytes, names: Names, now_ms: int) -> Change | None:
         """Return the change that swaps in the new file, or None if an old file is gone."""
@@ -55,7 +55,10 @@ class Merger:
 def without_old(
     base: bytes, names: Names, before_ms: int, now_ms: int, store: Store
 ) -> Change | None:
-    """Return a change that drops files entirely older than `before_ms`, or None if none are."""
+    """Return a change that drops the files whose records are all older than `before_ms`.
+
+    Returns None if there are no such files.
+    """
     metadata = Metadata.decode(base)
     schema = metadata.schema
     assert schema is not None, "a table has columns from its first commit on"
@@ -84,7 +87,7 @@ def files_of(base: bytes, store: Store) -> list[str]:
 
 
 def _to_merge(files: Iterable[DataFile]) -> list[DataFile]:
-    """Return files of a similar size to merge, or none if there are too few.
+    """Return files of a similar size to merge, or an empty list if there are too few.
 
     This way, a row is rewritten only once each time its file grows `MERGED_FILES_MIN`-fold.
     """
