@@ -255,7 +255,7 @@ class HeartbeatGroup(ABC, Generic[A, N]):
 
     @abstractmethod
     def _read_for(self, partitions: Iterable[TopicPartition]) -> Collection[N]:
-        """Return the partitions or tasks that a member must own to read these partitions."""
+        """Map partitions to the assignment units (partitions or tasks) needed to read them."""
 
     def _refusal_of_epoch(self, member: A) -> GroupError:
         """Return the error for a commit with a wrong epoch."""

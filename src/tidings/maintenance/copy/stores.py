@@ -62,7 +62,7 @@ class ReadOnlyStores(NamedTuple):
 
 
 class WritableStores(NamedTuple):
-    """The stores of a source, with write access to end its journal."""
+    """The source's stores, opened for writing in order to append the journal's end marker."""
 
     order: OrderStore
     blobs: ReadableBlobs

@@ -73,7 +73,10 @@ class SimTransport(asyncio.Transport):
         return protocol
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        """See `asyncio`; as strict as uvloop, which production uses."""
+        """See `asyncio.WriteTransport.write`.
+
+        Like uvloop (used in production), raises RuntimeError on a closed transport.
+        """
         if self._is_gone:
             raise RuntimeError("unable to write: the transport is closed")
         if self._is_closing or self.is_lost or not data:

@@ -47,7 +47,7 @@ TRANSACTIONS: Final = "transactions"
 
 
 def draw_transactions(seed: int) -> Plan:
-    """Return a plan with many transactions, and few faults that delay them.
+    """Return a plan with many transactions and a low fault rate, so they are rarely delayed.
 
     Unlike other runs, this run does not wait until all garbage is collected.
     """

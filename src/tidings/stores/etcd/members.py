@@ -46,7 +46,7 @@ class Members:
         self._moved = asyncio.Event()
 
     def in_order(self) -> Sequence[int]:
-        """Return all indexes, in the order in which to try them."""
+        """Return the member indexes in the order they should be tried."""
         now, count = self._now(), len(self._members)
 
         def rank(index: int) -> tuple[float, int]:

@@ -90,7 +90,7 @@ def transaction(
 
 
 def range_request(key: bytes, end: bytes = b"", *, count_max: int = 0) -> bytes:
-    """A request: read a key, or keys before `end`, linearizably."""
+    """Encode a linearizable RangeRequest for `key`, or for the range [`key`, `end`)."""
     request = _bytes(1, key)
     if end:
         request += _bytes(2, end)
