@@ -1,9 +1,9 @@
-"""One node's view of the journal: the folded state, and the intake of new entries.
+"""One node's view of the journal: receives new entries and folds them into the state.
 
 Entries come from the node's own publisher, from gossip and from the order store, in any order and
 more than once. The node folds each once, in slot order. It reads the store when an entry is
-missing, when none has arrived for a while (anti-entropy), and when a caller needs the newest state
-(barrier).
+missing, when no entry has arrived for a while (anti-entropy), and when a caller needs the newest
+state (barrier).
 
     J1  `state` is the fold of the slots below `state.next_slot`. A node may lag behind another, but
         they never disagree;
@@ -89,7 +89,7 @@ class RolledBack(Corrupt):
 class Missing(Corrupt):
     """The data is not at the location recorded in the state: it was moved, deleted or lost.
 
-    Run a barrier and look up the location again. If the data is still missing, it is lost.
+    Run a barrier and look up the location again. If the data is still missing, it has been lost.
     """
 
 
@@ -158,7 +158,7 @@ class Journal:
         """Accept the entries of consecutive slots; see `take`.
 
         Raises:
-            Corrupt: An entry cannot be decoded. Those after it were not accepted.
+            Corrupt: An entry cannot be decoded. The later entries were not accepted.
         """
         for place, data in enumerate(entries):
             slot = Slot(start + place)
@@ -168,7 +168,7 @@ class Journal:
                 self.note_filled(slot)
 
     def note_filled(self, slot: Slot, *, urgent: bool = False) -> None:
-        """Record that a slot is filled. With `urgent`, read its entry now if this node lacks it."""
+        """Record that a slot is filled. With `urgent`, read its entry now if it is missing."""
         if slot >= self.filled:
             self.filled = Slot(slot + 1)
             self._moved.set()
@@ -177,7 +177,7 @@ class Journal:
             self._moved.set()
 
     def look_ahead(self) -> None:
-        """Read the missing entries now, and some later slots, since the end may be far ahead."""
+        """Read the missing entries now, plus a few later slots in case this node is far behind."""
         self._look_ahead_slots = self._settings.look_ahead_slots
         self._urgent = True
         self._moved.set()
@@ -200,7 +200,7 @@ class Journal:
             observe(slot, entry, applied)
 
     def mark_before(self, slot: Slot) -> bytes:
-        """Return the mark of the newest folded entry if `slot` directly follows it."""
+        """Return the newest folded entry's mark if `slot` is the next slot, otherwise `b""`."""
         is_next = slot == self.state.next_slot and self._may_go_back
         return self._newest or b"" if is_next else b""
 
@@ -262,7 +262,7 @@ class Journal:
                 idle_s = min(2 * idle_s, self._settings.anti_entropy_idle_s)
 
     async def _close_gap(self, start: Slot) -> None:
-        """Wait a moment for the entry of `start`, then read the missing entries."""
+        """Wait briefly for the entry of slot `start`, then read missing entries from the store."""
         try:
             async with asyncio.timeout(self._settings.gap_timeout_s):
                 while self.state.next_slot == start and not self._urgent:
@@ -307,7 +307,7 @@ class Journal:
             count *= 2
 
     async def _read_on(self, count: int) -> int:
-        """Read up to `count` further slots, and return how many were filled.
+        """Read up to `count` more slots, and return the number of filled slots.
 
         Raises:
             Unavailable: The store did not respond.

@@ -83,7 +83,7 @@ from tidings.ports import BlobStore, Clock, OrderStore, Peers
 from tidings.types import Offset, TopicPartition
 
 FORGOTTEN_BYTES_MAX = 128 * 1024
-"""The size limit of an operation that forgets transactional ids: about 1,000 typical ids."""
+"""The maximum size of an operation that removes transactional ids (about 1,000 typical ids)."""
 
 _ERRORS: dict[Reason, type[TidingsError]] = {
     Reason.UNKNOWN_TOPIC_OR_PARTITION: UnknownTopicOrPartition,
@@ -125,9 +125,11 @@ class NewBatch(msgspec.Struct, frozen=True, gc=False):
     record_count: int = 1
     producer: ProducerStamp | None = None
     max_timestamp_ms: int = -1
-    """The highest timestamp of its records, or -1 to use the append time."""
+    """The highest record timestamp in the batch, or -1 to use the append time."""
     transaction: InTransaction | None = None
-    """Its producer's open transaction. Without one, `read_committed` readers see it at once."""
+    """The producer's open transaction. If None, the batch is immediately visible to
+    `read_committed` readers.
+    """
     expected_offset: int = ANY_OFFSET
     """For `append_all`: fail with `Conflict` unless the first record gets this offset."""
     topic_id: bytes = ANY_TOPIC
@@ -135,10 +137,11 @@ class NewBatch(msgspec.Struct, frozen=True, gc=False):
 
 
 class Log:
-    """One node's interface to the log. All data is in the stores, so any node can replace it.
+    """One node's interface to the log. All data is in the stores, so nodes are interchangeable.
 
-    Use it while `run` is running. Calls wait until the node has recovered. A write returns when its
-    outcome is known and has no timeout. If the caller cancels it, it may or may not take effect.
+    Call its methods only while `run` is running. Calls wait until the node has recovered. Writes
+    have no timeout: they return once their outcome is known. A cancelled write may or may not take
+    effect.
     """
 
     def __init__(
@@ -155,7 +158,7 @@ class Log:
         known_level: Callable[[], int] = lambda: NEWEST_LEVEL,
         batch_format: BatchFormat | None = None,
     ) -> None:
-        """Build a node, in the event loop that runs it.
+        """Create a node. Must be called in the event loop that will run the node.
 
         `journal` is the name of the journal that the stores and peers serve.
 
@@ -164,7 +167,7 @@ class Log:
         `known_level` returns the highest format level that every node of the cluster knows. By
         default, all nodes run this version of Tidings.
 
-        `batch_format` finds the keys of records. Without it, no topic is compacted.
+        `batch_format` extracts record keys from batches. If it is omitted, no topic is compacted.
         """
         self._rng = rng
         has_segments = store.can_trim and blobs.can_delete
@@ -196,7 +199,7 @@ class Log:
     async def tidied(self) -> None:
         """Wait until this node has attempted its first round of upkeep.
 
-        Short-lived programs should call this. Otherwise their garbage grows with each run.
+        Short-lived programs should call this. Otherwise garbage accumulates with each run.
         """
         await self._parts.retention.has_looked.wait()
         await self._parts.compactor.has_looked.wait()
@@ -204,7 +207,7 @@ class Log:
 
     @property
     def preferred_publisher(self) -> str:
-        """The node that should publish, as far as this one knows."""
+        """The node that this node currently considers the preferred publisher."""
         return self._parts.preference.preferred()
 
     def handle_message(self, source: str, message: bytes) -> None:
@@ -228,7 +231,7 @@ class Log:
     async def create_topic(
         self, topic: str, partition_count: int = 1, *, configs: Mapping[str, str] | None = None
     ) -> bool:
-        """Create a topic; return False if it exists, whatever its partition count.
+        """Create a topic. Return False if it already exists, regardless of its partition count.
 
         Raises:
             InvalidRequest: The name is empty, or the partition count is out of range.
@@ -297,23 +300,23 @@ class Log:
         self._parts.retention.topic_defaults = self._parts.compactor.topic_defaults = configs
 
     def hold_records(self, hold: Callable[[TopicPartition], Offset | None]) -> None:
-        """Protect records that are still needed from this node's retention and compaction.
+        """Protect records that are still needed from retention and compaction on this node.
 
-        `hold` returns the first offset of a partition that must stay; None for no limit.
+        `hold` returns the lowest offset that must be retained in a partition, or None for no limit.
         """
         self._parts.retention.hold = self._parts.compactor.hold = hold
 
     async def check_space(self, size_bytes: int) -> None:
-        """Check that extra blobs of this size leave enough disk space for deletions.
+        """Check that storing `size_bytes` more in blobs leaves enough disk space for deletions.
 
         Raises:
-            Unavailable: Space is short, or the store did not respond.
+            Unavailable: Disk space is low, or the store did not respond.
         """
         await self._parts.reserve.check(size_bytes)
 
     @property
     def is_short_of_space(self) -> bool:
-        """Whether the disk is so full that new records are refused."""
+        """Whether the disk is so full that new records are rejected."""
         return self._parts.reserve.is_short
 
     # Records ------------------------------------------------------------------------------------
@@ -356,11 +359,12 @@ class Log:
         create_topics: bool = False,
         commit: CommitOffsets | None = None,
     ) -> list[Offset | TidingsError]:
-        """Append batches in order, and return the offset or the error of each.
+        """Append batches in order, and return the base offset or the error for each batch.
 
-        One entry holds all batches, followed by `commits`. If this raises, either nothing was
-        appended or the outcome of everything is unknown. With `create_topics`, missing topics are
-        created with one partition. `commit` is appended to `commits`.
+        All batches are written in a single journal entry, followed by `commits`. If this method
+        raises, either nothing was appended or the outcome of the whole call is unknown. With
+        `create_topics`, missing topics are created with one partition. `commit` is appended to
+        `commits`.
 
         Raises:
             InvalidRequest: The batches do not fit one entry, or exceed the queue's size.
@@ -378,12 +382,14 @@ class Log:
     def append_soon(
         self, batches: Sequence[NewBatch | Append], additions: Sequence[AddToTransaction] = ()
     ) -> asyncio.Future[list[Result]]:
-        """Start an `append_all`, and return a future of the results. Pass each to `outcome`.
+        """Start an `append_all`, and return a future for the results.
+
+        Pass each result to `outcome` to get its offset or error.
 
         `additions` to transactions take effect before the batches, and their results come first.
 
-        The caller needs no task for this. If the future is cancelled, the batches may or may not be
-        appended.
+        The caller does not need to create a task. If the future is cancelled, the batches may or
+        may not be appended.
 
         Raises:
             InvalidRequest, Unavailable: See `append_all`, if the reason is known immediately.
@@ -392,13 +398,13 @@ class Log:
 
     @property
     def inline_bytes_max(self) -> int:
-        """The size of the largest batch that is stored inline, without waiting for a blob."""
+        """The maximum size of a batch that is stored inline in an entry instead of in a blob."""
         return self.journal.store.inline_bytes_max
 
     def note_refused(
         self, topic: TopicKey, partition: int, stamp: ProducerStamp, *, may_skip: bool
     ) -> None:
-        """Report a batch that a front end refused, so that no later batch overtakes it (R5)."""
+        """Record that a front end rejected a batch, so that no later batch overtakes it (R5)."""
         self._parts.refused_batches.note(topic, partition, stamp, may_skip=may_skip)
 
     def _appends(self, batches: Sequence[NewBatch | Append]) -> list[Operation]:
@@ -426,7 +432,9 @@ class Log:
     async def delete_records(
         self, name: TopicPartition, before: Offset, *, topic_id: bytes = ANY_TOPIC
     ) -> Offset:
-        """Delete the records below an offset; return the log start offset, which never decreases.
+        """Delete the records below offset `before`, and return the log start offset.
+
+        The log start offset never decreases.
 
         Raises:
             UnknownTopicOrPartition: There is no such partition.
@@ -466,11 +474,12 @@ class Log:
         transaction: InTransaction | None = None,
         topic_ids: Mapping[str, bytes] | None = None,
     ) -> None:
-        """Set the group's committed offsets: the next offset to read of each partition.
+        """Commit a group's offsets. Each offset is the next one to read in its partition.
 
-        Unless `may_move_back`, an offset below the committed one changes nothing. `details` has
-        the leader epoch and the metadata that a client sent with an offset. With a `transaction`,
-        the offsets take effect when it is committed. `topic_ids` has the ids of topics by name.
+        Unless `may_move_back` is true, an offset below the committed offset is ignored. `details`
+        holds the leader epoch and the metadata that a client sent with an offset. With a
+        `transaction`, the offsets take effect when the transaction commits. `topic_ids` maps topic
+        names to ids.
 
         Raises:
             UnknownProducer, ProducerFenced, NoTransaction: The transaction is not open.
@@ -511,8 +520,8 @@ class Log:
         The first version is 1. If a group of this name was deleted, the document gets a higher
         version than requested, because versions are not reused.
 
-        Only nodes that know the format `level` can read the document. With `is_amendment`, it is
-        appended to the stored one.
+        Only nodes that support the format `level` can read the document. With `is_amendment`,
+        `document` is appended to the stored document.
 
         Raises:
             Fenced: Another coordinator has replaced the document.
@@ -551,7 +560,7 @@ class Log:
     async def register_producer(
         self, registration: RegisterProducer, abort: EndTransaction | None = None
     ) -> ProducerRegistered:
-        """Make a client the only producer of a transactional id, after applying `abort`.
+        """Apply `abort`, then register a client as the only producer for a transactional id.
 
         Raises:
             ProducerFenced: Another client has since become the producer.
@@ -595,7 +604,7 @@ class Log:
         return await self._do(end, TransactionEnded)
 
     async def forget_transactional_ids(self, producers: Sequence[tuple[str, int, int]]) -> None:
-        """Forget each transactional id whose producer id and epoch still match."""
+        """Remove the given transactional ids, unless their producer id or epoch has changed."""
         parts: list[list[tuple[str, int, int]]] = []
         room_bytes = 0
         for producer in producers:
@@ -613,7 +622,9 @@ class Log:
     async def save_documents(
         self, documents: Mapping[str, bytes | None], *, versions: Mapping[str, int] | None = None
     ) -> int:
-        """Atomically add, replace or remove (None) shared documents; return their new version.
+        """Atomically save shared documents, and return their new version.
+
+        Each document is added or replaced. A value of None removes the document.
 
         `versions` maps document names to their expected versions, where 0 means that the document
         must not exist. Read documents from `state.shared`.
@@ -678,7 +689,7 @@ class Log:
     async def batch_for_time(
         self, name: TopicPartition, timestamp_ms: int, start: int = 0
     ) -> RecordBatch | None:
-        """Return the first batch from `start` on whose max timestamp is >= `timestamp_ms`.
+        """Find the first batch at or after offset `start` with max timestamp >= `timestamp_ms`.
 
         Call `barrier` first, so that no record is missed.
 
@@ -690,7 +701,7 @@ class Log:
     async def newest_batch_by_time(
         self, name: TopicPartition, start: int = 0
     ) -> RecordBatch | None:
-        """Return the batch with the highest timestamp from offset `start` on; None if empty.
+        """Return the batch with the highest timestamp at or after offset `start`, or None.
 
         Call `barrier` first, so that no record is missed.
 
@@ -702,7 +713,8 @@ class Log:
     def watch(self, partitions: Sequence[TopicPartition]) -> Watch:
         """Watch partitions for new records: `with log.watch(…) as watch: … await watch.wait()`.
 
-        Open the watch before you fetch. It then notices all records that the fetch did not return.
+        Open the watch before fetching, so that it reports all records that the fetch did not
+        return.
         """
         return Watch(self.watchers, partitions)
 
@@ -729,7 +741,7 @@ class Log:
         await self.journal.barrier()
 
     async def known_end_offset(self, name: TopicPartition) -> Offset:
-        """Return a partition's last known end offset, which may be stale; 0 if unknown."""
+        """Return a partition's last known end offset (possibly stale), or 0 if it is unknown."""
         await self.journal.recovered.wait()
         return self.state.end_offset(name)
 
@@ -745,7 +757,7 @@ class Log:
     async def committed_offsets(
         self, group: str, names: Sequence[TopicPartition]
     ) -> dict[TopicPartition, Offset]:
-        """Return the group's current committed offset of each partition that has one.
+        """Return the group's current committed offsets, omitting partitions that have no commit.
 
         Raises:
             Unavailable: The order store did not respond.
@@ -756,12 +768,12 @@ class Log:
 
 
 def outcome(result: Result) -> Offset | TidingsError:
-    """Return an appended batch's offset, or the error if the batch was refused."""
+    """Return the offset of an appended batch, or the error if the batch was rejected."""
     return result.base_offset if isinstance(result, Placed) else refusal(result)
 
 
 def _taken(result: Result, kind: type[T]) -> T:
-    """Return a successful result, or raise the error of a rejected one."""
+    """Return the result of a successful operation; raise the error if it was rejected."""
     if isinstance(result, Refused):
         raise refusal(result)
     assert isinstance(result, kind), f"{result} is not a {kind}"
@@ -769,6 +781,6 @@ def _taken(result: Result, kind: type[T]) -> T:
 
 
 def refusal(result: Result) -> TidingsError:
-    """Return the exception for a refused operation."""
+    """Return the exception for a rejected operation."""
     assert isinstance(result, Refused), f"{result} is not a refusal"
     return _ERRORS[result.reason](result.reason.value)

@@ -15,14 +15,17 @@ class Settings:
 
     # Group commit
     linger_s: float = 0.004
-    """The minimum interval between the starts of two publishes. An idle node publishes at once."""
+    """The minimum interval between the starts of consecutive publishes. An idle node publishes
+    immediately.
+    """
     gather_operations: int = 1
-    """The number of operations that a publish waits for. The wait is limited to the longer of
-    `gather_s` and `gather_appends`."""
+    """The number of operations that a node waits for before publishing. It waits no longer than the
+    greater of `gather_s` and `gather_appends`.
+    """
     gather_s: float = 0.0
-    """A fixed time to wait for more operations."""
+    """How long to wait for more operations, in seconds."""
     gather_appends: float = 0.0
-    """A time to wait for more operations, as a multiple of the order store's append latency."""
+    """How long to wait for more operations, as a multiple of the order store's append latency."""
     lanes: int = 1
     """The number of submissions that a node may have in flight. With more than one, concurrent
     operations may be applied in any order."""
@@ -33,13 +36,15 @@ class Settings:
     submission_operations_max: int = 4096
     """The maximum number of operations in a submission."""
     submission_bytes_max: int = 256 * KIB
-    """The maximum inline record bytes per submission; the last batch may exceed the limit."""
+    """The maximum size of the inline records in a submission. The last batch may exceed the
+    limit.
+    """
     submission_blob_bytes_max: int = 64 * MIB
-    """The maximum record bytes of a submission that uses a blob. The last request may exceed the
-    limit. Other operations wait until the blob is stored.
+    """The maximum size of the records in a submission that uses a blob. The last request may exceed
+    the limit. Other operations wait until the blob is stored.
     """
     spill_bytes_max: int = 0
-    """The blob size limit for spilling, which keeps record data out of small order stores. If a
+    """The maximum size of a spill blob. Spilling keeps record data out of small order stores. If a
     submission has more than `submission_bytes_max` of records, they all move to one blob of up to
     this size. The last request may exceed the limit. 0 disables spilling, so a submission ends at
     `submission_bytes_max`.
@@ -47,35 +52,42 @@ class Settings:
     queued_operations_max: int = 16_384
     """The maximum number of queued operations. Further requests fail as unavailable."""
     queued_bytes_max: int = 64 * MIB
-    """The maximum record bytes of queued operations."""
+    """The maximum total size of the records in queued operations."""
     submission_window_slots: int = 256
-    """A submission expires this many slots past the journal's end at the time it is numbered."""
+    """The lifetime of a submission in slots, counted from the end of the journal at the time the
+    submission is numbered.
+    """
     blob_timeout_s: float = 3.0
     """How long a submission waits for its blob to be stored before its operations fail."""
     blobs_reserved: int = 64
-    """How many blob numbers a lane reserves at once, if the stores can delete."""
+    """The number of blob numbers that a lane reserves at a time, if the stores support deletion."""
 
     # Gossip
     gossip: bool = True
     """Whether nodes send each other entries. If not, all entries are read from the order store."""
     gossip_interval_s: float = 0.1
-    """How long entries may be delayed for nodes that are not waiting for them."""
+    """The maximum delay before new entries are sent to nodes that are not waiting for them."""
     gossip_bytes_max: int = 256 * KIB
     """The maximum total size of the entries in one message."""
     gossip_blob_bytes_max: int = 0
-    """The size limit for blobs that a node also sends to its peers, which saves them a read from
-    the blob store. 0 disables this."""
+    """The maximum size of a blob that a node also sends to its peers, so that they need not read it
+    from the blob store. 0 disables sending blobs.
+    """
     forward_timeout_min_s: float = 0.1
     forward_timeout_max_s: float = 1.0
-    """Bounds on how long a node waits for the preferred publisher before publishing by itself."""
+    """The minimum and maximum time that a node waits for the preferred publisher before publishing
+    a submission itself.
+    """
     ping_interval_s: float = 0.5
     """The interval between pings to a node that failed to publish in time."""
 
     # Learning
     anti_entropy_s: float = 1.0
-    """The time without new entries after which a node polls the order store. Doubles while idle."""
+    """How long a node goes without new entries before it polls the order store. The interval
+    doubles while the journal is idle.
+    """
     anti_entropy_idle_s: float = 2.0
-    """The upper bound for `anti_entropy_s` as it doubles."""
+    """The maximum to which `anti_entropy_s` grows while the journal is idle."""
     gap_timeout_s: float = 0.05
     """How long a node waits for an entry missing from gossip before reading it from the store."""
     ahead_slots_max: int = 4096
@@ -83,13 +95,16 @@ class Settings:
     ahead_bytes_max: int = 64 * MIB
     """The maximum total size of buffered out-of-order entries."""
     read_slots_max: int = 64
-    """Slots read from the order store in one call."""
+    """The maximum number of slots read from the order store in one call."""
     look_ahead_slots: int = 4
-    """The number of slots that a node reads past the known end when it keeps losing slots to other
-    nodes."""
+    """The number of slots that a node reads past the known end of the journal when it repeatedly
+    loses the race for a slot.
+    """
     retry_min_s: float = 0.05
     retry_max_s: float = 1.0
-    """Bounds of the pause before retrying an unresponsive store. The pause doubles."""
+    """The initial and maximum backoff before retrying an unresponsive store. The backoff doubles
+    with each attempt.
+    """
 
     # Memory. The sizes of caches include the overhead of Python objects.
     entry_cache_bytes: int = 64 * MIB
@@ -117,48 +132,54 @@ class Settings:
     retention_interval_s: float = 10.0
     """The interval between scans for expired records."""
     retention_partitions_max: int = 1000
-    """The maximum number of partitions whose expired records one submission deletes."""
+    """The maximum number of partitions from which a single submission deletes expired records."""
     compaction_interval_s: float = 15.0
     """The interval between scans for partitions to compact."""
     compaction_keys_max: int = 250_000
     """The maximum number of keys in memory per compaction (about 50 MB). Remaining keys wait for
     the next run."""
     extent_bytes_max: int = 16 * MIB
-    """The maximum record bytes of an extent. Memory holds two extents at a time."""
+    """The maximum size of the records in an extent. Two extents are held in memory at a time."""
     extent_batches_max: int = 8192
     """The maximum number of batches in an extent."""
     gather_pages_min: int = 64
-    """A partition's records are gathered once they keep this many sparse pages alive."""
+    """The number of sparse pages that a partition must keep alive before its records are gathered
+    into an extent.
+    """
     gather_live_bytes_max: int = 64 * 1024
     """A page is sparse if it has at most this many live bytes."""
     collect_interval_s: float = 5.0
-    """The interval between garbage collections, if the stores can delete. There is no pause while
-    garbage remains.
+    """The interval between garbage collections, if the stores support deletion. Collection runs
+    continuously while garbage remains.
     """
     collect_partitions_max: int = 1000
-    """Partitions scanned per round."""
+    """The maximum number of partitions scanned per garbage collection round."""
     collect_sections_max: int = 1000
-    """Sections released per round."""
+    """The maximum number of sections released per garbage collection round."""
     collect_pages_max: int = 200
-    """Pages deleted per round."""
+    """The maximum number of pages deleted per garbage collection round."""
     collect_blobs_max: int = 1000
-    """Orphaned blobs deleted per round."""
+    """The maximum number of orphaned blobs deleted per garbage collection round."""
     rewrite_live_share: float = 0.5
     """A page is rewritten only if at most this fraction of it is live."""
     rewrite_dead_bytes_min: int = 32 * KIB
     """A page is rewritten only if that frees this many bytes of records and index entries."""
     rewrite_pages_max: int = 50
-    """Pages rewritten per round."""
+    """The maximum number of pages rewritten per garbage collection round."""
     rewrite_copied_bytes_max: int = 64 * MIB
-    """The maximum record bytes in memory per page rewrite. The rest is copied in the next round."""
+    """The maximum size of the records held in memory to rewrite a page. Remaining records are
+    copied in the next round.
+    """
     collect_orphans_after_s: float = 3600.0
-    """The time after which an entry can no longer refer to a blob that is still unreferenced.
+    """The grace period for an unreferenced blob. After it has passed, no entry may refer to the
+    blob.
 
-    The blob is deleted after a second period of this length. It must be longer than any put takes.
+    The blob is deleted after a second period of this length. The period must be longer than the
+    slowest put.
     """
 
     def __post_init__(self) -> None:
-        """Validate the settings for which invalid values would otherwise go unnoticed.
+        """Validate settings whose invalid values would otherwise go unnoticed.
 
         Raises:
             InvalidRequest: A setting is out of range.

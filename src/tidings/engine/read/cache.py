@@ -1,4 +1,4 @@
-"""Bounded LRU caches, with and without loading of missing values."""
+"""Size-bounded LRU caches: a plain cache, and a cache that loads missing values."""
 
 import asyncio
 from collections import OrderedDict
@@ -21,7 +21,7 @@ class _Loading:
 class Cache(Generic[K, V]):
     """Keeps the most recently used values, up to a total size.
 
-    The newest value is always kept, even if it exceeds the bound by itself.
+    The newest value is always kept, even if it alone exceeds the limit.
     """
 
     def __init__(self, size_max: int) -> None:
@@ -53,7 +53,7 @@ class Cache(Generic[K, V]):
 
 
 class LoadingCache(Cache[K, V]):
-    """A cache that loads missing values. Concurrent callers of a key share one load."""
+    """A cache that loads missing values. Concurrent requests for a key share a single load."""
 
     def __init__(self, load: Callable[[K], Awaitable[tuple[V, int]]], size_max: int) -> None:
         """`load` returns a value and its size; `size_max` is the maximum total size."""

@@ -1,30 +1,30 @@
-"""Estimates the memory use of cached objects. For small records, it far exceeds the payload."""
+"""Estimates the memory use of cached objects, which far exceeds the payload for small records."""
 
 from collections.abc import Sized
 
 from tidings.core.entry import Entry
 
 HELD_BYTES = 300
-"""The overhead of a key, its cache entry, and the bytes object."""
+"""The memory overhead of a cached value: its key, its cache entry and the bytes object."""
 
 OPERATION_BYTES = 300
-"""An operation and its nested objects, without the record bytes."""
+"""The memory used by an operation and its nested objects, excluding record bytes."""
 
 SECTION_BYTES = 240
-"""An undecoded section of a page, and its partition's name."""
+"""The memory used by an undecoded page section and its partition name."""
 
 
 def bytes_footprint(data: bytes) -> int:
-    """Estimate the memory of a cached part of a blob."""
+    """Estimate the memory used by a cached byte range of a blob."""
     return HELD_BYTES + len(data)
 
 
 def entry_footprint(data: bytes, entry: Entry) -> int:
-    """Estimate the memory of a cached entry, whose records exist both encoded and decoded."""
+    """Estimate the memory used by a cached entry, which holds its records encoded and decoded."""
     operations = sum(len(submission.operations) for submission in entry.submissions)
     return 2 * (HELD_BYTES + len(data)) + OPERATION_BYTES * operations
 
 
 def page_footprint(data: bytes, sections: Sized) -> int:
-    """Estimate the memory of an index page that is split into sections."""
+    """Estimate the memory used by an index page that has been split into sections."""
     return 2 * HELD_BYTES + len(data) + SECTION_BYTES * len(sections)

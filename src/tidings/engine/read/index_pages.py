@@ -1,4 +1,7 @@
-"""Reads index pages, each from its own blob or from the blob of its latest rewrite."""
+"""Reads index pages from the blob store.
+
+A page is read from its own blob or, if it was rewritten, from the blob of its latest rewrite.
+"""
 
 import msgspec
 
@@ -30,7 +33,7 @@ def decode_stored_page(data: bytes, blob: str) -> Page:
 
 
 class IndexPages:
-    """Reads pages."""
+    """Reads index pages from the blob store."""
 
     def __init__(self, blobs: BlobStore) -> None:
         self._blobs = blobs
@@ -48,7 +51,7 @@ class IndexPages:
         return decode_stored_page(data, document.name if document else page_blob(number))
 
     async def load_parts(self, key: PageKey) -> tuple[dict[TopicPartition, msgspec.Raw], int]:
-        """Return a page's sections, as `split_page` does, and their size for the cache.
+        """Return a page's sections (see `split_page`) and their size for cache accounting.
 
         Raises:
             Missing: The page was not found. The message names the blob, because a page that is

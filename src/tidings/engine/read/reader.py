@@ -1,7 +1,8 @@
 """Reads record batches.
 
-A partition's index locates each batch. Its newest part is in memory, and the rest is in index
-pages. The bytes come from caches or from the stores. Reading does not change the state.
+A partition's index records the location of each batch. The newest index entries are in memory, and
+the rest are in index pages. The bytes come from caches or from the stores. Reading does not change
+the state.
 """
 
 import asyncio
@@ -44,8 +45,9 @@ from tidings.types import Offset, TopicPartition
 T = TypeVar("T")
 
 MOVES_MAX = 100
-"""The maximum number of read attempts while records keep moving to a segment or a rewritten
-page."""
+"""The maximum number of attempts to read records that are being moved to a segment or a rewritten
+page.
+"""
 
 _timestamp = attrgetter("max_timestamp_ms")
 
@@ -56,10 +58,10 @@ class RecordBatch(msgspec.Struct, frozen=True, gc=False):
     base_offset: Offset
     last_offset: Offset
     appended_ms: int
-    """The publisher's wall-clock time of the append, in milliseconds since the Unix epoch."""
+    """The append time by the publisher's wall clock, in milliseconds since the Unix epoch."""
     data: bytes
     max_timestamp_ms: int = -1
-    """The highest timestamp of its records."""
+    """The highest record timestamp in the batch."""
 
 
 class UnreadableSection(Missing):
@@ -168,7 +170,7 @@ class Reader:
     async def batch_for_time(
         self, name: TopicPartition, timestamp_ms: int, start: int = 0
     ) -> RecordBatch | None:
-        """Return the first batch at or after `start` whose max timestamp is >= `timestamp_ms`.
+        """Find the first batch at or after offset `start` with max timestamp >= `timestamp_ms`.
 
         Raises:
             UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
@@ -195,7 +197,9 @@ class Reader:
     async def newest_batch_by_time(
         self, name: TopicPartition, start: int = 0
     ) -> RecordBatch | None:
-        """Return the earliest batch with the highest timestamp at or after `start`, if any.
+        """Return the batch with the highest timestamp at or after offset `start`, or None.
+
+        If several batches have that timestamp, the earliest is returned.
 
         Raises:
             UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
@@ -260,7 +264,7 @@ class Reader:
         return chosen
 
     def _still_contains(self, name: TopicPartition, topic: Topic | None, offset: Offset) -> bool:
-        """Whether `topic` is still the current topic of this name and still contains `offset`."""
+        """Whether `topic` has not been deleted or recreated, and still contains `offset`."""
         now = self._journal.state.topics.get(name.topic)
         return (
             now is not None
@@ -322,7 +326,7 @@ class Reader:
             searched = extent
 
     async def bytes_before(self, name: TopicPartition, offset: Offset) -> int:
-        """Return the total size of the batches before the one at `offset`, including deleted ones.
+        """Return the total size of all batches before the batch at `offset`, even deleted ones.
 
         Raises:
             UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
@@ -335,7 +339,7 @@ class Reader:
     async def find_section(
         self, name: TopicPartition, spine: Spine, reaches: Reaches
     ) -> tuple[int, Section] | None:
-        """Return the page number and section of the first matching entry, or None.
+        """Return the page number and section that hold the first matching index entry, or None.
 
         Raises:
             UnreadableSection: A page on the path is unreadable or no longer exists.
@@ -373,7 +377,7 @@ class Reader:
         return self._journal.state.collection.rewritten
 
     async def section(self, page: int, name: TopicPartition) -> Section | None:
-        """Return a partition's section of a page; None if there is none, or if it was released.
+        """Return a partition's section in a page, or None if it is absent or was released.
 
         Raises:
             Missing, Unavailable, Corrupt: See `fetch`.

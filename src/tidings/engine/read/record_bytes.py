@@ -1,6 +1,6 @@
 """Reads the bytes of record batches, from memory or from the stores.
 
-Adjacent batches of a blob are read together.
+Batches that are adjacent in a blob are read in a single call.
 """
 
 import asyncio
@@ -74,14 +74,14 @@ class RecordBytes:
         return _cut(pieces, held)
 
     def _held(self, where: InEntry | InBlob) -> bytes | None:
-        """Return a piece's bytes if they are in memory."""
+        """Return the bytes of a `Piece` if they are in memory."""
         if isinstance(where, InBlob):
             return self._fresh.part(where) or self._parts.get(where)
         cached = self._journal.entries.get(where.slot)
         return inline_data(cached[1], where) if cached else None
 
     async def _load_all(self, pieces: list[Piece]) -> list[bytes]:
-        """Return the bytes of pieces. Missing ones are loaded concurrently."""
+        """Return the bytes of each `Piece`, loading uncached pieces concurrently."""
         loaded = [b""] * len(pieces)
         failures: list[TidingsError] = []
 
@@ -151,7 +151,7 @@ def _pieces(index: Sequence[IndexEntry]) -> list[Piece]:
 
 
 def inline_data(entry: Entry, location: InEntry) -> bytes:
-    """Return the inline record bytes at a location in an entry; raise `Corrupt` if none."""
+    """Return the record bytes stored inline at `location`; raise `Corrupt` if there are none."""
     operation = entry.submissions[location.submission].operations[location.operation]
     # This runs for every batch, and a `match` statement is several times slower.
     if isinstance(operation, Append) and isinstance(operation.payload, Inline):

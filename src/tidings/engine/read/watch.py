@@ -17,7 +17,7 @@ class Waiter(Protocol):
     def stir(self, name: TopicPartition, /) -> None:
         """Notify the waiter that a partition may have new records or was deleted.
 
-        Called as soon as the entry is folded. It must not add or remove waiters.
+        Called as soon as the entry is folded. This method must not add or remove waiters.
         """
 
 
@@ -45,7 +45,7 @@ class Watch:
         self._watchers.remove(self, self._partitions)
 
     async def wait(self) -> Mapping[TopicPartition, None]:
-        """Wait until records arrive; return the partitions that may have them.
+        """Wait until records arrive, and return the partitions that may have new records.
 
         Returns immediately if records have arrived since the watch was opened or since the previous
         call returned. If a fetch then finds no records, wait again.

@@ -44,10 +44,10 @@ class Chore(Generic[T]):
         count_max: int | None = None,
         until_s: float = math.inf,
     ) -> list[R]:
-        """Run one round, and return the results of `act` for the items that succeeded.
+        """Run one round, and return the result of `act` for each item that succeeded.
 
-        At most `count_max` items are tried, starting with those that did not fail in the last
-        round. No item is started after the loop time `until_s`.
+        At most `count_max` items are tried, and items that failed in the last round are tried last.
+        No item is started after the loop time `until_s`.
         """
         before = {thing: None for thing in things if thing in self._failed}
         chosen = [thing for thing in things if thing not in before]

@@ -1,8 +1,8 @@
 """The collector: deletes blobs that will never be read again.
 
 It scans each partition's dead sections and records their release in the journal. Then it deletes
-the blobs of pages that have no live sections left, and records that too. Several nodes may do this
-at the same time: repeating a step changes nothing.
+the blobs of pages that have no live sections left, and records the deletion too. Several nodes may
+collect concurrently, because every step is idempotent.
 
     V1  a page's blobs are deleted only if the page is dead and durable in this node's state;
     V2  a page's own blob is deleted last, because it lists the page's data blobs.
@@ -35,22 +35,23 @@ from tidings.types import TopicPartition
 logger = logging.getLogger(__name__)
 
 OPEN_BYTES_MIN = 1024 * 1024
-"""The minimum size at which the open page may be closed early."""
+"""The minimum size that the open page must reach before it may be closed early."""
 
 WALK_SECTIONS_MAX = 16
-"""The maximum number of sections released from one partition before moving to the next.
+"""The maximum number of sections released from one partition before the collector moves on to the
+next partition.
 
 Partitions that share pages are thus processed while those pages are still cached.
 """
 
 RECORDED_WITHIN_S = 0.5
-"""The maximum time before the collector records its progress in the journal. Without this limit, a
-short-lived program would repeat the same work on every run.
+"""The maximum time that the collector works before it records its progress in the journal. Without
+this limit, a short-lived program would repeat the same work on every run.
 """
 
 
 class Collector:
-    """Collects garbage on one node, in the rounds of a `Schedule`."""
+    """Collects garbage on one node, in rounds timed by a `Schedule`."""
 
     def __init__(
         self,
@@ -106,11 +107,11 @@ class Collector:
         self.has_looked.set()
 
     async def _tick(self) -> bool:
-        """Collect some garbage of each kind; return whether more is known to remain.
+        """Run one collection round for each kind of garbage; return whether more garbage remains.
 
         If possible, a single entry records the whole round, because the collector's own entries
-        fill pages that must be collected too. Those pages have no sections, so this does not go on
-        forever.
+        fill pages that must be collected too. Those pages have no sections, so the process
+        terminates.
         """
         self._is_cut_short = False
         until_s = asyncio.get_running_loop().time() + RECORDED_WITHIN_S
@@ -149,14 +150,14 @@ class Collector:
             await self._submitter.submit([ForgetPages([])])
 
     async def _release(self, until_s: float) -> list[Operation]:
-        """Return operations that release some dead sections."""
+        """Return operations that release the next batch of dead sections."""
         self._sections_left = self._settings.collect_sections_max
         releases = await self._releasing.do(self._partitions(), self._walk, until_s=until_s)
         self._is_cut_short |= self._releasing.is_cut_short
         return [release for release in releases if release is not None]
 
     def _partitions(self) -> list[TopicPartition | int]:
-        """Return some partitions with dead sections. Condemned partitions are given by number."""
+        """Return the next partitions with dead sections, identifying condemned ones by number."""
         state = self._journal.state
         names = [
             name
@@ -205,7 +206,7 @@ class Collector:
         return ReleaseSections(name, topic_id, condemned, start, offset, pages, sizes)
 
     async def _delete(self, until_s: float) -> list[Operation]:
-        """Delete the blobs of some dead pages; return an operation that forgets the pages."""
+        """Delete the blobs of a batch of dead pages; return an operation that records this."""
         state = self._journal.state
         dead = [page for page in state.collection.dead_pages if page < state.durable_pages]
         if dead:

@@ -1,9 +1,9 @@
-"""Compacts a partition: keeps the latest record of each key, with its offset.
+"""Compacts a partition, keeping the latest record for each key at its original offset.
 
 The first pass reads the new records and notes the highest offset of each key. The second pass reads
 the partition from its beginning and writes the remaining records into extents (`core.extents`).
 Memory holds one extent at a time. Each extent takes effect independently, so a crash between
-extents is harmless. An extent that loses no record is not written again.
+extents is harmless. An extent from which no record is removed is not rewritten.
 
 If another node changes the partition meanwhile, the fold refuses the next extent, and compaction
 stops.
@@ -36,10 +36,10 @@ from tidings.types import Offset, TopicPartition
 logger = logging.getLogger(__name__)
 
 READ_BYTES = 1024 * 1024
-"""Record bytes per read."""
+"""The number of record bytes to request in each read."""
 
 BYTES_PER_STEP = 32 * 1024
-"""The record bytes to examine before yielding to other tasks."""
+"""The number of record bytes to process before yielding to other tasks."""
 
 NO_TIME_MS = -1
 """The timestamp of a batch without records."""
@@ -61,13 +61,13 @@ class Expiry(NamedTuple):
 
 
 class BatchFormat(Protocol):
-    """Reads and changes the records of a batch, whose bytes are opaque to the engine."""
+    """Reads and modifies the records in a batch. The engine treats batches as opaque bytes."""
 
     def transaction_of(self, data: bytes) -> int:
-        """Return the producer id of a batch that belongs to a transaction, else -1."""
+        """Return the producer id of a transactional batch, or -1 for any other batch."""
 
     def note_keys(self, data: bytes, base_offset: int, newest: dict[bytes, int]) -> None:
-        """Store each record's offset in `newest` under its key, hashing long keys."""
+        """Map each record's key to its offset in `newest`. Long keys are hashed."""
 
     def compact(
         self, data: bytes, base_offset: int, newest: Mapping[bytes, int], expiry: Expiry
@@ -79,7 +79,7 @@ class BatchFormat(Protocol):
         """
 
     def empty(self, data: bytes) -> bytes:
-        """Return a batch without records that covers the same offsets."""
+        """Return an empty batch that covers the same offsets as `data`."""
 
 
 class Plan(NamedTuple):
@@ -98,7 +98,7 @@ class Plan(NamedTuple):
     expiry: Expiry | None
     """When tombstones expire. If None, only records of aborted transactions are removed."""
     before: Sequence[Extent] = ()
-    """The earlier extents, which this compaction leaves unchanged."""
+    """The extents that precede the compacted range. They are left unchanged."""
 
 
 @dataclass(slots=True)
@@ -107,11 +107,11 @@ class _Draft:
 
     from_offset: Offset
     former: list[str] = field(default_factory=list)
-    """The blobs of the extents that it replaces."""
+    """The blobs of the extents that this draft replaces."""
     batches: list[tuple[RecordBatch, Left]] = field(default_factory=list)
     size_bytes: int = 0
     is_changed: bool = False
-    """Whether it differs from the extents that it replaces."""
+    """Whether this draft differs from the extents that it replaces."""
 
     def add(self, batch: RecordBatch, left: Left | None) -> None:
         self.is_changed |= left is None or left.data is not batch.data
@@ -126,7 +126,10 @@ class _Draft:
         self.is_changed |= later.is_changed
 
     def entries(self, highest_ms: int) -> list[IndexEntry]:
-        """Return the index of its batches, given the highest timestamp before them."""
+        """Return an index entry for each batch.
+
+        `highest_ms` is the highest timestamp of all earlier batches.
+        """
         entries: list[IndexEntry] = []
         position = 0
         for batch, (data, max_timestamp_ms) in self.batches:
@@ -177,7 +180,7 @@ class Compaction:
         self._highest_ms = plan.before[-1].highest_ms if plan.before else NO_TIME_MS
 
     async def run(self) -> None:
-        """Compact the partition, up to the offset at which the key limit is reached.
+        """Compact the partition, stopping early if the limit on keys in memory is reached.
 
         Raises:
             Unavailable, OffsetOutOfRange, Corrupt: See `Reader.fetch`. Extents that were already
@@ -189,7 +192,10 @@ class Compaction:
             logger.debug("%s was changed while it was compacted", self._plan.name)
 
     async def _note_keys(self) -> Offset:
-        """Index the keys of the new records; return the offset at which the key limit was hit."""
+        """Index the keys of the new records, and return the offset at which indexing stopped.
+
+        Indexing stops early if the limit on keys in memory is reached.
+        """
         plan = self._plan
         if plan.expiry is None:
             return plan.end_offset
@@ -203,7 +209,7 @@ class Compaction:
         return plan.end_offset
 
     async def _rewrite(self, end: Offset) -> None:
-        """Write the remaining records below an offset into extents."""
+        """Write the surviving records below offset `end` into extents."""
         plan = self._plan
         former = iter(plan.extents)
         extent = next(former, None)
@@ -253,7 +259,7 @@ class Compaction:
         )
 
     async def _finish(self, end: Offset) -> None:
-        """Commit the draft as the extent for the range from its start to `end`.
+        """Commit the draft as an extent that ends at offset `end`.
 
         Raises:
             _Superseded: Another node has changed the range.
@@ -303,7 +309,7 @@ class Compaction:
         )
 
     async def _read(self, offset: Offset, end: Offset) -> AsyncIterator[RecordBatch]:
-        """Yield the batches between two offsets, and let other tasks run in between.
+        """Yield the batches from `offset` up to `end`, letting other tasks run between batches.
 
         Raises:
             _Superseded: The batches no longer exist.

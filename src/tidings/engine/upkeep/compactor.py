@@ -47,7 +47,7 @@ class _Rules(NamedTuple):
 
 
 class _Cleaned(NamedTuple):
-    """The byte positions of a partition's start and of the end of its compacted part."""
+    """The byte positions at which a partition starts and at which its compacted part ends."""
 
     start_bytes: int
     end_bytes: int
@@ -65,7 +65,7 @@ class _Cleaned(NamedTuple):
 
 
 class Compactor:
-    """Compacts partitions on one node, in the rounds of a `Schedule`."""
+    """Compacts partitions on one node, in rounds timed by a `Schedule`."""
 
     def __init__(
         self,
@@ -78,7 +78,7 @@ class Compactor:
         preference: Preference,
         settings: Settings,
     ) -> None:
-        """`lane` is for this object's exclusive use. Without `batch_format`, compaction is off."""
+        """`lane` must not be shared. If `batch_format` is None, compaction is disabled."""
         self._journal = journal
         self._reader = reader
         self._clock = clock
@@ -208,7 +208,10 @@ class Compactor:
     async def _first_after(
         self, name: TopicPartition, start: Offset, end: Offset, time_ms: int
     ) -> Offset:
-        """Return the start of the first batch with a record after `time_ms`, or else `end`."""
+        """Return the base offset of the first batch with a record newer than `time_ms`.
+
+        Return `end` if there is no such batch.
+        """
         while start < end:
             entries = await self._reader.find(
                 name, _later(start, time_ms), self._settings.fetch_batches_max

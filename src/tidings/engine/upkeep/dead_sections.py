@@ -20,7 +20,7 @@ PAGES_MAX = 200
 
 
 class SectionPlace(NamedTuple):
-    """The page that has a section, and the section's end offset."""
+    """The page that contains a section, and the section's end offset."""
 
     page: int
     end_offset: Offset
@@ -70,7 +70,7 @@ class DeadSections:
     async def _find_past(
         self, damaged: SectionRef, name: TopicPartition, offset: Offset, created_page: int
     ) -> SectionPlace | None:
-        """Return the section that begins at `offset`, in a tree whose root cannot be read."""
+        """Return the section that starts at `offset` when the root of its tree is unreadable."""
         root = SectionPlace(damaged.page, Offset(damaged.last_offset + 1), UNKNOWN_SIZE)
         if damaged.weight == 1:
             return root
@@ -106,7 +106,7 @@ def _place(page: int, section: Section) -> SectionPlace:
 
 
 def _only(unreadable: list[int], end_offset: Offset, name: TopicPartition) -> SectionPlace:
-    """Return the missing section that ends at an offset, if only one page can contain it."""
+    """Infer the location of a missing section if only one unreadable page can contain it."""
     if len(unreadable) != 1:
         raise Corrupt(f"pages {unreadable} cannot be read, and any may have records of {name}")
     return SectionPlace(unreadable[0], end_offset, UNKNOWN_SIZE)

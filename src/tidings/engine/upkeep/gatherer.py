@@ -1,13 +1,13 @@
 """The gatherer: moves the records of low-traffic topics out of sparse pages.
 
-A page is retained as long as any of its records is. A low-traffic topic with years of retention
-would pin thousands of pages, each with a blob and an item in every checkpoint. So once many of a
-partition's sections are in sparse pages, their records are moved into one extent. Then the pages
-are released, as after a compaction.
+A page cannot be deleted while any of its records is retained. A low-traffic topic with years of
+retention would pin thousands of pages, each with a blob and an item in every checkpoint. So once
+many of a partition's sections are in sparse pages, their records are moved into one extent. Then
+the pages are released, as after a compaction.
 
-All records are kept, with their offsets, except those of aborted transactions (P7). The extents are
-marked by the lane that wrote them (`core.extents.GATHERED`), so that a topic which is compacted
-later is compacted from its beginning.
+All records are kept, with their offsets, except those of aborted transactions (P7). Gathered
+extents are identified by the lane that wrote them (`core.extents.GATHERED`), so that if compaction
+is enabled later, it starts at the beginning of the topic.
 """
 
 from itertools import takewhile
@@ -28,7 +28,7 @@ from tidings.types import Offset, TopicPartition
 
 
 class Gatherer:
-    """Gathers records on one node, in the rounds of a `Schedule`."""
+    """Moves records out of sparse pages on one node, in rounds timed by a `Schedule`."""
 
     def __init__(
         self,
@@ -40,7 +40,7 @@ class Gatherer:
         preference: Preference,
         settings: Settings,
     ) -> None:
-        """`lane` is for this object's exclusive use. Without `batch_format`, gathering is off."""
+        """`lane` must not be shared. If `batch_format` is None, gathering is disabled."""
         self._journal = journal
         self._reader = reader
         self._lane = lane
@@ -50,7 +50,7 @@ class Gatherer:
         self._chore: Chore[TopicPartition] = Chore("gathering records of idle topics")
 
     async def run(self) -> None:
-        """Gather at intervals, until cancelled."""
+        """Gather records periodically until cancelled."""
         await self._journal.recovered.wait()
         if self._format is None or not self._journal.state.page_format.has_segments:
             return
@@ -69,7 +69,7 @@ class Gatherer:
         ]
 
     def _sparse_tree(self, partition: Partition) -> SectionRef | None:
-        """Return the newest tree whose records can be moved, or None if it frees too few pages."""
+        """Return the newest section tree to gather, or None if too few pages would be freed."""
         pages_min = self._settings.gather_pages_min
         if sum(tree.weight for tree in partition.spine) < pages_min:
             return None

@@ -1,9 +1,9 @@
 """Deletes orphans: stored blobs that no entry refers to.
 
 A data blob is an orphan if its writer died or gave up before its entry was in the journal. An old
-checkpoint is an orphan if the node that should have deleted it died. The state tracks where orphans
-may be (see `core.blob_numbers` and `core.collection`). Several nodes may delete them at the same
-time.
+checkpoint is an orphan if the node responsible for deleting it has died. The state tracks where
+orphans may be (see `core.blob_numbers` and `core.collection`). Several nodes may delete them at the
+same time.
 
     V3  a numbered blob is deleted only after the fold has doomed its number or marked it as no
         longer needed;
@@ -48,7 +48,9 @@ class Orphans:
         return self._deleting.is_cut_short
 
     async def collect(self, until_s: float) -> list[Operation]:
-        """Delete some orphans. Return operations that record this and doom old reservations.
+        """Delete a batch of orphans, and return the operations to submit.
+
+        The operations record the deletions and doom old reservations of blob numbers.
 
         No further range of blob numbers is processed after the loop time `until_s`.
         """
@@ -74,7 +76,7 @@ class Orphans:
             self._cleared = newest
 
     def forget_checkpoints(self) -> list[Operation]:
-        """Return an operation that forgets the checkpoints which this node deleted, if any.
+        """Return an operation that records this node's checkpoint deletions, if there are any.
 
         The operation is added to the entry that marks pages as durable, because separate entries
         would fill more pages.
@@ -84,7 +86,7 @@ class Orphans:
         return [ForgetCheckpoints(self._deleted_below)] if is_left else []
 
     def _doom(self) -> list[Operation]:
-        """Doom blob numbers that were reserved long ago. A slow writer can reserve new ones."""
+        """Doom blob numbers that were reserved long ago. A slow writer can reserve new numbers."""
         reserved = self._journal.state.blob_numbers.reserved
         old = [
             BlobRange(origin, each.next_number, each.end_number)
@@ -107,7 +109,7 @@ class Orphans:
         return numbers
 
     def _old_doomed(self) -> list[BlobRange]:
-        """Return doomed blob numbers that are old enough that no put can still be in flight."""
+        """Return the blob numbers that were doomed so long ago that no put can be in flight."""
         ranges = self._journal.state.blob_numbers.unneeded[: self._settings.collect_blobs_max]
         left = self._settings.collect_blobs_max - len(ranges)
         for doomed in self._journal.state.blob_numbers.doomed:

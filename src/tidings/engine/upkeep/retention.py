@@ -36,7 +36,7 @@ UNLIMITED = -1
 
 
 class Retention:
-    """Deletes expired records on one node, in the rounds of a `Schedule`."""
+    """Deletes expired records on one node, in rounds timed by a `Schedule`."""
 
     def __init__(
         self,
@@ -76,7 +76,7 @@ class Retention:
             self.has_looked.set()
 
     async def _look(self) -> None:
-        """Delete the expired records of all partitions whose index can be read."""
+        """Delete expired records from every partition whose index is readable."""
         names = list(self._journal.state.partitions)
         step = self._settings.retention_partitions_max
         for start in range(0, len(names), step):
@@ -156,7 +156,7 @@ class _Due:
     """Batches that end at or before this byte position have expired; -1 for no limit."""
 
     def reaches_kept(self, start: Offset) -> Reaches:
-        """Return a `Reader.find` predicate for possibly unexpired batches from `start` onward."""
+        """Return a `Reader.find` predicate for possibly unexpired batches from `start` on."""
         return lambda part: (
             part.last_offset >= start
             and part.highest_ms >= self.before_ms
@@ -171,7 +171,7 @@ def _may_delete(configs: Mapping[str, str]) -> bool:
 
 
 def _limit(configs: Mapping[str, str], key: str, default: int) -> int:
-    """Return a config as an integer. Values are validated when clients set them."""
+    """Return a config value as an integer. The value was validated when the client set it."""
     try:
         return int(configs[key])
     except (KeyError, ValueError):

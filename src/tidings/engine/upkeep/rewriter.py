@@ -33,7 +33,7 @@ class Rewriter:
     def __init__(
         self, journal: Journal, reader: Reader, blobs: BlobStore, lane: Lane, settings: Settings
     ) -> None:
-        """`lane` is for this object's exclusive use."""
+        """`lane` must not be shared."""
         self._journal = journal
         self._reader = reader
         self._blobs = blobs
@@ -43,7 +43,7 @@ class Rewriter:
         self._sweeping: Chore[int] = Chore("deleting the old blobs of rewritten pages")
 
     async def rewrite(self) -> None:
-        """Rewrite some pages."""
+        """Rewrite a batch of pages that are mostly garbage."""
         pages_max = self._settings.rewrite_pages_max
         await self._rewriting.do(self._worthwhile(), self._rewrite_page, pages_max)
 
@@ -99,7 +99,7 @@ class Rewriter:
             )
 
     async def sweep(self, until_s: float) -> list[Operation]:
-        """Delete some old blobs of rewritten pages; return an operation that forgets them.
+        """Delete obsolete blobs of rewritten pages; return an operation that records this.
 
         No further page is processed after the loop time `until_s`.
         """

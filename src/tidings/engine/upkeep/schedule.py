@@ -1,7 +1,8 @@
 """Schedules this node's rounds of upkeep.
 
-The preferred publisher runs most rounds. Other nodes cannot tell whether it reaches the blob store,
-so they also run rounds, at a rate that decreases with their rank. Repeating the work is harmless.
+The preferred publisher runs most rounds. Other nodes cannot tell whether that node can reach the
+blob store, so they also run rounds, at a rate that decreases with their rank. Repeating the work is
+harmless.
 """
 
 import asyncio
@@ -9,18 +10,21 @@ import asyncio
 from tidings.engine.write.preference import Preference
 
 FALLBACK_ROUNDS = 6
-"""The second-ranked node runs about one round in this many, and the third-ranked node half as
-many."""
+"""The second-ranked node runs about one of every `FALLBACK_ROUNDS` rounds, and the third-ranked
+node runs half as often.
+"""
 
 FIRST_ROUND_SHARE = 0.1
-"""The first round starts after this fraction of an interval, because a program may exit soon."""
+"""The delay before the first round, as a fraction of the interval. It is short because the program
+may exit soon.
+"""
 
 
 class Schedule:
     """The schedule of one kind of upkeep."""
 
     def __init__(self, preference: Preference, interval_s: float, *, is_alone: bool) -> None:
-        """Schedule rounds `interval_s` apart. With `is_alone`, the first starts immediately."""
+        """Schedule a round every `interval_s`. With `is_alone`, the first round starts at once."""
         self._preference = preference
         self._interval_s = interval_s
         self._early_s = 0.0 if is_alone else FIRST_ROUND_SHARE * interval_s

@@ -1,9 +1,9 @@
 """Writes index pages and checkpoints, and trims the journal to bound memory and startup time.
 
-The node that fills the last slot of a page writes the page, and any older one that is not known to
-be written. Then an operation marks them as durable, and all nodes may drop their entries from
-memory. After every few pages the node also writes a checkpoint. If it dies, or cannot reach the
-blob store, another node takes over. Several nodes may do the same work without harm.
+The node that fills the last slot of a page writes the page, and any older page that may still be
+unwritten. Then an operation marks these pages as durable, and all nodes may drop their entries from
+memory. After every few pages the node also writes a checkpoint. If that node dies, or cannot reach
+the blob store, another node takes over. Several nodes may do the same work without harm.
 
     K1  a page is durable BEFORE the operation that marks it as durable is submitted;
     K2  a checkpoint's blob is durable BEFORE the cell names it, and the cell only moves forward;
@@ -46,17 +46,21 @@ SLOTS_PER_STEP = 128
 """The number of slots to copy before yielding to other tasks."""
 
 TURNS = 5
-"""Event loop iterations between steps of a long task: about as many as a request needs.
+"""The number of event loop iterations between the steps of a long task. A request needs about this
+many to complete.
 
 With a single iteration, every stage of a request would wait for one step.
 """
 
 FALLBACK_INTERVALS = 20
-"""The number of intervals for which a node keeps writing pages on behalf of a node that failed to
-write one."""
+"""The number of intervals for which a node keeps writing pages after taking over from a node that
+failed to write a page.
+"""
 
 EVICTIONS_PER_ENTRY = 16
-"""Entries evicted per folded entry. Evicting a whole page at once would take ten milliseconds."""
+"""The number of cached entries evicted each time an entry is folded. Evicting a whole page at once
+would take ten milliseconds.
+"""
 
 
 class Upkeep:
@@ -123,7 +127,7 @@ class Upkeep:
         self._dropped_slot = self._journal.state.durable_slot
 
     def _drop_moved_entries(self, state: State) -> None:
-        """Evict some cached entries whose records can be read from segments."""
+        """Evict a few cached entries whose records are now available in segments."""
         end = min(state.durable_slot, Slot(self._dropped_slot + EVICTIONS_PER_ENTRY))
         if state.page_format.has_segments:
             for slot in range(self._dropped_slot, end):
@@ -138,10 +142,10 @@ class Upkeep:
             tasks.create_task(self._take_over())
 
     async def _take_over(self) -> None:
-        """Write the pages of a node that has not written them itself.
+        """Write pending pages on behalf of a node that failed to write them.
 
-        That node may have died, or cannot reach the blob store. The highest-ranked remaining node
-        takes over first.
+        That node may have died, or may be unable to reach the blob store. The highest-ranked
+        remaining node takes over first.
         """
         await self._journal.recovered.wait()
         oldest, looks = -1, 0
@@ -157,7 +161,7 @@ class Upkeep:
             await asyncio.sleep(self._settings.collect_interval_s)
 
     async def _tidy_memory(self) -> None:
-        """Bound the index in memory, and prepare the next checkpoint if this node may write it."""
+        """Prune the in-memory index, and prepare the next checkpoint on the preferred publisher."""
         await self._journal.recovered.wait()
         while True:
             state = self._journal.state
@@ -198,7 +202,7 @@ class Upkeep:
             )
 
     async def _write_page(self, page: Page) -> None:
-        """Write a page's segment and then the page, unless another node has written them."""
+        """Write a page's segment and then the page itself, unless another node already has."""
         if self._journal.state.page_format.has_segments:
             try:
                 segment = await self._segment(page)
@@ -221,7 +225,7 @@ class Upkeep:
         await self._blobs.put(page_blob(page.number), encode_page(page))
 
     async def _segment(self, page: Page) -> bytes:
-        """Return the inline record bytes of a page, in the layout of its segment."""
+        """Build a page's segment from the record bytes stored inline in its entries."""
         places = list(inline_places(page))
         by_slot: dict[Slot, list[int]] = {}
         for number, place in enumerate(places):
@@ -262,7 +266,7 @@ class Upkeep:
             self._checkpoint = None
 
     async def _name(self, slot: Slot) -> int:
-        """Advance the checkpoint cell to `slot` unless it is already ahead; return its value."""
+        """Advance the checkpoint cell to at least `slot`, and return the cell's value."""
         while True:
             named = await self._journal.store.read_cell(CHECKPOINT_CELL)
             if checkpoint_slot(named) >= slot:
@@ -278,7 +282,7 @@ class Upkeep:
                 return slot
 
     async def _trim(self, checkpoint: int) -> None:
-        """Trim the slots that the checkpoint and the durable pages cover."""
+        """Trim the slots that are covered by both the checkpoint and the durable pages."""
         state = self._journal.state
         if not state.page_format.has_segments:
             return

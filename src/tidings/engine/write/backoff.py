@@ -19,5 +19,5 @@ class Backoff:
         await asyncio.sleep(pause_s)
 
     def reset(self) -> None:
-        """Start from the shortest pause again."""
+        """Reset the pause to its minimum."""
         self._next_s = self._settings.retry_min_s

@@ -1,9 +1,9 @@
-"""Stores the record bytes of submissions, and limits blocking during a blob store outage.
+"""Writes the blobs of submissions, and limits blocking during a blob store outage.
 
-A submission waits for its blob, and later submissions wait behind it. Once a put has failed, only
-one put is therefore attempted at a time, and its submission fails as soon as it delays operations
-that need no blob. The attempt itself continues, to detect when the store has recovered. A blob that
-is stored too late is deleted.
+A submission waits for its blob, and later submissions wait behind it. After a put has failed, the
+writer therefore attempts only one put at a time, and fails that put's submission as soon as it
+delays operations that need no blob. The attempt itself continues, to detect when the store has
+recovered. A blob that is stored too late is deleted.
 """
 
 import asyncio
@@ -35,7 +35,7 @@ class _Try:
 
 
 class BlobWriter:
-    """Puts the record bytes of a node into the blob store."""
+    """Writes a node's record data to the blob store."""
 
     def __init__(self, blobs: BlobStore, settings: Settings) -> None:
         self._blobs = blobs
@@ -51,7 +51,7 @@ class BlobWriter:
         self._changed = asyncio.Event()
 
     def note_waiting(self, *, others_wait: bool) -> None:
-        """Record whether operations without a blob are waiting behind ones with a blob."""
+        """Record whether operations that need no blob are queued behind operations that do."""
         self._others_wait = others_wait
         if others_wait:
             self._changed.set()
@@ -102,7 +102,7 @@ class BlobWriter:
             await self._changed.wait()
 
     async def run(self) -> None:
-        """Run attempts until cancelled."""
+        """Run the queued put attempts until cancelled."""
         while True:
             await self._begun.wait()
             self._begun.clear()

@@ -13,11 +13,14 @@ class HeldEntry(NamedTuple):
     data: bytes
     entry: Entry
     is_stored: bool
-    """Whether the order store itself confirmed that it follows the entries folded so far."""
+    """Whether the order store confirmed that this entry follows the entries folded so far."""
 
 
 class EarlyEntries:
-    """Buffers early entries. Any beyond the limits are dropped, since the order store has them."""
+    """Buffers out-of-order entries.
+
+    Entries that exceed the limits are dropped, since they can be read from the order store.
+    """
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
@@ -25,7 +28,7 @@ class EarlyEntries:
         self.size_bytes = 0
 
     def __contains__(self, slot: Slot) -> bool:
-        """Whether the entry of a slot is held."""
+        """Whether the entry for a slot is buffered."""
         return slot in self._held
 
     def hold(self, slot: Slot, held: HeldEntry, next_slot: Slot) -> None:
@@ -48,6 +51,6 @@ class EarlyEntries:
         return held
 
     def drop_below(self, slot: Slot) -> None:
-        """Drop the entries of earlier slots."""
+        """Drop the buffered entries for all slots below `slot`."""
         for passed in [held_slot for held_slot in self._held if held_slot < slot]:
             self.take(passed)

@@ -2,8 +2,8 @@
 
 Gossip is only an optimization. A node reads any missed entries from the order store. The node that
 filled a slot sends its entry: immediately to the nodes whose submissions are in it, and to the
-others at intervals, together with later entries. A message has all entries that its receiver is not
-known to have.
+others at intervals, together with later entries. Each message contains all entries that the
+receiver may be missing.
 """
 
 import asyncio
@@ -42,7 +42,7 @@ class Entries(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class Ping(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Asks for a `Pong`."""
+    """A request that the receiver answers with a `Pong`."""
 
 
 class Pong(msgspec.Struct, frozen=True, array_like=True, tag=3):
@@ -53,7 +53,7 @@ class Pong(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
 
 class Blob(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """A blob that the sender has stored. An entry may refer to it soon."""
+    """A copy of a blob that the sender has stored, and that an entry may soon refer to."""
 
     name: str
     data: bytes
@@ -76,7 +76,7 @@ def node_of(incarnation: str) -> str:
 
 
 class Gossip:
-    """Sends messages to peers and handles theirs."""
+    """Sends messages to peers and handles incoming messages."""
 
     def __init__(
         self,
@@ -102,7 +102,7 @@ class Gossip:
 
     @property
     def has_peers(self) -> bool:
-        """Whether there are other nodes now."""
+        """Whether the cluster currently has other nodes."""
         return self._settings.gossip and len(self._peers.node_ids) > 1
 
     def _is_peer(self, name: str) -> bool:
@@ -118,7 +118,7 @@ class Gossip:
         self._peers.send(name, _encoder.encode(Ping()))
 
     def spread_blob(self, name: str, data: bytes) -> None:
-        """Send a blob that this node has stored to all others, and keep it in memory."""
+        """Send a newly stored blob to all peers, and cache it locally."""
         self._fresh.hold(name, data)
         if self.has_peers and len(data) <= self._settings.gossip_blob_bytes_max:
             message = _encoder.encode(Blob(name, data))
@@ -127,7 +127,7 @@ class Gossip:
                     self._peers.send(peer, message)
 
     def observe(self, slot: Slot, entry: Entry, _applied: list[Applied]) -> None:
-        """Send an entry that this node published."""
+        """Send a folded entry to peers if this node published it."""
         if entry.publisher != self._incarnation:
             return
         if not self.has_peers:
@@ -140,7 +140,7 @@ class Gossip:
         self._filled.set()
 
     def handle(self, source: str, data: bytes, publisher: Publisher) -> None:
-        """Handle a peer's message. An invalid one is logged and dropped."""
+        """Handle a message from a peer. Invalid messages are logged and dropped."""
         try:
             message = _decoder.decode(data)
             match message:
@@ -183,7 +183,7 @@ class Gossip:
             del self._known[name]
 
     def _send_entries(self, name: str) -> None:
-        """Send a peer the entries that it lacks, if they are still in memory."""
+        """Send a peer the entries that it is missing, if they are still in memory."""
         known = self._known.get(name, Slot(0))
         if known >= self._filled_here or not self._is_peer(name):
             return

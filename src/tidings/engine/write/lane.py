@@ -1,4 +1,4 @@
-"""A lane numbers submissions and writes them to the journal, one at a time.
+"""A lane numbers submissions and writes them to the journal, one submission at a time.
 
 Each submission goes to the preferred publisher, which may be this node. If the preferred publisher
 times out, this node publishes the submission itself.
@@ -50,7 +50,9 @@ IsWanted = Callable[[], bool]
 """Returns whether all callers are still waiting for their results."""
 
 HandOver = Callable[[list[Result]], None]
-"""Receives the results of all operations. It is called inside the fold, so it must be fast."""
+"""A callback that receives the results of all operations. It runs inside the fold, so it must be
+fast.
+"""
 
 
 class Abandoned(Exception):
@@ -108,13 +110,13 @@ class Lane:
         `hand_over` also receives the results, slightly earlier.
 
         Record batches above `inline_bytes_max` go into a blob, as do rewritten pages and extents.
-        With None, nothing needs a blob.
+        If `inline_bytes_max` is None, no blob is used.
 
         Raises:
-            NotStored: Their blob could not be stored. They definitely had no effect.
-            Unavailable: Their entry was rejected. They definitely had no effect.
-            Indeterminate: It is unknown whether they took effect.
-            Abandoned: `is_wanted` returned False before they took effect.
+            NotStored: The blob could not be stored. The operations definitely had no effect.
+            Unavailable: The entry was rejected. The operations definitely had no effect.
+            Indeterminate: It is unknown whether the operations took effect.
+            Abandoned: `is_wanted` returned False before the operations took effect.
         """
         if inline_bytes_max is None:
             return await self._settle(operations, 0, is_wanted, hand_over)
@@ -203,7 +205,7 @@ class Lane:
                 raise Abandoned
 
     async def _forward(self, submission: Submission, is_wanted: IsWanted) -> bool:
-        """Forward a submission to the preferred publisher; publish it locally on timeout.
+        """Forward a submission to the preferred publisher, and publish it locally on timeout.
 
         Return False, without doing anything, if this node is the preferred publisher.
         """
@@ -220,7 +222,7 @@ class Lane:
         return True
 
     def _refused(self, error: Unavailable) -> None:
-        """Fail the submission, which is definitely not in the journal."""
+        """Fail the pending submission, which is known not to be in the journal."""
         if self._outcome is not None and not self._outcome.done():
             self._outcome.set_exception(error)
 
@@ -239,7 +241,7 @@ class Lane:
         return True
 
     def _observe(self, slot: Slot, _entry: Entry, applied: list[Applied]) -> None:
-        """Take the results of the submission from the fold."""
+        """Resolve the pending submission if the folded entry contains it or it has expired."""
         outstanding, outcome = self._outstanding, self._outcome
         if outstanding is None or outcome is None or outcome.done():
             return
@@ -253,7 +255,7 @@ class Lane:
             outcome.set_result(None)
 
     def _observe_jump(self) -> None:
-        """Fail the submission as indeterminate if its results may be in slots this node skipped."""
+        """Fail the pending submission as indeterminate if it may be in a skipped slot."""
         outstanding, outcome = self._outstanding, self._outcome
         if outstanding is None or outcome is None or outcome.done():
             return
@@ -275,7 +277,7 @@ def _same(one: Submission, other: Submission) -> bool:
 def _move_to_blob(
     operations: list[Operation], name: str, inline_bytes_max: int
 ) -> tuple[list[Operation], bytes]:
-    """Replace large contents with references to a blob, and also return the blob's bytes."""
+    """Move large payloads to a blob; return the updated operations and the blob's bytes."""
     parts: list[bytes] = []
     position = 0
     moved: list[Operation] = []

@@ -1,6 +1,7 @@
 """Handles submissions whose blobs were lost before an entry referred to them.
 
-This happens when one store holds both order and blobs, and a lagging replica takes over.
+This happens when a single store holds both the journal and the blobs, and a lagging replica takes
+over.
 """
 
 from collections.abc import Container, Sequence
@@ -38,7 +39,7 @@ def needed_blobs(submissions: Sequence[Submission]) -> list[str]:
 
 
 def without_blobs(submission: Submission, lost: Container[str]) -> Submission:
-    """Return a replacement for a submission with lost blobs, or the unaffected submission.
+    """Return a copy of a submission without its lost blobs, or the original if none was lost.
 
     The fold refuses a submission without its data blob, as if the blob's number were doomed. Its
     lane then stores the same bytes again. Pages that are not marked as durable are written again.

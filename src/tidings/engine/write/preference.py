@@ -18,12 +18,12 @@ PUBLISH_TIMEOUT_FACTOR = 4
 
 
 class Preference:
-    """One node's view of which node should publish."""
+    """One node's view of which node is the preferred publisher."""
 
     def __init__(
         self, node_id: str, node_ids: Sequence[str], journal: str, settings: Settings
     ) -> None:
-        """Choose among `node_ids`, whose contents may change at any time."""
+        """Choose the publisher from `node_ids`, which may change at any time."""
         self._node_id = node_id
         self._settings = settings
         self._journal = journal
@@ -37,7 +37,7 @@ class Preference:
         self._usual_s = settings.forward_timeout_max_s / PUBLISH_TIMEOUT_FACTOR
 
     def preferred(self) -> str:
-        """Return the node that should publish; it may be this one."""
+        """Return the preferred publisher, which may be this node."""
         for name in self._ranking():
             if name == self._node_id or name not in self._suspected:
                 return name
@@ -69,13 +69,13 @@ class Preference:
 
     @property
     def publish_timeout_s(self) -> float:
-        """How long this node waits for the preferred publisher before it publishes itself."""
+        """How long this node waits for the preferred publisher before publishing locally."""
         timeout_s = PUBLISH_TIMEOUT_FACTOR * self._usual_s
         low, high = self._settings.forward_timeout_min_s, self._settings.forward_timeout_max_s
         return min(max(timeout_s, low), high)
 
     def suspect(self, name: str, now: float) -> None:
-        """Suspect a node that did not publish a forwarded submission in time."""
+        """Mark a node as suspected because it did not publish a forwarded submission in time."""
         self._suspected[name] = now
         # The whole cluster may have become slower.
         self._usual_s = min(2 * self._usual_s, self._settings.forward_timeout_max_s)
@@ -96,5 +96,5 @@ class Preference:
         self._suspected.pop(name, None)
 
     def note_outcome(self, took_s: float) -> None:
-        """Note how long the preferred publisher took, if it published in time."""
+        """Record the preferred publisher's latency for a submission that it published in time."""
         self._usual_s += SMOOTHING * (took_s - self._usual_s)

@@ -48,16 +48,20 @@ from tidings.types import Slot
 logger = logging.getLogger(__name__)
 
 Refuse = Callable[[Unavailable], None]
-"""Called with the error when a submission definitely reached neither the journal nor a peer."""
+"""A callback that receives the error if a submission is known to have reached neither the journal
+nor a peer.
+"""
 
 SMOOTHING = 0.2
 """The weight of the latest sample in the moving average of the append latency."""
 
 SLOW_APPEND_S = 1.0
-"""After an append that takes this long, callers may have timed out."""
+"""The latency above which an append counts as slow, because callers may have timed out."""
 
 LOST_SLOTS_MAX = 2
-"""After this many consecutive lost slots, the journal searches for its end concurrently."""
+"""The number of consecutive slots lost to other nodes after which this node searches for the end of
+the journal concurrently.
+"""
 
 
 class _Offer(NamedTuple):
@@ -65,9 +69,13 @@ class _Offer(NamedTuple):
 
     submission: Submission
     encoded: msgspec.Raw
-    """Its encoding in an entry. A forwarded submission is copied instead of being encoded again."""
+    """The submission as encoded in an entry. Forwarded submissions are copied rather than
+    re-encoded.
+    """
     refuse: Refuse | None
-    """Returns the submission to its lane, if no other node can have it (U4)."""
+    """A callback that returns the submission to its lane. Set only if no other node can have a copy
+    (U4).
+    """
     is_wanted: Callable[[], bool] | None
     """Returns whether all callers are still waiting; None for a submission forwarded by a peer."""
 
@@ -154,7 +162,7 @@ class Publisher:
                     await asyncio.sleep(pause_s)
 
     async def _linger(self) -> None:
-        """Wait until there are enough operations, or the first has waited long enough."""
+        """Wait until enough operations are queued, or the oldest one has waited long enough."""
         settings = self._settings
         timeout_s = max(settings.gather_s, settings.gather_appends * self._append_s)
         with suppress(TimeoutError):
@@ -168,17 +176,17 @@ class Publisher:
         return sum(len(offer.submission.operations) for offer in self._offered.values())
 
     def _courtesy_s(self) -> float:
-        """The pause that gives other nodes a chance at the next slot, if any may write.
+        """Return the pause that lets other writing nodes, if any, compete for the next slot.
 
         The node that filled a slot is the first to learn that the next one is empty. Without a
-        pause, an equally fast node that receives no gossip from it could lose every slot.
+        pause, an equally fast node that receives no gossip from the winner could lose every slot.
         """
         if self._journal.store.is_exclusive:
             return 0.0
         return self._rng.uniform(0, self._settings.courtesy * self._append_s)
 
     async def _publish(self) -> bool:
-        """Fill one slot with the submissions, moving to the next slot if another node wins.
+        """Publish the submissions in one slot, trying the next slot if another node wins.
 
         Return False if all submissions turned out to be settled.
         """
@@ -202,7 +210,7 @@ class Publisher:
                 self._journal.look_ahead()
 
     def _gather(self, slot: Slot) -> list[_Offer]:
-        """Return the offers that can be applied at `slot` and fit one entry."""
+        """Return the offers that are still valid at `slot` and fit in a single entry."""
         if self._was_slow:
             self._was_slow = False
             self._drop_abandoned()
@@ -255,7 +263,10 @@ class Publisher:
                 offer.refuse(error)
 
     async def _fill(self, slot: Slot, data: bytes, entry: Entry) -> bool:
-        """Append `data` to `slot` until the outcome is known; return whether the slot holds it."""
+        """Write `data` to `slot`, retrying until the outcome is known.
+
+        Return whether the slot now contains `data`.
+        """
         ambiguous = False
         while True:
             try:
@@ -323,7 +334,7 @@ class Publisher:
         return outcome
 
     async def _holds(self, slot: Slot, data: bytes) -> bool:
-        """Whether a filled slot holds exactly this data, perhaps from an earlier attempt."""
+        """Whether a filled slot contains exactly `data`, possibly written by an earlier attempt."""
         backoff = Backoff(self._settings)
         while True:
             try:

@@ -1,4 +1,4 @@
-"""Tracks whether this node can reach the order store, based on its own calls.
+"""Tracks whether this node can reach the order store, based on the outcome of its calls.
 
 A node that cannot publish does not respond to pings, so that others publish without it.
 """
@@ -10,13 +10,13 @@ class Reach:
     """The outcome of this node's latest calls to the order store."""
 
     def __init__(self, timeout_s: float) -> None:
-        """`timeout_s` is the time without a response after which the node is cut off."""
+        """The node counts as cut off after `timeout_s` without a response from the store."""
         self._timeout_s = timeout_s
         # The loop time since which an append has been waiting, or None if the store has responded.
         self._asked_s: float | None = None
 
     def ask(self) -> None:
-        """Record that an append starts."""
+        """Record the start of an append."""
         if self._asked_s is None:
             self._asked_s = asyncio.get_running_loop().time()
 

@@ -1,4 +1,4 @@
-"""Preserves the order of an idempotent producer's batches in cases that the fold cannot.
+"""Preserves the order of an idempotent producer's batches in cases where the fold cannot.
 
 A partition rejects a batch that leaves a gap, but accepts any first sequence from a producer that
 it does not know (R4). Suppose a producer's first batch is refused while its second is in flight. If
@@ -8,8 +8,8 @@ delivered.
     R5  after refusing a batch, a node submits no later batch of the same producer, epoch and
         partition until the refused batch is resent or the partition knows the producer.
 
-The submitter checks this as it forms a submission. With one lane the previous submission has its
-outcome by then, so it does not matter where a batch was waiting, or for how long.
+The submitter checks this as it forms a submission. With one lane, the outcome of the previous
+submission is known by then, so it does not matter where a batch was waiting, or for how long.
 
 Clients resend batches in order. So a client that resends a held-back batch without its predecessor
 has given up on the predecessor. It then gets the usual out-of-order sequence error, after which
@@ -31,14 +31,17 @@ from tidings.ports import Clock
 from tidings.types import Slot
 
 REFUSALS_MAX: Final = 100_000
-"""The maximum number of refusals that are remembered. The oldest are forgotten first."""
+"""The maximum number of rejected batches that are tracked. The oldest are evicted first."""
 
 KNOWN_MS_MAX: Final = PRODUCER_IDLE_MS_MAX // 2
-"""A producer that has been idle for longer counts as unknown, because it may expire before its
-batch is folded."""
+"""The idle time after which a producer is treated as unknown, because it might expire before its
+batch is folded.
+"""
 
 _NO_GAP = (Reason.BLOB_DOOMED, Reason.OUT_OF_ORDER_SEQUENCE)
-"""The lane itself retries after `BLOB_DOOMED`; after a sequence error, the fold enforces order."""
+"""Rejections that need no tracking. The lane retries after `BLOB_DOOMED`, and the fold enforces the
+order after a sequence error.
+"""
 
 _HELD_BACK = Refused(Reason.EARLIER_BATCH_REFUSED)
 _GAP = Refused(Reason.OUT_OF_ORDER_SEQUENCE)
@@ -74,7 +77,7 @@ class RefusedBatches:
     def note(
         self, topic: TopicKey, partition: int, stamp: ProducerStamp, *, may_skip: bool = False
     ) -> None:
-        """Remember that a batch was not stored, or may not have been.
+        """Record that a batch was not stored, or that its outcome is unknown.
 
         With `may_skip`, the next batch is held back once and then counts as the first.
         """
@@ -94,7 +97,7 @@ class RefusedBatches:
                 self.note(*operation.partition, operation.producer, may_skip=may_skip)
 
     def hold_back(self, operations: Sequence[Operation]) -> dict[int, Refused]:
-        """Return the results of batches that must stay out of the next submission, by position."""
+        """Return rejections for the batches that must be held back, keyed by operation index."""
         state = self._journal.state
         topic_ids = {operation.topic_id for operation in operations if type(operation) is Append}
         if not self._refusals and topic_ids <= state.topic_ids.keys():
@@ -129,7 +132,7 @@ class RefusedBatches:
         return append.topic_id != ANY_TOPIC and append.topic_id not in self._journal.state.topic_ids
 
     def _hold(self, key: _Key, stamp: ProducerStamp) -> Refused | None:
-        """Return the result of a batch that follows a refused one, else None."""
+        """Return a rejection if the batch follows an earlier rejected batch, otherwise None."""
         refusal, sequence = self._refusals.get(key), stamp.base_sequence
         if refusal is None or not _follows(stamp, refusal):
             return None
@@ -142,7 +145,7 @@ class RefusedBatches:
         return _HELD_BACK
 
     def _observe(self, _slot: Slot, _entry: Entry, applied: list[Applied]) -> None:
-        """Learn which batches the fold refused or stored, whichever node submitted them."""
+        """Track the batches that the fold rejected or stored, including those from other nodes."""
         for submission, results in applied:
             if results and (self._refusals or Refused in map(type, results)):
                 for operation, result in zip(submission.operations, results, strict=True):
@@ -160,7 +163,7 @@ class RefusedBatches:
 
 
 def _keys_of(append: Append, stamp: ProducerStamp) -> tuple[_Key, _Key]:
-    """Return the keys of a batch: by its topic's name, and by its topic's id."""
+    """Return a batch's two lookup keys: one by topic name and one by topic id."""
     topic, partition = append.partition
     producer_id, epoch = stamp.producer_id, stamp.epoch
     return (producer_id, epoch, topic, partition), (producer_id, epoch, append.topic_id, partition)
@@ -171,5 +174,5 @@ def _follows(stamp: ProducerStamp, refusal: _Refusal) -> bool:
 
 
 def _is_later(sequence: int, other: int) -> bool:
-    """Whether a sequence number comes after another; they wrap around to 0."""
+    """Whether `sequence` comes after `other`, allowing for wraparound to 0."""
     return 0 < (sequence - other) % SEQUENCE_MODULUS < SEQUENCE_MODULUS // 2

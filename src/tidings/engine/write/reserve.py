@@ -1,4 +1,4 @@
-"""Reserves disk space for deletions, because the journal must record them too.
+"""Reserves disk space for deletions, which need space because the journal records them.
 
 Without a reserve, a full disk would stay full. When less than the reserve is free, operations that
 consume space permanently are refused. When less than half of it is free, only operations that free
@@ -18,7 +18,9 @@ from tidings.ports import OrderStore, Room, room_of
 logger = logging.getLogger(__name__)
 
 RESERVE_BYTES = 64 * 1024 * 1024
-"""Enough for a few index pages with their segments, and for the journal in the meantime."""
+"""The size of the reserve: enough for a few index pages, their segments, and the journal entries
+written in the meantime.
+"""
 
 RESERVE_SHARE = 0.25
 """The maximum fraction of a small disk that is reserved."""
@@ -26,11 +28,11 @@ RESERVE_SHARE = 0.25
 CHECK_INTERVAL_S = 1.0
 
 CHECK_SHARE = 0.1
-"""Free space is measured again after this share of the reserve has been written."""
+"""The fraction of the reserve that may be written before free space is measured again."""
 
 RECOVERY_LOG_DELAY_S = 60.0
-"""The end of a shortage is logged only after space has sufficed for this long. Otherwise a disk at
-its limit would flood the log.
+"""How long enough space must be available before the end of a shortage is logged. Without this
+delay, a nearly full disk would flood the log.
 """
 
 _REFUSED = (
@@ -42,7 +44,7 @@ _REFUSED = (
 
 
 class Reserve:
-    """Decides whether the disk has space for operations."""
+    """Decides whether there is enough disk space to accept operations."""
 
     def __init__(self, store: OrderStore) -> None:
         self._store = store
@@ -58,11 +60,11 @@ class Reserve:
 
     @property
     def is_short(self) -> bool:
-        """Whether less than the reserve is free."""
+        """Whether free disk space has fallen below the reserve."""
         return self._shortage > 0
 
     def has_room_for(self, size_bytes: int) -> bool:
-        """Account for bytes about to be written; return False if space may be short.
+        """Account for bytes about to be written; return False if disk space may be low.
 
         In that case, call `look` and then `refusal_of`.
         """
@@ -72,7 +74,7 @@ class Reserve:
         return is_soon and is_little and not self._shortage
 
     async def look(self) -> None:
-        """Measure the free space if it may have changed since the last time.
+        """Measure the free disk space if it may have changed since the last measurement.
 
         Raises:
             Unavailable: The store did not report its free space.
@@ -96,7 +98,7 @@ class Reserve:
         return room
 
     async def check(self, size_bytes: int) -> None:
-        """Check that the disk has space for permanent blobs that no operation accounts for.
+        """Check that there is disk space for permanent blobs written outside of any operation.
 
         Raises:
             Unavailable: The blobs would use up reserved space, or the store did not respond.
@@ -124,7 +126,7 @@ class Reserve:
             logger.info("the disk has space again, and all writes are accepted")
 
     def refusal_of(self, operations: Iterable[Operation]) -> Unavailable | None:
-        """Return the error if the disk has no space for these operations, otherwise None."""
+        """Return an error if there is not enough disk space for these operations, else None."""
         refused = _REFUSED[self._shortage]
         if not self.is_short or not any(operation.space in refused for operation in operations):
             return None

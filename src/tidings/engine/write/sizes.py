@@ -1,4 +1,4 @@
-"""The sizes of operations: in the queue, and in an entry with or without their records."""
+"""Calculates the size of operations in the queue, and in an entry with or without records."""
 
 from collections.abc import Sequence
 from operator import attrgetter
@@ -14,7 +14,7 @@ ENVELOPE_BYTES = 256
 """The maximum overhead of an entry with one submission, excluding the operations."""
 
 ALL_IN_BLOB = -1
-"""An inline limit that moves every batch into a blob."""
+"""A value for the inline size limit that moves every batch into a blob."""
 
 _TOPIC, _TRANSACTION = attrgetter("partition.topic"), attrgetter("transaction")
 

@@ -1,11 +1,11 @@
 """Batches a node's own operations into submissions, and passes each to a free lane.
 
 While all lanes are busy, the next submission accumulates. With one lane, appends to a partition are
-applied in the order of their calls. With more lanes that order is lost, but operations wait less if
-publishing is slow.
+applied in the order of their calls. With more lanes that order is not guaranteed, but latency is
+lower when publishing is slow.
 
 Requests that need a blob wait until it is stored. If requests that need no blob are queued behind
-them, every second submission is reserved for those requests.
+them, every second submission is reserved for the requests without a blob.
 
 Every request that leaves the queue without a result from the fold is reported to `refused_batches`,
 which is consulted just before each submission (R5).
@@ -42,10 +42,10 @@ from tidings.errors import Indeterminate, InvalidRequest, TidingsError, Unavaila
 from tidings.types import TopicPartition
 
 PASSED_MAX = 1000
-"""The maximum number of queued requests scanned to find those that may overtake."""
+"""The maximum number of queued requests that are scanned for requests allowed to skip ahead."""
 
 _MAY_PASS = Append, CommitOffsets, SaveGroup
-"""The frequent operations, which may overtake others.
+"""The common operation types, which may overtake other queued operations.
 
 Their callers wait for the result before sending anything that depends on it, except for appends to
 the same partition.
@@ -53,16 +53,18 @@ the same partition.
 
 
 class Request(msgspec.Struct, frozen=True):
-    """Operations of one caller, to be applied together."""
+    """The operations from a single caller, which are applied together."""
 
     operations: Sequence[Operation]
     results: asyncio.Future[list[Result]]
-    """The future that receives their results."""
+    """The future that receives the results of the operations."""
     sizes: Sizes
     needs_blob: bool
-    """Whether the operations need a blob to fit in an entry."""
+    """Whether the operations fit in an entry only if their data is moved to a blob."""
     held_back: Sequence[tuple[int, Refused]] = ()
-    """The position and result of each held-back batch (R5), in reinsertion order."""
+    """The index and result of each held-back batch (R5), in the order in which they are
+    reinserted.
+    """
 
 
 class Submitter:
@@ -105,8 +107,8 @@ class Submitter:
         If the caller is cancelled, the operations may or may not take effect.
 
         Raises:
-            InvalidRequest: They do not fit one entry even without their record bytes, are larger
-                than the queue, or have values of wrong types.
+            InvalidRequest: The operations do not fit in one entry even without their records, are
+                larger than the queue, or contain values of the wrong type.
             Unavailable: Too many operations are waiting, their blob could not be stored, or the
                 disk is nearly full. They definitely had no effect.
             Indeterminate: It is not known whether they took effect.
@@ -208,7 +210,7 @@ class Submitter:
         return parts
 
     async def run(self) -> None:
-        """Gather and submit until cancelled."""
+        """Batch and submit queued requests until cancelled."""
         await self._journal.recovered.wait()
         async with asyncio.TaskGroup() as tasks:
             for lane in self._lanes:
@@ -254,10 +256,10 @@ class Submitter:
         return gathered
 
     def _gather_overtaking(self) -> list[Request]:
-        """Take the requests that need no blob, letting them overtake those that do.
+        """Dequeue the requests that need no blob, ahead of the requests that need one.
 
-        Otherwise they would wait until the records of others are stored. Requests for partitions
-        that also have large records queued keep their position.
+        Otherwise they would wait until the blobs of other requests are stored. Requests for
+        partitions that also have large records queued keep their position.
         """
         settings = self._settings
         looked_at = list(takewhile(_may_pass, islice(self._queue, PASSED_MAX)))
@@ -295,7 +297,7 @@ class Submitter:
         self._queued_large -= request.needs_blob
 
     def _is_wanted(self, request: Request) -> bool:
-        """Whether a request's caller is still waiting. If not, the request counts as refused."""
+        """Whether a request's caller is still waiting. If not, record the request as refused."""
         if request.results.cancelled():
             self._refused_batches.note_all(request.operations)
             return False
@@ -323,11 +325,11 @@ class Submitter:
 
     @property
     def _may_spill(self) -> bool:
-        """Whether small record batches may go into a blob together."""
+        """Whether small record batches may be spilled into a shared blob."""
         return self._settings.spill_bytes_max > 0 and not self._writer.is_away
 
     def _inline_bytes_max(self, requests: list[Request]) -> int | None:
-        """Return the size up to which record batches stay in the entry; None if all do."""
+        """Return the maximum size of a batch that stays inline, or None if all stay inline."""
         inline_bytes = sum([request.sizes.inline for request in requests])
         needs_blob = any(request.needs_blob for request in requests)
         may_spill = self._settings.spill_bytes_max > 0 and (self._may_spill or needs_blob)
@@ -373,7 +375,7 @@ class Submitter:
                 self._wanting_blobs -= wants_blob
 
     def _without(self, requests: list[Request], results: Mapping[int, Refused]) -> list[Request]:
-        """Remove the held-back operations in `results`, and complete requests that become empty."""
+        """Remove the held-back operations listed in `results`, and complete any emptied request."""
         remaining: list[Request] = []
         start = 0
         for request in requests:
@@ -391,7 +393,7 @@ class Submitter:
         return remaining
 
     def _note_waiting(self, requests: list[Request]) -> None:
-        """Tell the blob writer whether requests without a blob wait behind ones with a blob."""
+        """Tell the blob writer whether requests that need no blob are blocked by blob writes."""
         if self._writer.is_away or any(request.needs_blob for request in requests):
             everybody = chain(requests, self._queue)
             others_wait = not all(request.needs_blob for request in everybody)
@@ -409,7 +411,7 @@ class Submitter:
                 request.results.set_exception(type(error)(str(error)))
 
     async def _with_room(self, requests: list[Request]) -> list[Request]:
-        """Refuse the requests for which the disk has no space; return the others."""
+        """Reject the requests for which there is no disk space, and return the remaining ones."""
         with suppress(Unavailable):
             await self._reserve.look()
         left: list[Request] = []
