@@ -19,6 +19,5 @@ request over a `connection`.
 - `transactions` lists, describes and aborts transactions.
 - `metrics_client` reads the metrics pages of Tidings brokers, for `brokers` and `overview`.
 - `security` holds the TLS and login settings, and `authentication` performs the login.
-- `errors` translates broker errors. `authorized_operations` queries the user's authorized
-  operations.
+- `errors` translates broker errors. `authorized_operations` queries the user's permissions.
 """

@@ -52,7 +52,7 @@ async def acls(cluster: Cluster, acl_filter: AclFilter) -> list[Acl]:
 
 
 async def add_acls(cluster: Cluster, added: Sequence[Acl]) -> None:
-    """Add ACLs. Existing ones are kept.
+    """Add ACLs. Existing ACLs are kept.
 
     Raises:
         BrokerRefused: An ACL was rejected. Others may have been added.

@@ -23,7 +23,7 @@ _RETRIABLE = (
     ErrorCode.coordinator_not_available,
     ErrorCode.not_coordinator,
 )
-"""Errors of a coordinator that is still starting."""
+"""Retriable errors from a coordinator that is still starting."""
 
 _TOPIC = 2
 """The resource type code for topics in DescribeConfigs."""
@@ -40,7 +40,7 @@ class Partition(NamedTuple):
 
 
 class Lag(NamedTuple):
-    """The position of a group in one partition."""
+    """A group's committed offset and lag in one partition."""
 
     topic: str
     partition: int
@@ -50,11 +50,11 @@ class Lag(NamedTuple):
 
 
 CLASSIC, CONSUMER, SHARE, STREAMS = "classic", "consumer", "share", "streams"
-"""The types of groups."""
+"""The group types."""
 
 
 class GroupInfo(NamedTuple):
-    """A group, and its members."""
+    """A group and its members."""
 
     group: str
     state: str
@@ -63,7 +63,7 @@ class GroupInfo(NamedTuple):
 
 
 async def topics(cluster: Cluster) -> dict[str, int]:
-    """Return the partition count of each topic by name, without internal topics."""
+    """Map each topic name to its partition count, excluding internal topics."""
     metadata = await cluster.metadata(None)
     return {
         topic.name: len(topic.partitions)
@@ -119,7 +119,9 @@ async def create_topic(
     *,
     is_try: bool = False,
 ) -> None:
-    """Create a topic, or only validate it with `is_try`. A count of -1 means the broker default.
+    """Create a topic, or only validate the request if `is_try` is true.
+
+    A value of -1 for `partitions` or `replicas` selects the broker default.
 
     Raises:
         BrokerRefused: The topic exists, or is invalid.
@@ -196,7 +198,8 @@ async def offsets(
 async def wait_until_served(cluster: Cluster, topic: str) -> None:
     """Wait until the leaders of a new topic accept requests, which takes a moment in Kafka.
 
-    Errors are ignored: the user may lack the right to ask, and later requests report the others.
+    Errors are ignored: the user may not be authorized for this check, and any other error will be
+    reported by a later request.
     """
     with suppress(BrokerRefused, Unavailable):
         is_new = [ErrorCode.unknown_topic_or_partition]
@@ -205,7 +208,7 @@ async def wait_until_served(cluster: Cluster, topic: str) -> None:
 
 
 async def groups(cluster: Cluster) -> dict[str, str]:
-    """Return the type of each group by name, from all brokers."""
+    """Map each group name to its group type, querying all brokers."""
 
     async def find() -> dict[str, str]:
         types: dict[str, str] = {}
@@ -224,11 +227,11 @@ _DESCRIBED_BY = {
     SHARE: "share_group_describe",
     STREAMS: "streams_group_describe",
 }
-"""The describe API of each group type with broker-side assignment."""
+"""The describe API for each group type that uses broker-side assignment."""
 
 
 async def describe_group(cluster: Cluster, group: str, kind: str = "") -> GroupInfo:
-    """Return a group's state and members. `kind` is its type, if known."""
+    """Return a group's state and members. `kind` is the group type, if known."""
 
     async def find() -> GroupInfo:
         coordinator = await cluster.coordinator(group)
@@ -266,7 +269,7 @@ async def committed(
 async def commits(
     cluster: Cluster, group: str, topics: Mapping[str, Sequence[int]] | None = None
 ) -> dict[tuple[str, int], tuple[int, str]]:
-    """Like `committed`, with the metadata of each offset."""
+    """Like `committed`, but also return the metadata of each offset."""
     requested = (
         None
         if topics is None
@@ -324,7 +327,7 @@ async def commit(cluster: Cluster, group: str, topic: str, offsets: Mapping[int,
 
 
 async def share_lags(cluster: Cluster, group: str) -> list[Lag]:
-    """Return the lag of a share group in every partition with a start offset."""
+    """Return a share group's lag in each partition for which it has a start offset."""
 
     async def find() -> list[Lag]:
         coordinator = await cluster.coordinator(group)

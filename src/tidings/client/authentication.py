@@ -17,7 +17,9 @@ from tidings.protocol.wire.schema import Entity
 NONCE_BYTES = 24
 
 ITERATIONS_MAX = 1_000_000
-"""The maximum SCRAM iteration count, so that a broker cannot keep the client busy."""
+"""The maximum SCRAM iteration count accepted, so that a broker cannot make the client hash
+indefinitely.
+"""
 
 
 class RequestSender(Protocol):
@@ -32,7 +34,7 @@ class RequestSender(Protocol):
 
 
 async def log_in(connection: RequestSender, login: ClientLogin, *, is_encrypted: bool) -> None:
-    """Log in.
+    """Authenticate a connection with SASL.
 
     Raises:
         BrokerRefused: The name or password is wrong.
@@ -70,7 +72,7 @@ async def log_in(connection: RequestSender, login: ClientLogin, *, is_encrypted:
 
 
 def _best(address: str, offered: Sequence[str], *, is_encrypted: bool) -> str:
-    """Return the mechanism to use, never one that sends the password unencrypted."""
+    """Choose a SASL mechanism. A mechanism that sends the password unencrypted is never chosen."""
     preferred = (*SCRAMS, PLAIN) if is_encrypted else SCRAMS
     best = next((mechanism for mechanism in preferred if mechanism in offered), None)
     if best is None:

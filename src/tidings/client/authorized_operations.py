@@ -4,7 +4,7 @@ from tidings.client.cluster import Cluster
 from tidings.protocol.security.acls import Operation
 
 _NOT_REPORTED = -(2**31)
-"""The sentinel from brokers that do not report authorized operations."""
+"""The value sent by brokers that do not report authorized operations."""
 
 
 async def may_describe_cluster(cluster: Cluster) -> bool:

@@ -22,19 +22,19 @@ class BrokerState(NamedTuple):
     address: str
     rack: str
     trouble: str | None
-    """Why the broker is not ready for clients, or None if it is."""
+    """The reason why the broker is not ready for clients, or None if it is ready."""
     next_slot: int | None = None
-    """The next journal slot that it will apply."""
+    """The next journal slot that the broker will apply."""
     behind_slots: int | None = None
-    """Its approximate distance from the most advanced broker, in slots."""
+    """The approximate number of slots by which the broker lags behind the most advanced broker."""
     connected: int | None = None
-    """The number of other brokers that it is connected to."""
+    """The number of other brokers that this broker is connected to."""
     clients: int | None = None
     """The number of client connections."""
     beat_age_s: float | None = None
-    """The time since its last heartbeat."""
+    """The time since the broker's last heartbeat."""
     append_p99_s: float | None = None
-    """The 99th percentile latency of its order store appends since startup."""
+    """The 99th percentile latency of the broker's order store appends since startup."""
     failures: int | None = None
     """The number of failed store calls since startup."""
 
@@ -86,7 +86,7 @@ def cluster_state(url: str, security: ClientSecurity = OPEN) -> ClusterState:
 
 class _Response(NamedTuple):
     page: Page | None
-    """The metrics of a broker, if it has any."""
+    """The broker's metrics, or None if they are unavailable."""
     trouble: str | None
 
 

@@ -1,7 +1,7 @@
 """Sends group and transaction requests from inside a broker.
 
-The local broker authorizes each request, because only it knows the client's address. The
-coordinator gets only the requests that the local broker allows but cannot serve.
+The local broker authorizes each request, because only it knows the client's address. A request is
+forwarded to the coordinator only if the local broker allows it but cannot serve it.
 """
 
 from collections.abc import Awaitable, Callable, Iterator
@@ -30,7 +30,10 @@ class CheckedCoordinator:
     def __init__(
         self, own: Coordinator, connect: Callable[[], Awaitable[Coordinator]], called: str
     ) -> None:
-        """Send requests to the local broker, `own`, first. `called` names the group in errors."""
+        """Send requests to the local broker `own` first.
+
+        `called` is the group's name in error messages.
+        """
         self._own = own
         self._connect = connect
         self._called = called

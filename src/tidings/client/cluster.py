@@ -25,7 +25,7 @@ _LEADER_CHANGED = (
     ErrorCode.offset_not_available,
     ErrorCode.unknown_topic_or_partition,
 )
-"""The errors of a broker that no longer leads a partition, or does not lead it yet."""
+"""The errors returned by a broker that is no longer, or not yet, the leader of a partition."""
 
 T = TypeVar("T")
 
@@ -59,7 +59,7 @@ class Cluster:
         self._new_leaders: dict[str, dict[int, int]] = {}
 
     async def metadata(self, topics: Iterable[str] | None, *, creates: bool = False) -> Entity:
-        """Request metadata for `topics`, or for all if None. `creates` allows auto-creation.
+        """Request metadata for `topics` (None for all). `creates` allows topic auto-creation.
 
         Raises:
             Unavailable: The broker did not respond.
@@ -111,7 +111,7 @@ class Cluster:
         leaders: Mapping[int, int],
         request: Callable[[Mapping[int, int]], Awaitable[T]],
     ) -> T:
-        """Call `request` with the leaders of some partitions, and again if a leader has changed.
+        """Call `request` with the given partition leaders, and retry if a leader has changed.
 
         The request must be safe to repeat. It may raise its errors in an exception group.
         """
@@ -144,7 +144,7 @@ class Cluster:
         return await self._connection(self._brokers[node_id])
 
     async def controller(self) -> Connection:
-        """Return a connection to the broker that changes topics and configs."""
+        """Return a connection to the controller, which handles topic and config changes."""
         return await self.broker((await self.metadata([])).controller_id)
 
     async def brokers(self) -> list[Connection]:
@@ -195,7 +195,7 @@ def _is_leader_change(error: BaseException) -> bool:
 
 
 async def with_retries(ask: Callable[[], Awaitable[T]], retriable: Iterable[ErrorCode]) -> T:
-    """Retry while the broker returns one of the transient errors in `retriable`."""
+    """Call `ask`, retrying while the broker returns a transient error listed in `retriable`."""
     codes = list(retriable)
     loop = asyncio.get_running_loop()
     until_s = loop.time() + RETRY_TIMEOUT_S
@@ -209,7 +209,7 @@ async def with_retries(ask: Callable[[], Awaitable[T]], retriable: Iterable[Erro
 
 
 async def reach(*addresses: tuple[str, int], security: ClientSecurity = OPEN) -> Cluster:
-    """Connect to a cluster through the first reachable address. The caller must close it.
+    """Connect to a cluster through the first reachable address. The caller must close the result.
 
     Raises:
         Unavailable: No broker is reachable.

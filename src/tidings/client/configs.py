@@ -12,11 +12,11 @@ ALL_BROKERS = ""
 """The resource name for cluster-wide configs."""
 
 _SET, _DELETE = 0, 1
-"""Operations on a config."""
+"""The codes for the config operations SET and DELETE."""
 
 
 class Owner(IntEnum):
-    """The types of resources that have configs, with Kafka's codes."""
+    """The resource types that have configs. The values are Kafka's resource type codes."""
 
     TOPIC = 2
     BROKER = 4
@@ -43,7 +43,9 @@ class Config(NamedTuple):
 async def describe_configs(
     cluster: Cluster, owner: Owner, name: str, *, at: Connection | None = None
 ) -> list[Config]:
-    """Return all configs of a topic or broker, sorted by name. A broker reports only its own.
+    """Return all configs of a topic or broker, sorted by name.
+
+    A broker reports only its own broker configs.
 
     Raises:
         BrokerRefused: The resource does not exist, or the user is not authorized.
@@ -75,7 +77,7 @@ async def describe_configs(
 async def change_configs(
     cluster: Cluster, owner: Owner, name: str, changes: Mapping[str, str | None]
 ) -> None:
-    """Set configs, or reset them with None. Other configs are unchanged.
+    """Set configs, resetting those whose value is None. Other configs are unchanged.
 
     Raises:
         BrokerRefused: A value is invalid, or the user is not authorized. Nothing was changed.

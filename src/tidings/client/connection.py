@@ -69,7 +69,9 @@ VERSIONS = {
     "streams_group_heartbeat": (0, 0),
     "sync_group": (0, 5),
 }
-"""The API version ranges that this client uses: those that identify topics by name."""
+"""The range of versions that this client supports for each API. Only versions that identify topics
+by name are used.
+"""
 
 _CLIENT_ID = b"tidings"
 _HEAD = struct.Struct(">hhih")
@@ -132,7 +134,7 @@ class Connection:
                 ) from error
 
     def _advice(self, module: str) -> str:
-        """Return a hint for a connection that the broker closed immediately."""
+        """Return a troubleshooting hint for when the broker closes the connection immediately."""
         if module == "api_versions" and not self._wire.is_encrypted:
             return ". The broker may require TLS (--tls)"
         if self._correlation_id == 2 and not module.startswith("sasl"):

@@ -84,7 +84,7 @@ class Marked(NamedTuple):
     data: bytes
     aborted: Sequence[int] = ()
     is_open: bool = False
-    """Whether its transactions are still undecided."""
+    """Whether the batches belong to transactions that are still open."""
 
 
 async def fetch(
@@ -211,7 +211,7 @@ def aborted_batches(data: bytes, transactions: Sequence[tuple[int, int]]) -> lis
 
 
 def records_of(number: int, data: bytes, aborted: Sequence[int] = ()) -> Iterator[ConsumedRecord]:
-    """Yield the records in fetched bytes, without control records and aborted batches."""
+    """Yield the records in fetched data, skipping control records and aborted batches."""
     for base_offset, batch in batches_of(data):
         if read_header(batch).is_control or base_offset in aborted:
             continue

@@ -17,7 +17,7 @@ _MEANING = {
 
 
 class BrokerRefused(Exception):
-    """A broker returned an error. The message includes Kafka's name for it."""
+    """A broker returned an error. The message includes the Kafka error name."""
 
     def __init__(self, subject: str, code: int, text: str | None = None) -> None:
         self.code = ErrorCode(code)

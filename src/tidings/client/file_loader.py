@@ -19,7 +19,7 @@ from tidings.protocol.batches.records import Headers, RecordFields
 
 CHUNK_BYTES = 1024 * 1024
 CHUNK_RECORDS = 10_000
-"""The limits of a chunk: the records that are read before any of them is sent."""
+"""The size limits of a chunk. All records in a chunk are read before any of them is sent."""
 
 
 class Encoder(Protocol):
@@ -36,7 +36,7 @@ class Outgoing(NamedTuple):
     """A record that is ready to be sent."""
 
     number: int
-    """The line or row that it came from."""
+    """The line or row number in the source file."""
     key: bytes | None
     value: bytes | None
     headers: Headers = ()
@@ -60,7 +60,7 @@ class Encoders(NamedTuple):
         return document if self.value is None else _encode(self.value, "value", document)
 
     def text_key_bytes(self, text: bytes | None) -> bytes | None:
-        """Serialize a key typed by the user, either as JSON or as an unquoted string."""
+        """Serialize a key that the user entered as either JSON or an unquoted string."""
         if self.key is None or text is None:
             return text
         try:
@@ -113,7 +113,7 @@ def in_chunks(records: Iterable[Outgoing]) -> Iterator[list[Outgoing]]:
 
 
 class Survey:
-    """Summarizes all records of a file, so that it can be rejected before anything is sent."""
+    """Summarizes a file's records, so that an invalid file is rejected before anything is sent."""
 
     def __init__(self, records: Iterable[Outgoing]) -> None:
         self.count = 0
@@ -133,7 +133,7 @@ class Survey:
 
 
 class Loader:
-    """Sends chunks of records to a topic, and counts the acknowledged ones."""
+    """Sends chunks of records to a topic, and counts the acknowledged records."""
 
     def __init__(
         self,
@@ -174,7 +174,7 @@ class Loader:
         """Send a chunk.
 
         Raises:
-            InvalidRequest: A record was not stored. The message has its position.
+            InvalidRequest: A record was not stored. The message gives the record's position.
             Indeterminate: It is unknown whether a record was stored.
         """
         now_ms = self._now_ms()

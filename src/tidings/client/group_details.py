@@ -19,7 +19,7 @@ _RETRIABLE = (
     ErrorCode.coordinator_not_available,
     ErrorCode.not_coordinator,
 )
-"""Errors of a coordinator that is still starting."""
+"""Retriable errors from a coordinator that is still starting."""
 
 _COUNT = struct.Struct(">i")
 _LENGTH = struct.Struct(">h")
@@ -44,7 +44,7 @@ class Member(NamedTuple):
 
 
 class GroupDetails(NamedTuple):
-    """A group, and its members."""
+    """A group and its members."""
 
     group: str
     state: str
@@ -52,7 +52,7 @@ class GroupDetails(NamedTuple):
 
 
 class GroupOffset(NamedTuple):
-    """The position of a group in a partition."""
+    """A group's committed offset in a partition, and the partition's start and end offsets."""
 
     topic: str
     partition: int
@@ -69,7 +69,10 @@ class GroupOffset(NamedTuple):
 
     @property
     def beyond_end(self) -> int:
-        """How far the committed offset is past the end, which a restore can cause; usually 0."""
+        """How far the committed offset is past the end offset.
+
+        This is usually 0, but can be positive after a restore.
+        """
         return 0 if self.committed is None else max(self.committed - self.end, 0)
 
 
@@ -95,7 +98,7 @@ async def listed_groups(cluster: Cluster) -> list[ListedGroup]:
 
 
 async def group_details(cluster: Cluster, group: str) -> GroupDetails:
-    """Return a group with its members, whatever its protocol.
+    """Return a group and its members, for any group protocol.
 
     Raises:
         BrokerRefused: There is no such group.
@@ -175,7 +178,7 @@ def assigned(data: bytes) -> list[Place]:
 async def group_offsets(
     cluster: Cluster, group: str, also: Iterable[Place] = (), *, only: str | None = None
 ) -> list[GroupOffset]:
-    """Return a group's position in each partition that has a committed offset or is in `also`.
+    """Return a group's offsets in each partition that has a commit or is listed in `also`.
 
     `only` restricts the result to one topic. Deleted partitions are omitted. A new group has no
     committed offsets.
@@ -199,7 +202,7 @@ async def group_offsets(
 async def placed(
     cluster: Cluster, partitions: Sequence[Place], committed: Mapping[Place, int]
 ) -> list[GroupOffset]:
-    """Return a group's positions with the start and end offsets of these partitions.
+    """Return the committed, start and end offsets of each given partition.
 
     Deleted partitions are omitted.
     """
@@ -216,7 +219,7 @@ async def placed(
 async def offsets_at(
     cluster: Cluster, positions: Sequence[GroupOffset], timestamp_ms: int
 ) -> dict[Place, int]:
-    """Return each partition's first offset at or after a time, or its end if there is none."""
+    """Return each partition's first offset at or after a timestamp, or else its end offset."""
     topics = await summaries(cluster, dict.fromkeys(position.topic for position in positions))
     offsets = await offsets_of(cluster, topics.values(), timestamp_ms)
     return {

@@ -24,14 +24,14 @@ from tidings.protocol.batches.fetched import end_of
 REBALANCE_TIMEOUT_MS = 300_000
 
 POLL_RECORDS_MAX = 20_000
-"""The maximum number of records in one poll, however small they are."""
+"""The maximum number of records in one poll, regardless of their size."""
 
 EXPELLED = (
     ErrorCode.unknown_member_id,
     ErrorCode.fenced_member_epoch,
     ErrorCode.stale_member_epoch,
 )
-"""Errors after which the member joins again."""
+"""The errors that cause the member to rejoin the group."""
 
 _JOINS = 0
 _LEAVES = -1
@@ -47,7 +47,7 @@ class Read(NamedTuple):
 
 @dataclass(slots=True)
 class Poll:
-    """The records read by one poll, and the positions after them."""
+    """The records read by one poll, and the resulting positions."""
 
     records: list[Read] = field(default_factory=list)
     positions: dict[Place, int] = field(default_factory=dict)
@@ -56,7 +56,10 @@ class Poll:
     is_full: bool = False
 
     async def add(self, topic: str, fetched: Fetched, start: int, bytes_max: int) -> None:
-        """Add as many records from offset `start` on as fit. A poll's first record always fits."""
+        """Add records, starting at offset `start`, until the poll is full.
+
+        The first record of a poll is always added.
+        """
         partition = topic, fetched.partition
         for record in records_of(*fetched):
             if record.offset < start:
@@ -86,7 +89,7 @@ class GroupReader:
     def __init__(
         self, cluster: Cluster, group: str, member_id: uuid.UUID, *, starts_at_end: bool
     ) -> None:
-        """`starts_at_end` selects the latest offset for partitions without a valid commit."""
+        """With `starts_at_end`, partitions without a valid committed offset start at the end."""
         self._cluster = cluster
         self._group = group
         self._member_id = str(member_id)
@@ -103,7 +106,7 @@ class GroupReader:
 
     @property
     def is_subscribed(self) -> bool:
-        """Whether the group assigns the partitions."""
+        """Whether partitions are assigned by the group rather than manually."""
         return self._is_member
 
     @property
@@ -112,7 +115,7 @@ class GroupReader:
         return sorted({topic for topic, _ in self.positions}) if self._pattern else self._topics
 
     async def subscribe(self, topics: Sequence[str], pattern: str = "") -> None:
-        """Subscribe to topics or to a regular expression. With neither, leave the group.
+        """Subscribe to topics or to a regular expression. If neither is given, leave the group.
 
         Raises:
             BrokerRefused: The client is not authorized, or the pattern is invalid.
@@ -231,7 +234,7 @@ class GroupReader:
         self._says_all = False
 
     async def _begins(self, partitions: Sequence[Place]) -> dict[Place, int]:
-        """Return the start positions: the committed offsets, or else the caller's default."""
+        """Return each partition's committed offset, or its default start offset if it has none."""
         if not partitions:
             return {}
         begins = await admin.committed(self._cluster, self._group, _by_topic(partitions))
@@ -248,8 +251,8 @@ class GroupReader:
     async def offsets_at(self, times: Mapping[Place, int]) -> dict[Place, int]:
         """Return each partition's first offset at or after its timestamp.
 
-        A timestamp may also be `admin.EARLIEST` or `admin.LATEST`. If no record is late enough, the
-        result is the partition's end offset.
+        A timestamp may also be `admin.EARLIEST` or `admin.LATEST`. If there is no record at or
+        after the timestamp, the result is the partition's end offset.
         """
         by_time: dict[int, list[Place]] = {}
         for partition, time_ms in times.items():

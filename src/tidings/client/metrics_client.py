@@ -104,7 +104,7 @@ def read_page(url: str, security: ClientSecurity = OPEN) -> Page:
 
 
 def parse(text: str) -> Page:
-    """Parse the subset of Prometheus' text format that our brokers write."""
+    """Parse the subset of the Prometheus text format that Tidings brokers write."""
     page: dict[str, list[Sample]] = {}
     # Not splitlines(): label values may contain other line separators.
     for line in text.split("\n"):

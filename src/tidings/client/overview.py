@@ -1,4 +1,4 @@
-"""Compares two readings of a broker's metrics."""
+"""Computes a broker's activity from two scrapes of its metrics."""
 
 from collections.abc import Mapping
 from itertools import pairwise
@@ -30,7 +30,7 @@ class GroupLag(NamedTuple):
 
 
 class Overview(NamedTuple):
-    """The figures for one screen of broker activity."""
+    """The statistics shown on one screen of broker activity."""
 
     requests: list[Calls]
     store_calls: list[Calls]
@@ -92,7 +92,7 @@ def _sum(page: Page, name: str) -> float:
 def _calls(
     before: Page, after: Page, seconds: float, name: str, labels: tuple[str, ...]
 ) -> list[Calls]:
-    """Return the calls of each kind, the most frequent first."""
+    """Return the rate and latency of each kind of call, most frequent first."""
     old = _buckets(before, f"{name}_bucket", labels)
     calls = []
     for kind, buckets in _buckets(after, f"{name}_bucket", labels).items():
@@ -111,7 +111,7 @@ def _calls(
 def _buckets(
     page: Page, name: str, labels: tuple[str, ...]
 ) -> dict[tuple[str, ...], dict[float, float]]:
-    """Return the counts of histogram buckets, by kind."""
+    """Return the bucket counts of a histogram, grouped by the values of `labels`."""
     by_kind: dict[tuple[str, ...], dict[float, float]] = {}
     for sample in page.get(name, ()):
         kind = tuple(sample.labels.get(label, "") for label in labels)

@@ -1,4 +1,4 @@
-"""A producer that sends each record at most once, and reports the outcome of each."""
+"""A producer that sends each record at most once and reports the outcome per record."""
 
 import asyncio
 from collections import deque
@@ -20,7 +20,7 @@ TIMEOUT_MS = 30_000
 
 BATCH_BYTES = 256 * 1024
 BATCH_RECORDS = 2000
-"""The limits of a batch. An oversized record gets a batch of its own."""
+"""The size limits of a batch. An oversized record is sent in a batch of its own."""
 
 _ALL_REPLICAS = -1
 _OVERHEAD_BYTES = 16
@@ -42,11 +42,13 @@ class Outcome(NamedTuple):
     partition: int
     offset: int | None = None
     error: ProduceError | None = None
-    """`Indeterminate` if the record may have been stored. Any other error means it was not."""
+    """`Indeterminate` if the record may have been stored. Any other error means that the record was
+    not stored.
+    """
 
 
 class NotSent(Unavailable):
-    """A record was held back because an earlier one failed."""
+    """A record was not sent because an earlier record failed."""
 
 
 class Producer:
@@ -55,7 +57,7 @@ class Producer:
     def __init__(
         self, cluster: Cluster, topic: str, leaders: Mapping[int, int], compression: Compression
     ) -> None:
-        """Send to the partitions in `leaders`."""
+        """Create a producer for the partitions in `leaders`."""
         self._cluster = cluster
         self._topic = topic
         self._leaders = dict(leaders)
@@ -69,7 +71,7 @@ class Producer:
         *,
         skips_invalid: bool = False,
     ) -> list[Outcome]:
-        """Send records in as many batches as needed, and return the outcome of each.
+        """Send records in as many batches as needed, and return the outcome of each record.
 
         A record without an entry in `partitions` is partitioned by key, as in Kafka's Java client.
         Records without a key share a partition, which changes with each call.
@@ -176,7 +178,7 @@ class Producer:
 
 
 class _Queue:
-    """The unsent batches of a partition, as indexes of records."""
+    """The unsent batches for a partition. Each batch is a list of record indexes."""
 
     def __init__(self) -> None:
         self.batches: deque[list[int]] = deque([[]])

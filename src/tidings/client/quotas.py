@@ -15,7 +15,7 @@ class Quota(NamedTuple):
 
     clients: dict[str, str | None]
     limits: dict[str, float]
-    """Keyed by Kafka's names, such as `producer_byte_rate`."""
+    """The quota values, keyed by Kafka's quota names, such as `producer_byte_rate`."""
 
 
 async def quotas(cluster: Cluster) -> list[Quota]:
@@ -42,7 +42,7 @@ async def quotas(cluster: Cluster) -> list[Quota]:
 async def change_quota(
     cluster: Cluster, clients: Clients, limits: Mapping[str, float | None]
 ) -> None:
-    """Set an entity's quotas, or remove them with None. Other quotas are unchanged.
+    """Set an entity's quotas, removing those whose value is None. Other quotas are unchanged.
 
     Raises:
         BrokerRefused: A quota is invalid, or the user is not authorized. Nothing was changed.

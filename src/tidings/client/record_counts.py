@@ -1,8 +1,8 @@
 """Counts the records in topics.
 
-Not every offset has a record: transaction markers use some, and compaction leaves gaps. Kafka has
-no request for the count, so all batch headers must be read. This is done only for small partitions,
-and only once for each batch.
+Not every offset has a record: transaction markers occupy offsets, and compaction leaves gaps. Kafka
+has no request for the count, so all batch headers must be read. This is done only for small
+partitions, and only once for each batch.
 """
 
 from collections.abc import Iterable, Mapping
@@ -16,13 +16,17 @@ from tidings.protocol.batches.fetched import batches_of
 from tidings.protocol.batches.record_batch import read_header
 
 COUNTED_BYTES_MAX = 256 * 1024
-"""The size limit for exact record counts. Larger partitions are estimated from their offsets."""
+"""The maximum size of a partition whose records are counted exactly. For larger partitions, the
+count is estimated from the offsets.
+"""
 
 RESPONSE_BYTES_MAX = 4 * 1024 * 1024
-"""The maximum bytes to fetch from a broker in one call. The rest is counted in later calls."""
+"""The maximum number of bytes fetched from a broker in one call. Remaining batches are counted in
+later calls.
+"""
 
 PARTITIONS_MAX = 100_000
-"""The maximum number of cached counts. Beyond it, the cache is cleared."""
+"""The maximum number of cached counts. The cache is cleared when this limit is exceeded."""
 
 
 class _Counted(NamedTuple):
@@ -48,7 +52,9 @@ class RecordCounts:
         ends: Mapping[Place, int],
         sizes: Mapping[Place, int],
     ) -> dict[Place, int]:
-        """Return the record count of each partition in `ends`, counting unread offsets as records.
+        """Return the record count of each partition in `ends`.
+
+        Offsets that have not been read yet count as one record each.
 
         Raises:
             Unavailable: A broker did not respond.
@@ -80,7 +86,7 @@ class RecordCounts:
         }
 
     def _counted(self, topic: TopicSummary, key: Place, start: int, size_bytes: int) -> _Counted:
-        """Return a partition's cached count, or start over if records were deleted since."""
+        """Return a partition's cached count, resetting it if records have since been deleted."""
         cached = self._known.get((topic.name, topic.topic_id, key[1]))
         if cached is None or cached.start != start or size_bytes < cached.size_bytes:
             return _Counted(start, start, 0, size_bytes)
@@ -102,7 +108,7 @@ async def _read(
     by_topic: Mapping[str, list[dict[str, int]]],
     counts: dict[Place, _Counted],
 ) -> None:
-    """Count the batches of one fetch. Partitions that the user may not read are skipped."""
+    """Fetch once and count the records. Partitions that the user may not read are skipped."""
     connection = await cluster.broker(leader)
     response = await connection.ask(
         "fetch",
@@ -122,7 +128,7 @@ async def _read(
 
 
 def _continued(counted: _Counted, data: bytes) -> _Counted:
-    """Return the count extended by the fetched batches."""
+    """Return `counted`, updated with the records in the fetched batches."""
     end, records = counted.end, counted.records
     try:
         for base_offset, batch in batches_of(data):

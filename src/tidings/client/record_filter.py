@@ -47,11 +47,11 @@ class RecordFilter:
 
     @property
     def reads_content(self) -> bool:
-        """Whether the filter looks at keys, values or headers."""
+        """Whether the filter inspects keys, values or headers."""
         return bool(self._keys or self._search.terms or self._conditions)
 
     def may_keep(self, records: bytes | memoryview) -> bool:
-        """Return whether a batch may have a match. This is much faster than decoding it."""
+        """Return whether a batch may contain a match. This is much faster than decoding it."""
         if not self._required:
             return True
         data = bytes(records)
@@ -122,14 +122,14 @@ class RecordFilter:
         return unescape(decoded.text) if decoded and decoded.text else searchable_text(data)
 
     def _value(self, record: ConsumedRecord, part: str) -> object:
-        """Return a key or value as conditions see it: decoded, parsed as JSON, or as a string."""
+        """Return the key or value to test conditions on: decoded, parsed as JSON, or a string."""
         data = record.fields.key if part == "key" else record.fields.value
         decoded = self._schemas.to_value(data, schema_header(record.fields.headers, part))
         return decoded.value if decoded and not decoded.reason else parse_value(data)
 
 
 def parse_value(data: bytes | None) -> object:
-    """Parse a JSON object or array. Anything else is a string."""
+    """Parse a JSON object or array. Any other data is returned as a string."""
     if data is not None and data.lstrip()[:1] in (b"{", b"["):
         try:
             return msgspec.json.decode(data)

@@ -40,7 +40,7 @@ class _Line(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class RecordLine(NamedTuple):
-    """A parsed line. The key and the value are still JSON; see `bytes_of`."""
+    """A parsed JSON line. Use `bytes_of` to convert its key and value from JSON to bytes."""
 
     key: bytes
     value: bytes
@@ -63,7 +63,10 @@ def json_of(record: ConsumedRecord, key: Json, value: Json) -> dict[str, Json]:
 
 
 def content(data: Json) -> Json:
-    """Return bytes as a string, or in base64 if they are not UTF-8. Other values pass unchanged."""
+    """Convert bytes to a string, or to base64 if they are not UTF-8.
+
+    Other values are returned unchanged.
+    """
     if not isinstance(data, bytes):
         return data
     try:
@@ -73,7 +76,7 @@ def content(data: Json) -> Json:
 
 
 def bytes_of(document: bytes) -> bytes | None:
-    """Invert `content`. Any other JSON value is returned as its JSON text.
+    """Convert a result of `content` back to bytes. Other values are serialized as JSON.
 
     Raises:
         InvalidRequest: The base64 is invalid.
@@ -95,7 +98,7 @@ def bytes_of(document: bytes) -> bytes | None:
 
 
 def read_record(number: int, line: bytes) -> RecordLine:
-    """Parse a line. `number` is for error messages.
+    """Parse a JSON line. `number` is the line number for error messages.
 
     Raises:
         InvalidRequest: The line is not a record, has an unknown field, or has no value.
@@ -129,7 +132,7 @@ def _record_of(line: _Line) -> RecordLine:
 
 
 def _pairs(headers: list[Json] | dict[str, Json] | None) -> list[tuple[str, Json]]:
-    """Return the names and values of headers in any of the forms that tools print."""
+    """Return (name, value) pairs from any of the header formats that other tools print."""
     if isinstance(headers, dict):
         return [
             (name, value)

@@ -9,7 +9,7 @@ from tidings.data.schemas.topic_records import TOPIC
 
 
 class SchemaTopic:
-    """The schemas that were read so far."""
+    """The schemas read from the registry's topic so far."""
 
     def __init__(self) -> None:
         self.catalog = Catalog()

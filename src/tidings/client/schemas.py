@@ -22,14 +22,14 @@ Any binary record can appear to start with a schema id.
 """
 
 CANDIDATES_MAX = 1000
-"""The maximum number of zero bytes per batch that are checked as the start of a schema id."""
+"""The maximum number of zero bytes per batch that are tested as possible schema id prefixes."""
 
 _PREFIX = re.compile(rb"\x00(?=(\x00...))", re.DOTALL)
-"""The magic byte and an id below 2²⁴; registries count from 1."""
+"""Matches the magic byte followed by a schema id below 2²⁴. Registries assign ids starting at 1."""
 
 
 class RegisteredSchemas:
-    """The schemas of a cluster. Parsing one requires the `registry` extra.
+    """The registered schemas of a cluster. Parsing a schema requires the `registry` extra.
 
     Synchronous methods use the schemas that `refresh` or `prepare` has loaded. They can take half a
     second for the first record of a schema, so servers must call them in a thread.
@@ -57,7 +57,7 @@ class RegisteredSchemas:
     async def prepare(
         self, cluster: Cluster, data: bytes | None, header: bytes | None = None
     ) -> "SchemaVersion | None":
-        """Load and parse the schema of a key or value. Returns None if it has no registered schema.
+        """Load and parse the schema of a key or value; return None if it has no registered schema.
 
         `header` is the result of `tidings.data.schemas.decoding.schema_header`.
 
@@ -133,7 +133,9 @@ class RegisteredSchemas:
             raise InvalidRequest(f"{subject}: {error}") from error
 
     def encode(self, subject: str, version: int, text: str, like: bytes | None) -> bytes:
-        """Serialize JSON. `like` is a record of the same Protobuf message type, if there is one.
+        """Serialize JSON with a registered schema.
+
+        For Protobuf, `like` is an optional existing record with the same message type.
 
         Raises:
             ValueError: The schema does not exist, or the value does not match it.

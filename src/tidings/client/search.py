@@ -15,19 +15,19 @@ _ALWAYS_ESCAPED = '"\\'
 """Characters that JSON must escape, besides control characters."""
 
 _PUNCTUATION = re.compile(r"\s*([:,{}\[\]])\s*")
-"""JSON punctuation, around which serializers differ in whitespace."""
+"""Matches JSON punctuation and the surrounding whitespace, which varies between serializers."""
 
 _LITERAL = re.compile(rb"[a-z0-9 _.;!?#$%()|~^-]+")
 """Characters that every JSON serializer writes unescaped and without added spaces."""
 
 _TERM = re.compile(r'(?:"[^"]*"?|[^\s"])+')
-"""A search term: a run of characters with whitespace only inside quotes."""
+"""Matches a search term, which may contain whitespace only inside quotes."""
 
 _QUOTED = re.compile(r'"([^"]+)"?')
 
 
 class Search:
-    """Terms that must all occur, in any order.
+    """A list of search terms that must all occur, in any order.
 
     A phrase in double quotes is one term, and so is a fragment of JSON such as `"total": 7`.
     """
@@ -43,7 +43,7 @@ class Search:
             raise InvalidRequest(f"The search has too many terms (limit: {TERMS_MAX}).")
         self.terms = [quoted[1] if (quoted := _QUOTED.fullmatch(term)) else term for term in terms]
         self.literal_parts = literal_parts(" \n".join(self.terms))
-        """Byte strings that occur in every matching record once it is lowercased."""
+        """Byte strings that occur in the lowercased bytes of every matching record."""
 
     def matches(self, text: str) -> bool:
         """Return whether a string contains all terms."""

@@ -1,4 +1,4 @@
-"""Settings to authenticate the client and the broker: TLS, passwords and tokens."""
+"""TLS, password and token settings for authenticating the client and the broker."""
 
 import ssl
 from collections.abc import Mapping
@@ -54,7 +54,7 @@ def client_context(
     authorities_password: str | None = None,
     checks_name: bool = True,
 ) -> ssl.SSLContext:
-    """Return a TLS context that trusts these CAs, or by default the system's.
+    """Return a TLS context that trusts the given CAs, or the system's CAs by default.
 
     Raises:
         InvalidRequest: A certificate or key is unusable; the message says why.
@@ -69,7 +69,7 @@ def client_context(
 
 
 def in_process_context() -> ssl.SSLContext:
-    """Return a TLS context for a broker in this process, without certificate verification."""
+    """Return a TLS context for connecting to an in-process broker, without verification."""
     context = _without_authorities()
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
@@ -83,7 +83,7 @@ def _without_authorities() -> ssl.SSLContext:
 
 
 def security_of_file(file: Path) -> ClientSecurity:
-    """Return the security settings of a properties file for Kafka's tools or librdkafka.
+    """Read the security settings from a Kafka or librdkafka properties file.
 
     Raises:
         InvalidRequest: The file cannot be read, or has settings that this client does not support.
@@ -96,7 +96,7 @@ def security_of_file(file: Path) -> ClientSecurity:
 
 
 def read_client_file(file: Path) -> dict[str, str]:
-    """Return all settings of a properties file for Kafka's tools or librdkafka.
+    """Read all settings from a Kafka or librdkafka properties file.
 
     Raises:
         InvalidRequest: The file cannot be read.
@@ -151,7 +151,7 @@ def _context(properties: Mapping[str, str]) -> ssl.SSLContext:
 
 
 def _source(properties: Mapping[str, str], *names: str) -> PemSource | None:
-    """Return the file or inline PEM of the first of these properties that is set."""
+    """Return the PEM source (a file or inline text) from the first property that is set."""
     for name in names:
         if value := properties.get(name):
             return read_path(value) if name.endswith("location") else PemText(value, name)

@@ -1,4 +1,4 @@
-"""The start offsets of share groups: where their unread records begin."""
+"""Reads and sets share group start offsets, the offsets at which unread records begin."""
 
 from collections.abc import Mapping, Sequence
 

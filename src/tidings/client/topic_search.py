@@ -31,13 +31,13 @@ WINDOW_OFFSETS_MAX = 200_000
 """The maximum number of offsets per partition in one step."""
 
 STEP_S = 0.5
-"""The target duration of a step, so that progress can be shown."""
+"""The target duration of a step. Steps are short so that progress can be shown."""
 
 FEW_BYTES = 64 * 1024
 """The minimum fetch size for each partition, which is enough for the first windows."""
 
 MANY_BYTES = 4 * PARTITION_BYTES_MAX
-"""The maximum fetch size. Large fetches help with a distant broker."""
+"""The maximum fetch size. Large fetches help when the latency to the broker is high."""
 
 MATCHES_MAX = 1000
 """The maximum number of matches per window. The rest of the window is searched again later."""
@@ -70,13 +70,15 @@ class Match(NamedTuple, Generic[T]):
 
 
 class _Filtered(NamedTuple, Generic[T]):
-    """The result of searching one partition's fetched bytes."""
+    """The result of searching the fetched data of one partition."""
 
     matches: list[Match[T]]
     looked_at: int
     """The number of records searched."""
     times: list[int]
-    """Record timestamps, starting with the first record's and ending with the last record's."""
+    """Record timestamps. The list begins with the first record's timestamp and ends with the last
+    record's.
+    """
     end: int
     """The offset after the last record."""
 
@@ -126,12 +128,15 @@ class TopicSearch(Generic[T]):
 
     @property
     def is_over(self) -> bool:
-        """Whether everything was searched and returned."""
+        """Whether the search is complete and all matches have been returned."""
         return not any(partition.left or partition.ready for partition in self._partitions)
 
     @property
     def reached_ms(self) -> int | None:
-        """The timestamp reached in all partitions; None if any has not been searched yet."""
+        """The timestamp that the search has reached in all partitions.
+
+        None if a partition has not been searched yet.
+        """
         times = [partition.reached_ms for partition in self._partitions if partition.left]
         if not times or None in times:
             return None
@@ -139,7 +144,7 @@ class TopicSearch(Generic[T]):
         return max(known_times) if self._newest_first else min(known_times)
 
     def rest(self) -> dict[int, range]:
-        """Return the spans from which another search can resume this one."""
+        """Return the remaining offset ranges, from which a new search can resume."""
         spans = {}
         for partition in self._partitions:
             left = partition.left
@@ -177,7 +182,7 @@ class TopicSearch(Generic[T]):
         return matches
 
     def _next_size(self, count: int) -> int:
-        """Return how many offsets of each partition to search next."""
+        """Return the number of offsets per partition to search in the next step."""
         # Enough for `count` matches at the match rate so far. After compaction, many offsets may
         # have no record.
         size = count * max(self._passed // max(self._matched, 1), 1)
@@ -205,7 +210,7 @@ class TopicSearch(Generic[T]):
         )
 
     async def _look(self, partitions: Sequence[_Partition[T]]) -> None:
-        """Search the next window of some partitions."""
+        """Search the next offset window in each of the given partitions."""
         windows = {partition.number: self._next_window(partition.left) for partition in partitions}
         positions = {number: window.start for number, window in windows.items()}
         matches: dict[int, list[Match[T]]] = {number: [] for number in windows}
@@ -301,7 +306,7 @@ async def follow(
 
 
 def _sift(fetched: Marked, window: range, filter_: Filter[T]) -> _Filtered[T]:
-    """Search the records of a window in fetched bytes."""
+    """Search the fetched batches for matching records with offsets in `window`."""
     number, data = fetched.partition, fetched.data
     matches: list[Match[T]] = []
     looked_at = 0

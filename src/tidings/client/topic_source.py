@@ -1,4 +1,4 @@
-"""The topics of a cluster, for queries; see `tidings.data.sql.source`."""
+"""Exposes a cluster's topics to SQL queries; see `tidings.data.sql.source`."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager

@@ -1,4 +1,4 @@
-"""Describes many topics at once, and changes topics."""
+"""Describes topics in bulk, adds partitions and deletes records."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple

@@ -22,7 +22,7 @@ _ABORTABLE = "Ongoing"
 
 
 class TransactionInfo(NamedTuple):
-    """A transactional id, and its newest transaction."""
+    """A transactional id and its latest transaction."""
 
     transactional_id: str
     state: str
@@ -49,7 +49,7 @@ async def transactional_ids(cluster: Cluster) -> list[tuple[str, int, str]]:
 
 
 async def describe(cluster: Cluster, transactional_id: str) -> TransactionInfo:
-    """Return a transactional id with its producer and transaction.
+    """Describe a transactional id, including its producer and transaction.
 
     Raises:
         BrokerRefused: There is no such id.
@@ -79,8 +79,8 @@ async def describe(cluster: Cluster, transactional_id: str) -> TransactionInfo:
 async def abort(cluster: Cluster, transactional_id: str) -> bool:
     """Abort the open transaction of a transactional id, and fence its producer.
 
-    Return whether a transaction was open. If none was, nothing changes and the producer can
-    continue.
+    Return whether a transaction was open. If no transaction was open, nothing changes and the
+    producer can continue.
 
     Raises:
         BrokerRefused: There is no such id.

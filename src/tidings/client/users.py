@@ -54,7 +54,7 @@ async def set_password(cluster: Cluster, name: str, password: str) -> None:
 
 
 async def delete_user(cluster: Cluster, name: str, mechanisms: Sequence[Scram]) -> None:
-    """Delete a user who has these SCRAM mechanisms.
+    """Delete a user's credentials for the given SCRAM mechanisms.
 
     Raises:
         BrokerRefused: The client is not authorized, or another client deleted the user first.

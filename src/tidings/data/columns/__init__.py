@@ -1,4 +1,4 @@
-"""Converts records to typed columns, for queries, exports and Iceberg tables alike.
+"""Converts records to typed columns for queries, exports and Iceberg tables.
 
 `batches` turns stored record batches into binary Arrow arrays, and `converter` turns those arrays
 into rows. The key and the value each have a `column`, which works in three steps:

@@ -31,11 +31,13 @@ class Irregular(Exception):
 
 
 class Conformed(NamedTuple):
-    """An array with the requested type."""
+    """The result of casting an array to the requested type."""
 
     array: pa.Array
     dropped: dict[str, pa.BooleanArray]
-    """For each field that the target type lacks, a mask of the rows that had a value in it."""
+    """For each field that the target type lacks, a mask of the rows in which that field had a
+    value.
+    """
 
 
 def arrow_type(type_: Type) -> pa.DataType:
@@ -59,7 +61,9 @@ def conform(
     path: str = "",
     identify: Callable[[pa.Field], object] = lambda field: field.name,
 ) -> Conformed:
-    """Cast an array to a type with different fields or wider numbers; `identify` matches fields.
+    """Cast an array to a type that has different fields or wider numeric types.
+
+    `identify` is used to match source fields to target fields.
 
     Raises:
         Irregular, ArrowInvalid: The cast would change a value.
@@ -86,7 +90,7 @@ def conform(
 
 
 def _empty_objects(array: pa.Array, target: pa.DataType) -> pa.Array:
-    """Convert between the representations of an empty object."""
+    """Convert an array of empty objects to the target type: a string, a struct or a map."""
     if target != pa.string() and target != _NO_FIELDS and not pa.types.is_map(target):
         raise Irregular
     forms = pa.array(["{}" if target == pa.string() else {}, None], target)

@@ -1,6 +1,7 @@
-"""Turns stored record batches into Arrow batches, without a Python object for each record.
+"""Converts stored record batches to Arrow batches without creating a Python object per record.
 
-`_walk.c` does the work if it was compiled; otherwise `decode_batch` does, many times slower.
+`_walk.c` does the work if it was compiled; the fallback is `decode_batch`, which is many times
+slower.
 """
 
 import mmap
@@ -21,8 +22,9 @@ from tidings.protocol.batches.record_batch import (
 from tidings.protocol.batches.records import decode_batch
 
 CHUNK_BYTES = 16 * 1024 * 1024
-"""An Arrow batch ends after this many bytes of records. Its last stored batch may exceed the limit
-by up to 32 MiB."""
+"""The target size of the records in an Arrow batch. The last record batch added may exceed the
+limit by up to 32 MiB.
+"""
 
 HEADERS = pa.list_(pa.struct([("key", pa.string()), ("value", pa.binary())]))
 
@@ -42,7 +44,7 @@ TIME_MS_MIN, TIME_MS_MAX = -62_135_596_800_000, 253_402_300_800_000
 """The supported timestamps: years 1 to 9999. Some readers cannot handle other years."""
 
 NO_TIME_MS = -1
-"""Kafka's timestamp for a record without one."""
+"""The timestamp that Kafka uses for records that have no timestamp."""
 
 _MAPPED_BYTES_MIN = 256 * 1024
 
@@ -58,9 +60,10 @@ def _fastest() -> Callable[..., int] | None:
 
 
 fill_columns = _fastest()
-"""Appends the records of a batch to columns, and returns their new length; see `_filled`.
+"""The C function that appends a batch's records to the columns and returns their new length; see
+`_filled`.
 
-None if it was not compiled.
+None if the C extension was not compiled.
 """
 
 
@@ -136,7 +139,7 @@ def _malformed(batch: Stored) -> InvalidRequest:
 
 
 def _zeros(size: int) -> bytearray | mmap.mmap:
-    """Return a zeroed buffer; a large one allocates its pages only when they are written."""
+    """Return a zeroed buffer. Large buffers allocate memory pages only when they are written."""
     return (
         mmap.mmap(-1, size, access=mmap.ACCESS_COPY)
         if size >= _MAPPED_BYTES_MIN
@@ -145,7 +148,7 @@ def _zeros(size: int) -> bytearray | mmap.mmap:
 
 
 class _Binary:
-    """Buffers for a column of bytes, large enough for the worst case."""
+    """The buffers of a binary column, preallocated for the worst case."""
 
     def __init__(self, count: int, size: int) -> None:
         self.buffers = _zeros(4 * (count + 1)), _zeros(size), _zeros(count // 8 + 1)

@@ -1,6 +1,7 @@
 """Coerces decoded values to a column type, one value at a time.
 
-This module defines the conversion. The bulk paths either give the same results or fall back to it.
+This module defines the conversion. The bulk paths either give the same results or fall back to this
+module.
 """
 
 import json
@@ -38,15 +39,17 @@ class TypeMismatch(Exception):
     def __init__(self, substitute: object = None) -> None:
         super().__init__()
         self.substitute = substitute
-        """The closest value that the type can hold, if there is one."""
+        """The closest value that the target type can represent, if any."""
 
 
 class Fitter:
-    """Coerces values to one type. A field that does not fit leaves the other fields intact."""
+    """Coerces values to one type. A type mismatch in one field does not affect the other fields."""
 
     def __init__(self, type_: Type, path: str) -> None:
         self.misfits: list[str] = []
-        """The paths of the fields that did not fit. The caller clears it."""
+        """The paths of the fields with a type mismatch. The caller is responsible for clearing the
+        list.
+        """
         self.fit = self._compile(type_, path)
 
     def _compile(self, type_: Type, path: str) -> Fit:
@@ -197,7 +200,11 @@ def _json(value: object) -> str:
 
 
 def _text(value: object) -> str:
-    """Return a string unchanged, a decimal or a time without quotes, and anything else in JSON."""
+    """Convert a value to a string.
+
+    Strings are returned unchanged, decimals and times are formatted without quotes, and other
+    values are encoded as JSON.
+    """
     if isinstance(value, str):
         if not is_unicode(value):
             raise TypeMismatch(value.encode("utf-16", "surrogatepass").decode("utf-16", "replace"))
@@ -216,7 +223,7 @@ def _text(value: object) -> str:
 
 
 def to_json(value: object, inexact: list[object]) -> str:
-    """Encode a decoded value as JSON, and append any lossily encoded parts to `inexact`."""
+    """Encode a decoded value as JSON. Parts that lose information are appended to `inexact`."""
     match value:
         case dict():
             if isinstance(value, RepeatedKeys):

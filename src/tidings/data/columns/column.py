@@ -21,7 +21,9 @@ from tidings.data.columns.types import BINARY, STRING, STRINGS, TEXT, Struct, Ty
 from tidings.data.schemas.decoding import header_name
 
 SINGLY_MIN, SINGLY_MAX = 32, 4096
-"""Bounds on the number of records converted individually around an irregular record."""
+"""The minimum and maximum number of records that are converted one at a time when bulk conversion
+hits an irregular record.
+"""
 
 GROUPS_MAX = 16
 """A batch with more schemas than this is converted one record at a time."""
@@ -46,30 +48,30 @@ class Target(Enum):
 
 
 class Decoded(NamedTuple):
-    """A key or value that is not null."""
+    """A decoded, non-null key or value."""
 
     value: Any = None
     declared: Profile | None = None
     """The types that the record's schema declares."""
     data: bytes | None = None
-    """The raw bytes, if the record is neither a JSON object nor has a schema."""
+    """The raw bytes. Set only if the record is not a JSON object and has no schema."""
 
 
 _UNDECODABLE = object()
 
 
 class Converted(NamedTuple):
-    """Keys or values as a column."""
+    """Keys or values that were converted to a column."""
 
     array: pa.Array
     misfits: pa.BooleanArray
     """A mask of the rows in which any field differs from the original record."""
     fields: Sequence[str] = ()
-    """The paths of some of the fields that did not fit."""
+    """The paths of some of the fields with a type mismatch."""
 
 
 class Column:
-    """Infers the type of the keys or values, and converts them to it."""
+    """Infers the column type for a topic's keys or values, and converts them to that type."""
 
     def __init__(
         self,
@@ -103,7 +105,7 @@ class Column:
             if self._target is Target.TABLE
             else types.filled(self._inferred, self._unknown)
         )
-        """The type of the column so far. None if a table cannot have the column yet."""
+        """The column type inferred so far, or None if the column cannot be added to a table yet."""
         self.arrow_type = arrow_type(self.type)
         self.width = types.width(self._inferred)
         # Only the fitter detects ambiguous strings in a `JSON` field.
@@ -120,7 +122,7 @@ class Column:
 
     @property
     def is_complete(self) -> bool:
-        """False while any field is still untyped, because it was null in all records."""
+        """Whether every field has a type. A field that has only been null has no type yet."""
         return all(part not in (None, Struct({})) for _, part in types.walk(self._inferred))
 
     def assume_null(self) -> None:
@@ -131,7 +133,7 @@ class Column:
     # One record at a time ---------------------------------------------------------------------
 
     def decode(self, records: pa.BinaryArray, headers: pa.ListArray) -> list[Decoded | None]:
-        """Decode keys or values, each with the headers of its record."""
+        """Decode keys or values, using the corresponding record headers."""
         schema_ids = schema_headers(self.name, headers) or [None] * len(records)
         return [
             None if record is None else self.decode_one(record, header)
@@ -201,7 +203,7 @@ class Column:
     # Many records at once ---------------------------------------------------------------------
 
     def convert(self, records: pa.BinaryArray, headers: pa.ListArray) -> Converted | None:
-        """Convert keys or values; return None if they changed the column's type.
+        """Convert keys or values to a column; return None if they changed the column's type.
 
         Raises:
             InvalidRequest, Unavailable: See `Schemas.find`.
@@ -264,7 +266,7 @@ class Column:
     def _convert_group(
         self, records: pa.BinaryArray, headers: pa.ListArray, read: _ReadMany | None
     ) -> Iterator[Converted]:
-        """Read records in bulk, and isolate those that must be converted individually."""
+        """Read records in bulk, and isolate the records that must be converted one at a time."""
         start, window, singly = 0, len(records), SINGLY_MIN
         while start < len(records):
             rows = slice(start, start + window)
@@ -319,7 +321,7 @@ class Column:
 
 
 def schema_headers(column: str, headers: pa.ListArray) -> list[bytes | None]:
-    """Return each record's schema header; an empty list if no record has one."""
+    """Return each record's schema header, or an empty list if no record has such a header."""
     name = header_name(column)
     if not pc.any(pc.equal(headers.flatten().field("key"), name)).as_py():
         return []

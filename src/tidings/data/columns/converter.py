@@ -1,4 +1,4 @@
-"""Converts records to rows. Queries, exports and Iceberg tables all use this.
+"""Converts records to rows for queries, exports and Iceberg tables.
 
 If a value does not convert exactly, its original bytes are kept in the `raw` column. Likewise,
 `raw_key` keeps such a key, and `raw_time` keeps a timestamp outside the years 1 to 9999.
@@ -22,7 +22,9 @@ CELLS_MAX = 4 * 1024 * 1024
 
 SAMPLE_RECORDS_MAX = 4000
 SAMPLE_BYTES_MAX = 4 * 1024 * 1024
-"""The size limits of the type inference sample, whose records are decoded one at a time."""
+"""The size limits of the sample used for type inference. Sampled records are decoded one at
+a time.
+"""
 
 RAW_COLUMNS = {"value": "raw", "key": "raw_key", "time": "raw_time"}
 """Maps each column to the raw column that keeps its original values."""
@@ -34,7 +36,7 @@ T = TypeVar("T")
 
 
 class Converter:
-    """Converts the records of one topic. Records can change the schema; see `has_changed`."""
+    """Converts the records of one topic to rows. The schema may evolve; see `has_changed`."""
 
     def __init__(
         self,
@@ -52,7 +54,7 @@ class Converter:
             for name in ("key", "value")
         ]
         self.raw_columns = {name for name in RAW_COLUMNS.values() if name in stored}
-        """The raw columns in the schema. Each is added when it is first needed."""
+        """The raw columns in the schema. A raw column is added when it is first needed."""
         if target is not Target.EXPORT:
             self.raw_columns.add("raw")
         self._target = target
@@ -67,7 +69,9 @@ class Converter:
     def restart(self) -> None:
         """Begin a new pass over the records, with the schema inferred so far."""
         self.has_changed = False
-        """Whether this pass needs a different schema. Once set, no more rows are returned."""
+        """Whether the schema changed during this pass. Once this is true, no more rows are
+        returned.
+        """
         self.misfits: Counter[str] = Counter()
         """The number of rows that did not convert exactly, for each of `key`, `value` and
         `time`."""
@@ -84,7 +88,7 @@ class Converter:
         )
 
     def learn(self, batches: Sequence[pa.RecordBatch]) -> None:
-        """Infer types from an evenly spaced sample of batches with the columns of `RAW`."""
+        """Infer types from an evenly spaced sample of `RAW` batches."""
         records = pa.Table.from_batches(batches, RAW)
         step = 1 + max(len(records) // SAMPLE_RECORDS_MAX, records.nbytes // SAMPLE_BYTES_MAX)
         samples = [
@@ -98,7 +102,7 @@ class Converter:
     def convert(
         self, batch: pa.RecordBatch, names: Collection[str] | None = None
     ) -> Iterator[pa.RecordBatch]:
-        """Convert a `RAW` batch to rows, with all columns or only those in `names`.
+        """Convert a `RAW` batch to rows. If `names` is given, only those columns are included.
 
         Raises:
             InvalidRequest, Unavailable: See `Schemas.find`.
@@ -119,7 +123,7 @@ class Converter:
             yield from self.convert(batch)
 
     def until_stable(self, attempt: Callable[[], T]) -> T:
-        """Repeat a pass over the records until the schema is stable, and return its result."""
+        """Repeat `attempt` until the schema stops changing, and return its last result."""
         while True:
             self.restart()
             result = attempt()
@@ -166,7 +170,7 @@ class Converter:
         return arrays
 
     def originals(self, name: str, originals: pa.Array, misfits: pa.BooleanArray) -> pa.Array:
-        """Count a column's type mismatches, and return a column with their original values."""
+        """Count a column's type mismatches, and return the original values of those rows."""
         count = pc.sum(misfits).as_py()
         if not count:
             return pa.nulls(len(originals), originals.type)
@@ -178,8 +182,8 @@ class Converter:
     def _convert_headers(self, headers: pa.ListArray) -> pa.Array:
         """Convert header values to strings.
 
-        If a value is not UTF-8, a query escapes it, a table keeps it in the `raw` field, and an
-        export switches all header values to bytes.
+        Values that are not UTF-8 are escaped in queries, and kept in the `raw` field in tables. In
+        exports, such a value turns all header values into bytes.
         """
         if self._headers == HEADERS:
             return headers

@@ -1,4 +1,4 @@
-"""Exports records as an Arrow table or a Parquet file, with types that fit all of them."""
+"""Exports records as an Arrow table or a Parquet file, with column types that fit all records."""
 
 from collections.abc import Iterable, Iterator
 from itertools import islice
@@ -13,7 +13,7 @@ from tidings.errors import InvalidRequest
 
 
 def to_table(converter: Converter, batches: Iterable[pa.RecordBatch]) -> pa.Table:
-    """Convert batches with the columns of `RAW` to a table in memory."""
+    """Convert `RAW` batches to an in-memory Arrow table."""
     buffered = list(batches)
     converter.learn(buffered)
     return converter.until_stable(
@@ -24,7 +24,7 @@ def to_table(converter: Converter, batches: Iterable[pa.RecordBatch]) -> pa.Tabl
 def to_parquet(
     converter: Converter, batches: Iterable[pa.RecordBatch], scratch: Path, file: Path
 ) -> int:
-    """Write batches with the columns of `RAW` to a file, and return the number of rows.
+    """Write `RAW` batches to a Parquet file, and return the number of rows.
 
     The file appears only once it is complete. Temporary files are named after `scratch`.
 

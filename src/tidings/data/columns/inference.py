@@ -40,9 +40,11 @@ FIELDS_MAX = 10_000
 # Kinds that a profile counts in addition to the scalar types.
 OBJECT, ARRAY, DECIMAL = Scalar("object"), Scalar("array"), Scalar(types.DECIMAL)
 INTEGER = Scalar("integer")
-"""An integer that fits both a long and a double. `LONG` counts the larger ones."""
+"""An integer that both a long and a double can represent exactly. Larger integers are counted as
+`LONG`.
+"""
 UNION = Scalar("union")
-"""A field for which a schema allows several types."""
+"""The type of a field for which a schema allows several types."""
 
 _KINDS: dict[type, Scalar] = {
     str: STRING,
@@ -106,13 +108,16 @@ class Profile:
         return self.as_map()
 
     def add_decimal(self, integer_digits: int, scale: int) -> None:
-        """Count a decimal, given its number of digits before and after the point."""
+        """Count a decimal, given its number of digits before and after the decimal point."""
         self.counts[DECIMAL] += 1
         self.integer_digits = max(self.integer_digits, integer_digits)
         self.scale = max(self.scale, scale)
 
     def add_extremes(self, array: pa.Array) -> None:
-        """Count already converted integers that are too large to be widened to double."""
+        """Count the minimum and maximum integers of a converted array.
+
+        This detects integers that are too large to be widened to double.
+        """
         if pa.types.is_struct(array.type):
             for name, child in zip(array.type.names, array.flatten(), strict=True):
                 if name in self.fields:
@@ -160,8 +165,8 @@ class Profile:
 def infer(profile: Profile, current: Type, *, fits_all: bool) -> Type:
     """Infer the type of a column from its profile and its current type.
 
-    If a field has values of several types, `fits_all` makes it a string. Otherwise the most common
-    type wins, and the field keeps it: later values only add fields, or widen numbers.
+    With `fits_all`, a field that has values of several types becomes a string. Otherwise the most
+    common type is chosen and then kept: later values can only add fields or widen numeric types.
     """
     inference = _Inference(FIELDS_MAX - types.width(current), fits_all=fits_all)
     kinds = _candidates(profile)
@@ -175,7 +180,7 @@ def infer(profile: Profile, current: Type, *, fits_all: bool) -> Type:
 
 
 def _candidates(profile: Profile) -> Counter[Scalar]:
-    """Return the types that a field could have, with the number of values that fit each."""
+    """Return a field's candidate types, each with the number of values that it can represent."""
     if UNION in profile.counts:
         return Counter([JSON])
     kinds = profile.counts.copy()

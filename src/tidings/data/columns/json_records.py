@@ -1,4 +1,4 @@
-"""Parses JSON objects: one at a time without any loss, or many at once with pyarrow."""
+"""Parses JSON objects, either losslessly one at a time or in bulk with pyarrow."""
 
 import json
 import math
@@ -29,7 +29,7 @@ _PARSED = (types.BOOLEAN, types.LONG, types.DOUBLE, types.STRING, types.TEXT)
 
 
 class LongNumber(Decimal):
-    """A JSON number with a fraction or an exponent that a double may not hold exactly."""
+    """A JSON number with a fraction or an exponent, which may lose precision as a double."""
 
 
 class RepeatedKeys(dict[str, Any]):
@@ -113,7 +113,7 @@ def parse_objects(records: pa.BinaryArray, struct: Struct) -> pa.StructArray:
 
 
 def _parser_type(type_: Type) -> pa.DataType:
-    """Return the type to parse as. With the null type, the parser rejects any value but null."""
+    """Return the Arrow type to pass to the parser. The null type accepts only null values."""
     match type_:
         case Struct(fields):
             return pa.struct([(name, _parser_type(field)) for name, field in fields.items()])

@@ -1,4 +1,4 @@
-"""The types of keys and values, shared by queries, exports and Iceberg tables.
+"""The column types for keys and values, shared by queries, exports and Iceberg tables.
 
 `None` is the type of a field that has only been null so far. It is not a column type: `filled` and
 `storable` replace or remove it.
@@ -38,7 +38,7 @@ class List(msgspec.Struct, frozen=True):
 
 
 class Map(msgspec.Struct, frozen=True):
-    """An object whose keys are data, such as product ids."""
+    """A map: an object whose keys are data, such as product ids, rather than field names."""
 
     item: "Type"
 
@@ -57,15 +57,19 @@ A string that is itself valid JSON, such as "5", is ambiguous, so its record is 
 """
 
 TEXT = Scalar("text")
-"""Like `JSON`, but the user asked for a string, so the original type does not matter."""
+"""Like `JSON`, but for a column that the user declared as a string, so the original type need not
+be preserved.
+"""
 
 NULL = Scalar("null")
 """The type of a column that contains only nulls."""
 
 UNTYPED, EMPTY = Scalar("untyped"), Scalar("empty")
-"""String placeholders that a table uses for `None` and for an object without fields.
+"""Placeholder types that a table stores as strings: `UNTYPED` stands for `None`, and `EMPTY` for an
+object without fields.
 
-Iceberg has neither type, and an empty list or object must still differ from a missing one.
+Iceberg has neither type, and an empty list or object must still be distinguishable from a missing
+one.
 """
 
 STRINGS = (STRING, JSON, TEXT)
@@ -74,7 +78,7 @@ DECIMAL = "decimal"
 
 
 def decimal(integer_digits: int, scale: int) -> Scalar:
-    """Return a decimal type with this many digits before and after the point, up to the maximum."""
+    """Return a decimal type with the given integer digits and scale, capped at the maximum."""
     if scale > PRECISION_MAX:
         return TEXT
     return Scalar(DECIMAL, max(min(integer_digits + scale, PRECISION_MAX), 1), scale)
@@ -135,7 +139,7 @@ def promoted(stored: Type, inferred: Type) -> Type:
 
 
 def reopened(stored: Type) -> Type:
-    """Return the type of a table's column without its placeholders `UNTYPED` and `EMPTY`."""
+    """Return a stored column type with the placeholders `UNTYPED` and `EMPTY` removed."""
     match stored:
         case Struct(fields):
             return Struct({name: reopened(field) for name, field in fields.items()})
@@ -160,7 +164,7 @@ def filled(type_: Type, unknown: Scalar = STRING) -> Type:
 
 
 def storable(type_: Type, stored: Type) -> Type:
-    """Return the part of a type that can be added to an Iceberg column of the type `stored`.
+    """Return the part of `type_` that can be added to an Iceberg column of type `stored`.
 
     A stored type is permanent, so untyped fields are omitted, unless the object has no typed field
     at all. Fields that readers would confuse with an earlier one are omitted too: `ID` after `id`,
@@ -226,7 +230,7 @@ def walk(type_: Type, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, .
 
 
 def width(type_: Type) -> int:
-    """Return the number of nested types in a type, including itself."""
+    """Return the number of nodes in a type tree, including the root."""
     return sum(1 for _ in walk(type_))
 
 

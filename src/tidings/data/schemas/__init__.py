@@ -1,4 +1,4 @@
-"""Record schemas and the topic that stores them. Nothing here does I/O, except running protoc.
+"""Record schemas and the topic that stores them. The only I/O in this package is running protoc.
 
 - `topic_records` defines the records of the `_schemas` topic, and `catalog` builds the registry
   state from them.

@@ -23,7 +23,7 @@ _COMMENT = re.compile(r'("(?:[^"\\]|\\.)*")|//[^\n]*|/\*.*?\*/', re.DOTALL)
 
 
 class AvroSchema:
-    """An Avro schema, with the types that it uses from referenced schemas."""
+    """An Avro schema, including the types that it uses from referenced schemas."""
 
     def __init__(self, source: Source) -> None:
         """Parse a schema.
@@ -53,7 +53,7 @@ class AvroSchema:
         self.documents[self.text] = document
 
     def faults(self) -> Sequence[str]:
-        """See `ParsedSchema`: names and defaults that Avro forbids."""
+        """See `ParsedSchema`. Reports names and defaults that Avro forbids."""
         return self._faults
 
     def misreads(self, writer: ParsedSchema, *, is_lenient: bool = False) -> list[str]:
@@ -108,13 +108,16 @@ class AvroSchema:
         return payload_of(value, self.schema)
 
     def to_avro_json(self, payload: bytes) -> str:
-        """Return a value in the JSON encoding of the Avro specification; see `decode`."""
+        """Decode a payload to the JSON encoding defined by the Avro specification; see `decode`."""
         if self._is_bytes:
             return compact(payload.decode("latin-1"))
         return compact(json_of(payload, self.schema, is_standard=True))
 
     def from_avro_json(self, text: str) -> bytes:
-        """Reverse `to_avro_json`. Raises ValueError if the value does not fit the schema."""
+        """Encode Avro's standard JSON. Raises ValueError if it does not match the schema.
+
+        This is the inverse of `to_avro_json`.
+        """
         value = from_standard(parse_value(text), self.schema)
         return (
             value if self._is_bytes and isinstance(value, bytes) else payload_of(value, self.schema)
@@ -135,7 +138,7 @@ class AvroSchema:
 
 
 def parse_all(sources: Sequence[Source]) -> list[ParsedSchema | InvalidSchema]:
-    """Parse schemas, and return each schema or its error."""
+    """Parse schemas, and return the parsed schema or the error for each source."""
     results: list[ParsedSchema | InvalidSchema] = []
     for source in sources:
         try:

@@ -1,10 +1,11 @@
 """Converts Avro values to and from JSON without loss, in two dialects.
 
-The readable dialect is for people: times are ISO 8601, bytes are base64, and a union names its
-member only where the value is ambiguous, as with {"long": 5} in ["int", "long"].
+The readable dialect is for people: times are ISO 8601, bytes are base64, and a union value is
+tagged with its type only if it is ambiguous, as with {"long": 5} in ["int", "long"].
 
 The standard dialect is the JSON encoding of the Avro specification: logical types appear as their
-underlying type, bytes are a string with one character for each byte, and unions name their member.
+underlying type, bytes are a string with one character for each byte, and union values are tagged
+with their type.
 """
 
 import binascii
@@ -25,19 +26,21 @@ from tidings.types import Json
 
 EMPTY_MAX: Final = 1_000_000
 """The maximum number of zero-length values, such as nulls. Without a limit, a short record could
-claim billions.
+claim to contain billions of them.
 """
 
 BYTES_MAX: Final = 64 * 1024 * 1024
 """The maximum size of an encoded value. Nested defaults can expand without bound."""
 
 DIGITS_MAX: Final = 4000
-"""The maximum number of zeros appended to a decimal. A schema could demand billions."""
+"""The maximum number of zeros appended when scaling a decimal. Without a limit, a schema could
+require billions.
+"""
 
 _FLOATS: Final = {"float": struct.Struct("<f"), "double": struct.Struct("<d")}
 _DURATION: Final = struct.Struct("<III")
 _NON_FINITE: Final = {"NaN": float("nan"), "Infinity": float("inf"), "-Infinity": float("-inf")}
-"""The non-finite numbers, which JSON lacks, by their usual names."""
+"""The non-finite floats, which JSON cannot represent, keyed by their usual names."""
 
 
 class _Input:
@@ -78,7 +81,7 @@ class _Input:
 
 
 def json_of(payload: bytes, schema: AvroType, *, is_standard: bool = False) -> Json:
-    """Return a value in the readable or the standard dialect.
+    """Decode an Avro payload to JSON, in the readable dialect or Avro's standard JSON encoding.
 
     Raises:
         ValueError: The bytes do not fit the schema.
@@ -145,7 +148,7 @@ def _member(members: list[Json], index: int) -> Json:
 
 
 def _blocks(data: _Input) -> Json:
-    """Yield once for each item."""
+    """Read the block headers of an array or map, and yield once per item."""
     while count := data.number():
         if count < 0:
             count = -count
@@ -182,7 +185,7 @@ def _bytes(data: bytes, schema: AvroType, *, is_standard: bool) -> Json:
 
 
 class _Literal(float):
-    """A float that remembers its digits, so that a decimal field loses none."""
+    """A float that keeps its original digits, so that decimal fields lose no precision."""
 
     text: str
 
@@ -202,7 +205,7 @@ def parse_value(text: str) -> Json:
 
 
 def payload_of(value: Json, schema: AvroType) -> bytes:
-    """Encode a value in the readable dialect, or a result of `from_standard`, as Avro bytes.
+    """Encode a value as Avro. The value is in the readable dialect or comes from `from_standard`.
 
     Raises:
         ValueError: The value does not match the schema. The message gives the location.
@@ -288,10 +291,10 @@ def _write_record(out: bytearray, value: Mapping[str, Json], schema: AvroType, w
 
 
 def from_standard(value: Json, schema: AvroType) -> Json:
-    """Convert a standard-dialect value or a field default to the input of `payload_of`.
+    """Convert a standard-dialect value or a field default to the form that `payload_of` accepts.
 
-    Naming the member of a union is optional. Most invalid values are left for `payload_of` to
-    report; the others raise ValueError.
+    Union values need not be tagged with their type. Most invalid values are left for `payload_of`
+    to report; the others raise ValueError.
     """
     match schema.kind, value:
         case (("bytes" | "fixed"), str()):
@@ -341,7 +344,7 @@ def _write_bytes(out: bytearray, data: bytes) -> None:
 
 
 def _count(value: int | str, schema: AvroType, where: str) -> int:
-    """Convert a date or time to its encoded integer."""
+    """Convert a date or time to the integer that Avro stores for it."""
     if isinstance(value, int):
         return value
     try:
@@ -371,7 +374,7 @@ def _number_of(text: str, logical: str) -> int:
 
 
 def _raw(value: Json, schema: AvroType, where: str) -> bytes:
-    """Convert a value to its encoded bytes."""
+    """Convert a JSON value to the raw bytes of an Avro `bytes` or `fixed` type."""
     try:
         match schema.logical, value:
             case "decimal", str() | int() | float() if type(value) is not bool:
@@ -391,7 +394,10 @@ def _raw(value: Json, schema: AvroType, where: str) -> bytes:
 
 
 def _check_precision(data: bytes, schema: AvroType) -> None:
-    """Catch most decimals that were written as text, such as "12.34", instead of as bytes."""
+    """Reject decimal bytes that exceed the precision.
+
+    This catches most decimals that were written as text, such as "12.34", instead of as bytes.
+    """
     precision = schema.attributes["precision"] if schema.logical == "decimal" else DIGITS_MAX
     if precision < DIGITS_MAX and abs(int.from_bytes(data, signed=True)) >= 10**precision:
         raise ValueError(

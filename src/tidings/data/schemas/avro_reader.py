@@ -1,7 +1,7 @@
 """Reads Avro values with fastavro, which is fast but strict about schemas.
 
 Each schema is rewritten into a form that fastavro accepts: with valid names, and without defaults
-or invalid logical types. Our own conversions of logical types keep the raw value if Python cannot
+or invalid logical types. Custom converters for logical types keep the raw value if Python cannot
 represent it, so that one out-of-range date does not make a record unreadable.
 """
 
@@ -57,7 +57,7 @@ def _runtime(schema: AvroType, names: dict[int, str]) -> Json:
 
 
 def is_endless(schema: AvroType) -> bool:
-    """Return whether a short record could encode unboundedly many or deeply nested values.
+    """Return whether a short record could expand to an unbounded number or depth of values.
 
     Such a record would make fastavro exhaust the memory, or overflow the stack and crash.
     """

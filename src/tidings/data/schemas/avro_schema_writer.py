@@ -1,4 +1,4 @@
-"""Serializes Avro schemas to JSON, in Java's form or in a normalized form."""
+"""Serializes Avro schemas to JSON, either as Avro's Java library does or in normalized form."""
 
 import sys
 from collections.abc import Iterable
@@ -75,7 +75,7 @@ def _reference(name: str, space: str) -> str:
 
 
 def normalized(schema: AvroType, defined: Iterable[str] = ()) -> Json:
-    """Return a normal form, equal for schemas that differ only in order and notation."""
+    """Return a normalized form, equal for schemas that differ only in order or notation."""
     return _normalized(schema, set(defined))
 
 
@@ -125,7 +125,7 @@ def _normalized_field(field: AvroField, kind: AvroType, written: Json) -> Json:
 
 
 def _value(value: Json, kind: AvroType) -> Json:
-    """Normalize a default: floats get a decimal point, and keys are sorted."""
+    """Normalize a default value: add a decimal point to floats, and sort object keys."""
     match value:
         case bool() | None:
             return value

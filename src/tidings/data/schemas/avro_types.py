@@ -40,7 +40,7 @@ MISSING: Final = object()
 
 @dataclass(slots=True, eq=False)
 class AvroField:
-    """A field of a record; its type is in the record's `parts`."""
+    """A field of a record. The field's type is stored in the record's `parts`."""
 
     name: str
     doc: str | None
@@ -59,13 +59,15 @@ class AvroType:
     kind: str
     """The name of a primitive type, or record, enum, fixed, array, map or union."""
     parts: list["AvroType"] = field(default_factory=list)
-    """The types of a record's fields or a union's members, or the item or value type."""
+    """The child types: a record's field types, a union's members, an array's item type or a map's
+    value type.
+    """
     attributes: dict[str, Json] = field(default_factory=dict)
     """Custom attributes, and the attributes of logical types."""
     name: str = ""
     """The full name, including the namespace."""
     aliases: list[str] = field(default_factory=list)
-    """The full names of the aliases. One that starts with a dot has no namespace."""
+    """The full names of the aliases. An alias that starts with a dot has no namespace."""
     doc: str | None = None
     fields: list[AvroField] = field(default_factory=list)
     is_error: bool = False
@@ -75,7 +77,7 @@ class AvroType:
     """An enum's fallback for unknown symbols."""
     size: int = 0
     by_name: dict[str, int] = field(default_factory=dict)
-    """The index of each record field."""
+    """Maps each field name of a record to the field's index."""
 
     @property
     def short_name(self) -> str:
@@ -89,7 +91,7 @@ class AvroType:
 
     @property
     def logical(self) -> str:
-        """The logical type, or "" if there is none or it is invalid and must be ignored."""
+        """The logical type, or "" if it is absent or invalid. Invalid logical types are ignored."""
         name = self.attributes.get("logicalType")
         if not isinstance(name, str) or self.kind not in _LOGICAL.get(name, ()):
             return ""
@@ -132,7 +134,9 @@ class AvroReader:
         self.types: dict[str, AvroType] = {}
         """The named types."""
         self.faults: list[str] = []
-        """The problems that prevent registration as a new schema, with their locations."""
+        """The problems, with their locations, that prevent the schema from being registered
+        as new.
+        """
         # The locations of forward references.
         self._open: list[tuple[list[AvroType], int, str]] = []
         self._defaults: list[tuple[AvroType, int, str]] = []
@@ -141,7 +145,7 @@ class AvroReader:
         """Return the type that a document defines.
 
         Raises:
-            InvalidSchema: The document is invalid. The message has the location.
+            InvalidSchema: The document is invalid. The message gives the location.
         """
         self.faults, self._open, self._defaults = [], [], []
         (root,) = top = self._parts([("#", document)], "")
@@ -337,7 +341,7 @@ def _field(document: Json, where: str) -> AvroField:
 
 
 def _number(text: str, where: str) -> float | str:
-    """Parse a default that is a string. As in Java, NaN and the infinities stay strings."""
+    """Parse a numeric default given as a string. As in Java, NaN and infinities stay strings."""
     try:
         number = float(text)
     except ValueError:

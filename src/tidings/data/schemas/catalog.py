@@ -1,6 +1,6 @@
 """The state of a schema registry, built from the records of its topic.
 
-Readers of the same records have the same schemas, ids and settings.
+All readers that apply the same records arrive at the same schemas, ids and settings.
 
     I3  A schema id identifies one content and is never reused, even after its schema was
         permanently deleted or compacted away. A removal therefore also writes a record with the
@@ -31,7 +31,7 @@ from tidings.types import Json
 DEFAULT_CONTEXT = "."
 
 GLOBAL = None
-"""The subject of the global settings."""
+"""The subject key under which the global settings are stored."""
 
 T = TypeVar("T")
 
@@ -40,9 +40,9 @@ Record = tuple[bytes, bytes | None]
 
 
 def context_of(subject: str | None) -> str:
-    """Return a subject's context: `:.name:subject` belongs to `.name`, which has its own ids.
+    """Return the context of a subject. Each context has its own schema ids.
 
-    Other subjects belong to `.`.
+    `:.name:subject` belongs to the context `.name`. Other subjects belong to `.`.
     """
     if subject is not None and subject.startswith(":."):
         name, colon, _ = subject[1:].partition(":")
@@ -52,23 +52,25 @@ def context_of(subject: str | None) -> str:
 
 
 def within(context: str, subject: str) -> str:
-    """Qualify a subject name with a context, unless it already has one."""
+    """Qualify a subject name with a context, unless the name is already qualified."""
     is_full = context == DEFAULT_CONTEXT or subject.startswith(":.")
     return subject if is_full else f":{context}:{subject}"
 
 
 class Catalog:
-    """Subjects, their versions, and settings."""
+    """The state of a registry: its subjects, their versions and the settings."""
 
     def __init__(self) -> None:
         self.subjects: dict[str, dict[int, SchemaVersion]] = {}
         """All versions that were not permanently deleted, in ascending order."""
 
         self.settings: dict[str, dict[str | None, Json]] = {CONFIG: {}, MODE: {}}
-        """The settings of subjects, and the global ones."""
+        """The per-subject and global settings."""
 
         self.removals = 0
-        """The number of removed or replaced versions; each may change what an id refers to."""
+        """The number of versions removed or replaced so far. Each removal may change which schema
+        an id refers to.
+        """
 
         # Versions by context and id.
         self._by_id: dict[tuple[str, int], dict[tuple[str, int], None]] = {}
@@ -118,7 +120,7 @@ class Catalog:
         """Return the schema with this id, or None if the id is unused (I3).
 
         If a backup was restored on top of newer schemas, two schemas may share an id. Schemas that
-        are not deleted take precedence, and among those the last one written.
+        are not deleted take precedence, and among those, the most recently written schema wins.
         """
         versions = self.with_id(context, schema_id)
         last = versions[-1] if versions else None
@@ -139,7 +141,7 @@ class Catalog:
         )
 
     def next_id(self, context: str) -> int:
-        """Return the id of the next new schema of a context (I3)."""
+        """Return the id to assign to the next new schema in a context (I3)."""
         return self._highest.get(context, 0) + 1
 
     def contexts(self) -> list[str]:
@@ -147,7 +149,7 @@ class Catalog:
         return sorted({DEFAULT_CONTEXT, *(context_of(subject) for subject in self.subjects)})
 
     def referring(self, subject: str, version: int) -> list[SchemaVersion]:
-        """Return the versions that refer to this one, including soft-deleted ones."""
+        """Return the versions that reference the given version, including soft-deleted ones."""
         return [
             schema
             for versions in self.subjects.values()
@@ -177,7 +179,7 @@ class Catalog:
         return records
 
     def apply(self, data: bytes | None, value: bytes | None) -> None:
-        """Apply the next record of the topic. Unknown and damaged ones are skipped."""
+        """Apply the next record of the topic. Unknown and malformed records are skipped."""
         key = decode_key(data)
         if key is None:
             return

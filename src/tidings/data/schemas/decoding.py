@@ -33,11 +33,11 @@ T = TypeVar("T")
 
 
 class Decoded(NamedTuple):
-    """A decoded value, and its writer schema."""
+    """A decoded value and its writer schema."""
 
     value: Json | object
-    """Plain values, with Python types for logical types: datetime, Decimal, UUID, bytes,
-    OutOfRangeTime. None if decoding failed.
+    """The value as plain Python objects, or None if decoding failed. Logical types become datetime,
+    Decimal, UUID, bytes or OutOfRangeTime.
     """
 
     schema: SchemaVersion
@@ -47,10 +47,10 @@ class Decoded(NamedTuple):
 
 
 class DescribedValue(NamedTuple):
-    """A value as JSON text, and its writer schema."""
+    """A value as JSON text, together with its writer schema."""
 
     text: str
-    """Empty if decoding failed."""
+    """The JSON text, or "" if decoding failed."""
 
     schema: SchemaVersion
 
@@ -70,7 +70,7 @@ def schema_id_of(data: bytes | None) -> int | None:
 
 
 def header_name(part: str) -> str:
-    """Return the name of the header with the schema id of a `key` or `value`."""
+    """Return the name of the header that carries the schema id of a `key` or `value`."""
     return f"__{part}_schema_id"
 
 
@@ -92,16 +92,16 @@ class Decoder:
         self._removals = catalog.removals
 
     def knows(self, schema_id: int) -> bool:
-        """Return whether the catalog has a schema."""
+        """Return whether the catalog has a schema with this id in the default context."""
         return bool(self._catalog.with_id(DEFAULT_CONTEXT, schema_id))
 
     def prepare(self, schema: SchemaVersion) -> None:
-        """Parse a schema in advance; the first schema of each format takes up to half a second."""
+        """Parse a schema in advance. The first parse in each format takes up to half a second."""
         with suppress(Unavailable):
             self._parse(schema)
 
     def parsed(self, schema: SchemaVersion) -> ParsedSchema | None:
-        """Return a parsed schema, or None if it is invalid. Raises Unavailable like `read`."""
+        """Return a parsed schema, or None if it is invalid. Raises Unavailable as `read` does."""
         result = self._parse(schema)
         return None if isinstance(result, str) else result
 

@@ -20,7 +20,7 @@ class SchemaEncoder:
     def __init__(
         self, schema: SchemaVersion, parsed: ParsedSchema, message: str | None = None
     ) -> None:
-        """`message` is the name of a Protobuf message. It is optional if there is only one.
+        """`message` selects a Protobuf message by name; it is optional if the schema has only one.
 
         Raises:
             ValueError: The message is unknown or ambiguous, or the schema is not Protobuf.
@@ -40,7 +40,7 @@ class SchemaEncoder:
             )
 
     def encode(self, document: bytes) -> bytes:
-        """Return the bytes of a key or value. Raises ValueError if the document does not fit."""
+        """Serialize a key or value. Raises ValueError if the document does not match the schema."""
         try:
             return self._prefix + self._parsed.encode(document.decode(), self._indexes)
         except RecursionError as error:

@@ -11,20 +11,20 @@ from tidings.data.schemas.topic_records import SchemaVersion
 AVRO = "AVRO"
 
 FORMATS = {"JSON": "json_schema", "PROTOBUF": "protobuf", AVRO: "avro"}
-"""The module of each format."""
+"""Maps each schema format to the module that implements it."""
 
 TEXT_MAX = 8 * 1024 * 1024
 """The cache limit, in characters of schema text. The parsed form is about 20 times as large."""
 
 IDENTITIES_MAX = 100_000
-"""The maximum number of cached identities; the cache avoids reparsing most schemas."""
+"""The maximum number of cached schema identities. This cache avoids reparsing most schemas."""
 
 _Key = tuple[str, str, tuple[tuple[str, bytes], ...]]
 """The cache key of a parsed schema: its format, text and the identities of its references."""
 
 
 _Seen = dict[tuple[str, int], ParsedSchema | InvalidSchema]
-"""Referenced versions, each parsed or with its error."""
+"""Maps each referenced version to its parsed schema or its parse error."""
 
 
 class Parser:
@@ -48,14 +48,20 @@ class Parser:
         return parsed
 
     def parse_all(self, schemas: Sequence[SchemaVersion]) -> list[ParsedSchema | InvalidSchema]:
-        """Parse several schemas in one batch, which is faster. Return each schema or its error."""
+        """Parse several schemas at once, which is faster than parsing them individually.
+
+        Return the parsed schema or the error for each input.
+        """
         try:
             return self._parse_all(schemas, {})
         except RecursionError:
             return [InvalidSchema("the chain of references is too long")] * len(schemas)
 
     def identities(self, schemas: Sequence[SchemaVersion]) -> list[bytes | None]:
-        """Return each schema's identity, equal for equivalent schemas, or None if it is invalid."""
+        """Return the identity of each schema, or None for an invalid schema.
+
+        Equivalent schemas have the same identity.
+        """
         identities: dict[int, bytes | None] = {}
         unknown = []
         for index, schema in enumerate(schemas):
@@ -116,7 +122,7 @@ class Parser:
             self._characters -= len(text)
 
     def _referenced(self, schema: SchemaVersion, seen: _Seen) -> list[Referenced]:
-        """Resolve a schema's references. `seen` holds the ones that were already visited.
+        """Resolve a schema's references. `seen` caches the references already visited.
 
         Raises:
             InvalidSchema: A referenced schema is missing or invalid.

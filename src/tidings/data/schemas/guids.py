@@ -1,4 +1,4 @@
-"""Schema GUIDs: digests that are the same in every registry.
+"""Schema GUIDs: content digests that are the same in every registry.
 
 A record may carry a GUID in a header instead of a schema id before its value.
 """

@@ -1,6 +1,7 @@
-"""Checks the syntax of regular expressions in schemas, which other registries compile in Java.
+"""Checks the syntax of regular expressions in schemas. Other registries compile them with Java.
 
-Python's `re` lacks some of Java's syntax, so this rejects only what is invalid in any dialect.
+Python's `re` lacks some of Java's syntax, so only patterns that are invalid in every dialect are
+rejected.
 """
 
 from tidings.data.schemas.parsed_schema import InvalidSchema

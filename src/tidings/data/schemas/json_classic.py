@@ -32,7 +32,7 @@ class ClassicReader(Reader):
     """
 
     def part(self) -> Part:
-        """Return the part for the schema."""
+        """Parse the schema into a `Part`."""
         remaining = dict(self.keys.schema)
         if "$ref" in remaining:
             result = self.reference()
@@ -103,7 +103,7 @@ class ClassicReader(Reader):
     def _of_kind(
         self, kind: str, left: dict[str, Json], also: dict[str, Json] | None = None
     ) -> Part:
-        """Return the part for a type, and remove its keywords from `left`."""
+        """Build the `Part` for one JSON type, and remove that type's keywords from `left`."""
         base = "number" if kind == "integer" else kind
         own = {name for name in self._by_kind().get(base, ()) if name in left}
         for name in own:
@@ -150,7 +150,7 @@ class ClassicReader(Reader):
         return value if isinstance(value, bool) else self.at(name)
 
     def _schema(self, name: str, value: Json, *path: str | int) -> Part:
-        """Return the part for a subschema in a position where draft 4 forbids a boolean."""
+        """Parse a subschema in a position where draft 4 does not allow a boolean schema."""
         if not isinstance(value, dict) and (self.loader.draft == 4 or not isinstance(value, bool)):
             wrong("/".join([self.keys.where, name, *map(str, path)]), "a schema", value)
         return self.child(value, name, *path)

@@ -29,7 +29,9 @@ from tidings.data.schemas.json_patterns import matches
 from tidings.types import Json
 
 STEPS_MAX = 20_000
-"""The maximum number of schema pairs per comparison, which takes about a second."""
+"""The maximum number of schema pairs examined in one comparison. Reaching the limit takes about a
+second.
+"""
 
 _NUMBERS = TYPES["number"]
 
@@ -44,15 +46,17 @@ class _TooComplex(Exception):
 
 
 class _Old(NamedTuple):
-    """The set of old values: those that are valid under all of these schemas."""
+    """A set of values allowed by the old schema: the values valid under every schema in `parts`."""
 
     parts: tuple[Node, ...]
     types: frozenset[str]
     split: frozenset[int] = frozenset()
-    """The `id`s of the alternatives that were already split. `parts` has one member of each."""
+    """The `id()` of each `anyOf` or `oneOf` that has already been split into cases. `parts`
+    contains one member of each.
+    """
 
     def required(self) -> frozenset[str]:
-        """Return the properties that all old objects are guaranteed to have."""
+        """Return the properties that every object in this set is guaranteed to have."""
         return frozenset(name for part in self.parts for name in part.get("required") or ())
 
     def also(self, schemas: Iterable[Node]) -> "_Old":
@@ -138,7 +142,7 @@ class Containment:
     # One conjunct of the new schema -------------------------------------------------------------
 
     def _rule(self, rule: Node, old: _Old, path: str) -> Iterator[str]:
-        """Yield the ways in which one conjunct of the new schema rejects old values."""
+        """Yield the reasons why one conjunct of the new schema rejects previously valid values."""
         if rule.schema is True:
             return
         if rule.schema is False:
@@ -366,7 +370,8 @@ class Containment:
 def _by_pattern(old: _Old, pattern: str | None) -> list[Node]:
     """Return the schemas for an undeclared property that matches `pattern`.
 
-    The property may match other patterns too. None means that it matches no old pattern.
+    The property may match other patterns too. A `pattern` of None means that the property matches
+    no pattern of the old schema.
     """
     schemas = []
     for part in old.parts:
@@ -379,7 +384,7 @@ def _by_pattern(old: _Old, pattern: str | None) -> list[Node]:
 
 
 def _finite(old: _Old) -> list[Json] | None:
-    """Return all valid values if they are enumerated, or are only null and booleans."""
+    """Return all valid values if they are enumerated or limited to null and booleans, else None."""
     for part in old.parts:
         values = values_of(part)
         if values is not None:
@@ -393,7 +398,7 @@ def _finite(old: _Old) -> list[Json] | None:
 
 
 def _alternatives(old: _Old) -> Iterator[list[_Old]]:
-    """Yield the ways to split the values into cases, by the members of an `anyOf` or `oneOf`."""
+    """Yield one list of cases for each `anyOf` or `oneOf`, with one case per member."""
     for part in old.parts:
         for keyword in ("anyOf", "oneOf"):
             members = part.get(keyword)

@@ -57,7 +57,10 @@ def _equal(
 
 
 def _without_annotations(schema: Mapping[str, Json]) -> dict[str, Json]:
-    """Remove annotations, unless the value is a schema: then the key may be a property name."""
+    """Remove annotation keywords.
+
+    A key whose value is a schema is kept, because it may be a property name.
+    """
     return {
         key: value
         for key, value in schema.items()

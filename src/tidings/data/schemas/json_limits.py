@@ -7,7 +7,10 @@ from tidings.data.schemas.json_node import Node
 
 
 def number_rules(rule: Node, old: Sequence[Node], path: str, *, are_whole: bool) -> Iterator[str]:
-    """Yield the numeric limits that became stricter. `are_whole` means old values are integers."""
+    """Yield the numeric limits that became stricter.
+
+    `are_whole` means that the old schema allows only integers.
+    """
     for sign, keyword in ((1, "minimum"), (-1, "maximum")):
         bound = _bound(rule, keyword, sign)
         old_bounds = [
@@ -50,7 +53,7 @@ def string_rules(rule: Node, old: Sequence[Node], path: str) -> Iterator[str]:
 def limits(
     rule: Node, old: Sequence[Node], path: str, quantity: str, *, least: int = 0
 ) -> Iterator[str]:
-    """Compare the limits of a length or count, whose minimum possible value is `least`."""
+    """Compare the limits on a length or count. `least` is its lowest possible value."""
     lower, upper = f"min{quantity}", f"max{quantity}"
     old_limits = [part.get(lower) for part in old if part.get(lower) is not None]
     if (rule.get(lower) or 0) > max(old_limits, default=least) and (rule.get(lower) or 0) > least:

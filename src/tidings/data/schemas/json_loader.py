@@ -1,4 +1,4 @@
-"""Parses JSON schemas into parts, as the libraries of other registries do.
+"""Parses JSON schemas into `Part` trees, matching the libraries that other registries use.
 
 Those registries use one library for drafts 4 to 7, and another for later drafts. The two differ in
 what they accept and in how they combine sibling keywords. Both are more lenient than the
@@ -41,10 +41,11 @@ def draft_of(document: Json) -> int:
 
 
 def load(document: Json, references: Mapping[str, Json]) -> Part:
-    """Parse a schema into parts. `references` maps names to the schemas that it may refer to.
+    """Parse a schema into a `Part` tree. `references` maps names to the referenced schemas.
 
     Raises:
-        InvalidSchema: It is invalid, or a reference is unresolvable. The message has the location.
+        InvalidSchema: The schema is invalid, or a reference cannot be resolved. The message gives
+            the location.
     """
     draft = draft_of(document)
     documents = {name: _with_definitions(referenced) for name, referenced in references.items()}
@@ -66,7 +67,7 @@ def _with_definitions(document: Json) -> Json:
 
 
 class Loader:
-    """Reads the parts of one schema."""
+    """Loads a JSON schema and its subschemas, resolving references."""
 
     def __init__(self, draft: int, documents: Mapping[str, Json]) -> None:
         self.draft = draft
@@ -78,13 +79,13 @@ class Loader:
         self._waiting: list[tuple[Part, Json, str, str, str]] = []
 
     def finish(self) -> None:
-        """Read the targets of all references."""
+        """Load the targets of all pending references."""
         while self._waiting:
             holder, schema, where, base, root = self._waiting.pop()
             holder.parts.append(self.load(schema, where, base, root))
 
     def load(self, schema: Json, where: str, base: str, root: str) -> Part:
-        """Return the part for the schema at `where`, given its base URL and root document."""
+        """Parse the subschema at `where` into a `Part`, given its base URL and root document."""
         if isinstance(schema, bool):
             return Part(ANY if schema else NOTHING, source=schema)
         if not isinstance(schema, dict):
@@ -96,7 +97,7 @@ class Loader:
         return part
 
     def reference(self, ref: str, base: str, root: str) -> Part:
-        """Return a reference, whose target is read by `finish`."""
+        """Return a `Part` for a reference. Its target is loaded later, by `finish`."""
         name, schema, inner, document = self._targets.find(ref, base, root)
         holder = self._known.get(name)
         if holder is None:

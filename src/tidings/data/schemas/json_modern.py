@@ -24,7 +24,7 @@ class ModernReader(Reader):
     """
 
     def part(self) -> Part:
-        """Return the part for the schema."""
+        """Parse the schema into a `Part`."""
         result: Part | None = None
         keys = self.keys
         readers = self._readers()
@@ -94,7 +94,7 @@ class ModernReader(Reader):
 
     @staticmethod
     def _nothing(_checked: Json) -> Part:
-        """Return a neutral part, which does not change any part that it is combined with."""
+        """Return a neutral `Part`, which has no effect when combined with another part."""
         return Part(COMBINED, criterion=ALL_OF, is_made=True)
 
     @staticmethod
@@ -172,7 +172,7 @@ def _joined(first: Part | None, other: Part) -> Part:
 
 
 def _added(parts: list[Part], part: Part) -> list[Part]:
-    """Add a part to a list, merging it into the first part of the same type."""
+    """Add a `Part` to a list, merging it into the first part of the same type, if any."""
     if part.kind in (*LIMITS, "number"):
         for index, existing in enumerate(parts):
             if existing.kind == part.kind:

@@ -18,14 +18,14 @@ TYPES: Mapping[str, frozenset[str]] = {
     "array": frozenset({"array"}),
     "object": frozenset({"object"}),
 }
-"""Each JSON Schema type as a set of disjoint basic types."""
+"""Maps each JSON Schema type to the disjoint basic types that it comprises."""
 
 EVERY_TYPE = frozenset[str]().union(*TYPES.values())
 
 
 @dataclass(frozen=True, eq=False, slots=True)
 class Document:
-    """A schema with all schemas that it refers to."""
+    """A schema together with all the schemas that it references."""
 
     validator: Json
     """A jsonschema validator for the whole document."""
@@ -70,7 +70,7 @@ class Node(NamedTuple):
 
 
 def conjuncts(node: Node) -> list[Node]:
-    """Return all schemas that apply together with this one through `$ref` and `allOf`."""
+    """Return the conjuncts of a schema: all schemas that also apply through `$ref` and `allOf`."""
     parts: list[Node] = []
     waiting = [node]
     seen: set[int] = set()
@@ -111,7 +111,7 @@ def values_of(node: Node) -> list[Json] | None:
 
 
 def property_schemas(node: Node, name: str) -> list[Node]:
-    """Return one conjunct's schemas for a property."""
+    """Return the subschemas that a conjunct applies to the property `name`."""
     own = (node.get("properties") or {}).get(name)
     schemas = [] if own is None else [node.part(own)]
     schemas += [
@@ -130,7 +130,7 @@ def additional(node: Node) -> Iterator[Node]:
 
 
 def prefix_items(node: Node) -> Sequence[Json]:
-    """Return the schemas of the first items, by position."""
+    """Return the positional schemas for the leading items of an array."""
     first = node.get("prefixItems")
     if first is None and isinstance(node.get("items"), list):
         first = node.get("items")
@@ -138,7 +138,10 @@ def prefix_items(node: Node) -> Sequence[Json]:
 
 
 def item_schemas(node: Node, index: int | None) -> list[Node]:
-    """Return one conjunct's schemas for an item; None means the items after `prefixItems`."""
+    """Return the subschemas that a conjunct applies to the array item at `index`.
+
+    An `index` of None stands for the items after `prefixItems`.
+    """
     first = prefix_items(node)
     if index is not None and index < len(first):
         return [node.part(first[index])]

@@ -1,4 +1,4 @@
-"""A JSON schema as a tree of parts, each with rules for one kind of value.
+"""Represents a JSON schema as a tree of `Part` nodes, each constraining one kind of value.
 
 Registries compare schemas in this form. `{"type": "object", "if": …}` has two parts combined by
 `allOf`: one for objects, and one for the condition.
@@ -20,18 +20,18 @@ ALL_OF, ANY_OF, ONE_OF = "allOf", "anyOf", "oneOf"
 
 @dataclass(slots=True, eq=False)
 class Part:
-    """Rules for one kind of value."""
+    """A node in a parsed JSON schema, with the constraints for one kind of value."""
 
     kind: str
     """`any`, `nothing`, `reference`, `combined`, `enum`, `const`, `not`, `if` or a type."""
     rules: dict[str, Any] = field(default_factory=dict)
-    """Limits, and the parts for properties and items, by keyword."""
+    """The limits and the subschemas for properties and items, keyed by keyword."""
     parts: list["Part"] = field(default_factory=list)
-    """The members of a combination, or the target of a reference once it has been read."""
+    """The members of a combined schema, or the target of a reference once it has been loaded."""
     criterion: str = ""
-    """How a combination joins its parts: `allOf`, `anyOf` or `oneOf`."""
+    """The keyword that joins the members of a combined schema: `allOf`, `anyOf` or `oneOf`."""
     is_made: bool = False
-    """Whether a combination was synthesized from sibling keywords."""
+    """Whether this combined schema was synthesized from sibling keywords."""
     has_default: bool = False
     connect_type: Json = None
     """The value of Kafka Connect's `connect.type`."""
@@ -39,7 +39,7 @@ class Part:
     """A key that is equal for parts with the same source text."""
 
     def target(self) -> "Part":
-        """Follow references, and return the final part."""
+        """Follow references, and return the `Part` that they resolve to."""
         part, hops = self, 0
         while part.kind == REFERENCE and hops < REFERENCES_MAX:
             part, hops = part.parts[0], hops + 1
@@ -69,15 +69,15 @@ class Keywords:
         return name in self.schema
 
     def text(self, name: str) -> str:
-        """Return a string."""
+        """Return the value of the string keyword `name`."""
         return self._checked(name, str, "a string")
 
     def truth(self, name: str) -> bool:
-        """Return a boolean."""
+        """Return the value of the boolean keyword `name`."""
         return self._checked(name, bool, "true or false")
 
     def names(self, name: str) -> list[str]:
-        """Return a list of strings."""
+        """Return the value of the keyword `name`, which must be a list of strings."""
         names = self.items(name)
         for index, item in enumerate(names):
             if not isinstance(item, str):
@@ -85,22 +85,25 @@ class Keywords:
         return names
 
     def items(self, name: str) -> list[Json]:
-        """Return a list."""
+        """Return the value of the keyword `name`, which must be a list."""
         return self._checked(name, list, "a list")
 
     def schemas(self, name: str) -> dict[str, Json]:
-        """Return an object."""
+        """Return the value of the keyword `name`, which must be an object."""
         return self._checked(name, dict, "an object")
 
     def number(self, name: str) -> int | float:
-        """Return a number."""
+        """Return the value of the numeric keyword `name`."""
         value = self.schema[name]
         if type(value) not in (int, float):
             wrong(f"{self.where}/{name}", "a number", value)
         return value  # type: ignore[no-any-return]
 
     def count(self, name: str) -> int:
-        """Return a 32-bit integer. A number with a decimal point is rejected."""
+        """Return the value of the keyword `name`, which must be a 32-bit integer.
+
+        A number with a decimal point is rejected.
+        """
         value = self.schema[name]
         if type(value) is not int or not -(2**31) <= value < 2**31:
             wrong(f"{self.where}/{name}", "an integer", value)
@@ -115,7 +118,7 @@ class Keywords:
 
 
 class Targets:
-    """Resolves references within a document, or to registered schemas."""
+    """Resolves references to subschemas of the same document and to registered schemas."""
 
     def __init__(self, documents: Mapping[str, Json], id_keyword: str, *, is_modern: bool) -> None:
         """`documents` maps URLs to documents. The schema itself has the URL ""."""
@@ -125,7 +128,7 @@ class Targets:
         self._named: dict[str, dict[str, tuple[Json, str]]] = {}
 
     def find(self, ref: str, base: str, root: str) -> tuple[str, Json, str, str]:
-        """Return a target's full name, schema, base URL and document URL.
+        """Resolve a reference to its target's full name, schema, base URL and document URL.
 
         Raises:
             InvalidSchema: The reference cannot be resolved.
@@ -150,7 +153,7 @@ class Targets:
 
     @staticmethod
     def joined(base: str, name: str) -> str:
-        """Resolve a URL against a base."""
+        """Resolve a URL against a base URL."""
         return urljoin(base, name)
 
     def _within(self, document: str, fragment: str, ref: str, base: str) -> tuple[Json, str]:
@@ -191,7 +194,7 @@ class Targets:
 
 
 def _at(document: Json, pointer: str, ref: str) -> Json:
-    """Return the part of a document at a JSON pointer."""
+    """Return the value that a JSON pointer refers to in a document."""
     node = document
     if pointer and not pointer.startswith("/"):
         raise _missing(ref)

@@ -18,7 +18,9 @@ from tidings.core.name_pattern import InvalidPattern, NamePattern, compile_patte
 from tidings.types import Json
 
 PATHS_MAX: Final = 10_000_000
-"""The maximum number of backtracking paths allowed for `re`; this takes under a second."""
+"""The maximum number of backtracking paths for which `re` is used. Exploring this many takes under
+a second.
+"""
 
 _REPEATED_GROUP: Final = re.compile(r"\)[*+{]")
 

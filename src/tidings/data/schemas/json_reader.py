@@ -28,14 +28,14 @@ class Loading(Protocol):
     draft: int
 
     def load(self, schema: Json, where: str, base: str, root: str) -> Part:
-        """Return the part for the schema at `where`, given its base URL and root document."""
+        """Parse the subschema at `where` into a `Part`, given its base URL and root document."""
 
     def reference(self, ref: str, base: str, root: str) -> Part:
-        """Return a reference, whose target is read later."""
+        """Return a `Part` for a reference. Its target is loaded later."""
 
 
 class Reader:
-    """Reads one schema. Its methods take keyword names."""
+    """Parses a single schema object. The `name` arguments of its methods are keyword names."""
 
     def __init__(
         self, loader: Loading, schema: Mapping[str, Json], where: str, base: str, root: str
@@ -45,31 +45,31 @@ class Reader:
         self._place = base, root
 
     def child(self, schema: Json, *path: str | int) -> Part:
-        """Return the part for a schema at a path below this one."""
+        """Parse a subschema located at `path`, relative to this schema."""
         where = "/".join([self.keys.where, *map(str, path)])
         return self.loader.load(schema, where, *self._place)
 
     def at(self, name: str) -> Part:
-        """Return the part for a keyword's schema."""
+        """Parse the subschema under the keyword `name`."""
         return self.child(self.keys.schema[name], name)
 
     def listed(self, name: str) -> list[Part]:
-        """Return the parts for a list of schemas."""
+        """Parse the list of subschemas under the keyword `name`."""
         return [
             self.child(schema, name, index) for index, schema in enumerate(self.keys.items(name))
         ]
 
     def named(self, name: str) -> dict[str, Part]:
-        """Return the parts for a keyword that maps names to schemas."""
+        """Parse the subschemas of a keyword that maps names to schemas."""
         schemas = self.keys.schemas(name)
         return {key: self.child(schema, name, key) for key, schema in schemas.items()}
 
     def reference(self) -> Part:
-        """Return the part for `$ref`."""
+        """Parse the `$ref` keyword."""
         return self.loader.reference(self.keys.text("$ref"), *self._place)
 
     def patterns(self, name: str) -> dict[str, Part]:
-        """Return the parts for a keyword that maps regular expressions to schemas."""
+        """Parse the subschemas of a keyword that maps regular expressions to schemas."""
         for pattern in self.keys.schemas(name):
             check_pattern(pattern, f"{self.keys.where}/{name}")
         return self.named(name)

@@ -1,7 +1,8 @@
 """Compares JSON schemas by the rules of other registries.
 
 Those registries diff two schemas structurally. They therefore reject some changes that keep all old
-values valid, and allow some that do not. `json_containment` checks the values themselves.
+values valid, and allow some changes that invalidate old values. `json_containment` checks the
+values themselves.
 
 An object is *open* if it may have properties that its schema does not declare, and *closed*
 otherwise.
@@ -17,7 +18,9 @@ from tidings.data.schemas.json_text import compact
 from tidings.types import Json
 
 STEPS_MAX: Final = 100_000
-"""The maximum number of part pairs per comparison; this many take about a second."""
+"""The maximum number of `Part` pairs examined in one comparison. Reaching the limit takes about a
+second.
+"""
 
 _HIGHER_IS_STRICTER: Final = (
     *("minimum", "exclusiveMinimum", "minLength", "minItems", "minProperties", "minContains"),
@@ -88,7 +91,7 @@ class _Rules:
             self._around.discard(id(old))
 
     def _is_choice(self, new: Part, old: Part, where: str) -> bool:
-        """Return whether either part is a combination with a member compatible with the other."""
+        """Return whether one schema is a combination with a member compatible with the other."""
         if new.kind == COMBINED and old.kind != COMBINED:
             if len(new.parts) == 1 or new.criterion in (ANY_OF, ONE_OF):
                 return any(not self.compare(member, old, where) for member in new.parts)
@@ -322,7 +325,7 @@ def _numbers(new: Mapping[str, Json], old: Mapping[str, Json], where: str) -> It
 
 
 def _is_compatible_criterion(new: Part, old: Part) -> bool:
-    """Return whether the new combination's criterion may replace the old one's."""
+    """Return whether the old combining keyword, such as `oneOf`, may change to the new one."""
     is_one, was_one = len(new.parts) == 1, len(old.parts) == 1
     return (
         new.criterion in (old.criterion, ANY_OF)
@@ -340,7 +343,10 @@ def _distinct(parts: Sequence[Part]) -> list[Part]:
 
 
 def _matched(fits: Sequence[Sequence[int]]) -> int:
-    """Return the size of a maximum matching; `fits` lists each old member's candidates."""
+    """Return the size of a maximum bipartite matching between old and new members.
+
+    `fits` lists the compatible new members for each old member.
+    """
     matching: dict[int, int] = {}
 
     def find(old: int, tried: set[int]) -> bool:

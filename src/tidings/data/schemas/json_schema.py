@@ -52,7 +52,7 @@ _VALIDATORS: Final[dict[int, Any]] = {
 
 
 class JsonSchema:
-    """A JSON schema, with the schemas that it refers to."""
+    """A JSON schema together with the schemas that it references."""
 
     def __init__(self, source: Source) -> None:
         """Parse a schema.
@@ -68,7 +68,7 @@ class JsonSchema:
         self.identity = identity_of(content.encode(), source.references)
 
     def faults(self) -> Sequence[str]:
-        """See `ParsedSchema`: invalid keyword values and unresolvable references."""
+        """See `ParsedSchema`. Reports invalid keyword values and unresolvable references."""
         try:
             self._parts  # noqa: B018 -- it is read here
         except InvalidSchema as error:
@@ -76,7 +76,7 @@ class JsonSchema:
         return ()
 
     def misreads(self, writer: ParsedSchema, *, is_lenient: bool = False) -> list[str]:
-        """See `ParsedSchema`: why a writer's value may be invalid under this schema."""
+        """See `ParsedSchema`. Reports why a writer's value may be invalid under this schema."""
         assert isinstance(writer, JsonSchema), "only schemas of the same format are compared"
         try:
             problems = objections(self._parts, writer._parts, is_lenient=is_lenient)  # noqa: SLF001 -- of the same class
@@ -159,7 +159,7 @@ class JsonSchema:
         return Node(plain, registry.resolver(base), document)
 
     def _check_patterns(self, draft: int) -> None:
-        """Reject patterns that jsonschema would match with `re`, which may never finish.
+        """Reject patterns that jsonschema would pass to `re`, where matching may never finish.
 
         Raises:
             ValueError: The schema has such patterns.
@@ -177,7 +177,7 @@ class JsonSchema:
 
 
 def parse_all(sources: Sequence[Source]) -> list[ParsedSchema | InvalidSchema]:
-    """Parse schemas, and return each schema or its error."""
+    """Parse schemas, and return the parsed schema or the error for each source."""
     results: list[ParsedSchema | InvalidSchema] = []
     for source in sources:
         try:
@@ -195,7 +195,7 @@ def _without_draft(document: Json) -> Json:
 
 
 def _registry(base: str, references: Sequence[Referenced], draft: int) -> "Registry[Json]":
-    """Return a registry of reference targets, by name and by URL relative to `base`."""
+    """Return a registry of referenced schemas, keyed by name and by URL relative to `base`."""
     resources: dict[str, Resource[Json]] = {}
     waiting = [(base, reference) for reference in references]
     while waiting:
@@ -218,5 +218,5 @@ def _registry(base: str, references: Sequence[Referenced], draft: int) -> "Regis
 
 
 def _refuse(uri: str) -> NoReturn:
-    """Refuse remote references: a schema must not make the broker open connections."""
+    """Reject remote references, because a schema must not make the broker open connections."""
     raise NoSuchResource(ref=uri)  # type: ignore[call-arg] # attrs made it

@@ -24,7 +24,7 @@ def parse_json(text: str) -> tuple[Json, str]:
 
 
 def first_json(text: str) -> tuple[Json, str]:
-    """Parse the first JSON value in a string, and return it and its compact text.
+    """Parse the first JSON value in a string, and return the value and its compact text.
 
     Other registries ignore trailing content.
 

@@ -9,7 +9,7 @@ from tidings.types import Json
 
 
 class InvalidSchema(Exception):
-    """A schema is malformed, or refers to a missing one. The message says which."""
+    """A schema is malformed or references a missing schema. The message gives the cause."""
 
 
 class ParsedSchema(Protocol):
@@ -24,7 +24,7 @@ class ParsedSchema(Protocol):
         """A digest of the canonical form, equal for equivalent schemas of one format."""
 
     def faults(self) -> Sequence[str]:
-        """Return the problems that prevent registration as a new schema, with their locations.
+        """Return the problems that prevent registering this as a new schema, with their locations.
 
         A schema imported from another registry may have faults. It can still be looked up and used.
         """
@@ -32,8 +32,8 @@ class ParsedSchema(Protocol):
     def misreads(self, writer: "ParsedSchema", *, is_lenient: bool = False) -> list[str]:
         """Return the reasons why this schema cannot read all values of `writer`.
 
-        Both must have the same format. In lenient mode, JSON objects are assumed to have only their
-        declared properties.
+        Both schemas must have the same format. In lenient mode, JSON objects are assumed to have
+        only their declared properties.
         """
 
     def objections(self, writer: "ParsedSchema", *, is_lenient: bool = False) -> Sequence[str]:
@@ -43,7 +43,7 @@ class ParsedSchema(Protocol):
         """
 
     def rendered(self, form: str) -> str:
-        """Return the schema in the requested form, or `text` if the format lacks that form.
+        """Return the schema in the requested form, or `text` if that form is not supported.
 
         `normalized` is the same for schemas that differ only in order or whitespace.
         """
@@ -79,7 +79,7 @@ class OutOfRangeTime:
 
     def __init__(self, count: int) -> None:
         self.count = count
-        """The raw encoded number."""
+        """The raw number stored in the record."""
 
 
 class RoundedTime(datetime):

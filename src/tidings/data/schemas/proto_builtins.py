@@ -40,11 +40,11 @@ package confluent.type;
 message Variant { bytes metadata = 1; bytes value = 2; }
 """,
 }
-"""The non-Google files that serializers import."""
+"""The .proto files that serializers import, other than Google's."""
 
 
 def google_file(name: str) -> FileDescriptorProto | None:
-    """Load one of Google's files from its Python package, or return None if it does not exist."""
+    """Load a Google .proto file from the protobuf package, or return None if it does not exist."""
     match = _GOOGLE.fullmatch(name)
     if match is None:
         return None

@@ -1,4 +1,4 @@
-"""Protobuf compatibility: whether one .proto file can read the messages of another.
+"""Protobuf compatibility: whether a reader schema can read a writer schema's messages.
 
 Fields match by number. The rules are those of other registries. They are slightly stricter than the
 wire format, because messages must keep their names, and slightly more lenient when a field changes
@@ -39,7 +39,7 @@ _INTERCHANGEABLE: Final[Mapping[int, str]] = {
 
 
 _Fields: TypeAlias = dict[int, FieldDescriptorProto]
-"""Fields by their numbers."""
+"""Fields keyed by field number."""
 
 
 class _Type(NamedTuple):
@@ -47,12 +47,12 @@ class _Type(NamedTuple):
 
     package: str
     file: int
-    """The index of its file among the imports, or -1 for the schema itself."""
+    """The index of the defining file among the imports, or -1 for the schema itself."""
     message: DescriptorProto | None
 
 
 class _Types:
-    """All types of a file and its imports, by their full names."""
+    """All types defined in a file and its imports, keyed by full name."""
 
     def __init__(self, file: FileDescriptorProto, imports: Sequence[FileDescriptorProto]) -> None:
         self.syntax = file.syntax or "proto2"
@@ -118,7 +118,7 @@ class _Comparison:
         outside: str,
         files: tuple[int, int] = (-1, -1),
     ) -> Iterator[str]:
-        """Yield the problems in the messages at one nesting level."""
+        """Yield the incompatibilities between the message types at one nesting level."""
         by_name = {message.name: message for message in ours}
         for message in theirs:
             name = f"{outside}.{message.name}"
@@ -221,7 +221,7 @@ class _Comparison:
 
 
 def _moved(reader: DescriptorProto, writer: DescriptorProto, name: str) -> Iterator[str]:
-    """Yield problems with fields that changed both their oneof and their type.
+    """Yield the incompatibilities of fields whose oneof and type both changed.
 
     Other registries ignore these fields, but their values would be lost.
     """
@@ -248,7 +248,7 @@ def _choice(message: DescriptorProto, field: FieldDescriptorProto) -> str:
 def _split(
     message: DescriptorProto,
 ) -> tuple[_Fields, dict[str, _Fields]]:
-    """Return the fields outside any oneof, and the fields of each oneof, by number."""
+    """Return the fields outside any oneof and the fields of each oneof, keyed by field number."""
     plain: _Fields = {}
     oneofs: dict[str, _Fields] = {}
     for field in message.field:

@@ -1,7 +1,8 @@
 """Compiles .proto text with protoc, which comes with grpcio-tools.
 
-protoc writes its errors to the process's standard error, so it runs in a child process. The child
-takes 80 ms to start and 1 ms per file, so it is reused until it has been idle for `IDLE_S`.
+protoc writes its errors to the process's standard error, so it runs in a child process. Starting
+the child takes 80 ms and compiling a file takes 1 ms, so the child is reused until it has been idle
+for `IDLE_S`.
 """
 
 import atexit
@@ -23,7 +24,7 @@ TIMEOUT_S: Final = 30.0
 """The time limit for one call of `compile_all`."""
 
 IDLE_S: Final = 10.0
-"""The process is stopped after this long without work."""
+"""The idle time after which the child process is stopped."""
 
 FILE_NAME = "schema.proto"
 """The fixed name of every compiled file, so that client-supplied names never become paths."""
@@ -89,7 +90,7 @@ class _Compiler:
             deadline.cancel()
 
     def stop(self) -> None:
-        """Stop the process. The next job starts another one."""
+        """Stop the process. The next job starts a new process."""
         with self._lock:
             self._stop()
 

@@ -27,7 +27,9 @@ _WRAPPERS: Final = (
     *("StringValue", "UInt32Value", "UInt64Value"),
 )
 _NON_FINITE: Final = {"NaN": float("nan"), "Infinity": float("inf"), "-Infinity": float("-inf")}
-"""The non-finite numbers that JSON lacks, keyed by their names in Protobuf's JSON mapping."""
+"""The non-finite floats, which JSON cannot represent, keyed by their names in Protobuf's JSON
+mapping.
+"""
 
 Field: TypeAlias = Any
 """A field descriptor. Protobuf's Python and C implementations use different classes."""
@@ -38,7 +40,7 @@ _FLOATS: Final = (FieldDescriptor.CPPTYPE_DOUBLE, FieldDescriptor.CPPTYPE_FLOAT)
 def value_of(message: Message, *, for_change: bool = False) -> Json:
     """Return a message as a dictionary keyed by field name.
 
-    Unset fields have their default, or are omitted if they track presence. Timestamps become
+    Unset fields get their default value, or are omitted if they track presence. Timestamps become
     datetimes. With `for_change`, all values are JSON and round-trip through `fill`.
     """
     special = _special(message)
@@ -64,7 +66,7 @@ def value_of(message: Message, *, for_change: bool = False) -> Json:
 
 
 def _special(message: Message) -> str:
-    """Return the name of a well-known type, or "" for other messages."""
+    """Return the type name if a message is a well-known type, otherwise ""."""
     name: str = message.DESCRIPTOR.full_name
     return name.removeprefix(_GOOGLE) if name.startswith(_GOOGLE) else ""
 
@@ -95,7 +97,7 @@ def _text_of(message: Message) -> str | None:
 
 
 def _any_of(message: Message, *, for_change: bool) -> Json:
-    """Return the message inside an Any, or None if its type is unknown or it is malformed."""
+    """Unpack an `Any` message; return None if its type is unknown or its content is malformed."""
     url, data = (getattr(message, name) for name in ("type_url", "value"))
     inner = _message_named(message, url)
     if inner is None:
@@ -110,7 +112,7 @@ def _any_of(message: Message, *, for_change: bool) -> Json:
 
 
 def _message_named(near: Message, url: str) -> Message | None:
-    """Create an empty message of the type that an Any's URL names."""
+    """Create an empty message of the type named by the type URL of an `Any`."""
     try:
         descriptor: Json = near.DESCRIPTOR.file.pool.FindMessageTypeByName(url.rpartition("/")[2])
     except KeyError:
@@ -172,7 +174,7 @@ def fill(message: Message, value: Json, where: str = "the value") -> None:
     """Fill a new message from a result of `value_of`, or from Protobuf's standard JSON.
 
     Raises:
-        ValueError: The value does not match. The error message has the location.
+        ValueError: The value does not match the message type. The error gives the location.
     """
     special = _special(message)
     if special == "Any" and isinstance(value, dict) and "@type" in value:
@@ -255,7 +257,7 @@ def _set(message: Message, field: Field, value: Json, where: str) -> None:
 
 
 class _Attributes:
-    """Subscript access to a message's fields, like that of its `Extensions`."""
+    """Provides subscript access to a message's fields, in the style of `Message.Extensions`."""
 
     def __init__(self, message: Message) -> None:
         self._message = message

@@ -1,4 +1,4 @@
-"""Normalizes a .proto file, so that files that differ only in declaration order are equal.
+"""Normalizes a .proto file, so that declaration order does not affect equality.
 
 Messages and enums keep their order, because records identify their message by index.
 """

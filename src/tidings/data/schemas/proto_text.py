@@ -41,7 +41,10 @@ _ENUM_END = 2**31 - 1
 
 
 def proto_text(file: FileDescriptorProto, pool: DescriptorPool) -> str:
-    """Return a file's text. `pool` must contain its imports and descriptor.proto."""
+    """Render a file descriptor as .proto text.
+
+    `pool` must contain the file's imports and descriptor.proto.
+    """
     return "\n".join(_Writer(file, pool).lines()) + "\n"
 
 

@@ -1,4 +1,4 @@
-"""Protobuf schemas: .proto text, or the descriptor that some serializers register instead."""
+"""Protobuf schemas, given as .proto text or as a descriptor (which some serializers register)."""
 
 import base64
 import binascii
@@ -35,10 +35,10 @@ _FIRST = b"\0"
 
 
 class ProtobufSchema:
-    """A .proto file, with its imports."""
+    """A .proto file and its imports."""
 
     def __init__(self, source: Source, text: str, file: FileDescriptorProto) -> None:
-        """Wrap a compiled file. Its name is ignored."""
+        """Wrap a compiled file descriptor. The file name is ignored."""
         self.text = text
         self.references = source.references
         self.file = _plain(file)
@@ -148,7 +148,7 @@ class ProtobufSchema:
         return text if is_same else self.text
 
     def _message_name(self, indexes: Sequence[int]) -> str:
-        """Return the full name of a message; raise ValueError if there is none."""
+        """Return the full name of the message at `indexes`; raise ValueError if it is missing."""
         names = [self.file.package] if self.file.package else []
         inner: Sequence[DescriptorProto] = self.file.message_type
         for index in indexes:
@@ -168,7 +168,7 @@ def _message_paths(messages: Sequence[DescriptorProto]) -> Iterator[tuple[int, .
 
 
 def parse_all(sources: Sequence[Source]) -> list[ParsedSchema | InvalidSchema]:
-    """Compile schemas in one protoc run, and return each schema or its error."""
+    """Compile schemas in one protoc run, and return the parsed schema or error for each source."""
     texts = [_readable(source) for source in sources]
     jobs = [
         Job(text, _set(_imports(source, _IMPORT.findall(text)).values()))
@@ -198,7 +198,7 @@ def parse_all(sources: Sequence[Source]) -> list[ParsedSchema | InvalidSchema]:
 
 
 def _readable(source: Source) -> str | InvalidSchema:
-    """Return a schema's .proto text, rendering it if the schema is a descriptor."""
+    """Return a schema's .proto text, generating the text if the schema is a descriptor."""
     descriptor = _descriptor(source.text)
     if descriptor is None:
         return source.text
@@ -211,7 +211,7 @@ def _readable(source: Source) -> str | InvalidSchema:
 
 
 def _descriptor(text: str) -> FileDescriptorProto | None:
-    """Decode a base64 descriptor, or return None if the text is something else."""
+    """Decode a base64-encoded descriptor, or return None if the text is not a descriptor."""
     try:
         descriptor = FileDescriptorProto.FromString(base64.b64decode(text, validate=True))
     except (binascii.Error, DecodeError, ValueError):
@@ -220,7 +220,7 @@ def _descriptor(text: str) -> FileDescriptorProto | None:
 
 
 def _plain(file: FileDescriptorProto) -> FileDescriptorProto:
-    """Remove insignificant parts: the file name, and derived names."""
+    """Remove the parts of a descriptor that carry no meaning: the file name and derived names."""
     plain = FileDescriptorProto()
     plain.CopyFrom(file)
     plain.name = FILE_NAME
@@ -261,7 +261,7 @@ def _imports(source: Source, names: Iterable[str]) -> dict[str, FileDescriptorPr
 
 
 def _add_built_in(name: str, files: dict[str, FileDescriptorProto]) -> None:
-    """Add a built-in file; an unknown name is left for protoc to report."""
+    """Add a built-in file to `files`. Unknown names are skipped, so that protoc reports them."""
     file = None if name in files else google_file(name) or _confluent_file(name)
     if file is not None:
         for dependency in file.dependency:

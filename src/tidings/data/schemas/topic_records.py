@@ -25,13 +25,13 @@ class Key(NamedTuple):
 
     kind: str
     subject: str | None = None
-    """None stands for all subjects."""
+    """The subject, or None for all subjects."""
     version: int | None = None
-    """Set only for schemas."""
+    """The version number. Set only in the keys of schema records."""
 
 
 class Reference(msgspec.Struct, frozen=True):
-    """A schema that another one refers to."""
+    """A reference from one schema to another."""
 
     name: str
     subject: str
@@ -39,7 +39,7 @@ class Reference(msgspec.Struct, frozen=True):
 
 
 class SchemaVersion(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """A schema under a subject, as it is stored."""
+    """One version of a subject's schema, in its stored form."""
 
     subject: str
     version: int
@@ -60,7 +60,7 @@ class SchemaVersion(msgspec.Struct, frozen=True, rename="camel", omit_defaults=T
 
     @property
     def content(self) -> tuple[str, str, tuple[Reference, ...]]:
-        """Everything that parsing depends on."""
+        """The fields that determine the result of parsing this schema."""
         return self.schema_type, self.schema, self.references
 
 

@@ -1,4 +1,7 @@
-"""The message indexes before a Protobuf payload, which select a message type in the schema."""
+"""Encodes and decodes Protobuf message indexes.
+
+The indexes precede a Protobuf payload and select a message type in the schema.
+"""
 
 from collections.abc import Sequence
 

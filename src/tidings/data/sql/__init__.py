@@ -1,4 +1,4 @@
-"""SQL on topics, with DuckDB.
+"""Runs SQL queries on topics with DuckDB.
 
 `session` runs queries, and `async_session` creates a session off the event loop. `duckdb_compat`
 hides the differences between DuckDB versions. Each topic in a query is a `table`, which converts

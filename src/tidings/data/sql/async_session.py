@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 async def open_session(source: Source, config: Mapping[str, str] | None = None) -> "Session":
-    """Return a session that queries a source on this event loop; DuckDB loads in a thread."""
+    """Open a session for a source that runs on this event loop. DuckDB is loaded in a thread."""
     loop = asyncio.get_running_loop()
 
     def load() -> "Session":

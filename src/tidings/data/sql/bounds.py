@@ -14,8 +14,8 @@ from pyarrow import fs
 from tidings.data.columns.batches import TIME_MS_MAX
 
 LATE_MS = 3_600_000
-"""Timestamps in a partition are assumed to be nearly in order. A query with an upper time bound
-may miss a record that is out of order by more than this.
+"""The maximum time by which a record is assumed to be out of order within its partition. A query
+with an upper time bound may miss records that are further out of order.
 """
 
 _FORMAT, _FILES = ds.ParquetFileFormat(), fs.LocalFileSystem()
@@ -72,7 +72,7 @@ class Bounds:
         return {number: span for number, span in narrowed.items() if span}
 
     def times(self) -> tuple[int, int]:
-        """Return the first and last time that may match, in milliseconds."""
+        """Return the earliest and latest timestamps that may match, in milliseconds."""
         if not self.mentions("time") or any(self._may([_time.is_null()])):
             return 0, TIME_MS_MAX
 

@@ -1,7 +1,7 @@
-"""The child process that runs one query, and reads topics through its parent.
+"""The child process that runs a single query. It reads topics through its parent process.
 
 DuckDB can neither open files nor change its settings. Resource limits stop a query that takes too
-much memory, and the parent stops one that takes too long.
+much memory, and the parent stops a query that takes too long.
 """
 
 import io
@@ -43,19 +43,19 @@ RESULT_BYTES_MAX = 8 * 1024 * 1024
 """A displayed result is truncated at this size."""
 
 DOWNLOAD_BYTES_MAX = 16 * 1024 * 1024
-"""The largest result that can be downloaded."""
+"""The maximum size of a downloaded result."""
 
 TEXT_CHARACTERS_MAX = 10_000
 """A displayed string is truncated at this length."""
 
 MEMORY_BYTES_MAX = 4 * 1024**3
-"""The address space limit. Nearly half of it is in use before a query begins."""
+"""The address space limit. Nearly half of this space is in use before a query begins."""
 
 CPU_S_MAX = 120
 """The CPU time limit, as a backstop for the parent's timeout."""
 
 NICENESS = 10
-"""Lowers this process's priority, so that brokers on the same machine come first."""
+"""The nice value of the child process, so that brokers on the same machine have priority."""
 
 CONFIG = {
     "autoload_known_extensions": "false",
@@ -76,7 +76,7 @@ class ParentReader:
     def __init__(self, channel: Channel) -> None:
         self._channel = channel
         self.progress: Callable[[], Progress] | None = None
-        """Returns the progress to report before each read."""
+        """A callback that returns the progress to report before each read."""
 
     def _call(self, method: msgspec.Struct, result_type: type[T]) -> T:
         self._channel.send(method)
@@ -174,14 +174,14 @@ class _BoundedFile(io.BytesIO):
 
 
 def _download(format_: str, rows: pa.RecordBatchReader) -> dict[str, Any]:
-    """Return all rows as the text of a file."""
+    """Serialize all rows in the given format, as a file to download."""
     file = _BoundedFile()
     WRITERS[format_](rows, file)
     return {"file": file.getvalue().decode()}
 
 
 def _first_rows(rows: pa.RecordBatchReader) -> dict[str, Any]:
-    """Return the columns, and the rows up to the limits."""
+    """Return the columns and the first rows, truncated to the display limits."""
     encoded: list[msgspec.Raw] = []
     size = 0
     is_cut = False

@@ -9,7 +9,7 @@ import duckdb
 import pyarrow as pa
 
 IS_VERSION_1 = duckdb.__version__.startswith("1.")
-"""Whether this is DuckDB 1, whose interface for Arrow differs from that of DuckDB 2."""
+"""Whether DuckDB 1 is installed. Its Arrow interface differs from that of DuckDB 2."""
 
 _CONFIG = {
     # Otherwise a query could read this program's Python variables.
@@ -30,7 +30,9 @@ _MACROS = """
         - CASE WHEN hex(data) >= '8' THEN power(2, 8 * octet_length(data))::HUGEINT ELSE 0 END
     )::BIGINT END;
 """
-"""`header` returns a header's value; `number` decodes the output of Kafka's integer serializers."""
+"""SQL macros: `header` returns a header's value, and `number` decodes the output of Kafka's integer
+serializers.
+"""
 
 # Record contents cannot cause these kinds of errors.
 _NO_TABLE = re.compile(r'Catalog Error: Table with name "?(.+?)"? does not exist')
@@ -50,7 +52,7 @@ def connect(settings: Mapping[str, Any]) -> duckdb.DuckDBPyConnection:
 def read(
     connection: duckdb.DuckDBPyConnection, query: str, batch_rows: int
 ) -> pa.RecordBatchReader:
-    """Run all statements, and stream the rows of the last one.
+    """Run all statements, and stream the rows of the last statement.
 
     Close the reader before using the connection again.
     """
@@ -103,7 +105,7 @@ def missing_column(error: duckdb.Error) -> str | None:
 
 
 def plain(error: duckdb.Error) -> str:
-    """Return an error's message on one line, without its category and the copy of the query."""
+    """Return an error message on one line, without the error category or the query excerpt."""
     text = str(error).partition(": ")[2] or str(error)
     text = _NO_KEY.sub(r"there is no field \1", text).replace("Candidate Entries:", "There is")
     if isinstance(error, duckdb.OutOfMemoryException):

@@ -7,7 +7,7 @@ call, and finishes with `Done`.
 import msgspec
 
 MESSAGE_BYTES_MAX = 64 * 1024 * 1024
-"""A child that sends a larger message is killed."""
+"""The maximum message size. A child process that sends a larger message is killed."""
 
 TOO_LARGE = "the query needs too much memory"
 
@@ -23,7 +23,9 @@ class QueryRequest(msgspec.Struct, frozen=True):
     """If set, return this topic's fields instead of running a query."""
     time_zone: str = "UTC"
     download: str = ""
-    """`csv` or `jsonl` to return the whole result as a file, instead of only its first rows."""
+    """`csv` or `jsonl` to return the whole result as a file. If empty, only the first rows are
+    returned.
+    """
 
 
 class Response(msgspec.Struct, frozen=True):

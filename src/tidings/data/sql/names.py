@@ -1,4 +1,4 @@
-"""Names of topics and fields in a query."""
+"""Quotes and disambiguates topic and field names in SQL queries."""
 
 import itertools
 import re
@@ -35,8 +35,8 @@ _TOKEN = re.compile(
     """,
     re.VERBOSE | re.IGNORECASE | re.DOTALL,
 )
-"""Matches one of `_TEXTS`, a topic name, or the `offset` column. The column differs from the
-keyword in `LIMIT 10 OFFSET 20` in that no number follows it.
+"""Matches one of `_TEXTS`, a topic name, or the `offset` column. Unlike the keyword in `LIMIT 10
+OFFSET 20`, the column is not followed by a number.
 """
 
 _FIELD = re.compile(
@@ -150,5 +150,5 @@ _TYPES = {
 
 
 def type_name(kind: pa.DataType) -> str:
-    """Return the name under which the console shows a type."""
+    """Return the type name that the console displays for an Arrow type."""
     return next((name for name, is_it in _TYPES.items() if is_it(kind)), str(kind))

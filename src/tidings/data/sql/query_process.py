@@ -1,4 +1,4 @@
-"""Runs untrusted queries in child processes, so that none can block or crash this process."""
+"""Runs untrusted queries in child processes, so that they cannot block or crash this process."""
 
 import asyncio
 import signal
@@ -33,8 +33,9 @@ TIMEOUT_S = 60.0
 """The time limit of a query."""
 
 SPARE_S = 120.0
-"""How long a spare process is kept. One is started in advance, because startup takes half a
-second."""
+"""How long an idle spare process is kept. A spare is started in advance, because startup takes half
+a second.
+"""
 
 _TOO_LONG = (
     f"the query took more than {TIMEOUT_S:.0f} seconds. Read fewer records, for example with a "
@@ -77,7 +78,7 @@ class Queries:
             self._running -= 1
 
     async def prepare(self) -> None:
-        """Start a spare process for the next query, unless one already exists."""
+        """Start a spare process for the next query, unless a spare is already running."""
         if self._spare is not None or self._is_preparing:
             return
         self._is_preparing = True
@@ -106,7 +107,7 @@ async def _start() -> Child:
 async def _serve(
     process: Child, source: Source, request: QueryRequest
 ) -> AsyncGenerator[Progress | Done, None]:
-    """Serve the child's reads until it is done."""
+    """Serve the child's read requests until the query is done."""
     loop = asyncio.get_running_loop()
     end_s = loop.time() + TIMEOUT_S
     # `asyncio.timeout` would also cancel the consumer of this generator.

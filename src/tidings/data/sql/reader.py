@@ -21,7 +21,9 @@ from tidings.protocol.batches.fetched import batches_of, end_of
 from tidings.protocol.batches.record_batch import read_header
 
 FIRST_BYTES, MOST_BYTES = 64 * 1024, 1024 * 1024
-"""The initial fetch size per partition. It is small so that the first rows arrive quickly."""
+"""The initial and maximum fetch size per partition. The initial size is small so that the first
+rows arrive quickly.
+"""
 
 T = TypeVar("T")
 
@@ -87,6 +89,6 @@ def stored_in(parts: Iterable[Part]) -> Iterator[Stored]:
 
 
 def _oldest_ms(part: Part) -> int:
-    """Return the oldest base timestamp of the batches, ignoring impossible ones."""
+    """Return the oldest base timestamp of the batches, ignoring out-of-range timestamps."""
     times = [read_header(data).base_timestamp_ms for _, data in batches_of(part.data)]
     return min((time for time in times if time < TIME_MS_MAX), default=0)

@@ -16,7 +16,7 @@ from tidings.errors import InvalidRequest
 Write = Callable[[pa.RecordBatchReader, IO[bytes]], None]
 
 _NOT_FINITE = {math.inf: "Infinity", -math.inf: "-Infinity"}
-"""Names for the infinities, which JSON lacks and msgspec would write as null."""
+"""Names for the infinities, which JSON cannot represent and msgspec would write as null."""
 
 _FORMULA = re.compile(r"[\t\r\n]|\s*[=+\-@\uff1d\uff0b\uff0d\uff20]")
 """The cell prefixes that OWASP lists under CSV injection, including full-width forms."""
@@ -55,7 +55,7 @@ def _value(value: pa.Scalar) -> Any:  # noqa: ANN401 -- any value of DuckDB
 
 
 def as_json(value: Any) -> Any:  # noqa: ANN401 -- any value of DuckDB
-    """Return a value that msgspec can encode. Bytes that are not UTF-8 become base64."""
+    """Convert a value so that msgspec can encode it. Bytes that are not UTF-8 become base64."""
     match value:
         case bytes():
             try:
@@ -153,4 +153,4 @@ def write_parquet(rows: pa.RecordBatchReader, file: IO[bytes]) -> None:
 
 
 WRITERS: dict[str, Write] = {"csv": write_csv, "jsonl": write_jsonl, "parquet": write_parquet}
-"""The writer of each format, by its file extension."""
+"""The writer for each output format, keyed by file extension."""

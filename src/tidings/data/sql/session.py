@@ -1,4 +1,4 @@
-"""Runs queries: finds the topics that they name, and registers each as a table in DuckDB."""
+"""Runs SQL queries, registering each topic that a query refers to as a DuckDB table."""
 
 import asyncio
 import re
@@ -72,7 +72,7 @@ class Session:
             InvalidRequest: There is no such time zone.
         """
         self.tables: dict[str, TopicTable] = {}
-        """The tables of the last query, by the names that it used."""
+        """The tables of the last query, keyed by the names used in the query."""
         self._reader = reader
         settings = dict(config or {})
         self._spill: tempfile.TemporaryDirectory[str] | None = None
@@ -98,7 +98,7 @@ class Session:
             raise InvalidRequest(f"unknown time zone {name}") from error
 
     def topics(self) -> Sequence[str]:
-        """Return the names of all topics, as they were when the last query began."""
+        """Return the names of all topics as of the start of the last query."""
         if self._topics is None:
             self._topics = self._reader.topics()
         return self._topics
@@ -210,7 +210,7 @@ class Session:
             self._spill.cleanup()
 
     def _run(self, query: str, take: Callable[[pa.RecordBatchReader], T], batch_rows: int) -> T:
-        """Run all statements, and pass the rows of the last one to `take`."""
+        """Run all statements, and pass the rows of the last statement to `take`."""
         if _SHOW.fullmatch(query):
             return take(pa.table({"topic": list(self.topics())}).to_reader())
         statements = self._connection.extract_statements(query)
@@ -273,19 +273,19 @@ class Session:
             return TopicTable(topic, self._reader, self._schemas)
 
     def _register(self, name: str) -> None:
-        """Register a table with DuckDB, replacing its earlier columns."""
+        """Register a table with DuckDB, replacing any earlier registration and its columns."""
         self._unregister(name)
         self._connection.register(name, _Dataset(self.tables[name]))
 
     def _unregister(self, name: str) -> None:
-        """Drop the view of a topic, but not a table that a query created with the same name."""
+        """Drop a topic's view. A table of the same name that a query created is kept."""
         view = f"DROP VIEW IF EXISTS temp.main.{identifier(name)}"
         with suppress(duckdb.CatalogException):
             self._connection.execute(view)
         self._connection.unregister(name)
 
     def _survey(self, error: duckdb.Error) -> bool:
-        """Scan all records if sampling may have caused an error. Return whether to retry."""
+        """Scan all records if the error may be due to sampling. Return whether to retry."""
         tables = list(self.tables.values())
         if (column := duckdb_compat.missing_column(error)) is not None:
             # Raw columns enter the schema only when a record or a query needs them.

@@ -24,10 +24,10 @@ class Source(Protocol):
         """Return the names of all topics."""
 
     async def topic_id(self, topic: str) -> str:
-        """Return the id, which changes if the topic is recreated. It is empty if unknown."""
+        """Return the topic id, or "" if it is unknown. The id changes if the topic is recreated."""
 
     async def type_hints(self, topic: str) -> str:
-        """Return the config `table.types`. It is empty if the user may not describe configs."""
+        """Return the topic's `table.types` config, or "" if the user may not describe configs."""
 
     async def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
         """Return the start offset and the last stable offset of each partition."""
@@ -40,7 +40,7 @@ class Source(Protocol):
 
 
 class Reader(Protocol):
-    """A blocking `Source`."""
+    """A blocking (synchronous) version of `Source`."""
 
     def topics(self) -> Sequence[str]:
         """See `Source`."""
@@ -62,7 +62,7 @@ class Reader(Protocol):
 
 
 class LoopReader:
-    """Lets a thread read a source that runs on an event loop."""
+    """Lets a thread read from a `Source` that runs on an event loop."""
 
     def __init__(self, source: Source, loop: asyncio.AbstractEventLoop) -> None:
         self._source = source

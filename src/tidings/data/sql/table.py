@@ -1,4 +1,4 @@
-"""A topic as a table, whose records are read while DuckDB scans it."""
+"""Exposes a topic as a table. Records are read lazily while DuckDB scans the table."""
 
 from collections.abc import Iterator
 
@@ -18,11 +18,12 @@ from tidings.protocol.batches.fetched import end_of
 
 SAMPLED_PARTITIONS_MAX = 16
 SAMPLED_RECORDS = 200
-"""Sampling reads `FIRST_BYTES` at the start of a partition, and again starting this many records
-before its end."""
+"""The distance from the end of a partition, in records, at which the second sample starts. Sampling
+reads `FIRST_BYTES` there and at the start of the partition.
+"""
 
 GROWTH_RECORDS = 100_000
-"""The minimum number of further records that a scan examines after a schema change.
+"""The minimum number of additional records that a scan examines after a schema change.
 
 If a scan has already read more records than this, it examines the same number again, so that a
 query restarts early and only a few times.
@@ -54,7 +55,7 @@ class TopicTable:
 
     @property
     def offset_count(self) -> int:
-        """The number of offsets in the topic. Some may have no record."""
+        """The number of offsets in the topic, including offsets that have no record."""
         return sum(map(len, self._spans.values()))
 
     @property
@@ -92,14 +93,14 @@ class TopicTable:
         return batches + list(record_batches(stored_in(parts), tails))
 
     def was_recreated(self) -> bool:
-        """Return whether the topic was recreated, which may mix old and new records."""
+        """Return whether the topic was recreated, so that a scan may mix old and new records."""
         try:
             return self._reader.topic_id(self.topic) != self._topic_id
         except TidingsError:
             return False  # It was deleted after its records were read.
 
     def survey(self) -> bool:
-        """Infer the columns from a full scan, at most once. Return whether they changed."""
+        """Infer the columns from a full scan, at most once. Return whether the columns changed."""
         if self._is_surveyed:
             return False
         self._is_surveyed = True
@@ -118,7 +119,7 @@ class TopicTable:
         self.converter.restart()
 
     def scan(self, columns: pa.Schema, condition: pc.Expression | None) -> Iterator[pa.RecordBatch]:
-        """Yield these columns of the matching records.
+        """Yield the given columns of the records that match `condition`.
 
         If `converter.has_changed` afterwards, rows are missing and the query has to restart.
         """

@@ -1,4 +1,4 @@
-"""Reads many Avro values of one schema at once, with their declared column types."""
+"""Reads Avro values that share a schema in bulk, into columns of the declared types."""
 
 from collections.abc import Iterator
 from functools import partial
@@ -37,7 +37,9 @@ _TIMES |= {
     for name, (factor, _, first, last) in list(_TIMES.items())
     if name.startswith("timestamp")
 }
-"""For each logical type: the factor to Arrow's unit, the Arrow type, and Python's range."""
+"""For each logical type: the conversion factor to Arrow's unit, the Arrow type, and the range that
+Python supports.
+"""
 
 
 def reader(schema: ParsedSchema, payload: bytes) -> Read | None:

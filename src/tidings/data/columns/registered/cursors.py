@@ -1,4 +1,4 @@
-"""Reads many records that have the same layout in lockstep."""
+"""Cursors that read many records with the same layout in lockstep."""
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
@@ -15,7 +15,7 @@ LONGEST = 10
 """The maximum length of a varint, in bytes."""
 
 ITEMS_MAX = 1000
-"""Records with a longer list are decoded individually."""
+"""The maximum list length for bulk reading. Records with longer lists are decoded individually."""
 
 PARTS_MAX = 5000
 """Records whose schema has more nested types than this are decoded individually.
@@ -25,7 +25,7 @@ The limit is needed because a few types that each contain the next one twice exp
 
 
 class Cursors:
-    """A position in each of many records that share one buffer.
+    """One read position per record, for many records that share a buffer.
 
     Positions only move forward, and never beyond the end of their record.
     """
@@ -33,7 +33,10 @@ class Cursors:
     def __init__(
         self, data: pa.Buffer, at: pa.Int64Array, ends: pa.Int64Array, rounded: list[int]
     ) -> None:
-        """Start at the positions `at`; all cursors over the same records share `rounded`."""
+        """Start at the positions `at`.
+
+        All cursors over the same records share the `rounded` argument.
+        """
         self._rounded = rounded
         self._data = data
         self._bytes = pa.Array.from_buffers(pa.uint8(), data.size, [None, data])
@@ -42,7 +45,7 @@ class Cursors:
 
     @classmethod
     def of(cls, values: pa.BinaryArray) -> "Cursors":
-        """Return cursors at the first byte of records, none of which may be null."""
+        """Return cursors at the start of each record. The records must not be null."""
         _, offsets, data = values.buffers()
         ends = pa.Array.from_buffers(
             pa.int32(), len(values) + 1, [None, offsets], offset=values.offset
@@ -75,7 +78,7 @@ class Cursors:
         self.at = after
 
     def _byte(self) -> pa.Int64Array:
-        """Return the next byte of each record. It is arbitrary for a record that has ended."""
+        """Return the next byte of each record. The result is undefined for exhausted records."""
         positions = pc.min_element_wise(self.at, pa.scalar(len(self._bytes) - 1, _WHOLE))
         return self._bytes.take(positions).cast(_WHOLE)
 
@@ -146,7 +149,7 @@ class Cursors:
         return [bisect_left(ends, position) for position in self._rounded]
 
     def follow(self, others: "Cursors", mask: pa.BooleanArray) -> None:
-        """Advance the masked cursors to the positions of a subset that `some` returned."""
+        """Move the cursors selected by `mask` to the positions of `others` (from `some`)."""
         self.at = pc.replace_with_mask(self.at, mask, others.at)
 
 
@@ -173,7 +176,7 @@ def spread(selected: pa.Array, mask: pa.BooleanArray) -> pa.Array:
 
 
 def joined(rows: Sequence[pa.Int64Array], items: Sequence[pa.Array], count: int) -> pa.ListArray:
-    """Build the lists of `count` rows from arrays of first items, second items, and so on.
+    """Build a list array of `count` rows from arrays of first items, second items, and so on.
 
     For each array in `items`, `rows` gives the row numbers that its items belong to.
     """

@@ -1,4 +1,4 @@
-"""The types that registered schemas declare.
+"""Derives column types from registered schemas.
 
 All integers become longs and all floats become doubles, so a later schema version can widen a type.
 Where a schema leaves the type open, as recursive types and `google.protobuf.Struct` do, the type is
@@ -52,7 +52,7 @@ class Declaration:
         self._fields_left = FIELDS_MAX
 
     def _enter(self, profile: Profile, field_count: int) -> bool:
-        """Count an object and return True, unless its fields would exceed the field limit."""
+        """Count an object in the profile; return False instead if it exceeds the field limit."""
         self._fields_left -= field_count
         if self._fields_left >= 0:
             # An empty message differs from a missing one, and only a string can represent the

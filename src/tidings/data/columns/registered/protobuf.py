@@ -1,4 +1,4 @@
-"""Reads many Protobuf messages of one type at once, with their declared column types.
+"""Reads Protobuf messages of one type in bulk, into columns of the declared types.
 
 Libraries write fields in field number order. A message with a different order, or with unknown
 fields, raises `Irregular`.
@@ -105,7 +105,7 @@ def column(values: Cursors, kind: Descriptor) -> pa.Array:
 
 
 class _Messages:
-    """Cursors over many messages, with each message's next field tag (0 at the end)."""
+    """Cursors over many messages, and the next field tag of each message (0 at the end)."""
 
     def __init__(self, values: Cursors) -> None:
         self._values = values
@@ -126,7 +126,7 @@ class _Messages:
         return array if field.has_presence else array.fill_null(_default_of(field))
 
     def _read(self, field: Field, mask: pa.BooleanArray, tag: int) -> pa.Array:
-        """Read a field, or a packed run of it, from the messages that the mask selects."""
+        """Read one field value, or a packed run of values, from each message selected by `mask`."""
         selected = self._values.some(mask)
         is_packed = field.is_repeated and tag != _tag_of(field)
         array = _packed(selected, field) if is_packed else _one(selected, field)

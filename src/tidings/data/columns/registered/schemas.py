@@ -1,4 +1,4 @@
-"""Finds a record's registered schema, and the readers for it."""
+"""Looks up a record's registered schema and the readers for that schema."""
 
 from collections.abc import Callable, Iterable
 from functools import cached_property
@@ -32,7 +32,7 @@ class Layout(NamedTuple):
     decode: Callable[[bytes], Any]
     """Decodes one payload. An invalid payload may raise any exception, depending on the library."""
     read: Read | None = None
-    """Reads many payloads at once."""
+    """The bulk reader for payloads, if there is one."""
     is_json: bool = False
 
 
