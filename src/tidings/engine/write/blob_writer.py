@@ -102,7 +102,7 @@ class BlobWriter:
             await self._changed.wait()
 
     async def run(self) -> None:
-        """Run the queued put attempts until cancelled."""
+        """Carry out put attempts, one at a time, until cancelled."""
         while True:
             await self._begun.wait()
             self._begun.clear()
