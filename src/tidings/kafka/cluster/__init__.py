@@ -1,12 +1,12 @@
 """Runs several brokers as a cluster on shared stores.
 
-`joining` adds a starting broker to the cluster. `presence` keeps it registered and tracks which
-other `brokers` are alive. `registrations` is the stored form of that list, and `agreed_level`
+`joining` adds a starting broker to the cluster. `presence` keeps the broker registered and tracks
+which other `brokers` are alive. `registrations` is the stored form of that list, and `agreed_level`
 determines the format level during an upgrade. `membership` is the interface that `serve` uses.
 
 - `peers` connects the brokers over TCP.
 - `preferences` chooses a broker for each partition and group.
 - `metrics` reports a broker's view of the others.
 - `cost` and `prices` estimate what a cluster costs.
-- `settings` has every interval.
+- `settings` defines the limits and intervals.
 """

@@ -52,7 +52,7 @@ class AgreedLevel:
             self._report(brokers, max(lowest, self._journal_level()))
 
     def note_journal(self, level: Callable[[], int], *, is_empty: bool) -> None:
-        """Record that the journal has been read; `level` returns its current level."""
+        """Record that the journal has been read. `level` returns the journal's current level."""
         self._journal_level = level
         if is_empty:
             # An empty journal has no data that a returning older broker would need to read.
@@ -60,7 +60,7 @@ class AgreedLevel:
             self.level = self.lowest_level
 
     def _report(self, brokers: Sequence[Registration], usable_level: int) -> None:
-        """Log once which brokers are too old, and which features clients cannot use."""
+        """Log, once, which brokers are too old and which features are therefore unavailable."""
         waiting = [feature for needed, feature in FEATURES.items() if needed > usable_level]
         if waiting and not self._has_reported:
             older = [

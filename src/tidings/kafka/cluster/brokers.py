@@ -22,12 +22,15 @@ One may have been written while the cell was being read, and the store may have 
 
 
 class Moment(NamedTuple):
-    """A reading of an observer's two clocks, which stop while missed heartbeats prove nothing."""
+    """A reading of an observer's two failure detection clocks.
+
+    The clocks pause whenever a missed heartbeat would not be evidence of a failure.
+    """
 
     readable_s: float
-    """The time during which the observer could read the other brokers' beats."""
+    """The total time during which the observer could read the other brokers' heartbeats."""
     writable_s: float
-    """The time during which the observer could also write its own beat."""
+    """The total time during which the observer could also write its own heartbeat."""
 
 
 class _Sighting(NamedTuple):

@@ -1,7 +1,7 @@
 """Estimates a cluster's store request rates from its traffic and settings.
 
-Cost depends on time more than on traffic: while one publish is in progress the next one
-accumulates, so a cluster publishes at most once in `Limits.publish_s`, however many batches arrive.
+Cost depends on time more than on traffic: while one publish is in progress, batches accumulate for
+the next, so a cluster publishes at most once in `Limits.publish_s`, however many batches arrive.
 The model assumes that stores and network always take the same time. Tests compare it with the real
 calls of the engine.
 """
@@ -28,8 +28,7 @@ class Traffic:
 
     bytes_per_s: float
     batch_bytes: int = 16 * KIB
-    """The size of a record batch as sent. With the Java client's defaults, batches are at most this
-    large."""
+    """The size of a record batch on the wire. Defaults to the Java client's default limit."""
     behind: float = 0.0
     """How many times each record is read after it has left the brokers' caches."""
 
@@ -40,7 +39,7 @@ class Limits:
 
     engine: Settings
     inline_bytes_max: int
-    """Record batches up to this size are kept in the entry."""
+    """The maximum size of a record batch that is stored inline in a journal entry."""
     append_s: float
     """The latency of an append to the order store."""
     put_s: float
@@ -68,13 +67,13 @@ class Calls:
     order_bytes: float
     """Record bytes that go through the order store."""
     objects: float
-    """Blobs written. Each is deleted later, when its records are."""
+    """Blobs written. Each blob is later deleted along with its records."""
     puts: float
     """Blob write requests. A multipart upload makes several per blob."""
     gets: float
-    """Requests to read blobs: at most one for each batch."""
+    """Blob read requests; at most one per batch."""
     sent_blob_bytes: float
-    """Bytes of blobs that brokers send each other instead of reading them."""
+    """Blob bytes that brokers send to each other, to avoid reads from the blob store."""
 
 
 def etcd_limits(brokers: int, *, append_s: float = 0.004, put_s: float = 0.03) -> Limits:
@@ -138,7 +137,7 @@ def _is_sent(traffic: Traffic, limits: Limits, blobs: float) -> bool:
 
 
 def _repeats(arrivals: float, taken_s: float) -> float:
-    """Return the run rate of a task that handles everything that arrived since its last start.
+    """Return the runs per second of a task that processes all pending arrivals in each run.
 
     A run takes `taken_s`. Arrivals during a run wait for the next one; others start a run
     immediately. Arrivals are independent (a Poisson process).

@@ -1,4 +1,4 @@
-"""Registers a broker in its cluster, and connects it with the others."""
+"""Registers a broker in its cluster, and connects it to the other brokers."""
 
 import asyncio
 import logging
@@ -126,7 +126,7 @@ def _listen_for_brokers(runtime: Runtime, host: str, port: int) -> socket.socket
 
 
 def _encryption(settings: BrokerSettings) -> Callable[[], Encryption] | None:
-    """Return the encryption between brokers; None without a certificate."""
+    """Return a provider of the inter-broker TLS settings, or None if there is no certificate."""
     tls = settings.own_tls
     if tls is None:
         return None
@@ -163,7 +163,7 @@ class Member:
         peers: TcpPeers,
         gossip: socket.socket,
     ) -> None:
-        """`gossip` is the socket for other brokers; `running` closes it."""
+        """`gossip` is the socket that listens for other brokers. `running` closes it."""
         self.settings = settings
         self.engine: Settings = storage.engine
         self.peers = peers
@@ -223,7 +223,10 @@ class Member:
 
 
 def hear(journal: Journal, slot: Slot, entry: bytes | None) -> None:
-    """Handle a slot notification. If it has no entry, gossip may deliver the entry shortly."""
+    """Handle a notification that a slot is filled.
+
+    If `entry` is None, gossip may deliver the entry shortly.
+    """
     if entry is None:
         journal.note_filled(slot)
     else:

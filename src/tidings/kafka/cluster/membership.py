@@ -40,7 +40,7 @@ class ClusterMembership(Protocol):
         """Return the coroutines that must run while the broker is serving."""
 
     async def introduce(self) -> None:
-        """Wait until the other brokers list this one, so that clients may connect."""
+        """Wait until the other brokers list this broker, after which clients may connect."""
 
     def families(self) -> Iterable[Family]:
         """Return the cluster metrics."""
@@ -50,11 +50,11 @@ class ClusterMembership(Protocol):
 
 
 Surround = Callable[[BrokerSettings, Sequence[Listener]], Awaitable[ClusterMembership]]
-"""Registers a broker that has at least one listener."""
+"""Joins a broker to its cluster and returns the membership. The broker must have a listener."""
 
 
 class Nobody:
-    """The membership of a single broker."""
+    """The trivial membership of a standalone broker."""
 
     engine = ENGINE
     known = None
@@ -84,5 +84,5 @@ class Nobody:
 
 
 async def alone(settings: BrokerSettings, _listeners: Sequence[Listener]) -> ClusterMembership:
-    """Return the membership of a single broker."""
+    """Return the trivial membership of a standalone broker."""
     return Nobody(settings)

@@ -9,7 +9,7 @@ from tidings.web.prometheus import Family, Sample
 
 
 def families(presence: Presence, linked: Collection[int]) -> Iterator[Family]:
-    """Yield the metrics. `linked` are the node ids of brokers that are connected to this one."""
+    """Yield the cluster metrics. `linked` holds the node ids of the connected brokers."""
     own = presence.own.node_id
     brokers = presence.registrations
     yield Family("tidings_broker_id", "gauge", "The broker's node id.", [Sample(own)])

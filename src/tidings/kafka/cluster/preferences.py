@@ -16,14 +16,17 @@ from tidings.kafka.state.assignments import Assignments
 from tidings.types import TopicPartition
 
 PLACES_MAX = 1000
-"""The maximum number of a topic's partitions whose leaders are placed individually."""
+"""The maximum number of partitions per topic whose leaders are assigned individually."""
 
 
 class Preferences:
     """A broker's cached preferences, valid until the set of live brokers changes."""
 
     def __init__(self, node_ids_on: Callable[[Listener | None], Sequence[int]]) -> None:
-        """`node_ids_on` returns the live brokers on a listener (all for None); never empty."""
+        """`node_ids_on` returns the ids of the live brokers that have a listener.
+
+        Given None, it returns all live brokers. Its result is never empty.
+        """
         self._node_ids_on = node_ids_on
         # Node ids, keyed by listener name and by group, transactional id or partition.
         self._by_subject: dict[tuple[str | None, str | TopicPartition], int] = {}
@@ -43,7 +46,7 @@ class Preferences:
         self._partition_count = 0
 
     def of(self, thing: str | TopicPartition, listener: Listener | None) -> int:
-        """Return a node id; see `KnownBrokers.preferred`."""
+        """Return the node id of the preferred broker; see `KnownBrokers.preferred`."""
         if isinstance(thing, TopicPartition) and (topic := self._topic(thing.topic)) is not None:
             return self._leader(thing, topic, listener)
         key = None if listener is None else listener.name, thing
@@ -56,7 +59,7 @@ class Preferences:
         return node_id
 
     def _topic(self, name: str) -> Topic | None:
-        """Return a topic, or None if its partition leaders must be chosen independently.
+        """Return a topic's metadata, or None if its leaders must be chosen independently.
 
         Older versions choose them independently, and a share group needs all brokers to agree on a
         leader.
@@ -87,7 +90,7 @@ class Preferences:
 
 
 def preferred(subject: str | TopicPartition, node_ids: Sequence[int]) -> int:
-    """Return the preferred broker for a group or a partition, from a non-empty list.
+    """Choose the preferred broker for a group or partition. `node_ids` must not be empty.
 
     Rendezvous hashing (Thaler & Ravishankar 1998): when a broker dies, only its partitions and
     groups move.
@@ -96,7 +99,7 @@ def preferred(subject: str | TopicPartition, node_ids: Sequence[int]) -> int:
 
 
 def placed(topic: str, partition_count: int, node_ids: Sequence[int]) -> Sequence[int]:
-    """Return the leader of each partition of a topic, from a non-empty list of brokers.
+    """Choose a leader for each partition of a topic. `node_ids` must not be empty.
 
     The brokers' partition counts differ by at most one. Partitions and brokers are matched in
     descending order of the weights that `preferred` uses, so few partitions move unnecessarily when

@@ -1,9 +1,9 @@
 """A broker's cluster presence: node id registration, heartbeats and failure detection.
 
-A broker considers another one dead if it sees no heartbeat (*beat*) during a period in which one
-would have been visible. Time does not count while the order store is unreachable or this process is
-suspended. While the store rejects writes, as a full etcd does, no broker can write a heartbeat, so
-brokers that are connected to each other stay listed.
+A broker considers another one dead if it sees no heartbeat (*beat*) for a session timeout. Time
+does not count while the order store is unreachable or this process is suspended. While the store
+rejects writes, as a full etcd does, no broker can write a heartbeat, so brokers that are connected
+to each other stay listed.
 """
 
 import asyncio
@@ -48,7 +48,7 @@ async def register(
     node_id: int | None,
     settings: PresenceSettings,
 ) -> Registration:
-    """Register with the requested node id or a free one, and return the updated `own`.
+    """Register with the requested node id, or any free id, and return the updated registration.
 
     A broker that restarts at the same address gets its previous node id.
 
@@ -121,7 +121,7 @@ def _address(broker: Registration) -> tuple[str, int]:
 
 
 class Presence:
-    """The cluster as one registered broker sees it."""
+    """A registered broker's view of the cluster."""
 
     def __init__(
         self,
@@ -134,7 +134,7 @@ class Presence:
     ) -> None:
         """Start with no known peers.
 
-        `is_linked` returns whether the broker with a node id is connected to this one.
+        `is_linked` returns whether the broker with a given node id is connected to this broker.
         """
         self._order = order
         self.own = own
@@ -167,7 +167,10 @@ class Presence:
 
     @property
     def registrations(self) -> Sequence[Registration]:
-        """The live brokers that are serving, or only this one if there are no others."""
+        """The registrations of the live, serving brokers.
+
+        If there are no other brokers, only this broker is listed.
+        """
         return self._live
 
     @property
@@ -304,7 +307,7 @@ class Presence:
             await asyncio.sleep(self._rng.uniform(0, SWAP_PAUSE_S_MAX))
 
     def _next_beat(self, brokers: Sequence[Registration]) -> int:
-        """Return the next heartbeat number, even if the last write had an unknown outcome."""
+        """Return the next heartbeat number, allowing for a last write with an unknown outcome."""
         stored = (broker.beat for broker in brokers if broker.incarnation == self.own.incarnation)
         return max(self.own.beat, *stored, 0) + 1
 
@@ -327,7 +330,10 @@ class Presence:
             )
 
     def note_ended(self, node_id: int) -> None:
-        """Mark a broker whose process has exited as dead until its next heartbeat."""
+        """Record that a broker's process has exited.
+
+        The broker counts as dead until its next heartbeat.
+        """
         self._sightings.note_ended(node_id)
         live = [broker for broker in self._live if self._is_alive(broker)]
         self._replace(live or [self.own])
@@ -415,7 +421,7 @@ class Presence:
     # Leaving ------------------------------------------------------------------------------------
 
     async def leave(self) -> None:
-        """Remove this broker's registration. If that fails, it expires with the heartbeats."""
+        """Remove this broker's registration. If that fails, the registration eventually expires."""
         self._is_leaving = True
         try:
             async with asyncio.timeout(self._settings.leave_timeout_s):

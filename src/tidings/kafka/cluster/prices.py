@@ -11,7 +11,7 @@ from tidings.kafka.cluster.cost import Calls, Limits, Traffic, calls
 MONTH_S = 30 * 24 * 3600
 
 REPLICAS = 3
-"""The replicas of a Kafka partition, each in another zone."""
+"""The number of replicas of a Kafka partition, each in a different zone."""
 
 DISK_IN_USE = 0.6
 """The target disk utilization; the rest is headroom."""
@@ -43,7 +43,7 @@ class Prices:
 
 
 def etcd_bill(traffic: Traffic, limits: Limits, prices: Prices, retention_s: float) -> Bill:
-    """Return the bill of brokers on etcd and S3; traffic to and from S3 is free."""
+    """Return the monthly cost of a cluster on etcd and S3. Traffic to and from S3 is free."""
     rates = calls(traffic, limits)
     entries_gb = rates.order_bytes * MONTH_S / _GB
     blobs_gb = rates.sent_blob_bytes * MONTH_S / _GB
@@ -66,12 +66,15 @@ def _etcd_crossings(brokers: int) -> float:
 
 
 def _gossip_crossings(brokers: int) -> float:
-    """Return the zone crossings per gossiped byte: to the publisher, then to all brokers."""
+    """Return how many times each gossiped byte crosses a zone boundary.
+
+    The bytes travel to the publisher, and from there to all brokers.
+    """
     return (brokers - 1) / brokers + (brokers - 1)
 
 
 def postgres_bill(traffic: Traffic, limits: Limits, prices: Prices, retention_s: float) -> Bill:
-    """Return the bill of brokers on PostgreSQL with a standby; requests are free."""
+    """Return the monthly cost of a cluster on PostgreSQL with a standby. Requests are free."""
     rates = calls(traffic, limits)
     month_gb = traffic.bytes_per_s * MONTH_S / _GB
     entries_gb = rates.order_bytes * MONTH_S / _GB
@@ -89,7 +92,7 @@ def postgres_bill(traffic: Traffic, limits: Limits, prices: Prices, retention_s:
 
 
 def kafka_bill(traffic: Traffic, brokers: int, prices: Prices, retention_s: float) -> Bill:
-    """Return the bill for the same number of Kafka brokers, with three replicas on disks."""
+    """Return the monthly cost of an equally sized Kafka cluster with three replicas on disks."""
     stored_gb = REPLICAS * traffic.bytes_per_s * retention_s / _GB / DISK_IN_USE
     moved_gb = (REPLICAS - 1) * traffic.bytes_per_s * MONTH_S / _GB
     return {

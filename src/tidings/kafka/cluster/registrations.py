@@ -21,7 +21,7 @@ BROKERS_MAX = 1000
 """The maximum number of registrations."""
 
 _NOBODY = ""
-"""The incarnation of a broker that was unregistered."""
+"""The placeholder incarnation of an unregistered broker."""
 
 _SURVIVING = "+"
 """The name of the pseudo-listener whose host field holds JSON. Real listener names start with a
@@ -42,7 +42,7 @@ class Registration(msgspec.Struct, frozen=True, array_like=True):
     rack: str | None
     beat: int
     is_serving: bool = False
-    """Whether the broker has read the journal. Until then, this only reserves the node id."""
+    """Whether the broker has read the journal. Until then, it only reserves its node id."""
     metrics_port: int | None = None
     """The metrics port on the advertised host; None if metrics are disabled."""
     listeners: tuple[Listener, ...] = ()
@@ -54,7 +54,7 @@ class Registration(msgspec.Struct, frozen=True, array_like=True):
 
     @classmethod
     def unregistered(cls, node_id: int, newest_level: int) -> "Registration":
-        """Return the placeholder for a broker that will not come back.
+        """Return the placeholder registration for a broker that is permanently gone.
 
         Like any registration without a heartbeat, it is eventually deleted. `newest_level` must be
         the level of a live broker.
@@ -113,7 +113,7 @@ def encode_brokers(brokers: Iterable[Registration], former: bytes | None = None)
 
 
 def _stored(cell: bytes | None) -> dict[Registration, msgspec.Raw]:
-    """Return the registrations in the cell, each with its stored form."""
+    """Return a mapping from each registration in the cell to its stored form."""
     if cell is None:
         return {}
     try:
@@ -146,7 +146,7 @@ def _with_surviving(broker: Registration) -> Registration:
 
 
 def registered(brokers: Sequence[Registration], own: Registration) -> list[Registration]:
-    """Return the brokers, with `own` replacing any registration that has the same node id.
+    """Add `own` to the registrations, replacing any with the same node id, and return the result.
 
     Raises:
         Unavailable: The cluster already has the maximum number of brokers.

@@ -30,7 +30,7 @@ class PresenceSettings:
     """
 
     unlinked_session_s: float = 3.0
-    """The shorter timeout for a broker that has also lost its connection to this one."""
+    """A shorter session timeout, used for a broker whose peer connection is also down."""
 
     forget_s: float = 60.0
     """A broker's registration is deleted after this long without a heartbeat."""

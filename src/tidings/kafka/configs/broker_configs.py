@@ -1,4 +1,4 @@
-"""The table of all broker configs, by Kafka's names.
+"""The table of all broker configs, under their Kafka names.
 
 It defines the options of `tidings serve`, the DescribeConfigs response, the dynamic configs, and
 docs/configs.md. To add a config that has a setting, add a field to `BrokerSettings`, a row here,
@@ -30,7 +30,7 @@ from tidings.topics.config_type import Config, ConfigType, Treatment
 from tidings.topics.configs import TOPIC_CONFIGS
 
 PARTITION_COUNT_MAX = 10_000
-"""The maximum number of partitions in a topic, and of partitions that one request creates."""
+"""The maximum number of partitions per topic. It also limits how many one request may create."""
 
 NUM_PARTITIONS = "num.partitions"
 AUTO_CREATE_TOPICS = "auto.create.topics.enable"
@@ -69,13 +69,13 @@ class BrokerConfig(Config):
     """One broker config."""
 
     at_start: Value
-    """Returns the value that the broker was started with, or None."""
+    """Returns the config's value at broker startup, or None."""
     is_changeable: bool = False
-    """Whether clients can change it while the cluster runs."""
+    """Whether clients can change the config at run time."""
     is_dynamic_only: bool = False
-    """Whether DescribeConfigs omits it until a client sets it."""
+    """Whether DescribeConfigs omits the config until a client sets it."""
     field: str = ""
-    """The field of `BrokerSettings` with the value, if the config has a setting."""
+    """The `BrokerSettings` field that holds the config's value; empty if there is none."""
     unit: Unit = Unit.NONE
 
 
@@ -99,7 +99,7 @@ def _of_setting(
     is_changeable: bool = False,
     treatment: Treatment = Treatment.OBEYED,
 ) -> BrokerConfig:
-    """Return a config whose value is in a field of `BrokerSettings`."""
+    """Define a config that is backed by a `BrokerSettings` field."""
     is_number = kind in (ConfigType.INT, ConfigType.LONG)
     return BrokerConfig(
         name=name,
@@ -121,7 +121,7 @@ def _of_setting(
 def _computed(
     name: str, kind: ConfigType, default: str, meaning: str, value: Value | None = None
 ) -> BrokerConfig:
-    """Return a config that clients cannot change; without `value` it always has its default."""
+    """Define a read-only config. If `value` is omitted, the config always has its default."""
     return BrokerConfig(
         name=name,
         type=kind,
@@ -462,7 +462,7 @@ _TOPIC_FIELDS = {"retention.bytes": "retention_bytes", "retention.ms": "retentio
 
 
 def _default_of_topics(config: Config) -> BrokerConfig:
-    """Return the broker config with the default of a topic config."""
+    """Return the broker config that sets the default for a topic config."""
     assert config.broker_name is not None, "some have none"
     field = _TOPIC_FIELDS.get(config.name, "")
     return BrokerConfig(
@@ -484,7 +484,7 @@ def _default_of_topics(config: Config) -> BrokerConfig:
 
 
 def _default_of_groups(config: Config) -> BrokerConfig:
-    """Return the broker config with the default of a group config."""
+    """Return the broker config that sets the default for a group config."""
     assert config.broker_name is not None, "all have one"
     row = _computed(
         config.broker_name,
@@ -571,7 +571,7 @@ CLUSTER_CONFIGS = {name: row for name, row in BROKER_CONFIGS.items() if row.is_c
 
 
 def topic_defaults(settings: BrokerSettings) -> dict[str, str]:
-    """Return topic defaults that were set for this broker, by the topic config's name."""
+    """Return the topic defaults set in the broker's settings, keyed by topic config name."""
     chosen = {name: str(getattr(settings, field)) for name, field in _TOPIC_FIELDS.items()}
     chosen.update(settings.topic_defaults)
     return {name: value for name, value in chosen.items() if value != TOPIC_CONFIGS[name].default}

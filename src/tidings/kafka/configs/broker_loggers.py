@@ -1,4 +1,4 @@
-"""The levels of a broker's loggers, which tools read and change as configs (KIP-412)."""
+"""Exposes the broker's log levels as configs, so that admin tools can change them (KIP-412)."""
 
 import logging
 from collections.abc import Mapping
@@ -17,7 +17,7 @@ LEVELS = {
     "ERROR": logging.ERROR,
     "FATAL": logging.CRITICAL,
 }
-"""Python's levels by Kafka's level names."""
+"""Maps Kafka's log level names to Python's log levels."""
 
 _NAMES = {level: name for name, level in reversed(LEVELS.items()) if name != "TRACE"}
 

@@ -63,7 +63,7 @@ SUBSCRIPTION_CONFIGS: dict[str, Config] = {
         _list("metrics", "The prefixes of the metric names, or * for all.", lambda _: None),
     )
 }
-"""All configs of a subscription."""
+"""All configs that a subscription supports, by name."""
 
 
 def subscriptions(log: Log) -> ConfigDocuments:
@@ -72,10 +72,10 @@ def subscriptions(log: Log) -> ConfigDocuments:
 
 
 def parse_subscription_configs(configs: Mapping[str, str]) -> dict[str, str]:
-    """Return the stored form of a subscription's configs.
+    """Validate a subscription's configs, and return them in their stored form.
 
     Raises:
-        InvalidConfig: One is unknown, or its value is invalid.
+        InvalidConfig: A config is unknown, or its value is invalid.
     """
     for name in configs:
         if name not in SUBSCRIPTION_CONFIGS:

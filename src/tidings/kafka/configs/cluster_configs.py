@@ -4,8 +4,8 @@ All brokers share one set of values, whichever broker the client named. Kafka al
 values, but here any broker serves any partition, so a topic's behavior would depend on which broker
 a client happened to reach.
 
-The set is one document in the order store, so it survives restarts. It holds only changed configs.
-All others come from each broker's settings.
+The values are stored in one document in the order store, so they survive restarts. The document
+holds only changed configs. All others come from each broker's settings.
 """
 
 import asyncio
@@ -38,7 +38,7 @@ logger = logging.getLogger(__name__)
 
 
 def parse_cluster_configs(configs: Mapping[str, str]) -> dict[str, str]:
-    """Return the stored form of broker configs.
+    """Validate dynamic broker configs, and return them in their stored form.
 
     Raises:
         InvalidConfig: A config is read-only, or its value is invalid.
@@ -69,22 +69,22 @@ class ClusterConfigs:
         settings: BrokerSettings,
         on_change: Callable[["ClusterConfigs"], None],
     ) -> None:
-        """Start with no changed configs. `on_change` is called whenever the set changes."""
+        """Start with no overrides. `on_change` is called whenever the dynamic configs change."""
         self._order = order
         self._settings = settings
         self._on_change = on_change
         self._is_read = False
         self.changed: Mapping[str, str] = {}
-        """The changed configs, by the name of the broker config."""
+        """The dynamic overrides, keyed by broker config name."""
         self.changed_topic_defaults: Mapping[str, str] = {}
-        """The changed configs that topics can override, by the name of the topic config."""
+        """The dynamic overrides that set topic defaults, keyed by topic config name."""
         self.topic_defaults: Mapping[str, str] = dict(settings.topic_defaults)
         """`changed_topic_defaults`, merged over the topic defaults that the broker was started
         with."""
 
     @property
     def num_partitions(self) -> int:
-        """The partition count of topics that are created without one."""
+        """The default partition count for new topics."""
         return int(self.changed.get(NUM_PARTITIONS, self._settings.num_partitions))
 
     @property
@@ -95,7 +95,7 @@ class ClusterConfigs:
 
     @property
     def replication_factor(self) -> int:
-        """The replication factor of topics that are created without one."""
+        """The default replication factor for new topics."""
         return int(self.changed.get(REPLICATION_FACTOR, "1"))
 
     def of_topic(self, configs: Mapping[str, str]) -> Mapping[str, str]:
@@ -123,7 +123,7 @@ class ClusterConfigs:
             logger.warning("the cluster's configs are not known yet: %s", error)
 
     async def run(self) -> None:
-        """Follow other brokers' changes until cancelled. A single broker reads the configs once."""
+        """Poll for other brokers' changes until cancelled. A standalone broker reads only once."""
         while not (self._is_read and self._order.is_exclusive):
             await asyncio.sleep(REFRESH_S)
             try:

@@ -21,7 +21,7 @@ class ConfigDocuments:
     """The configs of all resources of one type. A resource without configs has no document."""
 
     def __init__(self, log: Log, prefix: str) -> None:
-        """The name of a document is `prefix` followed by the name of its resource."""
+        """Each resource's document is named `prefix` followed by the resource name."""
         self._log = log
         self._prefix = prefix
 
@@ -36,7 +36,7 @@ class ConfigDocuments:
         return {} if document is None else _decode(document.content)
 
     def check(self, configs: Mapping[str, str]) -> None:
-        """Raise InvalidConfig if configs contradict each other. By default they cannot."""
+        """Raise InvalidConfig if the configs conflict. The default implementation does nothing."""
 
     async def change(self, resource: str, plan: Plan, *, validate_only: bool = False) -> None:
         """Change a resource's configs.

@@ -145,7 +145,7 @@ def _treated(treatment: Treatment) -> list[Config]:
 
 
 def _reasons(accepted: Iterable[Config]) -> Iterator[tuple[str, str]]:
-    """Group configs by the reason why they have no effect, and yield each group with it."""
+    """Group the configs that have no effect by reason, and yield each group with its reason."""
     names: dict[str, list[str]] = {}
     for config in accepted:
         names.setdefault(_sentence(config), []).append(f"`{config.name}`")

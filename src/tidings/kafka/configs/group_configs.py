@@ -15,7 +15,7 @@ from tidings.kafka.settings import BrokerSettings
 from tidings.topics.config_type import Config, ConfigType, InvalidConfig, Treatment
 
 DOCUMENTS = "group-configs/"
-"""The prefix of the documents' names. Each holds the configs of one group."""
+"""The document name prefix. Each document holds one group's configs."""
 
 _SESSION = "consumer.session.timeout.ms"
 _HEARTBEAT = "consumer.heartbeat.interval.ms"
@@ -189,7 +189,7 @@ DEFAULT_SETTINGS: dict[str, str | None] = {
     _STANDBYS: None,
     _INITIAL_DELAY: "group.initial.rebalance.delay.ms",
 }
-"""Group configs whose default is the setting `group.NAME`, and the setting it falls back to."""
+"""Maps each group config that defaults to the setting `group.NAME` to that setting's fallback."""
 
 UPPER_BOUNDS = {
     _HEARTBEAT: "group.consumer.max.heartbeat.interval.ms",
@@ -201,18 +201,18 @@ UPPER_BOUNDS = {
     _STREAMS_SESSION: "group.streams.max.session.timeout.ms",
     _STANDBYS: "group.streams.max.standby.replicas",
 }
-"""The setting that limits a group config."""
+"""Maps a group config to the broker setting that defines its upper bound."""
 
 SESSION_CONFIGS = (
     (_SESSION, _HEARTBEAT),
     (_SHARE_SESSION, _SHARE_HEARTBEAT),
     (_STREAMS_SESSION, _STREAMS_HEARTBEAT),
 )
-"""Each session timeout, and the heartbeat interval that must be below it."""
+"""Pairs of session timeout and heartbeat interval configs. The interval must be the shorter."""
 
 
 def field_of(broker_config: str) -> str:
-    """Return the field of `BrokerSettings` for one of the settings above."""
+    """Return the name of the `BrokerSettings` field for a group-related broker config."""
     return broker_config.replace(".", "_")
 
 
@@ -251,7 +251,7 @@ class GroupConfigs(ConfigDocuments):
     """The configs of all groups."""
 
     def __init__(self, log: Log, settings: BrokerSettings) -> None:
-        """`settings` has the defaults."""
+        """`settings` provides the default values."""
         super().__init__(log, DOCUMENTS)
         self.defaults = defaults_of_groups(settings)
         self.share_sessions_max = settings.group_share_max_share_sessions
@@ -267,10 +267,10 @@ class GroupConfigs(ConfigDocuments):
         return _settings_of({**self.defaults, **own}) if own else self._default_settings
 
     def parse(self, configs: Mapping[str, str]) -> dict[str, str]:
-        """Return the stored form of configs that a client sets.
+        """Validate group configs from a client, and return them in their stored form.
 
         Raises:
-            InvalidConfig: One is unknown, invalid, or above this broker's maximum.
+            InvalidConfig: A config is unknown, invalid, or above this broker's maximum.
         """
         parsed = parse_group_configs(configs)
         for name, maximum in self._maximums.items():
@@ -298,10 +298,10 @@ class GroupConfigs(ConfigDocuments):
 
 
 def parse_group_configs(configs: Mapping[str, str]) -> dict[str, str]:
-    """Return the stored form of configs.
+    """Validate group configs, and return them in their stored form.
 
     Raises:
-        InvalidConfig: One is unknown, or its value is refused.
+        InvalidConfig: A config is unknown, or its value is invalid.
     """
     unknown = [name for name in configs if name not in GROUP_CONFIGS]
     if unknown:
@@ -315,7 +315,7 @@ def parse_group_configs(configs: Mapping[str, str]) -> dict[str, str]:
 
 
 def _looks_back_ms(reset: str) -> int | None:
-    """Return the age at which a share group starts: 0 for LATEST, None for EARLIEST.
+    """Return how far back a new share group starts reading: 0 for LATEST, None for EARLIEST.
 
     Raises:
         InvalidConfig: The duration is malformed.

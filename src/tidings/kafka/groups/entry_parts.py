@@ -1,4 +1,4 @@
-"""Splits operations on many partitions, so that each part fits one journal entry."""
+"""Splits an operation on many partitions into parts that each fit in one journal entry."""
 
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from typing import Final
@@ -11,14 +11,14 @@ PART_BYTES_MAX: Final = 980_000
 """The part size limit. Leaves room in a 1 MiB entry for 32 KiB group and transactional ids."""
 
 NAMES_PER_PART: Final = 2_000
-"""The maximum number of partitions per part, if there are several parts."""
+"""The maximum number of partitions per part when an operation is split."""
 
 
 async def in_parts(
     names: Iterable[TopicPartition],
     details: Mapping[TopicPartition, tuple[int, str]] | None = None,
 ) -> AsyncIterator[Sequence[TopicPartition]]:
-    """Yield partitions in parts, in order. `details` holds the commit metadata.
+    """Split partitions into chunks, and yield them in order. `details` holds the commit metadata.
 
     If everything fits one entry, there is one part. Otherwise the parts are small, because an entry
     is folded without yielding.

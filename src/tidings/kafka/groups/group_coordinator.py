@@ -10,7 +10,7 @@ Other groups are only in the journal.
         group's document, so that the fold refuses it if another broker has saved the group.
 
 Each broker coordinates the groups for which it is preferred. Two brokers may disagree for a while.
-A coordinator that takes over a group saves it again, which fences the former one.
+A coordinator that takes over a group saves it again, which fences the previous coordinator.
 """
 
 import contextlib
@@ -56,13 +56,13 @@ from tidings.topics.workers import NO_THREADS, Workers
 from tidings.types import Offset, TopicPartition
 
 Event: TypeAlias = Callable[[LiveGroup, Ticket, int], list[Effect]]
-"""The effect of a request on a group, given the time in ms."""
+"""A function that applies a request to a group, given the current time in milliseconds."""
 
 H = TypeVar("H", ConsumerAnswer, StreamsAnswer)
 
 
 class Description(NamedTuple):
-    """A group as clients see it."""
+    """The description of a group that is returned to clients."""
 
     state: GroupState
     document: AnyGroupDocument
@@ -77,7 +77,7 @@ class Expired(NamedTuple):
 
 
 class GroupCoordinator:
-    """The coordinator of consumer groups. Requests wait until `run` has begun."""
+    """The consumer group coordinator. Requests wait until `run` has started."""
 
     def __init__(
         self,
@@ -105,7 +105,7 @@ class GroupCoordinator:
         self._groups.refresh_ownership()
 
     def new_member_id(self, client_id: str) -> str:
-        """Return a new, unique id."""
+        """Generate a unique member id."""
         return f"{client_id}-{uuid.UUID(int=self._rng.getrandbits(128), version=4)}"
 
     # Membership ---------------------------------------------------------------------------------
@@ -133,7 +133,7 @@ class GroupCoordinator:
         )
 
     async def leave(self, group_id: str, claims: list[Claim]) -> LeaveAnswer:
-        """Remove members."""
+        """Handle a LeaveGroup: remove members from the group."""
         if await self._is_coordinator_of(group_id) and await self.describe(group_id) is None:
             return LeaveAnswer(
                 members=tuple((claim, GroupError.UNKNOWN_MEMBER_ID) for claim in claims)
@@ -145,7 +145,7 @@ class GroupCoordinator:
         )
 
     async def heartbeat(self, group_id: str, claim: Claim, generation: int) -> GroupError:
-        """Extend the session of a member."""
+        """Handle a Heartbeat: extend the member's session."""
         if not await self._is_coordinator_of(group_id):
             return GroupError.NOT_COORDINATOR
         live = self._groups.find(group_id)
@@ -176,7 +176,7 @@ class GroupCoordinator:
         return await self._heartbeat(group_id, request, ConsumerAnswer, event)
 
     async def share_heartbeat(self, group_id: str, request: ConsumerHeartbeat) -> ConsumerAnswer:
-        """Add a share consumer, return its assignment, or remove it."""
+        """Handle a ShareGroupHeartbeat: join the group, get the current assignment, or leave."""
         event = self._in_share_group(
             lambda group, ticket, now_ms: group.consumer_heartbeat(ticket, request, now_ms)
         )
@@ -190,7 +190,10 @@ class GroupCoordinator:
         return await self._ask(group_id, ConsumerAnswer, _unless_closed(ConsumerAnswer, event))
 
     def _in_share_group(self, event: Callable[[ShareGroup, Ticket, int], list[Effect]]) -> Event:
-        """Wrap an event to run on a share group, created if needed. Other group types fail."""
+        """Wrap an event so that it runs on a share group, which is created if needed.
+
+        The request fails if the group has another type.
+        """
 
         def wrapped(live: LiveGroup, ticket: Ticket, now_ms: int) -> list[Effect]:
             group = self._groups.for_sharing(live)
@@ -288,7 +291,7 @@ class GroupCoordinator:
         topic_ids: Mapping[str, bytes],
         transaction: InTransaction | None,
     ) -> GroupError:
-        """Commit offsets that fit one entry."""
+        """Commit offsets that fit in one journal entry."""
         while True:
             refusal = await self._check_after_saves(
                 group_id, claim, generation, offsets, is_in_transaction=transaction is not None
@@ -321,7 +324,7 @@ class GroupCoordinator:
         *,
         is_in_transaction: bool,
     ) -> GroupError:
-        """Check a commit once the version of the group's document is known."""
+        """Validate a commit, waiting for in-flight saves so that the document version is known."""
         check = partial(
             self.check_commit,
             group_id,
@@ -429,7 +432,7 @@ class GroupCoordinator:
     # Whole groups -------------------------------------------------------------------------------
 
     async def describe(self, group_id: str) -> Description | None:
-        """Return a group; None if it does not exist.
+        """Return a group's description, or None if the group does not exist.
 
         If another broker coordinates the group, return its latest stored document.
         """

@@ -11,12 +11,12 @@ from tidings.kafka.errors import code_of
 
 @cache
 def code_of_refusal(refusal: GroupError) -> ErrorCode:
-    """Return the code for a group's error, which may be NONE."""
+    """Return the Kafka error code for a `GroupError`, which may be NONE."""
     return ErrorCode[refusal.name.lower()]
 
 
 def code_of_failure(error: TidingsError) -> ErrorCode:
-    """Return the code for a change that failed or has an unknown outcome.
+    """Return the Kafka error code for a write that failed or has an unknown outcome.
 
     COORDINATOR_NOT_AVAILABLE makes clients rediscover the coordinator and retry.
     """

@@ -8,7 +8,7 @@ from tidings.core.topics import Topic
 from tidings.types import Offset, TopicPartition
 
 Details = Mapping[TopicPartition, tuple[int, str]]
-"""Leader epoch and metadata of committed offsets."""
+"""The leader epoch and metadata string of each committed offset."""
 
 
 class Committed(Protocol):
@@ -44,7 +44,7 @@ class StoredGroup(Protocol):
 
     @property
     def version(self) -> int:
-        """The version of the document, or 0 if there is none."""
+        """The version of the group's document, or 0 if the group has no document."""
 
     @property
     def document(self) -> bytes:
@@ -110,7 +110,7 @@ class GroupLog(Protocol):
         transaction: InTransaction | None = ...,
         topic_ids: Mapping[str, bytes] | None = ...,
     ) -> None:
-        """Set committed offsets, if the document has this version."""
+        """Commit offsets, provided that the group's document is still at `version`."""
 
     async def delete_offsets(
         self,
@@ -120,7 +120,7 @@ class GroupLog(Protocol):
         version: int = ...,
         topic_ids: Mapping[str, bytes] | None = ...,
     ) -> None:
-        """Delete committed offsets, if the document has this version."""
+        """Delete committed offsets, provided that the group's document is still at `version`."""
 
     async def delete_group(self, group: str, *, version: int = ...) -> bool:
-        """Delete a group if its document has this version, and return whether it existed."""
+        """Delete a group if its document is still at `version`. Return whether it existed."""

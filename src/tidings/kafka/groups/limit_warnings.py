@@ -1,4 +1,4 @@
-"""Rate-limited warnings about group limits that were reached."""
+"""Rate-limited warnings for when a group limit is reached."""
 
 import asyncio
 import logging
@@ -10,7 +10,7 @@ logger = logging.getLogger(__name__)
 
 
 class LimitWarnings:
-    """Tracks when each limit may be logged again."""
+    """Rate-limits warnings separately for each limit."""
 
     def __init__(self) -> None:
         # Bounded by the number of limits.

@@ -1,4 +1,4 @@
-"""A group in memory, which executes the effects of its state machine in order.
+"""An in-memory group, which executes its state machine's effects in order.
 
 H1 and H2 are in `tidings.kafka.groups.group_coordinator`.
 """
@@ -23,13 +23,13 @@ AnyGroup: TypeAlias = Group | MixedGroup | ShareGroup | StreamsGroup
 
 
 class GroupOwner(Protocol):
-    """The owner of the groups in memory."""
+    """The interface through which an in-memory group calls its coordinator."""
 
     def respond(self, ticket: Ticket, body: Body) -> None:
         """Complete a waiting request."""
 
     def save(self, live: "LiveGroup", document: AnyGroupDocument) -> None:
-        """Start saving a document, then call `note_saved`, or `give_up` on failure."""
+        """Start saving a document. Call `note_saved` on success, or `give_up` on failure."""
 
     def forget(self, live: "LiveGroup") -> None:
         """Remove a group from memory."""
@@ -39,7 +39,7 @@ class LiveGroup:
     """A group in memory."""
 
     def __init__(self, group_id: str, group: AnyGroup, version: int, owner: GroupOwner) -> None:
-        """Resume from the durable document with this version (0 if there is none)."""
+        """Restore a group from its stored document. `version` is 0 if there is no document."""
         self.group_id = group_id
         self.group = group
         self.version = version
@@ -73,7 +73,7 @@ class LiveGroup:
         self._execute_effects()
 
     def set_timer(self) -> None:
-        """Schedule the group's `advance` for its next deadline.
+        """Schedule a call to the group's `advance` method at its next deadline.
 
         An early timer is harmless, so it is kept when a deadline is postponed.
         """
@@ -99,7 +99,7 @@ class LiveGroup:
             self._timer_ms = deadline_ms
 
     def note_saved(self, version: int) -> None:
-        """Resume after a save, which gave the document this version."""
+        """Resume after a successful save. `version` is the document's new version."""
         self.version = version
         self.is_saving = False
         self.is_settled.set()

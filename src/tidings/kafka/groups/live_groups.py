@@ -54,10 +54,13 @@ LIVE_GROUPS_MAX = 50_000
 """The maximum number of groups with members. Each takes about 4 KB, plus its members."""
 
 WAITING_MAX = 50_000
-"""The maximum number of requests that wait for other members or for the journal."""
+"""The maximum number of requests that may be waiting for other members or for the journal."""
 
 OWN_VERSIONS_MAX = 100_000
-"""The number of groups for which a coordinator remembers its last save. Others are saved again."""
+"""The maximum number of groups whose last saved version is remembered.
+
+A group that has been forgotten is saved again.
+"""
 
 RETRY_S = 0.5
 """The pause between attempts to read the journal."""
@@ -68,7 +71,7 @@ logger = logging.getLogger(__name__)
 
 
 class LiveGroups:
-    """This coordinator's groups that have members."""
+    """The non-empty groups that this coordinator owns."""
 
     def __init__(
         self,
@@ -79,7 +82,7 @@ class LiveGroups:
         is_own: Callable[[str], bool] | None,
         workers: Workers = NO_THREADS,
     ) -> None:
-        """Load from `log` the groups for which `is_own` returns True, or all if it is None.
+        """Manage the groups in `log` for which `is_own` returns True, or all groups if it is None.
 
         `workers` compress large documents.
         """
@@ -168,7 +171,7 @@ class LiveGroups:
                 return
 
     def _load_groups_with_members(self) -> None:
-        """Start the sessions of all members that the journal lists."""
+        """Load this coordinator's non-empty groups, and start their members' session timers."""
         for group_id, stored in list(self._log.state.groups.items()):
             try:
                 if self.is_own(group_id) and document_of(stored).members:
@@ -230,14 +233,19 @@ class LiveGroups:
         return self._log.state
 
     def for_classic(self, live: LiveGroup) -> AnyGroup:
-        """Return a group for a classic request. An empty group is converted to that protocol."""
+        """Return the state machine for a classic protocol request.
+
+        An empty group is converted to the classic protocol.
+        """
         self._leave_streams(live)
         if isinstance(live.group, MixedGroup) and not live.group.has_consumers:
             live.group = live.group.as_classic(loop_now_ms())
         return live.group
 
     def for_consumers(self, live: LiveGroup) -> MixedGroup | None:
-        """Return a group for a ConsumerGroupHeartbeat, or None if it cannot be converted.
+        """Return the state machine for a ConsumerGroupHeartbeat.
+
+        Returns None if the group cannot be converted to the consumer protocol.
 
         A classic group stays as it is until `after_heartbeat`.
         """
@@ -249,7 +257,7 @@ class LiveGroups:
         return mixed_from(live.group.document, self._limits, self._known_topics, loop_now_ms())
 
     def for_sharing(self, live: LiveGroup) -> ShareGroup | None:
-        """Return a group for a ShareGroupHeartbeat, or None if it is not a share group."""
+        """Return the state machine for a ShareGroupHeartbeat; None if not a share group."""
         is_new = live.group.is_idle and live.group_id not in self._log.state.groups
         if isinstance(live.group, Group) and is_new:
             document = ShareGroupDocument(0, 0, {}, [])
@@ -257,14 +265,14 @@ class LiveGroups:
         return live.group if isinstance(live.group, ShareGroup) else None
 
     def is_shared(self, group_id: str) -> bool:
-        """Whether there is a share group of this name."""
+        """Whether a share group with this id exists."""
         live, stored = self._live.get(group_id), self._log.state.groups.get(group_id)
         if live is not None:
             return isinstance(live.group, ShareGroup)
         return stored is not None and isinstance(document_of(stored), ShareGroupDocument)
 
     def for_streams(self, live: LiveGroup) -> StreamsGroup | None:
-        """Return a group for a StreamsGroupHeartbeat, or None if it has another type.
+        """Return the state machine for a StreamsGroupHeartbeat; None if the group has another type.
 
         A group without members becomes a streams group, and keeps its committed offsets.
         """
@@ -314,7 +322,7 @@ class LiveGroups:
         return live
 
     def version(self, group_id: str) -> int:
-        """Return the version of the document on which decisions are based now (H3)."""
+        """Return the group's current document version, on which decisions are based (H3)."""
         live = self._live.get(group_id)
         return self._stored_version(group_id) if live is None else live.version
 
@@ -327,7 +335,7 @@ class LiveGroups:
         return version < own_version == self._stored_version(group_id)
 
     def _stored_version(self, group_id: str) -> int:
-        """Return the version of a group's document in the journal; 0 for none."""
+        """Return the version of a group's document in the journal, or 0 if it has no document."""
         stored = self._log.state.groups.get(group_id)
         return stored.version if stored else 0
 
@@ -461,12 +469,12 @@ _LEVELS: dict[type[AnyGroupDocument], int] = {
     GroupDocument: FIRST_LEVEL,
     StreamsGroupDocument: STREAMS_LEVEL,
 }
-"""The format levels of the documents that do not use `SHARED_LEVEL`."""
+"""The format level of each document type that does not use `SHARED_LEVEL`."""
 
 NO_DOCUMENT = GroupDocument(0, "", None, None, is_assigned=False, members=[])
-"""The document of a group that has only committed offsets."""
+"""The placeholder document for a group that has only committed offsets."""
 
 
 def document_of(stored: StoredGroup) -> AnyGroupDocument:
-    """Return the document of a group in the journal."""
+    """Decode the document of a stored group."""
     return decode_group(stored.document) if stored.document else NO_DOCUMENT

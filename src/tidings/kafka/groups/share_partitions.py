@@ -1,7 +1,7 @@
 """The share partitions that this broker leads.
 
-A group's progress in a partition is a small document that all brokers share. The leader keeps it in
-memory, together with the locks, which are not stored.
+A group's progress in a partition is stored in a small document that all brokers share. The leader
+keeps this progress in memory, together with the record locks, which are not stored.
 
     H4  an acknowledgement is durable before it is answered;
     H5  a broker saves only changes based on the latest document. If another broker has saved it,
@@ -29,7 +29,7 @@ DOCUMENTS = "share/"
 """The document name prefix. Each document holds one group's state of one partition."""
 
 STORED_BYTES_MAX = SHARED_BYTES_MAX // 2
-"""The storage limit of share groups, which leaves room for users and ACLs.
+"""The storage limit for share group state. It leaves room for users and ACLs.
 
 Once it is reached, share groups cannot start reading new partitions.
 """
@@ -49,7 +49,7 @@ class ShareKey(NamedTuple):
 
     @property
     def document(self) -> str:
-        """The name of its document."""
+        """The name of the share partition's document."""
         group_id = self.group_id
         return f"{DOCUMENTS}{len(group_id)}/{group_id}/{self.topic_id.hex()}/{self.partition}"
 
@@ -62,7 +62,7 @@ def key_of(document: str) -> ShareKey:
 
 
 class ShareState(Protocol):
-    """The part of the folded state that is used here."""
+    """The subset of the folded state that share groups use."""
 
     @property
     def shared(self) -> SharedDocuments:
@@ -82,7 +82,7 @@ class ShareLog(Protocol):
     async def save_documents(
         self, documents: Mapping[str, bytes | None], *, versions: Mapping[str, int] | None = None
     ) -> int:
-        """Replace documents if none of them has changed; return their new version."""
+        """Replace documents, provided that none has changed. Return their new version."""
 
 
 class LiveSharePartition:
@@ -123,11 +123,13 @@ class LiveSharePartition:
 
     @property
     def has_moved(self) -> bool:
-        """Whether the start offset is beyond the stored one."""
+        """Whether the start offset has advanced since the last save."""
         return self.partition.start_offset > self._latest.start_offset
 
     async def save(self, *, takes_over: bool = False) -> None:
-        """Wait until the current state is durable (H4). Calls during a save share the next save.
+        """Wait until the current state is durable (H4).
+
+        Calls that arrive while a save is in progress are combined into the next save.
 
         With `takes_over`, the state is saved even if unchanged, which fences the previous leader.
 
@@ -251,7 +253,7 @@ class SharePartitions:
 
     @property
     def is_storage_full(self) -> bool:
-        """Whether share groups have reached their storage limit, so that no new one can start."""
+        """Whether share group storage is full, so that no new share partition can be created."""
         return self._log.state.shared.size_of(DOCUMENTS) >= STORED_BYTES_MAX
 
     def _refusal(self, reason: str) -> Unavailable:
@@ -274,7 +276,7 @@ class SharePartitions:
                 live.wake()
 
     def release(self, group_id: str, member_id: str, rules: SharingRules) -> None:
-        """Unlock all records of a member. The stored document need not change."""
+        """Release all record locks that a member holds. This does not require a save."""
         for live in self:
             if live.key.group_id == group_id and live.partition.release(member_id, rules):
                 live.wake()

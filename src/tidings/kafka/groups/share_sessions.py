@@ -28,7 +28,7 @@ class ShareSession:
     """One session."""
 
     def __init__(self, client: Client) -> None:
-        """`client` identifies the connection, by object identity."""
+        """`client` is an object whose identity distinguishes the connection."""
         self.client = client
         # The epoch that the next request must have.
         self.next_epoch = 1
@@ -56,7 +56,7 @@ class ShareSessions:
         return session is not None and session.client is client
 
     def begin(self, key: SessionKey, client: Client, now_ms: int) -> ShareSession | ErrorCode:
-        """Open a session. It replaces an older one of the same member."""
+        """Open a session, replacing the member's previous session if there is one."""
         self._sessions.pop(key, None)
         if len(self._sessions) >= self._count_max:
             return ErrorCode.share_session_limit_reached
@@ -65,7 +65,10 @@ class ShareSessions:
         return session
 
     def find(self, key: SessionKey, epoch: int, now_ms: int) -> ShareSession | ErrorCode:
-        """Return the session of a request, whose epoch must match unless it ends the session."""
+        """Return a request's session, or an error code.
+
+        The request's epoch must match the session's, unless the request closes the session.
+        """
         session = self._sessions.get(key)
         if session is None:
             return ErrorCode.share_session_not_found

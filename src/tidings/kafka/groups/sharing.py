@@ -1,7 +1,7 @@
 """Delivers records to the members of share groups, and processes their acknowledgements.
 
-Each broker does this for the partitions that it leads. `share_partitions` keeps a group's progress
-in them.
+Each broker does this for the partitions that it leads. `share_partitions` keeps each group's
+progress in those partitions.
 """
 
 import asyncio
@@ -41,7 +41,7 @@ CLEANUP_INTERVAL_S = 600.0
 """The interval between sweeps for deleted partitions."""
 
 SAVED_AT_ONCE = 500
-"""The maximum number of documents in one operation, so that it fits an entry."""
+"""The maximum number of documents saved per operation, so that it fits in one journal entry."""
 
 SESSION_SWEEP_INTERVAL_MS = 5_000
 """The interval between sweeps for idle sessions."""
@@ -103,7 +103,7 @@ class Sharing:
     async def _find(
         self, group_id: str, name: TopicIdPartition, settings: GroupSettings
     ) -> LiveSharePartition | ErrorCode:
-        """Return a partition if it exists and this broker leads it."""
+        """Return a share partition, or an error code if it is missing or has another leader."""
         topic_partition = self.name_of(name)
         if topic_partition is None:
             return ErrorCode.unknown_topic_id
@@ -212,7 +212,7 @@ class Sharing:
                 logger.warning("cannot remove share state of deleted topics yet: %s", error)
 
     async def stored(self) -> AsyncIterator[ShareKey]:
-        """Yield the partitions of all groups whose state is stored."""
+        """Yield the keys of all stored share partitions, across all groups."""
         async for chunk in slices(list(self._log.state.shared.by_name)):
             for name in chunk:
                 if name.startswith(DOCUMENTS):
@@ -241,7 +241,7 @@ class Sharing:
     async def fetch(
         self, session_key: SessionKey, names: Sequence[TopicIdPartition], limits: FetchLimits
     ) -> dict[TopicIdPartition, FetchedShare]:
-        """Lock records for a member; wait for records if there are none.
+        """Acquire records for a member, waiting if none are available.
 
         Partitions without records or errors are left out.
         """
@@ -349,7 +349,7 @@ class Sharing:
         limits: FetchLimits,
         settings: GroupSettings,
     ) -> FetchedShare:
-        """Lock records of one partition. Markers and aborted records are skipped."""
+        """Acquire records from one partition, skipping transaction markers and aborted records."""
         rules, partition = settings.sharing, live.partition
         if partition.expire(loop_now_ms(), rules):
             # The number of deliveries must be durable.
@@ -429,7 +429,7 @@ def _batches_containing(
 
 
 def _is_hidden(batch: RecordBatch, aborted: Sequence[AbortedTransaction]) -> bool:
-    """Whether a batch must not be delivered: a marker, an empty batch, or an aborted one."""
+    """Whether a batch must not be delivered, because it is a marker, is empty or was aborted."""
     header = read_header(batch.data)
     # Compaction may leave a batch without records.
     return header.is_control or header.record_count == 0 or is_aborted(batch, aborted)

@@ -29,8 +29,10 @@ RETRY_PAUSE_S = 1.0
 """The pause before retrying to store the initial users."""
 
 LOGIN_OUTCOMES = SUCCEEDED, FAILED, EXPIRED = "succeeded", "failed", "expired"
-"""The outcomes of a login. It counts as expired if the client sent a request after its session
-ended."""
+"""The possible login outcomes.
+
+A login counts as expired if the client sent a request after its session ended.
+"""
 
 
 class Session(NamedTuple):
@@ -40,7 +42,7 @@ class Session(NamedTuple):
     user: str
     began_s: float
     ends_s: float | None
-    """The expiry in loop time; None if the session never expires."""
+    """The session's expiry time on the event loop's clock; None if it never expires."""
 
 
 def _checker(settings: TokenSettings, clock: Clock) -> "TokenChecker":
@@ -77,13 +79,16 @@ class Authenticator:
         self.mechanisms: Sequence[str] = settings.mechanisms
         """The names of the mechanisms that are offered."""
         self.outcomes: Counter[str] = Counter()
-        """The number of logins, by one of `LOGIN_OUTCOMES`."""
+        """The number of logins by outcome; see `LOGIN_OUTCOMES`."""
         self._tokens = None if settings.tokens is None else _checker(settings.tokens, clock)
         if self._tokens is not None:
             self.mechanisms = (*settings.mechanisms, OAUTHBEARER)
 
     async def prepare(self) -> None:
-        """Create any initial users that were never stored. Logins wait for this unless it fails."""
+        """Create the initial users that have never been stored.
+
+        Logins wait until this has finished or failed.
+        """
         await self._log.wait_until_recovered()
         for is_there in (False, True):
             # Missing users come first, because logins wait for them.
@@ -149,7 +154,7 @@ class Authenticator:
             raise
 
     def session(self, mechanism: str, accepted: Accepted) -> Session:
-        """Return the session after a successful login."""
+        """Create the session for a successful login."""
         now_s = asyncio.get_running_loop().time()
         limits_s = [accepted.lifetime_s, self._settings.reauth_ms_max / 1000 or None]
         lifetimes_s = [limit_s for limit_s in limits_s if limit_s is not None]

@@ -28,7 +28,7 @@ DECISIONS_MAX = 50_000
 """The maximum number of cached decisions of each kind."""
 
 NAME_MAX = 256
-"""Decisions on longer names are not cached, because clients may send any name."""
+"""The maximum length of a resource name in the decision cache. Clients may send any name."""
 
 _Decision = tuple[Client, Right, str]
 
@@ -39,10 +39,10 @@ class Authorizer:
     def __init__(
         self, log: Log, super_users: Iterable[str], *, allows_without_acl: bool = False
     ) -> None:
-        """Check ACLs if there are `super_users` or `allows_without_acl` is true.
+        """ACL checks are enabled if `super_users` is non-empty or `allows_without_acl` is true.
 
         ACLs do not restrict `super_users`. With `allows_without_acl` all clients may use resources
-        without an ACL.
+        that have no ACL.
         """
         self._log = log
         self._super_users = frozenset(super_users)
@@ -96,7 +96,7 @@ class Authorizer:
         return bool(self._allowed(client, right.resource_type, name) >> right.operation & 1)
 
     def allows_somewhere(self, client: Client, right: Right) -> bool:
-        """Whether a client has a permission on at least one resource that could exist."""
+        """Whether a client has a permission on at least one resource, which need not exist yet."""
         if not self.is_on:
             return True
         if client.principal in self._super_users:

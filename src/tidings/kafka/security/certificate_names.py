@@ -29,7 +29,7 @@ _NAMES = {
     "0.9.2342.19200300.100.1.1": "UID",
     "0.9.2342.19200300.100.1.25": "DC",
 }
-"""The attributes that RFC 2253 names."""
+"""The attribute names that RFC 2253 defines, by OID."""
 
 _TEXTS = (0x0C, 0x13, 0x14, 0x16, 0x1B, 0x1E)
 """Types that Java writes as text: UTF8String, PrintableString, T61String, IA5String, GeneralString

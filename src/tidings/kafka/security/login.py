@@ -41,11 +41,11 @@ class Login:
         self._mechanism = ""
         self._exchange: Exchange | None = None
         self.session: Session | None = None
-        """The newest session; None until the client has logged in."""
+        """The current session; None until the client has authenticated."""
 
     @property
     def is_chosen(self) -> bool:
-        """Whether the client has chosen a mechanism and may send its messages."""
+        """Whether the client has chosen a SASL mechanism and may start the exchange."""
         return self._exchange is not None
 
     def choose(self, mechanism: str) -> Reply:
@@ -67,7 +67,9 @@ class Login:
         return Reply({"error_code": ErrorCode.none, "mechanisms": supported})
 
     async def take(self, message: bytes) -> bytes:
-        """Process the client's next message and return the response. `session` is set at the end.
+        """Process the client's next SASL message, and return the response.
+
+        `session` is set once the exchange completes.
 
         Raises:
             LoginRefused: The credentials are wrong, or a renewal is for another user.

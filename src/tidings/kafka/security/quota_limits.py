@@ -1,7 +1,7 @@
-"""Quota limits: which one applies to a client, and how they are stored (KIP-546).
+"""Stores quota limits, and determines which limit applies to a client (KIP-546).
 
-A limit belongs to a user, a client id, both, or an IP address. A limit without a name is the
-default for its entity type.
+A limit belongs to a user, a client id, both, or an IP address. A limit whose entity has no name is
+the default for that entity type.
 """
 
 import hashlib
@@ -65,10 +65,10 @@ def entity_of(parts: Iterable[tuple[str, str | None]]) -> Entity:
 
 
 def limit_of(entity: Entity, name: str, value: float | None) -> Limit:
-    """Return the kind of limit with this name.
+    """Validate a quota's name and value for an entity, and return the quota type.
 
     Raises:
-        InvalidRequest: This kind does not exist for the entity, or the value is invalid.
+        InvalidRequest: The quota type does not apply to the entity, or the value is invalid.
     """
     supported = [kind for kind in Limit if (kind in _IP_QUOTAS) == (entity[0][0] == IP)]
     if name not in supported:
@@ -84,14 +84,14 @@ def limit_of(entity: Entity, name: str, value: float | None) -> Limit:
 
 
 Owner = tuple[str | None, str | None]
-"""The (user, client id) whose clients share a limit. None matches any value."""
+"""The (user, client id) pair of the clients that share a limit. None matches any value."""
 
 _DEFAULT = ""
 """Stands for the default entity in index keys, where None means that the type is absent."""
 
 
 class Limits:
-    """All limits, indexed to find the one that applies."""
+    """All quota limits, indexed for lookup by client."""
 
     def __init__(self, values: Mapping[Entity, Values]) -> None:
         self._values = values
@@ -116,14 +116,16 @@ class Limits:
         return _DEFAULT in self._users or user in self._users
 
     def of(self, entity: Entity) -> Values:
-        """Return the limits of exactly this entity, without defaults."""
+        """Return the limits that are set on this exact entity, ignoring defaults."""
         return self._values.get(entity, {})
 
     def find(self, limit: Limit, user: str, client_id: str) -> tuple[Owner, float] | None:
-        """Return the value that applies to a client, and the clients that share it.
+        """Return the quota that applies to a client as an (owner, value) pair, or None.
 
-        A limit for user and client id comes first, then one for the user, then one for the client
-        id; in each case a name comes before the default.
+        The owner identifies the clients that share the quota.
+
+        The order of precedence is user and client id, then user, then client id. At each level, a
+        named entity takes precedence over the default.
         """
         candidates = (
             ((user, client_id), (user, client_id)),
@@ -157,7 +159,7 @@ _decode = msgspec.msgpack.Decoder(tuple[Entity, Values]).decode
 
 
 def document_name(entity: Entity) -> str:
-    """Return the name of the document with the limits of an entity."""
+    """Return the name of the document that stores an entity's limits."""
     return DOCUMENTS + hashlib.sha256(_encode(entity)).hexdigest()
 
 

@@ -41,7 +41,7 @@ class TokenBucket:
         self._spent_until_s = -math.inf
 
     def spend(self, now_s: float, amount: float, per_s: float) -> float:
-        """Spend an amount, and return the seconds to wait in order to stay within the rate."""
+        """Consume tokens, and return how many seconds to wait to stay within the rate."""
         beginning_s = max(self._spent_until_s, now_s - WINDOW_S)
         self._spent_until_s = beginning_s + amount / per_s
         return max(0.0, self._spent_until_s - now_s)
@@ -61,7 +61,7 @@ class Quotas:
         # Least recently used first.
         self._buckets: dict[tuple[Limit, Owner], TokenBucket] = {}
         self.throttled = dict.fromkeys(Limit, 0)
-        """The number of requests and connections that have exceeded a quota, by its type."""
+        """The number of requests and connections that have exceeded a quota, by quota type."""
 
     @property
     def limits(self) -> Limits:
@@ -97,7 +97,7 @@ class Quotas:
         return self._charge(Limit.CONNECTIONS, (host, None), 1, per_s)
 
     def fetched_bytes_max(self, client: Client, client_id: str | None) -> float:
-        """Return the largest Fetch response that keeps the resulting throttle time bounded."""
+        """Return the maximum Fetch response size for a client, which bounds its throttle time."""
         quota = self.limits.find(Limit.FETCHED_BYTES, client.user, client_id or "")
         return math.inf if quota is None else quota[1] * WINDOW_S
 

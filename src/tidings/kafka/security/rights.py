@@ -20,14 +20,14 @@ _REFUSALS = {
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Right:
-    """An operation on a type of resource. There is one object for each pair."""
+    """A permission: an operation on a resource type. There is one instance per combination."""
 
     operation: Operation
     resource_type: ResourceType
 
     @property
     def refusal(self) -> ErrorCode:
-        """The error code for a client without this right."""
+        """The error code for a client that lacks this permission."""
         return _REFUSALS[self.resource_type]
 
     def __str__(self) -> str:

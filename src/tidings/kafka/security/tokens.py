@@ -34,7 +34,7 @@ ALGORITHMS = (
 """The accepted signature algorithms, all of them asymmetric."""
 
 CLOCK_SKEW_S = 30
-"""The tolerated difference from the provider's clock."""
+"""The allowed clock skew between the broker and the identity provider."""
 
 KEYS_MAX_AGE_S = 3600.0
 """The key set is reloaded after this time."""

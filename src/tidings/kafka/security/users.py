@@ -34,12 +34,12 @@ recreated at the next start.
 """
 
 SECRET_DOCUMENT = "login-secret"  # noqa: S105 -- its name
-"""The secret from which salts for unknown users are derived."""
+"""The name of the document with the secret from which salts for unknown users are derived."""
 
 SECRET_BYTES = 32
 
 NAME_CHARACTERS_MAX = 1000
-"""The maximum user name length: what fits in a document name after the prefix."""
+"""The maximum user name length, chosen so that the prefixed name fits in a document name."""
 
 Credentials = Mapping[Scram, Credential]
 
@@ -70,7 +70,7 @@ class Users:
         return {} if document is None else _decode(document.content)
 
     def find(self, scram: Scram, name: str) -> Credential:
-        """Return a user's credential, or a decoy if there is none."""
+        """Return a user's credential for a SCRAM mechanism, or a decoy if the user has none."""
         credential = self.credentials(name).get(scram)
         if credential is not None:
             return credential
@@ -79,7 +79,7 @@ class Users:
         return decoy(scram, name, secret, *self._usual_shape(scram))
 
     def find_any(self, name: str) -> tuple[Scram, Credential]:
-        """Return a user's credential with the fastest hash, or a decoy."""
+        """Return a user's credential with the fastest hash, or a decoy if the user has none."""
         credentials = self.credentials(name)
         scram = next((mechanism for mechanism in Scram if mechanism in credentials), Scram.SHA_256)
         return scram, self.find(scram, name)
@@ -113,7 +113,9 @@ class Users:
         *,
         introduces: bool = False,
     ) -> None:
-        """Add, replace or remove (None) a user's credentials. A user without any is deleted.
+        """Add, replace or remove a user's credentials. A value of None removes a credential.
+
+        A user who has no credentials left is deleted.
 
         `introduces` marks the user as an initial user.
 
@@ -143,7 +145,7 @@ class Users:
         raise Conflict(f"the user {name!r} is being changed concurrently: try again")
 
     def new_credentials(self, password: str) -> dict[Scram, Credential]:
-        """Return the stored form of a password. This is slow, so call it on a thread."""
+        """Derive SCRAM credentials from a password. This is slow, so call it on a worker thread."""
         credentials = {}
         for scram in Scram:
             salt = self._rng.randbytes(SALT_BYTES)

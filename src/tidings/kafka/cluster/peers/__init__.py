@@ -2,8 +2,8 @@
 
 `tcp` keeps one connection for each pair of nodes. A message waits in `outbox` until `link` sends
 it. `handshake` proves that both nodes know the cluster's secret, and `channel` seals every frame.
-`settings` has every bound and interval. Messages are authenticated, and between nodes with
-certificates also encrypted: see `encryption`.
+`settings` defines the limits and intervals. Messages are authenticated, and are also encrypted if
+the nodes have certificates; see `encryption`.
 """
 
 from tidings.kafka.cluster.peers.encryption import Encryption

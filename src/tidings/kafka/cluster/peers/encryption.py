@@ -17,9 +17,9 @@ class Encryption(NamedTuple):
     """A node's certificate for TLS."""
 
     context: ssl.SSLContext
-    """The context for incoming connections."""
+    """The SSL context for incoming connections."""
     certificate: bytes
-    """The certificate in DER."""
+    """The DER-encoded certificate."""
 
     @property
     def fingerprint(self) -> bytes:

@@ -15,8 +15,8 @@ be reflected. The hello names the cluster, because nodes fold each other's entri
 cluster took over an address, its nodes must be refused, even with the same secret.
 
 Afterwards each direction has its own key (`Keys`), and `channel.py` takes over. Two nodes with
-certificates use TLS from here on (`encryption.py`). A node with a certificate refuses one without,
-because its messages must not be readable on the network.
+certificates use TLS from here on (`encryption.py`). A node with a certificate rejects peers that
+have none, because its messages must not be readable on the network.
 """
 
 import hmac
@@ -48,21 +48,21 @@ class Probed(Exception):
 
 
 class Role(StrEnum):
-    """The sides of a connection."""
+    """A node's side of a connection: dialer or acceptor."""
 
     DIALER = "dialer"
     ACCEPTOR = "acceptor"
 
 
 class Hello(msgspec.Struct, frozen=True, array_like=True):
-    """The first frame of each side. Later versions may add fields at the end."""
+    """The first frame that each side sends. Later versions may append fields."""
 
     version: int
     cluster: str
     node_id: str
     nonce: bytes
     certificate: bytes = b""
-    """The fingerprint of its TLS certificate; empty without one."""
+    """The fingerprint of the sender's TLS certificate; empty if it has none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +70,7 @@ class Identity:
     """The identity of a node."""
 
     cluster: str
-    """Only nodes of the same cluster talk to each other."""
+    """The cluster name. Only nodes of the same cluster may connect to each other."""
 
     node_id: str
 
@@ -82,12 +82,12 @@ class Identity:
 
 @dataclass(frozen=True, slots=True)
 class Keys:
-    """The keys that seal the frames of one connection."""
+    """The keys that authenticate the frames of one connection."""
 
     outgoing: bytes
     incoming: bytes
     certificate: bytes = b""
-    """The fingerprint of the other side's TLS certificate; empty without encryption."""
+    """The fingerprint of the peer's TLS certificate; empty if the connection is not encrypted."""
 
 
 async def dial(

@@ -7,7 +7,7 @@ from tidings.kafka.cluster.peers.settings import QUEUE_BYTES_MAX, QUEUE_MESSAGES
 
 
 class Outbox:
-    """A non-blocking queue that prefers new messages to old ones."""
+    """A non-blocking queue that drops its oldest messages when it is full."""
 
     def __init__(self) -> None:
         self._messages: deque[bytes] = deque()
@@ -30,7 +30,7 @@ class Outbox:
             self._filled.set()
 
     async def wait(self) -> None:
-        """Wait until there is a message to take."""
+        """Wait until the queue is not empty."""
         await self._filled.wait()
 
     def take(self) -> bytes:

@@ -18,10 +18,10 @@ QUEUE_MESSAGES_MAX = 1000
 """The maximum number of queued messages per node; the oldest are dropped."""
 
 QUEUE_BYTES_MAX = 2 * MESSAGE_BYTES_MAX
-"""The same limit in bytes: room for the largest message and several ordinary ones."""
+"""The maximum number of queued bytes per node: the largest message plus several ordinary ones."""
 
 HANDSHAKES_MAX = 64
-"""The maximum number of concurrent handshakes. A further connection displaces the oldest."""
+"""The maximum number of concurrent handshakes. Beyond this, the oldest handshake is aborted."""
 
 
 class PeerAddress(NamedTuple):

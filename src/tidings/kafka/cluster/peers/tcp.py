@@ -43,7 +43,7 @@ from tidings.ports import MESSAGE_BYTES_MAX, Peers
 logger = logging.getLogger(__name__)
 
 Receive = Callable[[str, bytes], None]
-"""A callback for a message and its sender; must not raise."""
+"""A callback that receives a sender's name and its message. It must not raise."""
 
 _BROKEN = (Refused, EOFError, OSError)
 """Errors that end a connection; a timeout is an OSError."""
@@ -53,7 +53,7 @@ _NO_ADDRESS = (ValueError, OverflowError)
 
 
 class TcpPeers:
-    """This node and its connections to others."""
+    """A node's TCP connections to its peers."""
 
     def __init__(
         self,
@@ -143,12 +143,12 @@ class TcpPeers:
         return len(self._guests)
 
     def send(self, node_id: str, message: bytes) -> None:
-        """See `Peers`. Oversized messages are dropped, as is the oldest in a full queue."""
+        """See `Peers`. Oversized messages are dropped; a full queue drops its oldest message."""
         if node_id in self._addresses and len(message) <= MESSAGE_BYTES_MAX:
             self._outboxes[node_id].put(message)
 
     async def run(self, listening: socket.socket, receive: Receive) -> None:
-        """Connect and serve until cancelled; then close the socket.
+        """Connect to peers and serve them until cancelled, then close the listening socket.
 
         Connection errors never propagate to the caller.
         """
@@ -168,7 +168,7 @@ class TcpPeers:
             self.close()
 
     def close(self) -> None:
-        """Close all connections at once; nothing is sent or received any more."""
+        """Close all connections immediately. No further messages are sent or received."""
         self._is_closed = True
         for link in self._links.values():
             link.close()
@@ -248,7 +248,7 @@ class TcpPeers:
     async def _serve_incoming(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
-        """Serve an incoming connection, if it is from a node."""
+        """Serve an incoming connection if the peer authenticates as a cluster node."""
         with _aborting(writer):
             try:
                 async with asyncio.timeout(self._settings.handshake_s):
@@ -265,7 +265,7 @@ class TcpPeers:
             await self._exchange(name, Channel(reader, writer, keys))
 
     async def _exchange(self, name: str, channel: Channel) -> None:
-        """Carry messages until the connection ends.
+        """Send and receive messages until the connection ends.
 
         Messages from an unknown node are accepted, but none are sent to it.
         """
