@@ -54,25 +54,28 @@ from tidings.protocol.wire.codec import (
 from tidings.protocol.wire.schema import Entity
 
 Answer = Mapping[str, Any] | Encoded | None
-"""The body of a response: values by kio's field names, for any version, or encoded buffers.
+"""A response body: encoded buffers, or a version-independent mapping of kio field names to values.
 
 None means that the client expects no response.
 """
 
 Handler = Callable[[Broker, Context, Entity], Awaitable[Answer]]
-"""Takes a request with the fields of its version."""
+"""An API handler. The request has only the fields that exist in its API version."""
 
 BurstHandler = Callable[[Broker, Context, Sequence[Entity]], Awaitable[Sequence[Answer]]]
-"""Takes consecutive requests of one connection and version, and returns the response to each.
+"""Handles consecutive same-version requests from one connection, and returns a response for each.
 
 Requests may share a response object, which is then encoded once.
 """
 
 Respond = Callable[[Encoded | None], Buffers]
-"""Builds a complete response from a body by adding size and header."""
+"""Builds a complete response by prepending the size and header to a body."""
 
 Begin = Callable[[Broker, Context, Entity, Respond], PendingAppend[Buffers]]
-"""Begins a request without a task. The result provides the complete response once it is ready."""
+"""Starts handling a request inline, without an asyncio task.
+
+The returned object provides the complete response once it is ready.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +86,7 @@ class Api:
     """The API key."""
 
     module: str
-    """kio's name of the API."""
+    """The API's module name in kio."""
 
     lowest: int
     """The lowest supported version."""
@@ -94,10 +97,10 @@ class Api:
     handler: Handler
 
     begin: Begin | None = None
-    """An equivalent of the handler that needs no task."""
+    """A variant of the handler that runs inline, without an asyncio task."""
 
     burst_handler: BurstHandler | None = None
-    """An equivalent of the handler for several requests that are queued on one connection."""
+    """A variant of the handler that processes a connection's queued requests together."""
 
     advertised_from: int | None = None
     """The lowest version in the ApiVersions response, if it is below `lowest`.
@@ -109,11 +112,12 @@ class Api:
     is_pipelined: bool = False
     """Whether several requests of this API, on one connection, are handled concurrently.
 
-    The handler ends `Context.turn` once its effects are ordered; only then does the next begin.
+    The handler ends `Context.turn` once its effects are ordered; only then does the next request
+    start.
     """
 
     only_reads: bool = False
-    """Whether a request can be dropped when its client leaves: it may wait, and changes nothing."""
+    """Whether requests are read-only and may wait, so they can be dropped on a disconnect."""
 
     carries_records: bool = False
     """Whether requests contain records, and therefore have a higher size limit."""
@@ -133,7 +137,7 @@ async def _api_versions(broker: Broker, context: Context, request: Entity) -> An
 
 
 def advertised(api: Api) -> int:
-    """Return the lowest version of an API in the ApiVersions response."""
+    """Return the lowest version that the ApiVersions response advertises for an API."""
     return api.lowest if api.advertised_from is None else api.advertised_from
 
 

@@ -65,9 +65,9 @@ class Broker:
     settings: BrokerSettings
     cluster_id: str
     known: KnownBrokers | None = None
-    """The brokers of the cluster; None if this one is alone."""
+    """The brokers of the cluster; None for a standalone broker."""
     rng: random.Random = field(default_factory=random.SystemRandom)
-    """Generates ids."""
+    """The random number generator for ids."""
 
     workers: Workers = field(default_factory=NoThreads)
     """Runs slow, self-contained work off the event loop."""
@@ -106,7 +106,7 @@ class Broker:
     """The cache of encoded topics for Metadata."""
 
     early_joiners: EarlyJoiners = field(default_factory=EarlyJoiners)
-    """The clients that join a group before they have metadata."""
+    """Tracks the clients that join a group before they have topic metadata."""
 
     deadlines: Deadlines = field(default_factory=Deadlines)
     """The timeouts of in-flight requests."""
@@ -136,7 +136,7 @@ class Broker:
     """Enforces client quotas."""
 
     brokers: KnownBrokers = field(init=False)
-    """This broker and the others."""
+    """All brokers of the cluster, including this one."""
 
     _users: "Users | None" = field(init=False, default=None)
     _passwords: "Passwords | None" = field(init=False, default=None)
@@ -240,7 +240,7 @@ class Broker:
         return self.brokers.preferred(group_key(group_id)) == self.settings.node_id
 
     async def catch_up(self) -> None:
-        """Fold other brokers' writes, unless the order store does not respond in time.
+        """Apply other brokers' latest writes, unless the order store does not respond in time.
 
         This is for requests that clients repeat anyway. It first waits until the broker has
         recovered.
@@ -269,7 +269,7 @@ class Broker:
 
 
 class Turn:
-    """Keeps a connection's requests in order when one takes several steps to take effect."""
+    """Preserves request order on a connection while a request takes effect in several steps."""
 
     __slots__ = ("_next",)
 
@@ -278,15 +278,15 @@ class Turn:
 
     @property
     def is_taken(self) -> bool:
-        """Whether a running request is holding back the next one."""
+        """Whether a running request is blocking the connection's next request."""
         return self._next is not None
 
     def take(self, then: Callable[[], object]) -> None:
-        """Hold back later requests. `then` is called when they may start."""
+        """Block later requests. The callback `then` is called when they may start."""
         self._next = then
 
     def end(self) -> None:
-        """Let the next request begin, if it was held back."""
+        """Let the next request start, if it was blocked."""
         then = self._next
         self.give_up()
         if then is not None:
@@ -309,11 +309,13 @@ class Context(msgspec.Struct, frozen=True):
     answer_bytes_max: int
     """The recommended maximum size of a response with records, given the free memory."""
     turn: Turn = msgspec.field(default_factory=Turn)
-    """The connection's turn, which a pipelined handler ends once the request's order is fixed."""
+    """The connection's turn. A pipelined handler ends it once the request's order is fixed."""
     refusals: Refusals = msgspec.field(default_factory=Refusals)
     """The broker's counter of authorization failures."""
     is_only_asked: bool = False
-    """Whether the client queries only this broker. Listings then include other coordinators' items.
+    """Whether the client queries only this broker.
+
+    If so, listings also include the items that other brokers coordinate.
     """
 
     def allows(self, right: Right, name: str = CLUSTER_NAME) -> bool:
@@ -329,5 +331,8 @@ class Context(msgspec.Struct, frozen=True):
         return False
 
     def shows(self, right: Right, name: str = CLUSTER_NAME) -> bool:
-        """Like `allows`, but without logging, for resources that the client did not name."""
+        """Like `allows`, but does not log denials.
+
+        Use it for resources that the client did not name.
+        """
         return self.authorizer.shows(self.client, right, name)

@@ -48,6 +48,6 @@ CODE_OF_ERROR: dict[type[TidingsError], ErrorCode] = {
 
 
 def code_of(error: TidingsError) -> ErrorCode:
-    """Return Kafka's code for an error."""
+    """Return the Kafka error code for an exception."""
     # Walk the MRO, because stores raise subclasses of these errors.
     return next(CODE_OF_ERROR[kind] for kind in type(error).__mro__ if kind in CODE_OF_ERROR)

@@ -9,7 +9,7 @@ from tidings.core.levels import NEWEST_LEVEL
 from tidings.types import TopicPartition
 
 REPLICA_ORDERS_MAX = 256
-"""The number of cached replica orders. Each leader has one."""
+"""The maximum number of cached replica orderings. There is one ordering per leader."""
 
 
 class Address(NamedTuple):
@@ -29,7 +29,7 @@ class Listener(NamedTuple):
 
 
 class KnownBroker(NamedTuple):
-    """A broker, as clients see it."""
+    """A broker as it is advertised to clients."""
 
     node_id: int
     host: str
@@ -57,10 +57,10 @@ class KnownBrokers(Protocol):
         """The highest format level that all brokers support."""
 
     def live(self, listener: Listener) -> Sequence[KnownBroker]:
-        """Return the live brokers that have this listener, by node id, with their addresses."""
+        """Return the addresses of the live brokers that have this listener, sorted by node id."""
 
     def absent(self, listener: Listener) -> Sequence[KnownBroker]:
-        """Return the brokers of `absent_ids` that had this listener, with their last addresses."""
+        """Return the ids and last known addresses of the absent brokers that had this listener."""
 
     def preferred(self, thing: str | TopicPartition, listener: Listener | None = None) -> int:
         """Return the node id of the broker that clients should use for a partition or group.
@@ -70,7 +70,7 @@ class KnownBrokers(Protocol):
         """
 
     async def unregister(self, node_id: int) -> None:
-        """Remove one of `absent_ids` from the cluster.
+        """Remove an absent broker (one listed in `absent_ids`) from the cluster.
 
         Raises:
             Unavailable, Indeterminate: The broker may still be registered.
@@ -126,8 +126,8 @@ class Replicas(NamedTuple):
 def replicas(brokers: KnownBrokers, listener: Listener, leader_id: int, factor: int) -> Replicas:
     """Return `factor` brokers as replicas, or all brokers if there are fewer.
 
-    Every broker serves every partition, so any choice is valid. This one is deterministic, evenly
-    spread, and covers as many racks as possible.
+    Every broker serves every partition, so any choice is valid. The choice made here is
+    deterministic, evenly spread, and covers as many racks as possible.
     """
     if factor == 1:
         return Replicas([leader_id], [])
@@ -147,7 +147,7 @@ def _replica_order(racks: tuple[tuple[int, str | None], ...], leader_id: int) ->
 
 
 def _alternating(brokers: list[tuple[int, str | None]]) -> list[tuple[int, str | None]]:
-    """Return the first broker of each rack, then the second of each, and so on."""
+    """Interleave the racks: the first broker of each rack, then the second of each, and so on."""
     counts: Counter[str | None] = Counter()
     ranks = {}
     for node_id, rack in brokers:
@@ -157,7 +157,7 @@ def _alternating(brokers: list[tuple[int, str | None]]) -> list[tuple[int, str |
 
 
 def broker_count(brokers: KnownBrokers) -> int:
-    """Return the number of brokers, including the ones that may come back."""
+    """Return the number of brokers, including absent brokers that may come back."""
     return len(brokers.node_ids) + len(brokers.absent_ids)
 
 
@@ -177,6 +177,6 @@ def transaction_key(transactional_id: str) -> str:
 
 
 def preferred_broker(brokers: KnownBrokers, listener: Listener, thing: str) -> KnownBroker | None:
-    """Return the preferred broker for a key, or None if it lacks the listener."""
+    """Return the preferred broker for a key, or None if that broker does not have the listener."""
     node_id = brokers.preferred(thing)
     return next((broker for broker in brokers.live(listener) if broker.node_id == node_id), None)

@@ -1,4 +1,4 @@
-"""Topic names, topic ids and leader epochs in requests."""
+"""Resolves topic names and ids in requests, and validates leader epochs."""
 
 from collections.abc import Iterable, Iterator
 from itertools import groupby
@@ -21,9 +21,9 @@ class NamedTopic(NamedTuple):
     """A topic reference in a request: a name or, in newer versions, an id."""
 
     name: str
-    """Empty if no topic has that id."""
+    """The topic name; empty if the request has an unknown topic id."""
     topic_id: bytes
-    """16 bytes; all zeros if the request uses a name."""
+    """The 16-byte topic id; all zeros if the request uses a name."""
     unknown: ErrorCode
     """The error code for a missing topic or partition."""
 
@@ -47,16 +47,16 @@ def topic_of_id(state: State, topic_id: bytes) -> NamedTopic:
 def by_topic(
     topics: Iterable[NamedTopic], results: Iterable[T]
 ) -> Iterator[tuple[NamedTopic, list[T]]]:
-    """Group the results of partitions by topic, as in the request.
+    """Group per-partition results by topic, in request order.
 
-    `topics` has the topic of each result.
+    `topics` holds the topic of each result.
     """
     for topic, group in groupby(zip(topics, results, strict=True), itemgetter(0)):
         yield topic, [result for _, result in group]
 
 
 def check_leader_epoch(epoch: int) -> ErrorCode:
-    """Return the error code for a client's leader epoch, or NONE."""
+    """Validate a client's leader epoch, and return an error code (NONE if it is valid)."""
     if epoch in {NO_LEADER_EPOCH, LEADER_EPOCH}:
         return ErrorCode.none
     if epoch < LEADER_EPOCH:

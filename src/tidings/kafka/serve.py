@@ -1,4 +1,4 @@
-"""Builds a broker on two stores, and runs it until a signal stops it."""
+"""Assembles a broker from an order store and a blob store, and runs it until a stop signal."""
 
 import asyncio
 import logging
@@ -46,8 +46,9 @@ LOOPBACK = "127.0.0.1"
 """The default host for metrics if clients must authenticate."""
 
 _OTHER_FILES = 1000 + GUESTS_MAX + 3 * PAGE_CONNECTIONS_MAX
-"""File descriptors in addition to client connections: for the stores, guests, the metrics, the
-console and the schema registry.
+"""The file descriptors reserved for uses other than client connections.
+
+These are the stores, unauthenticated clients, the metrics, the console and the schema registry.
 """
 
 HANDOVER_POLL_S = 0.5
@@ -147,7 +148,7 @@ async def _serve_place(
     going: Callable[..., Coroutine[Any, Any, None]],
     stop: "StopSignal",
 ) -> None:
-    """Open the stores, and pass them to `going`."""
+    """Open the stores at `place`, and run the callback `going` with them."""
     if settings.is_secure:
         # Imported lazily, so that a broker without security starts faster.
         from tidings.kafka.server.secure_listeners import check_security  # noqa: PLC0415
@@ -386,7 +387,7 @@ def engine_settings(settings: BrokerSettings, engine: Settings = ENGINE) -> Sett
 
 
 class StopSignal:
-    """SIGTERM or SIGINT: cancels a broker's startup, or wakes up a running broker to stop it.
+    """Handles SIGTERM and SIGINT by cancelling a broker's startup or stopping a running broker.
 
     Must be created in the task that starts the broker.
     """
@@ -397,7 +398,7 @@ class StopSignal:
         on_stop_signals(self._receive)
 
     async def wait(self) -> None:
-        """Wait for the signal. From now on it no longer cancels the task."""
+        """Wait for a stop signal. Once this is called, a signal no longer cancels the task."""
         self._starting = None
         await self.received.wait()
 

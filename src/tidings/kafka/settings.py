@@ -12,27 +12,27 @@ class ListenerSettings:
     """A listener's bind address, and the address that Metadata advertises for it."""
 
     name: str
-    """All brokers use the same names. Empty for the unnamed listener."""
+    """The listener name, which is the same on all brokers; empty for the unnamed listener."""
     host: str
     port: int
     advertised_host: str | None = None
     advertised_port: int | None = None
-    """None for the address that the client used."""
+    """The advertised port; None to advertise the port that the client connected to."""
     protocol: SecurityProtocol = SecurityProtocol.PLAINTEXT
     tls: TlsSettings | None = None
-    """The listener's certificate and client authentication. None for the broker's."""
+    """The listener's TLS settings; None to use the broker's."""
     login: LoginSettings | None = None
-    """The listener's SASL settings. None for the broker's, which also list the initial users."""
+    """The listener's SASL settings; None to use the broker's, which also list the initial users."""
 
     def reached_at(self, address: Address) -> Listener:
-        """Return the listener's address for a client that connected to `address`."""
+        """Return the address to advertise to a client that connected to `address`."""
         host, port = self.advertised_host or address.host, self.advertised_port or address.port
         return Listener(host, port, self.name)
 
 
 @dataclass(frozen=True, slots=True)
 class BrokerSettings:
-    """The settings of a broker; docs/settings.md has their options."""
+    """The settings of a broker. docs/settings.md lists the corresponding command-line options."""
 
     node_id: int = 1
     """The broker's id in responses to clients."""
@@ -44,10 +44,10 @@ class BrokerSettings:
     """The port to listen on; 0 for any free port."""
 
     advertised_host: str | None = None
-    """The address that clients connect to; None for the address that they used first."""
+    """The advertised host; None to advertise the address that the client connected to."""
 
     advertised_port: int | None = None
-    """The port that clients connect to; None for the port that they used first."""
+    """The advertised port; None to advertise the port that the client connected to."""
 
     listeners: tuple[ListenerSettings, ...] = ()
     """Additional, named listeners."""
@@ -65,25 +65,25 @@ class BrokerSettings:
     """The default SASL settings of all listeners."""
 
     metrics_port: int | None = None
-    """The port for `/metrics`, `/healthz` and `/readyz`; 0 for any free port, None for no port."""
+    """The port for `/metrics`, `/healthz` and `/readyz`; 0 for any free port, None to disable."""
 
     metrics_host: str | None = None
-    """The address for the metrics. None for `host`, or for 127.0.0.1 if the broker is secure."""
+    """The bind address for metrics. Defaults to `host`, or 127.0.0.1 if the broker is secure."""
 
     auto_create_topics: bool = True
     """Whether a missing topic is created when a client requests its metadata."""
 
     num_partitions: int = 1
-    """The partition count of topics that are created without one."""
+    """The default partition count for new topics."""
 
     retention_ms: int = 7 * 24 * 60 * 60 * 1000
     """How long records are kept if their topic has no `retention.ms`; -1 for no limit."""
 
     retention_bytes: int = -1
-    """The bytes that a partition keeps if its topic has no `retention.bytes`; -1 for no limit."""
+    """The maximum size of a partition whose topic has no `retention.bytes`; -1 for no limit."""
 
     topic_defaults: tuple[tuple[str, str], ...] = ()
-    """Defaults of other topic configs, as pairs of the topic config's name and a valid value."""
+    """Defaults for other topic configs, as (name, value) pairs. The values must be valid."""
 
     retention_check_interval_ms: int = 5 * 60 * 1000
     """How often the broker checks for records to delete."""
@@ -92,10 +92,10 @@ class BrokerSettings:
     """How often the broker checks for topics to compact."""
 
     request_bytes_max: int = 100 * 1024 * 1024
-    """The largest Produce request."""
+    """The maximum size of a Produce request."""
 
     other_request_bytes_max: int = 4 * 1024 * 1024
-    """The largest request of any other kind."""
+    """The maximum size of any other request."""
 
     fetch_bytes_max: int = 55 * 1024 * 1024
     """The maximum size of the records in a fetch response, unless its first batch is larger."""
@@ -104,13 +104,16 @@ class BrokerSettings:
     """The maximum number of in-flight requests per connection. At the limit, reading pauses."""
 
     pipelined_bytes_max: int = 16 * 1024 * 1024
-    """The same limit in bytes. The request that reaches it is still accepted."""
+    """The maximum in-flight request bytes per connection.
+
+    The request that reaches the limit is still accepted.
+    """
 
     memory_bytes_max: int = 256 * 1024 * 1024
     """The memory limit for in-flight requests and unsent responses, across all connections."""
 
     cache_bytes_max: int = 144 * 1024 * 1024
-    """The size of the entry and blob caches, including one ninth for index pages."""
+    """The total cache size for entries, blobs and index pages. Index pages get one ninth."""
 
     idle_patience_s: float = 600.0
     """An idle connection is closed after this time."""
@@ -118,7 +121,7 @@ class BrokerSettings:
     stall_patience_s: float = 30.0
     """How long a client may take to read a response, or to send the rest of a request.
 
-    Large ones get more time; see `stall_bytes_per_s`.
+    Large requests and responses get more time; see `stall_bytes_per_s`.
     """
 
     stall_bytes_per_s: int = 50_000
@@ -128,10 +131,10 @@ class BrokerSettings:
     """The maximum number of open connections. Further ones are closed immediately."""
 
     shutdown_patience_s: float = 0.7
-    """How long requests in progress may take when the broker stops."""
+    """How long in-flight requests may take to finish when the broker stops."""
 
     group_initial_rebalance_delay_ms: int = 0
-    """How long the first generation of a group waits for more members."""
+    """How long a group waits for more members before its first rebalance."""
 
     group_session_timeout_min_ms: int = 6_000
     """The minimum session timeout that a member may request."""
@@ -143,30 +146,33 @@ class BrokerSettings:
     """The maximum number of members in a group."""
 
     group_consumer_session_timeout_ms: int = 45_000
-    """How long a group waits for the next heartbeat of a member of the new protocol."""
+    """The session timeout of members that use the new consumer protocol."""
 
     group_consumer_heartbeat_interval_ms: int = 5_000
-    """How often members of the new protocol send a heartbeat."""
+    """The heartbeat interval of members that use the new consumer protocol."""
 
     group_consumer_migration_policy: str = "bidirectional"
-    """Which groups may change their protocol while they have members: `upgrade` to the new one,
-    `downgrade` to the classic one, `bidirectional` or `disabled`."""
+    """Which protocol migrations are allowed while a group has members.
+
+    One of `upgrade` (to the new protocol), `downgrade` (to the classic protocol), `bidirectional`
+    or `disabled`.
+    """
 
     group_share_session_timeout_ms: int | None = None
     group_streams_session_timeout_ms: int | None = None
-    """None for `group_consumer_session_timeout_ms`."""
+    """If None, `group_consumer_session_timeout_ms` is used."""
 
     group_share_heartbeat_interval_ms: int | None = None
     group_streams_heartbeat_interval_ms: int | None = None
-    """None for `group_consumer_heartbeat_interval_ms`."""
+    """If None, `group_consumer_heartbeat_interval_ms` is used."""
 
     group_streams_initial_rebalance_delay_ms: int | None = None
-    """None for `group_initial_rebalance_delay_ms`."""
+    """If None, `group_initial_rebalance_delay_ms` is used."""
 
     group_consumer_max_size: int | None = None
     group_share_max_size: int | None = None
     group_streams_max_size: int | None = None
-    """None for `group_size_max`."""
+    """If None, `group_size_max` is used."""
 
     group_share_max_share_sessions: int = 2_000
     """The maximum number of share sessions on this broker."""
@@ -175,7 +181,7 @@ class BrokerSettings:
     group_share_delivery_count_limit: int = 5
     group_share_partition_max_record_locks: int = 2_000
     group_streams_num_standby_replicas: int = 0
-    """The defaults of the group configs with these names."""
+    """The settings in this block are the defaults for the group configs of the same names."""
 
     group_consumer_max_session_timeout_ms: int = 86_400_000
     group_consumer_max_heartbeat_interval_ms: int = 86_400_000
@@ -185,7 +191,9 @@ class BrokerSettings:
     group_streams_max_session_timeout_ms: int = 86_400_000
     group_streams_max_heartbeat_interval_ms: int = 86_400_000
     group_streams_max_standby_replicas: int = 2
-    """The highest values that clients may set for a group, unless the default is higher.
+    """The settings in this block are upper bounds for the group configs that clients set.
+
+    If a config's default is higher than its bound, the default is the bound.
 
     The limits on timeouts and intervals are far above Kafka's.
     """
@@ -210,7 +218,7 @@ class BrokerSettings:
 
     @property
     def is_secure(self) -> bool:
-        """Whether a listener has TLS or a login."""
+        """Whether any listener uses TLS or SASL."""
         return any(
             listener.protocol is not SecurityProtocol.PLAINTEXT for listener in self.every_listener
         )
@@ -236,19 +244,19 @@ class BrokerSettings:
         return listener.tls or self.tls
 
     def login_of(self, listener: ListenerSettings) -> LoginSettings:
-        """Return how clients of a listener log in."""
+        """Return a listener's SASL settings."""
         return listener.login or self.login
 
     @property
     def own_tls(self) -> TlsSettings | None:
-        """The certificate for other brokers and for the broker's web pages, if it has one."""
+        """The TLS settings for inter-broker connections and web pages, or None."""
         candidates = [self.tls, *(item.tls for item in self.every_listener)]
         first = next((item for item in candidates if item is not None), None)
         return None if first is None else replace(first, client_auth=ClientAuth.NONE)
 
     @property
     def every_listener(self) -> tuple[ListenerSettings, ...]:
-        """All listeners; the one without a name comes first, if there is one."""
+        """All listeners. The unnamed listener, if there is one, comes first."""
         if not self.has_unnamed_listener:
             return self.listeners
         address = (self.host, self.port, self.advertised_host, self.advertised_port)

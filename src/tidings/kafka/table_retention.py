@@ -1,4 +1,4 @@
-"""Protects records from retention and compaction until they are in their topic's table.
+"""Protects records from retention and compaction until they are written to their topic's table.
 
 Every broker does this, even one that writes no tables, because any broker may delete records of any
 topic. It applies from startup, because the first round of retention runs immediately.

@@ -1,9 +1,9 @@
 """Request handlers: one function per Kafka API, grouped into modules by family.
 
-A fetch begins in `fetch_few` or `fetch`, a group join in `classic_groups` or, with the new
-protocol, in `consumer_groups`, an offset commit in `offsets`. `produce_codec` decodes typical
-Produce requests for the server's produce rounds; `produce` handles the rest, and `produce_large`
-the slow ones.
+A fetch begins in `fetch_few` or `fetch`, and an offset commit in `offsets`. A group join begins in
+`classic_groups`, or in `consumer_groups` with the new protocol. `produce_codec` decodes typical
+Produce requests for the server's produce rounds; `produce` handles the rest, except for slow
+requests, which go to `produce_large`.
 
 - `api_versions`, `metadata`, `cluster`, `find_coordinator`: the first requests of a client.
 - `controller`, `config_resources`, `reassignments`: requests from cluster management tools.

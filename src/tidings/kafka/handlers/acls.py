@@ -38,7 +38,7 @@ ACLS_MAX = 10_000
 """The maximum number of ACLs that one request creates or deletes, as in Kafka."""
 
 SAVED_TOGETHER = 1_000
-"""The number of ACLs that one operation saves."""
+"""The maximum number of ACLs saved per journal operation."""
 
 Values = dict[str, Any]
 
@@ -46,7 +46,7 @@ _DONE: Values = {"error_code": ErrorCode.none, "error_message": None}
 
 
 async def describe_acls(broker: Broker, context: Context, request: Entity) -> Values:
-    """Return the ACLs that a filter matches, by resource."""
+    """Return the ACLs that match a filter, grouped by resource."""
     acl_filter = _filter(request)
     try:
         await _check(broker, context, DESCRIBE_CLUSTER)
@@ -71,7 +71,7 @@ async def describe_acls(broker: Broker, context: Context, request: Entity) -> Va
 
 
 async def create_acls(broker: Broker, context: Context, request: Entity) -> Values:
-    """Add ACLs. Adding an existing one succeeds."""
+    """Create ACLs. Creating an ACL that already exists is not an error."""
     count = len(request.creations)
     try:
         await _check(broker, context, ALTER_CLUSTER)
@@ -131,7 +131,7 @@ async def delete_acls(broker: Broker, context: Context, request: Entity) -> Valu
 async def _matching(
     broker: Broker, filters: Iterable[AclFilter], pace: Pace
 ) -> dict[AclFilter, list[Acl]]:
-    """Return the ACLs that each filter matches, in order."""
+    """Return the sorted list of matching ACLs for each filter."""
     existing = dict.fromkeys(broker.authorizer.acls)
     by_filter: dict[AclFilter, list[Acl]] = {}
     async for acl_filter in pace.over(dict.fromkeys(filters)):

@@ -189,5 +189,5 @@ async def leave_group(broker: Broker, context: Context, request: Entity) -> dict
 
 
 def claim_of(request: Entity) -> Claim:
-    """Return the member that a request claims to come from."""
+    """Return the member identity that a request claims."""
     return Claim(field(request, "member_id", ""), field(request, "group_instance_id", None))

@@ -82,7 +82,7 @@ class _Place(NamedTuple):
 
 
 async def describe_topic_partitions(broker: Broker, context: Context, request: Entity) -> Values:
-    """Return one page of the partitions of the requested topics, or of all topics."""
+    """Return one page of partition metadata for the requested topics, or for all topics."""
     await broker.catch_up()
     names = sorted({topic.name for topic in request.topics}) or [
         name for name in sorted(broker.log.state.topics) if context.shows(DESCRIBE_TOPIC, name)

@@ -1,4 +1,4 @@
-"""ListConfigResources, v0 to v1: the resources with configs (KIP-1142).
+"""ListConfigResources, v0 to v1: lists the resources that have configs (KIP-1142).
 
 v0 lists only client metrics subscriptions.
 """

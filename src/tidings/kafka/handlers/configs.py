@@ -113,7 +113,7 @@ class _Operation(IntEnum):
 
 
 class _Value(NamedTuple):
-    """A config value, with its source and the name that it has in that source."""
+    """A config value, its source, and the config's name in that source."""
 
     name: str | None
     value: str | None
@@ -181,7 +181,7 @@ async def _describe(
 def _wanted_of(
     configs: Iterable[Values], request: Entity, names: Collection[str]
 ) -> Iterator[Values]:
-    """Yield the configs with these names, or all of them if there are no names."""
+    """Yield the configs listed in `names`, or all configs if `names` is empty."""
     for config in configs:
         if names and config["name"] not in names:
             continue
@@ -196,7 +196,7 @@ def _wanted_of(
 def _configs_of(
     broker: Broker, context: Context, resource: Entity, names: Collection[str]
 ) -> Iterable[Values]:
-    """Return a resource's configs. For a topic, a non-empty `names` filters them."""
+    """Return a resource's configs. Topic configs are filtered by `names`, unless it is empty."""
     _check_right(context, _RIGHTS_TO_DESCRIBE, resource)
     name = resource.resource_name
     match resource.resource_type:
@@ -252,7 +252,7 @@ def _check_right(context: Context, rights: Mapping[int, Right], resource: Entity
 
 
 def _required_name(resource: Entity, kind: str) -> str:
-    """Return the name of a group or subscription, which need not exist yet."""
+    """Return the resource name of a group or subscription. The resource need not exist yet."""
     if not resource.resource_name:
         raise Refused(ErrorCode.invalid_request, f"a {kind} name is required")
     return str(resource.resource_name)
@@ -366,11 +366,11 @@ def _broker_config(config: BrokerConfig, start: Start, changed: str | None) -> V
 # Altering ---------------------------------------------------------------------------------------
 
 _Changes = dict[str, str | None]
-"""New values by config; None removes a config."""
+"""Maps config names to new values; None removes a config."""
 
 
 class _Table(NamedTuple):
-    """The configs that a kind of resource may have."""
+    """The configs that a resource type supports."""
 
     rows: Mapping[str, Config]
     parse: Callable[[Mapping[str, str]], dict[str, str]]
@@ -517,7 +517,7 @@ async def _alter_subscription(
 
 
 def topic_table(broker: Broker) -> _Table:
-    """Return the configs that topics may have in this broker's cluster."""
+    """Return the table of topic configs, which validates values against this cluster's size."""
     count = broker_count(broker.brokers)
     return _Table(TOPIC_CONFIGS, lambda configs: parse_configs(configs, broker_count=count))
 

@@ -55,7 +55,7 @@ _CLASSIC, _CONSUMER = 0, 1
 async def consumer_group_heartbeat(
     broker: Broker, context: Context, request: Entity
 ) -> dict[str, Any]:
-    """Add a member, return its assignment, or remove it."""
+    """Handle a ConsumerGroupHeartbeat: join the group, get the current assignment, or leave."""
     refusal = _refusal(context, request)
     if refusal is not None:
         return error_fields(refusal)
@@ -105,7 +105,7 @@ def _refusal(context: Context, request: Entity) -> Refused | None:
 
 
 def _invalid_field(context: Context, request: Entity) -> str | None:
-    """Return why the fields of a heartbeat are invalid, or None."""
+    """Validate a heartbeat's fields. Return an error message, or None if they are valid."""
     pattern = field(request, "subscribed_topic_regex", None)
     has_no_topics = request.subscribed_topic_names is None and pattern is None
     joins = request.member_epoch == JOINS

@@ -30,7 +30,7 @@ METADATA_TOPIC = "__cluster_metadata"
 """The name of Kafka's metadata log."""
 
 _EPOCH = 0
-"""Constant, because there are no elections."""
+"""The leader epoch of the metadata log. It is constant, because there are no elections."""
 
 _UNKNOWN = -1
 
@@ -40,7 +40,7 @@ _DONE: Values = {"error_code": ErrorCode.none, "error_message": None}
 
 
 async def describe_quorum(broker: Broker, context: Context, request: Entity) -> Values:
-    """Return the end of the journal, and the brokers as its replicas."""
+    """Describe the journal as Kafka's metadata log, with the brokers as its replicas."""
     try:
         check_right(context, DESCRIBE_CLUSTER)
         await broker.log.barrier()

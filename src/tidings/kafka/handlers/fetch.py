@@ -78,7 +78,7 @@ class _Turn(NamedTuple):
 
 
 async def fetch(broker: Broker, context: Context, request: Entity) -> Encoded:
-    """Return record batches, or the error of the whole request."""
+    """Handle a Fetch request: return record batches, or a top-level error."""
     with Held(broker.large_answers.memory) as held:
         return await _fetch(broker, context, request, held)
 
@@ -144,7 +144,7 @@ async def _response(
     fetched: Sequence[FetchedPartition],
     session: Session | None,
 ) -> Encoded:
-    """Return the body of the response."""
+    """Encode the response body."""
     topics: list[FetchedTopic] = []
     async for chunk in slices(by_topic([item.topic for item in items], fetched)):
         topics += [FetchedTopic(topic.name, topic.topic_id, parts) for topic, parts in chunk]
@@ -185,7 +185,7 @@ async def _wanted(log: Log, request: Entity) -> list[Wanted]:
 
 
 async def _fetch_with_wait(log: Log, request: Entity, turn: _Turn) -> list[FetchedPartition]:
-    """Fetch until there are `min_bytes`, a partition has an error, or the time is up."""
+    """Fetch until `min_bytes` are available, a partition has an error, or the wait times out."""
     next_slot = log.state.next_slot
     fetched = await _fetch_all(log, turn)
     wait_s = request.max_wait.total_seconds()
@@ -205,7 +205,7 @@ async def _fetch_with_wait(log: Log, request: Entity, turn: _Turn) -> list[Fetch
 
 @asynccontextmanager
 async def _watching(log: Log, items: Sequence[Wanted]) -> AsyncIterator[Watch]:
-    """Watch partitions. Like the functions below, this must handle 100,000 of them."""
+    """Watch partitions for new records. Like the functions below, this must scale to 100,000."""
     few, others = items[:PARTITIONS_PER_TURN], items[PARTITIONS_PER_TURN:]
     with log.watch([item.name for item in few]) as watch:
         try:
@@ -222,7 +222,10 @@ async def _watching(log: Log, items: Sequence[Wanted]) -> AsyncIterator[Watch]:
 async def _fetch_in_session(
     log: Log, request: Entity, turn: _Turn, session: Session
 ) -> list[FetchedPartition]:
-    """Like `_fetch_with_wait`, for a session's changed partitions and later arrivals."""
+    """Like `_fetch_with_wait`, but for a fetch session.
+
+    Only partitions that have changed, or that receive records during the wait, are read.
+    """
     fetched = await _fetch_all(log, turn)
     try:
         async with asyncio.timeout(request.max_wait.total_seconds()):
@@ -288,7 +291,7 @@ async def _fetch_again(
 
 
 async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int, FetchedPartition]:
-    """Fetch once from the partitions at these ascending indexes.
+    """Fetch once from the partitions at the indexes in `places`, which must be ascending.
 
     Reading starts at `turn.first` and wraps around. The call never suspends if there are few
     partitions and nothing to read.

@@ -1,4 +1,6 @@
-"""The fast path of Fetch: a few partitions, whose records are in memory or have yet to arrive.
+"""The Fetch fast path, for requests with few partitions and no records to load from storage.
+
+The requested records are either in memory or have not been produced yet.
 
 `tidings.kafka.handlers.fetch` handles all other requests and every error. It would give the same
 responses to these requests, but slower.
@@ -45,7 +47,7 @@ _LEADER_EPOCHS = (LEADER_EPOCH, NO_LEADER_EPOCH)
 _READ_COMMITTED = 1
 
 _EVERY_RECORD = 1
-"""The `min_bytes` of clients that want each record as soon as it arrives, as most do."""
+"""The `min_bytes` value with which most clients request each record as soon as it arrives."""
 
 _EMPTY = Partition()
 """A partition that has never been written to."""
@@ -54,10 +56,10 @@ _Known = dict[TopicPartition, FetchedPartition | None]
 """Maps each partition to its empty result, or to None if it has new records."""
 
 _CLIENT_ID_AT = 10
-"""The position of the client id in a request, after its length."""
+"""The byte offset of the client id in a request, just after its length prefix."""
 
 FetchKey = tuple[int, bytes]
-"""The version of a request, and its bytes after the client id."""
+"""A request's API version, and the request bytes that follow the client id."""
 
 
 class _Wanted(msgspec.Struct, frozen=True, gc=False):
@@ -71,7 +73,7 @@ class _Wanted(msgspec.Struct, frozen=True, gc=False):
 def begin(
     broker: Broker, client: Client, prefix: Prefix, frame: bytes | memoryview
 ) -> "PendingFetch | None":
-    """Start a request on the fast path, or do nothing and return None if it is ineligible."""
+    """Start a request on the fast path. If it is not eligible, do nothing and return None."""
     key = _key_of(prefix, frame)
     shared = broker.waiting_fetches.get(key) if key else None
     if not isinstance(shared, SharedFetch):
@@ -122,14 +124,14 @@ def _read_request(
 
 
 class PendingFetch:
-    """A request that waits for records without a task."""
+    """A Fetch request that waits for records without an asyncio task."""
 
     __slots__ = ("_broker", "_client", "_correlation_id", "_shared", "_timer", "results")
 
     def __init__(
         self, broker: Broker, client: Client, correlation_id: int, shared: "SharedFetch"
     ) -> None:
-        """Start waiting, unless the response is already due."""
+        """Start waiting for records, unless the response can be sent immediately."""
         self._broker = broker
         self._client = client
         self._correlation_id = correlation_id
@@ -176,7 +178,7 @@ def _wake(results: asyncio.Future[None]) -> None:
 
 
 class SharedFetch:
-    """The partitions and the response of one request, or of several identical ones."""
+    """The partitions and response that one or more identical Fetch requests share."""
 
     __slots__ = (
         "_asked",
@@ -222,7 +224,7 @@ class SharedFetch:
         """How long a request waits; 0 once there is something to return."""
 
     def is_readable_by(self, client: Client) -> bool:
-        """Whether a client has the right to read all the topics."""
+        """Whether a client is authorized to read all of the requested topics."""
         authorizer = self._broker.authorizer
         return not authorizer.is_on or all(
             authorizer.shows(client, READ_TOPIC, topic) for topic in self._topics

@@ -21,7 +21,7 @@ from tidings.types import Offset, TopicPartition
 
 
 def check_topic(state: State, context: Context, topic: NamedTopic) -> ErrorCode | None:
-    """Return the error for all partitions of a topic, if there is one."""
+    """Return the topic-level error code, which applies to all its partitions, or None."""
     is_by_id = topic.topic_id != NO_TOPIC_ID or topic.unknown is ErrorCode.unknown_topic_id
     if is_by_id and state.topic_ids.get(topic.topic_id) != topic.name:
         # Topic ids are not secret, so unauthorized clients also learn that this one is unknown.
@@ -34,7 +34,7 @@ def check_topic(state: State, context: Context, topic: NamedTopic) -> ErrorCode 
 def look_at(
     state: State, item: Wanted, refusal: ErrorCode | None, *, is_committed: bool
 ) -> FetchedPartition | None:
-    """Return a partition's result if it needs no records to be read, otherwise None.
+    """Return a partition's result if no records have to be read for it, otherwise None.
 
     `refusal` is the error of its topic, if there is one.
     """
@@ -49,7 +49,7 @@ def look_at(
 
 
 def _check(state: State, item: Wanted) -> ErrorCode | None:
-    """Return a partition's own error, if any, given that its topic has none."""
+    """Return the partition-level error code, or None. The topic must already have been checked."""
     if not state.has_partition(item.name):
         return item.topic.unknown
     if item.leader_epoch == NO_LEADER_EPOCH:
@@ -68,7 +68,7 @@ def read_from(
     may_exceed: bool,
     is_committed: bool,
 ) -> FetchedPartition:
-    """Return a partition's result, given the batches that were read from an offset.
+    """Build a partition's result from the batches that were read at `offset`.
 
     No batch is included if the first exceeds `size_bytes_max`, unless `may_exceed` is set.
     """

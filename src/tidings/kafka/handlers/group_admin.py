@@ -82,7 +82,7 @@ async def with_operations(
     request: Entity,
     described: Iterable[dict[str, Any]] | AsyncIterable[dict[str, Any]],
 ) -> AsyncIterator[dict[str, Any]]:
-    """Add the client's authorized operations to groups, if the request asks for them."""
+    """Add the client's authorized operations to each group description, if they were requested."""
     if isinstance(described, AsyncIterable):
         async for group in described:
             yield _with_operations(context, request, group)
@@ -212,7 +212,10 @@ def _undescribed(group_id: str, code: ErrorCode, text: str | None) -> dict[str, 
 
 
 async def list_groups(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
-    """List the groups that this broker coordinates, or all if the client queries only this one."""
+    """List the groups that this broker coordinates.
+
+    If the client queries only this broker, list all groups.
+    """
     shows_all = context.shows(DESCRIBE_CLUSTER)
     states = _filter_of(request, "states_filter")
     types = _filter_of(request, "types_filter")

@@ -1,4 +1,4 @@
-"""DescribeLogDirs and AlterReplicaLogDirs: the sizes of partitions. There is one log dir.
+"""DescribeLogDirs and AlterReplicaLogDirs. The broker reports partition sizes in a single log dir.
 
 DescribeLogDirs v0 to v5
     v3  an error code for the whole response
@@ -23,7 +23,7 @@ from tidings.protocol.wire.schema import Entity
 from tidings.types import TopicPartition
 
 LOG_DIR = "tidings"
-"""A placeholder, since clients do not need the real path."""
+"""A placeholder name for the log dir, since clients do not need the real path."""
 
 _UNKNOWN = -1
 
@@ -31,7 +31,7 @@ Values = dict[str, Any]
 
 
 async def describe_log_dirs(broker: Broker, context: Context, request: Entity) -> Values:
-    """Return the sizes of the partitions that Metadata places on this broker."""
+    """Return the sizes of the partitions for which Metadata lists this broker as a replica."""
     if not context.allows(DESCRIBE_CLUSTER):
         return {"error_code": DESCRIBE_CLUSTER.refusal, "results": []}
     await broker.log.barrier()
@@ -107,7 +107,10 @@ def _topic(broker: Broker, name: str, partitions: list[int]) -> Values:
 
 
 def _is_replica(broker: Broker, context: Context, name: str, topic: Topic, index: int) -> bool:
-    """Whether to list a partition. Tools sum over all brokers, so this must match Metadata."""
+    """Whether this broker is listed as a replica of a partition.
+
+    Tools sum the sizes over all brokers, so this must agree with Metadata.
+    """
     if context.is_only_asked or broker_count(broker.brokers) == 1:
         return True
     replicas = partition_row(broker, context, name, topic, index)["replica_nodes"]

@@ -39,10 +39,10 @@ from tidings.topics.configs import replication_factor, stored_configs
 from tidings.topics.names import INTERNAL_TOPICS, METADATA_TOPIC, name_refusal
 
 LEADER_EPOCH = 0
-"""Constant, because every broker can append to every partition."""
+"""The leader epoch of all partitions. It never changes, because every broker can append to them."""
 
 OPERATIONS_NOT_REQUESTED = -(2**31)
-"""The value of the authorized operations if they were not requested."""
+"""The sentinel value for authorized operations that the client did not request."""
 
 
 Row = dict[str, Any] | bytes
@@ -50,7 +50,7 @@ Row = dict[str, Any] | bytes
 
 
 async def metadata(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
-    """Return all topics, or those in the request. Missing ones are created, if allowed."""
+    """Describe the requested topics, or all topics. Missing topics are created if allowed."""
     await broker.catch_up()
     wants_cluster = field(request, "include_cluster_authorized_operations", default=False)
     return {
@@ -70,7 +70,10 @@ def topic_operations(context: Context, name: str) -> int:
 
 
 def cluster_operations(context: Context) -> int:
-    """Return the client's authorized operations on the cluster; none if it may not describe it."""
+    """Return the client's authorized operations on the cluster.
+
+    A client that may not describe the cluster gets an empty set.
+    """
     if not context.shows(DESCRIBE_CLUSTER):
         return 0
     return context.authorizer.operations(context.client, ResourceType.CLUSTER)
@@ -100,7 +103,7 @@ async def _topics(broker: Broker, context: Context, request: Entity) -> AsyncIte
 
 
 class _Topics:
-    """Builds the topics of one response."""
+    """Builds the topic entries of one Metadata response."""
 
     def __init__(self, broker: Broker, context: Context, request: Entity) -> None:
         self._broker = broker
@@ -115,7 +118,7 @@ class _Topics:
         self._known = broker.encoded_topics.seen_from(self._view())
 
     async def row(self, name: str, topic: Topic) -> Row:
-        """Return the row of an existing topic that the client may describe."""
+        """Return the response entry for an existing topic that the client may describe."""
         if self._wants_operations:
             operations = topic_operations(self._context, name)
             return {**self._values(name, topic), **_operations(operations)}
@@ -131,7 +134,7 @@ class _Topics:
         return data
 
     def _view(self) -> object:
-        """Return the cluster state that a topic's row depends on."""
+        """Return the cluster state that a topic's response entry depends on."""
         broker, context = self._broker, self._context
         state, brokers = broker.log.state, broker.brokers
         return (
@@ -157,7 +160,7 @@ class _Topics:
         }
 
     async def by_id(self, topic_id: uuid.UUID | None) -> Row:
-        """Return the row of the topic with this id, or an error row."""
+        """Return the response entry for the topic with this id, or an error entry."""
         state = self._broker.log.state
         name = state.topic_ids.get(topic_id.bytes) if topic_id else None
         no_name = None if self._context.api_version >= 12 else ""
@@ -168,7 +171,10 @@ class _Topics:
         return await self.row(name, state.topics[name])
 
     async def by_name(self, name: str) -> Row:
-        """Return the row of the named topic, creating it if allowed, or an error row."""
+        """Return the response entry for the named topic, or an error entry.
+
+        A missing topic is created if that is allowed.
+        """
         context, log = self._context, self._broker.log
         if not context.allows(DESCRIBE_TOPIC, name):
             # The response must not reveal whether the topic exists.
@@ -214,7 +220,7 @@ async def _create_topic(broker: Broker, name: str) -> None:
 def partition_row(
     broker: Broker, context: Context, name: str, topic: Topic, partition: int
 ) -> dict[str, Any]:
-    """Return a partition with its leader and replicas, for Metadata and DescribeTopicPartitions."""
+    """Describe a partition's leader and replicas, for Metadata and DescribeTopicPartitions."""
     leader_id = broker.brokers.preferred(partition_key(name, partition), context.listener)
     assigned = broker.assignments.of(topic).get(partition)
     if assigned is None:

@@ -1,8 +1,8 @@
 """OffsetCommit v1 to v10, OffsetFetch v1 to v10, OffsetDelete v0: committed offsets.
 
-A committed offset is the next one to read. It moves back when a client seeks back. A negative one
-is meaningful only to clients: kafkajs commits -1 for the end and -2 for the beginning. An offset
-in an open transaction is not stable yet.
+A committed offset is the next one to read. It decreases when a client seeks backwards. A negative
+offset is meaningful only to clients: kafkajs commits -1 for the end and -2 for the beginning. An
+offset in an open transaction is not stable yet.
 
 OffsetCommit
     v1   the commit timestamp is ignored; v0 stored offsets in ZooKeeper
@@ -89,9 +89,10 @@ async def offset_commit(broker: Broker, context: Context, request: Entity) -> di
 async def offset_commits(
     broker: Broker, context: Context, requests: Sequence[Entity]
 ) -> list[dict[str, Any]]:
-    """Handle a burst of commits, with the same effect as one after the other.
+    """Handle a burst of OffsetCommit requests, with the same effect as handling them sequentially.
 
-    A commit is skipped if a later one differs only in its offsets, and gets that one's response.
+    A commit is skipped if a later commit differs only in its offsets. Both then get the same
+    response.
     """
     shapes = [_shape_of(request) for request in requests]
     latest: dict[Hashable, Entity] = {}
@@ -117,7 +118,7 @@ def _member_of(request: Entity) -> Hashable:
 
 
 def _shape_of(request: Entity) -> Hashable:
-    """Return everything about a commit that its response depends on."""
+    """Return a key made of all the request fields that affect the response."""
     shape = [_member_of(request)]
     for topic in request.topics:
         shape.append(getattr(topic, "name", None) or getattr(topic, "topic_id", None))
@@ -129,7 +130,7 @@ def _shape_of(request: Entity) -> Hashable:
 async def _commit_for_member(
     broker: Broker, context: Context, requests: Sequence[Entity], pace: Pace
 ) -> list[dict[str, Any]]:
-    """Handle commits that name the same group, member and generation."""
+    """Handle commit requests that all have the same group, member and generation."""
     first = requests[0]
     refusal = None if context.allows(READ_GROUP, first.group_id) else READ_GROUP.refusal
     commits = []
@@ -150,7 +151,7 @@ async def _commit_for_member(
 
 
 class OffsetsToCommit(NamedTuple):
-    """The offsets in a request."""
+    """The offsets of a commit request, split into valid and rejected partitions."""
 
     refused: Codes
     """The error code of each rejected partition."""
@@ -163,7 +164,7 @@ class OffsetsToCommit(NamedTuple):
 async def offsets_to_commit(
     broker: Broker, context: Context, request: Entity, refusal: ErrorCode | None
 ) -> OffsetsToCommit:
-    """Read and check the partitions of a request that commits offsets.
+    """Parse and validate the partitions of an offset commit request.
 
     `refusal` is the error of the whole request, if there is one.
     """
@@ -203,7 +204,7 @@ def _check_commit(broker: Broker, name: TopicPartition, partition: Entity) -> Er
 async def _commit_in_order(
     broker: Broker, request: Entity, commits: Sequence[OffsetsToCommit]
 ) -> list[ErrorCode]:
-    """Commit for the member that `request` names, in one operation if possible."""
+    """Apply one member's commits in order, merging them into one operation if possible."""
     if len(commits) > 1:
         merged = OffsetsToCommit({}, {}, {})
         for commit in commits:
@@ -281,7 +282,7 @@ async def offset_fetch(broker: Broker, context: Context, request: Entity) -> dic
 
 
 async def _check_member(broker: Broker, group: Entity) -> ErrorCode:
-    """Check the member and epoch of a request, if it has them."""
+    """Validate the request's member id and epoch, if it includes them."""
     member_id: str | None = field(group, "member_id", None)
     if member_id is None:
         return ErrorCode.none
@@ -301,7 +302,7 @@ def _not_fetched(context: Context, request: Entity, code: ErrorCode) -> dict[str
 
 
 def _failed(context: Context, group: Entity, code: ErrorCode) -> dict[str, Any]:
-    """Return a group's error. v1 has no group-level field, so it is set on each partition."""
+    """Build a group's error response. v1 has no group-level error, so each partition gets it."""
     topics = group.topics if context.api_version < 2 else ()
     return {
         "group_id": group.group_id,

@@ -1,4 +1,4 @@
-"""Tracks the pending append of a Produce request or a produce round, without a task."""
+"""Tracks the pending append of a Produce request or produce round, without an asyncio task."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -20,7 +20,7 @@ TAKEN_OVER = (
 """The error message for batches that a client may also have sent to another broker."""
 
 Outcome = Offset | TidingsError
-"""The offset of a batch's first record, or why the batch was not appended."""
+"""The offset of a batch's first record, or the error that prevented the append."""
 
 
 class PendingAppend(Generic[T]):

@@ -1,8 +1,8 @@
 """Decodes a typical Produce request into appends, and encodes its response.
 
-A request is *usual* if it expects a response and all its batches are valid and stored unchanged.
-`tidings.kafka.handlers.produce` handles all others. `_produce.c` does the work if a compiler was
-available at install time. Otherwise the equivalent Python code in this module is used.
+A request is *usual* (typical) if it expects a response and all its batches are valid and stored
+unchanged. `tidings.kafka.handlers.produce` handles all others. `_produce.c` does the work if a
+compiler was available at install time. Otherwise the equivalent Python code in this module is used.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -40,17 +40,23 @@ _WANTS_RESPONSE: Final = (-1, 1)
 
 
 class TopicPlan(NamedTuple):
-    """A topic's append rules for one client. `_produce.c` reads the fields by position."""
+    """The rules for one client's appends to a topic. `_produce.c` reads the fields by position."""
 
     name: str
     topic_id: bytes
     partition_count: int
     plain_bytes_max: int
-    """The largest uncompressed batch that is stored unchanged; 0 if the topic compresses them."""
+    """The maximum size of an uncompressed batch that is stored unchanged.
+
+    It is 0 if the topic compresses such batches.
+    """
     limits: Limits
     accept: Callable[[TopicPartition, bytes, str | None, int], Append | None]
-    """Takes a partition, a batch, the transactional id and the API version. Returns None unless the
-    batch is stored unchanged. Compiled code checks plain batches without it."""
+    """Validates a batch, and returns None unless the batch can be stored unchanged.
+
+    The arguments are the partition, the batch, the transactional id and the API version. The C
+    extension validates plain batches without calling this function.
+    """
 
 
 Plans = Mapping[str | bytes, TopicPlan | None]
@@ -58,7 +64,7 @@ Plans = Mapping[str | bytes, TopicPlan | None]
 
 
 class UsualProduce(msgspec.Struct, frozen=True, gc=False):
-    """A request whose batches are all accepted."""
+    """A decoded Produce request in which every batch passed validation."""
 
     version: int
     correlation_id: int
@@ -118,7 +124,9 @@ def respond_in_python(
     partitions: Mapping[TopicPartition, Partition],
     /,
 ) -> bytes | None:
-    """Return the whole response, size included; None unless every batch has an offset.
+    """Encode the complete response, including its size prefix.
+
+    Returns None unless every batch was assigned an offset.
 
     The outcomes of the request's batches begin at `start`. `partitions` is from the folded state.
     """
@@ -139,7 +147,7 @@ def respond_in_python(
 
 
 def response_with(request: UsualProduce, results: Sequence[ProducedPartition]) -> bytes:
-    """Return the whole response, size included, with a result for each batch."""
+    """Encode the complete response, including its size prefix, from the per-batch results."""
     by_topic = groupby(
         zip(request.appends, results, strict=True),
         lambda pair: (pair[0].partition.topic, pair[0].topic_id),

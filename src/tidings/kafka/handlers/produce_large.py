@@ -98,7 +98,7 @@ def _accept_all(
 
 
 def _by_topic(results: Sequence[tuple[NamedTopic, ProducedPartition]]) -> Iterator[dict[str, Any]]:
-    """Yield the results of each topic, as in the request."""
+    """Yield the results grouped by topic, in request order."""
     for topic, group in groupby(results, lambda result: result[0]):
         yield {
             "name": topic.name,

@@ -80,7 +80,7 @@ def _unknown(name: str, partition: int) -> Refused:
 async def alter_partition_reassignments(
     broker: Broker, context: Context, request: Entity
 ) -> Values:
-    """Store new replica assignments, which decide where clients are directed."""
+    """Store new replica assignments, which determine the brokers that clients connect to."""
     try:
         check_right(context, ALTER_CLUSTER)
         await broker.log.barrier()

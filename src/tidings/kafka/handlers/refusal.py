@@ -1,4 +1,4 @@
-"""Per-item errors of requests with several items."""
+"""Per-item errors for batch requests."""
 
 from collections.abc import Hashable, Iterable
 from typing import TypeVar
@@ -17,7 +17,7 @@ _T = TypeVar("_T", bound=Hashable)
 
 
 class Refused(Exception):
-    """An item is rejected with this error code. The message says what to change."""
+    """One item of a request was rejected. Carries an error code and a suggested fix."""
 
     def __init__(self, code: ErrorCode, text: str) -> None:
         super().__init__(text)

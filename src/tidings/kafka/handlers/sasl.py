@@ -1,4 +1,4 @@
-"""SaslHandshake, v0 to v1, and SaslAuthenticate, v0 to v2, outside of authentication.
+"""SaslHandshake v0 to v1 and SaslAuthenticate v0 to v2, when no authentication is expected.
 
 `tidings.kafka.server.authentication` intercepts authentication and re-authentication. These
 handlers reject SASL requests on a listener without SASL, or in a session that never expires. The

@@ -95,7 +95,7 @@ async def share_acknowledge(broker: Broker, context: Context, request: Entity) -
 
 
 def _renews_and_fetches(request: Entity) -> bool:
-    """Whether a renewal request also fetches records, which is invalid."""
+    """Whether a request both renews locks and fetches records, which is invalid."""
     return field(request, "is_renew_ack", default=False) and bool(
         request.max_records or request.max_bytes or request.min_bytes or request.max_wait
     )
@@ -138,7 +138,7 @@ def _may_read(broker: Broker, context: Context, name: TopicIdPartition) -> bool:
 
 
 def _in_turn(broker: Broker, names: Sequence[TopicIdPartition]) -> Sequence[TopicIdPartition]:
-    """Rotate the partitions for each request, so that none starves."""
+    """Rotate the partition order on each request, so that no partition is starved."""
     first = broker.next_fetch_turn() % len(names) if names else 0
     return [*names[first:], *names[:first]]
 
@@ -211,7 +211,7 @@ async def _answer(
     outcomes: Mapping[TopicIdPartition, ErrorCode] | None = None,
     handed: Mapping[TopicIdPartition, FetchedShare] | None = None,
 ) -> dict[str, Any]:
-    """Build the response to either API. The encoder omits fields that the API lacks."""
+    """Build a ShareFetch or ShareAcknowledge response. The encoder omits inapplicable fields."""
     acknowledgements, shares = outcomes or {}, handed or {}
     topics: dict[bytes, list[dict[str, Any]]] = {}
     leaders: dict[int, None] = {}
@@ -264,7 +264,7 @@ async def _answer(
 
 
 def _merged(ranges: Sequence[Acquired], batch_size: int) -> list[Acquired]:
-    """Join adjacent ranges with the same delivery count until they have `batch_size` records."""
+    """Merge adjacent ranges that have the same delivery count, until they reach `batch_size`."""
     merged: list[Acquired] = []
     for acquired in ranges:
         previous = merged[-1] if merged else None

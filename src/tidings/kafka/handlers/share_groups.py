@@ -1,4 +1,4 @@
-"""The members and offsets of share groups (KIP-932).
+"""The APIs for share group membership and offsets (KIP-932).
 
 ShareGroupHeartbeat v1 and ShareGroupDescribe v1 are like those of consumer groups, with fewer
 fields. DescribeShareGroupOffsets v0 to v1 (v1: lag), AlterShareGroupOffsets v0 and
@@ -44,7 +44,7 @@ _NO_OFFSET = -1
 async def share_group_heartbeat(
     broker: Broker, context: Context, request: Entity
 ) -> dict[str, Any]:
-    """Add a share consumer, return its assignment, or remove it."""
+    """Handle a ShareGroupHeartbeat: join the group, get the current assignment, or leave."""
     try:
         _check_heartbeat(context, request)
     except Refused as refusal:
@@ -194,7 +194,7 @@ _AVAILABLE = 0
 
 
 def _stored(broker: Broker, group_id: str, name: TopicPartition) -> SharePartitionDocument | None:
-    """Return a group's stored state of a partition, if there is any."""
+    """Return a group's stored state for a partition, or None."""
     topic = broker.log.state.topics.get(name.topic)
     if topic is None:
         return None
@@ -269,7 +269,7 @@ async def _begin_group(broker: Broker, group_id: str) -> None:
 async def _altered(
     broker: Broker, context: Context, request: Entity
 ) -> tuple[dict[tuple[str, int], ErrorCode], dict[str, bytes | None]]:
-    """Return the error of each partition, and the documents to store for the others."""
+    """Return an error code for each partition, and the documents to store for the valid ones."""
     codes: dict[tuple[str, int], ErrorCode] = {}
     documents: dict[str, bytes | None] = {}
     state = broker.log.state

@@ -64,7 +64,7 @@ Values = dict[str, Any]
 
 
 async def streams_group_heartbeat(broker: Broker, context: Context, request: Entity) -> Values:
-    """Add a member, return its tasks, or remove it."""
+    """Handle a StreamsGroupHeartbeat: join the group, get the assigned tasks, or leave."""
     try:
         check_right(context, READ_GROUP, request.group_id)
         _check_fields(request)
@@ -175,7 +175,7 @@ def _owned(request: Entity) -> tuple[Task, ...] | None:
 
 
 def _task_ids(tasks: Iterable[Task]) -> Values:
-    """Return the task fields, which both responses share."""
+    """Return the task id fields that the heartbeat and describe responses have in common."""
     plan = planned(tasks)
     by_role = {
         role: [

@@ -103,7 +103,7 @@ def _internal(topics: Iterable[Entity]) -> list[InternalTopic]:
 
 
 def read_pairs(pairs: Iterable[Entity]) -> dict[str, str]:
-    """Return key-value pairs of a request, such as the configs of a topic."""
+    """Convert a request's key-value pairs, such as topic configs, to a dict."""
     return {pair.key: pair.value for pair in pairs}
 
 
@@ -118,7 +118,7 @@ def _at(items: Sequence[Any], indexes: Iterable[int]) -> Iterator[Any]:
 
 
 def topology_response(topology: Topology, fitting: Fitting) -> Values:
-    """Return a topology with its resolved partition counts, for a response."""
+    """Convert a topology and its resolved partition counts to response fields."""
 
     def internal(topics: Iterable[InternalTopic]) -> list[Values]:
         return [
@@ -147,5 +147,5 @@ def topology_response(topology: Topology, fitting: Fitting) -> Values:
 
 
 def write_pairs(pairs: Mapping[str, str]) -> list[Values]:
-    """Return key-value pairs for a response."""
+    """Convert a mapping to the key-value pairs of a response."""
     return [{"key": name, "value": value} for name, value in sorted(pairs.items())]

@@ -151,7 +151,7 @@ def _named_twice(identity: Values) -> Values:
 
 
 class _Plans:
-    """The planned topics of one request."""
+    """The topics that one request is about to create."""
 
     def __init__(self, existing: Iterable[str]) -> None:
         self.by_name: dict[str, _NewTopic] = {}
@@ -165,7 +165,7 @@ class _Plans:
 
 
 def _plan_topic(broker: Broker, context: Context, topic: Entity, planned: _Plans) -> _NewTopic:
-    """Check a new topic, in the same order as Kafka.
+    """Validate a new topic, running the checks in the same order as Kafka.
 
     Raises:
         Refused: The topic cannot be created.
@@ -227,7 +227,7 @@ def _partition_count(broker: Broker, topic: Entity) -> int:
 
 
 def _replication_factor(broker: Broker, topic: Entity) -> int:
-    """Return the replication factor. The error messages are Kafka's."""
+    """Validate and return a new topic's replication factor. The error messages match Kafka's."""
     factor: int = topic.replication_factor
     if factor == _DEFAULT:
         factor = broker.configs.replication_factor
@@ -247,7 +247,7 @@ def _replication_factor(broker: Broker, topic: Entity) -> int:
 
 
 def _assigned(broker: Broker, topic: Entity) -> tuple[int, int]:
-    """Return partition count and replication factor of a manual assignment."""
+    """Return the partition count and replication factor of a manual assignment."""
     if topic.num_partitions != _DEFAULT or topic.replication_factor != _DEFAULT:
         raise Refused(
             ErrorCode.invalid_request,
@@ -278,7 +278,7 @@ def _check_assignment(broker: Broker, broker_ids: Sequence[int], factor: int) ->
 async def _create(
     broker: Broker, context: Context, plan: _NewTopic, *, validate_only: bool
 ) -> Refusal | None:
-    """Create or only validate a topic, and return the error, if any."""
+    """Create a topic, or only validate it if `validate_only` is set. Return the error, if any."""
     if validate_only:
         return None
     name = plan.name

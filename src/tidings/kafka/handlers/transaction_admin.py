@@ -32,7 +32,7 @@ from tidings.topics.transactions.transaction_coordinator import STATE_NAMES
 from tidings.types import TopicPartition
 
 _OTHER_STATES = ("PrepareCommit", "PrepareAbort", "Dead", "PrepareEpochFence")
-"""Kafka's states that never occur here."""
+"""Kafka transaction states that never occur in Tidings."""
 
 _NONE = -1
 
@@ -89,7 +89,7 @@ def _matcher(pattern: str | None) -> Callable[[str], bool]:
 async def describe_transactions(
     broker: Broker, context: Context, request: Entity
 ) -> dict[str, Any]:
-    """Describe the producers and transactions of transactional ids."""
+    """Describe the producer and current transaction of each requested transactional id."""
     try:
         await broker.log.barrier()
     except TidingsError as error:

@@ -55,13 +55,13 @@ from tidings.protocol.wire.schema import Entity
 from tidings.types import TopicPartition
 
 ADDED_TOGETHER_MAX = 1000
-"""The number of partitions that one operation adds to a transaction."""
+"""The maximum number of partitions added to a transaction per journal operation."""
 
 _FIRST_EPOCH = 0
 _MILLISECONDS = 1000
 
 _FENCED_FROM = {"init_producer_id": 4, "add": 2, "end_txn": 2}
-"""The first version of each request whose clients know PRODUCER_FENCED."""
+"""The first version of each API that supports the PRODUCER_FENCED error."""
 
 
 def _code(error: TidingsError, version: int, fenced_from: int) -> ErrorCode:
@@ -139,7 +139,7 @@ def _not_registered(code: ErrorCode) -> dict[str, Any]:
 async def add_partitions_to_txn(
     broker: Broker, context: Context, request: Entity
 ) -> dict[str, Any]:
-    """Add partitions to a transaction: all, or none if one is refused."""
+    """Add partitions to a transaction atomically: if any partition is rejected, none is added."""
     refusal = _refuse_id(context, request.v3_and_below_transactional_id)
     names: list[TopicPartition] = []
     errors: dict[TopicPartition, ErrorCode] = {}
@@ -190,7 +190,7 @@ async def add_partitions_to_txn(
 
 
 async def add_offsets_to_txn(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
-    """Add a group to a transaction, which may then commit its offsets."""
+    """Add a consumer group to a transaction, allowing transactional offset commits."""
     refusal = _refuse_offsets(context, request)
     if refusal is not None:
         return {"error_code": refusal}
@@ -232,7 +232,7 @@ async def _add(
 _JOINS_FROM = 5
 
 _ABORTABLE_FROM = 4
-"""The first version of TxnOffsetCommit whose clients know TRANSACTION_ABORTABLE (KIP-890)."""
+"""The first TxnOffsetCommit version that supports the TRANSACTION_ABORTABLE error (KIP-890)."""
 
 
 async def txn_offset_commit(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
@@ -305,7 +305,7 @@ async def end_txn(broker: Broker, context: Context, request: Entity) -> dict[str
 
 
 async def write_txn_markers(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
-    """Abort the open transactions of producers, with all their partitions."""
+    """Abort the given producers' open transactions, on all of their partitions."""
     is_allowed = context.shows(ALTER_CLUSTER) or context.allows(CLUSTER_ACTION)
     await broker.log.barrier()
     return {
@@ -324,7 +324,10 @@ async def write_txn_markers(broker: Broker, context: Context, request: Entity) -
 async def _mark(
     broker: Broker, marker: Entity, refusal: ErrorCode | None
 ) -> Iterator[dict[str, Any]]:
-    """Abort the transaction, unless all of these partitions are unknown."""
+    """Abort a marker's transaction, and return the per-topic results.
+
+    Nothing is aborted if none of the marker's partitions exists.
+    """
     existing = {
         name
         async for topic in Pace().over(marker.topics)

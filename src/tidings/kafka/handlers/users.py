@@ -142,7 +142,7 @@ def _check_name(name: str) -> None:
 
 
 def _credential(scram: "Scram", upsertion: Entity) -> "Credential":
-    """Return the stored form of a salted password, which may have any length, as in Kafka."""
+    """Derive the stored credential from a salted password. As in Kafka, any length is accepted."""
     # Imported lazily: see above.
     from tidings.protocol.login.scram import (  # noqa: PLC0415
         ITERATIONS_MAX,

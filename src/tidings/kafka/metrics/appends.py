@@ -1,4 +1,4 @@
-"""Counts what this broker publishes, as the journal is folded.
+"""Counts the data that this broker appends, by observing entries as the journal is folded.
 
 In a cluster every broker folds all entries, but counts only its own, so the counters of all brokers
 add up.
@@ -21,10 +21,10 @@ _RECORD_COUNT, _PAYLOAD = attrgetter("record_count"), attrgetter("payload")
 
 
 class AppendMetrics:
-    """An observer of the journal."""
+    """A journal observer that counts appended batches, records and bytes."""
 
     def __init__(self, node_id: str) -> None:
-        """Count the entries of the node with this name."""
+        """Count only the entries that the node `node_id` published."""
         self._node_id = node_id
         self._batches = Histogram(_BATCHES)
         self._records = 0

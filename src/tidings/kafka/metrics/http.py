@@ -21,7 +21,7 @@ class Page(NamedTuple):
 
 
 Pages = Mapping[str, Callable[[], Awaitable[Page]]]
-"""The function that renders each path."""
+"""Maps each URL path to the function that renders its page."""
 
 
 def pages_application(pages: Pages) -> "ASGIApp":

@@ -19,7 +19,7 @@ DURATIONS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 
 
 
 HOLDS_S = (0.0001, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 1, 5)
-"""The upper bounds of the buckets for event loop blocking times."""
+"""The upper bounds of the histogram buckets for event loop blocking time."""
 
 
 class _Counts:
@@ -40,7 +40,7 @@ class _Counts:
 
 
 class _CountedWork:
-    """Wraps a request that runs without a task, and counts it when it completes."""
+    """Wraps a request that is handled inline, and counts the request when it completes."""
 
     __slots__ = ("_asked", "_begun", "_begun_s", "_now_s", "results")
 
@@ -85,7 +85,7 @@ class RequestMetrics:
 
     @property
     def request_handler(self) -> RequestHandler:
-        """The request handler, with counters."""
+        """The request handler, wrapped so that it updates the counters."""
         return RequestHandler(self._answer, self._begin, self._inner.allows_rounds)
 
     async def _answer(
@@ -113,7 +113,7 @@ class RequestMetrics:
         return _CountedWork(begun, partial(self._asked, pending), begun_s, self._now_s)
 
     def _asked(self, pending: Pending) -> "_Counts":
-        """Count a request; return the counters for its outcome."""
+        """Count an incoming request's bytes, and return the counters of its API."""
         counts = self._counts_of(pending.api.module)
         counts.request_bytes += pending.size_bytes
         return counts

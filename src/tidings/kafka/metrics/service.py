@@ -31,7 +31,7 @@ READY_TIMEOUT_S = 2.0
 
 
 class Metrics:
-    """A broker's request and store metrics. They are created before the broker itself."""
+    """A broker's request and store metrics. This object is created before the broker."""
 
     def __init__(self) -> None:
         self.requests = RequestMetrics(time.perf_counter)

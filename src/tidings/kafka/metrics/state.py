@@ -15,7 +15,7 @@ from tidings.types import Offset, TopicPartition
 from tidings.web.prometheus import Family, Sample
 
 SERIES_MAX = 10_000
-"""The maximum number of series in each per-partition or per-group-partition metric."""
+"""The maximum number of time series in a metric that is labeled by partition (and group)."""
 
 
 def families(broker: Broker, connections: Connections) -> Iterator[Family]:

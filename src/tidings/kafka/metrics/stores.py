@@ -40,10 +40,10 @@ class StoreMetrics:
         # None until this process writes a checkpoint.
         self._checkpoint_ms: int | None = None
         self.put_failure: str | None = None
-        """Why the last put of a blob failed; None if it succeeded."""
+        """The error message of the last blob write, or None if it succeeded."""
 
     def around(self, storage: Storage) -> Storage:
-        """Return the storage with instrumented stores."""
+        """Wrap a storage so that calls to its stores are counted."""
         return Stores(
             CountedOrderStore(storage.order, self),
             CountedBlobStore(storage.blobs, self),

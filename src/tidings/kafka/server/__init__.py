@@ -1,4 +1,4 @@
-"""Connections: from a socket to a request, and from a response back to the socket.
+"""The network layer: reads requests from client sockets and writes back the responses.
 
 `server` accepts a client. `connection` reads its requests, runs several concurrently where ordering
 allows, and sends the responses in the order of the requests. `request_handler` decodes a request,

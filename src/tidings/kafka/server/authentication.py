@@ -29,10 +29,10 @@ from tidings.protocol.wire.codec import API_VERSIONS_KEY, Buffers, decode
 from tidings.protocol.wire.error_responses import refusing
 
 LOGIN_BYTES_MAX = 64 * 1024
-"""The buffer limit for an unauthenticated client: four times the size of the largest tokens."""
+"""The buffer limit for an unauthenticated client: four times the size of the largest SASL token."""
 
 HANDSHAKES_MAX = 3
-"""The maximum number of attempts to choose a mechanism."""
+"""The maximum number of SaslHandshake attempts per client."""
 
 Answer = Callable[[Pending], Awaitable[Buffers]]
 """Handles an ApiVersions request."""
@@ -112,15 +112,15 @@ class Renewals:
     """
 
     def __init__(self, login: Login, inner: RequestHandler) -> None:
-        """All other requests are passed to `inner`."""
+        """Requests other than SASL requests are passed to `inner`."""
         self._login = login
         self._inner = inner
         self.stop: Callable[[], None]
-        """Stops reading the client's requests, and closes once its responses are sent."""
+        """Stops reading requests, and closes the connection once the pending responses are sent."""
 
     @property
     def request_handler(self) -> RequestHandler:
-        """The functions that handle the requests."""
+        """The request handler, wrapped so that it enforces re-authentication."""
         return RequestHandler(self._answer, self._begin, self._allows_rounds)
 
     def _allows_rounds(self, broker: Broker, peer: Peer) -> bool:

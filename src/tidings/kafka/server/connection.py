@@ -1,4 +1,4 @@
-"""One client's connection: requests in, responses out, in the order of the requests.
+"""A client connection, which reads requests and sends the responses in request order.
 
 Requests start in arrival order. Requests of a pipelined API run concurrently, so that one journal
 entry can hold many Produce requests from a client. If such a request is validated in several steps,
@@ -55,7 +55,7 @@ DISCONNECTED_TIMEOUT_S = 60.0
 """How long requests may run after their client has disconnected, before they are cancelled."""
 
 UNKNOWN_HOST = "unknown"
-"""The address of a client that left before the broker could read its address."""
+"""The placeholder address for a client that disconnected before its address could be read."""
 
 _PRODUCE = API_OF_KEY[PRODUCE_KEY]
 _PRODUCE_PREFIX = PRODUCE_KEY.to_bytes(2)
@@ -63,7 +63,7 @@ _API_KEY = slice(SIZE_BYTES, SIZE_BYTES + 2)
 
 
 class State(IntEnum):
-    """The state of a connection. From CLOSING onward, it only moves to later states."""
+    """The state of a connection. From CLOSING onward, the state can only advance."""
 
     OPEN = 0
     """The connection reads requests and sends responses."""
@@ -74,11 +74,11 @@ class State(IntEnum):
     CUT = 3
     """Nothing more is sent, but requests that change state still run to completion."""
     LOST = 4
-    """Like CUT, after the transport has closed."""
+    """The transport has closed. Otherwise the same as CUT."""
 
 
 class PendingResponse(msgspec.Struct):
-    """A slot in the queue of responses."""
+    """A placeholder for one response in the connection's response queue."""
 
     api: Api
     size_bytes: int
@@ -86,7 +86,7 @@ class PendingResponse(msgspec.Struct):
     work: asyncio.Task[None] | Begun | None = None
     """The task or pending operation for the request; None if it is in a produce round."""
     held_s: float = 0.0
-    """How long starting the request blocked the event loop, if it has no task."""
+    """How long the request blocked the event loop when it started, if it is handled inline."""
     buffers: Buffers | None = None
     """None until the response is known."""
 
@@ -104,10 +104,10 @@ class Connection(asyncio.Protocol):
         *,
         principal: str = ANONYMOUS,
     ) -> None:
-        """Handle requests in `tasks`, and register with `connections`.
+        """Run request tasks in the task group `tasks`, and register with `connections`.
 
-        `listener` accepted the client, and defaults to the broker's first listener. The client has
-        authenticated as `principal`.
+        `listener` is the listener that accepted the client, and defaults to the broker's first
+        listener. The client has authenticated as `principal`.
         """
         self._broker = broker
         self._request_handler = request_handler
@@ -361,7 +361,7 @@ class Connection(asyncio.Protocol):
     # Requests ----------------------------------------------------------------------------------
 
     def _join_round(self, frame: bytes | memoryview) -> bool:
-        """Begin a Produce request as part of a round; return False if it cannot join one now."""
+        """Add a Produce request to the current round. Return False if it cannot join now."""
         broker, peer = self._broker, self._peer
         slot = PendingResponse(_PRODUCE, SIZE_BYTES + len(frame))
         try:
@@ -394,7 +394,7 @@ class Connection(asyncio.Protocol):
         )
 
     def _begin(self, slot: PendingResponse, pending: Pending) -> None:
-        """Begin a request, without a task if it needs none."""
+        """Start handling a request: inline if possible, otherwise in an asyncio task."""
         now_s = self._broker.holds.now_s
         begun_s = now_s()
         try:
@@ -456,7 +456,7 @@ class Connection(asyncio.Protocol):
             self._send_what_is_ready()
 
     def _end_turn(self, slot: PendingResponse) -> None:
-        """Let the next request start if this one still holds the turn."""
+        """End this request's turn, if it has not ended yet, so that the next request can start."""
         if self._slots and self._slots[-1] is slot:
             self._turn.give_up()
 
@@ -485,7 +485,7 @@ class Connection(asyncio.Protocol):
         self._disconnect()
 
     def _disconnect(self) -> None:
-        """End the connection at once, and drop the requests that have not begun."""
+        """Close the connection immediately, and drop the requests that have not started."""
         self._waiting.clear()
         self.abort()
         self._send_what_is_ready()
@@ -503,7 +503,7 @@ class Connection(asyncio.Protocol):
             self.resume()
 
     def _mute(self, duration_s: float) -> None:
-        """Mute the connection: start no request for a while, and read at most once more."""
+        """Mute the connection for `duration_s`: start no requests, and do at most one more read."""
         until_s = self._loop.time() + duration_s
         if not duration_s or self._state >= State.CLOSING:
             return

@@ -18,10 +18,10 @@ from tidings.kafka.settings import BrokerSettings
 logger = logging.getLogger(__name__)
 
 FAVORED_TIMEOUT_S = 5.0
-"""How long the other connections wait for the rest of the favored request."""
+"""How long the favored connection may take to finish sending its request while others wait."""
 
 UNSERVED_MAX = 1000
-"""The maximum number of unsupported requests that are remembered, to log each once."""
+"""The maximum number of unsupported requests remembered so that each is logged only once."""
 
 SWEEP_INTERVAL_S = 5.0
 """The interval between checks for idle or stalled connections."""
@@ -36,16 +36,16 @@ class Held(Protocol):
 
     @property
     def port(self) -> int:
-        """The port at which the client reached the broker."""
+        """The broker port that the client connected to."""
 
     def has_partial_request(self) -> bool:
         """Whether a request has been partially received."""
 
     def resume(self) -> None:
-        """Retry starting requests and reading, because memory may be available now."""
+        """Resume reading and dispatching requests, since memory may now be available."""
 
     def check_timeouts(self, now_s: float) -> None:
-        """Enforce the idle and stall timeouts, and the timeout of a departed client's requests."""
+        """Enforce the idle and stall timeouts, and the request timeout after a disconnect."""
 
     def active_requests(self) -> list[str]:
         """Return the APIs of the requests in progress."""
@@ -81,7 +81,7 @@ class Guests(Protocol):
 
 
 class Connections:
-    """Counts connections and bytes.
+    """Tracks the open connections and their memory usage.
 
     A connection counts until its last request is done, which may be after its client has left.
     """
@@ -93,14 +93,16 @@ class Connections:
         # Pairs of a client host and an unsupported request that it sent.
         self._unserved: set[tuple[str, str]] = set()
         self.guests: Guests | None = None
-        """The guests of listeners with TLS or a login, if there are such listeners."""
+        """Statistics on unauthenticated clients; None if no listener uses TLS or SASL."""
         self.produce_rounds = ProduceRounds()
         """Batches Produce requests across all connections."""
         self.arrivals = 0
-        """The number of clients that have connected since the start."""
+        """The number of clients that have connected since startup."""
         self.is_ending = False
-        """Whether the broker has stopped admitting clients, although the kernel may still have
-        accepted some."""
+        """Whether the broker has stopped admitting clients.
+
+        The kernel may still have accepted some connections.
+        """
         self._open: dict[Held, None] = {}
         # Connections without a client that still have requests in progress.
         self._departed: dict[Held, None] = {}
@@ -125,7 +127,7 @@ class Connections:
         return True
 
     def is_new(self, host: str, unserved: str) -> bool:
-        """Whether this is the first time that a client sends this unsupported request."""
+        """Record an unsupported request, and return whether it is new for this host."""
         if (host, unserved) in self._unserved:
             return False
         if len(self._unserved) >= UNSERVED_MAX:
@@ -140,7 +142,7 @@ class Connections:
             connection.resume()
 
     def leave(self, connection: Held, held_bytes: int) -> None:
-        """Record a disconnect, and release the bytes that the remaining requests do not need.
+        """Record a disconnect, and release the memory that unfinished requests do not need.
 
         The client's requests may still be running. Call `remove` when they are done.
         """
@@ -160,11 +162,11 @@ class Connections:
             self._nobody.set()
 
     def hold(self, size: int) -> None:
-        """Add bytes to the usage."""
+        """Add `size` bytes to the memory usage."""
         self._held_bytes += size
 
     def release(self, size: int) -> None:
-        """Undo a `hold`."""
+        """Subtract `size` bytes from the memory usage, undoing a `hold`."""
         self._held_bytes -= size
         assert self._held_bytes >= 0, "only bytes that were held are released"
         if self._stalled:
@@ -195,7 +197,7 @@ class Connections:
 
     @property
     def is_full(self) -> bool:
-        """Whether usage exceeds the limit."""
+        """Whether memory usage exceeds the limit."""
         return self._held_bytes > self._settings.memory_bytes_max
 
     @property
@@ -213,13 +215,13 @@ class Connections:
                 connection.check_timeouts(loop.time())
 
     def end(self, principal: str) -> int:
-        """End the connections of a deleted user; return their number."""
+        """Close a deleted user's connections, and return how many were closed."""
         return self._end(
             [connection for connection in self._open if connection.logged_in_as == principal]
         )
 
     def end_at(self, port: int) -> int:
-        """End the connections to one port; return their number."""
+        """Close all connections to a port, and return how many were closed."""
         return self._end([connection for connection in self._open if connection.port == port])
 
     @staticmethod
@@ -265,7 +267,7 @@ class Connections:
         self._wake()
 
     def _wake(self) -> None:
-        """Resume stalled connections: all if memory is available, or else until one is favored."""
+        """Resume stalled connections. If memory is full, stop once one of them is favored."""
         for connection in list(self._stalled):
             if self.is_full and self._favored is not None:
                 break

@@ -57,7 +57,7 @@ class EncryptedOutput(asyncio.Transport):
         return self._waiting_bytes + self._transport.get_write_buffer_size()
 
     def close(self) -> None:
-        """Close the connection when everything is sent."""
+        """Close the connection once all buffered data has been sent."""
         self._is_closing = True
         if not self._waiting:
             self._transport.close()

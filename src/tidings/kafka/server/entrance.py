@@ -54,7 +54,10 @@ _REASONS = {
 """Explanations of OpenSSL's reason codes."""
 
 Admit = Callable[[Guest, ListenerSettings, str, Login | None], None]
-"""Admits a guest, given its listener, its principal and, if the session expires, its login."""
+"""A callback that admits an authenticated guest.
+
+It receives the guest, its listener, its principal, and its login if the session expires.
+"""
 
 
 class Entrance:
@@ -69,7 +72,7 @@ class Entrance:
         *,
         end_user: Callable[[str], int],
     ) -> None:
-        """Handle guests in `tasks`. `end_user` closes the connections of a principal.
+        """Run guest tasks in the task group `tasks`. `end_user` closes a principal's connections.
 
         Raises:
             InvalidRequest: A required certificate is missing or unusable.
@@ -145,7 +148,7 @@ class Entrance:
         self._doors.append(acceptor)
 
     def _warn(self, tls: ListenerTls) -> None:
-        """Warn again if clients will refuse a new certificate."""
+        """Repeat the security warnings for the listeners whose certificate was reloaded."""
         for listening in self._open:
             if self._tls_by_listener.get(listening.settings.name) is tls:
                 warn_of_weakness(self._broker.settings, listening)
@@ -205,7 +208,7 @@ class Entrance:
     async def _admit_guest(
         self, client: socket.socket, peer: Peer, listener: ListenerSettings
     ) -> None:
-        """Admit a guest when it has authenticated, or disconnect it."""
+        """Authenticate a guest, and admit it on success or disconnect it on failure."""
         has_login = listener.protocol.has_login
         guest = Guest(LOGIN_BYTES_MAX if has_login else None)
         try:

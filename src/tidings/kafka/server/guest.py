@@ -18,7 +18,7 @@ class Guest(asyncio.Protocol):
     def __init__(self, unread_bytes_max: int | None) -> None:
         """Abort the connection if more than `unread_bytes_max` are buffered.
 
-        Use None if a `Connection` takes over as soon as the client sends anything.
+        Pass None for no limit if a `Connection` takes over as soon as the client sends anything.
         """
         self._bytes_max = unread_bytes_max
         self._received = bytearray()
@@ -59,7 +59,7 @@ class Guest(asyncio.Protocol):
             self.transport.abort()
 
     async def read_frame(self) -> bytes:
-        """Return the next request or token.
+        """Read the next length-prefixed frame: a request or a raw SASL token.
 
         Raises:
             InvalidRequest: The frame exceeds the limit for unauthenticated clients.
@@ -80,7 +80,7 @@ class Guest(asyncio.Protocol):
             await self._news.wait()
 
     def write_frame(self, data: bytes) -> None:
-        """Send a token without a header, unless the client has disconnected."""
+        """Send a raw SASL token without a response header, unless the client has disconnected."""
         self.write(len(data).to_bytes(SIZE_BYTES, "big") + data)
 
     def write(self, data: bytes) -> None:

@@ -58,7 +58,7 @@ def listen(host: str, port: int) -> socket.socket:
 
 
 def plain_address(address: Sequence[Any]) -> Address:
-    """Return host and port from the address of a socket or its peer.
+    """Return the host and port of a socket address.
 
     IPv4 addresses on an IPv6 socket become plain IPv4, which clients can use.
     """

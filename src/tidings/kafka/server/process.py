@@ -12,13 +12,15 @@ OPEN_MAX = 10_240
 """The maximum number of open files on macOS, which reports no limit."""
 
 GARBAGE_THRESHOLDS = (10_000, 2, 250)
-"""Thresholds that make garbage collection less frequent (Python's default: 700, 10, 10). Reference
-counting frees nearly all of a broker's objects, and cycle detection took 7 % of the instructions of
-small Produce requests. The second number keeps the intermediate pauses to a few milliseconds.
+"""Garbage collection thresholds, raised from Python's default of (700, 10, 10).
+
+Reference counting frees nearly all of a broker's objects, and cycle detection took 7 % of the
+instructions of small Produce requests. The second number keeps the intermediate pauses to a few
+milliseconds.
 """
 
 _OLDEST = 2
-"""The generation of a full collection."""
+"""The oldest garbage collector generation, whose collection is a full collection."""
 
 UNFREEZE_EVERY = 20
 """One in this many full collections also scans frozen objects."""

@@ -1,8 +1,8 @@
-"""Batches the usual Produce requests of one event loop iteration (*turn*) into a *round*.
+"""Batches the typical Produce requests of one event loop iteration (*turn*) into a *round*.
 
 A round is one request to the log, with one timeout and one completion. A client's rights and a
-topic's configs are looked up once per turn. `tidings.kafka.handlers.produce` handles unusual
-requests one by one, and would give the same responses to the usual ones.
+topic's configs are looked up once per turn. `tidings.kafka.handlers.produce` handles all other
+requests one by one, and would give the same responses to typical (*usual*) requests.
 """
 
 from collections.abc import Callable, Sequence
@@ -37,10 +37,10 @@ from tidings.topics.names import INTERNAL_TOPICS
 from tidings.types import TopicPartition
 
 ROUND_BYTES_MAX: Final = 96 * 1024
-"""A round ends once it exceeds this size, so that its records do not need a blob."""
+"""A round ends once it exceeds this size, so that its records can be stored without a blob."""
 
 ROUND_BATCHES_MAX: Final = 500
-"""A round also ends at this many batches, so that its responses do not hold the loop for long."""
+"""The maximum number of batches per round, so that responding does not block the event loop."""
 
 TRANSACTIONAL_ID_LENGTH_MAX: Final = 128
 """Requests with a longer transactional id bypass rounds, because each batch repeats the id."""
@@ -52,17 +52,20 @@ _PRODUCE: Final = API_OF_KEY[PRODUCE_KEY]
 _CORRELATION_ID_BYTES: Final = 4
 
 ObserveRound = Callable[[int, int, int, float], None]
-"""Takes the number of requests, their bytes, the bytes of the responses, and the duration."""
+"""A callback that receives a round's request count, request and response bytes, and duration."""
 
 
 class Requester(Protocol):
-    """The connection that sent a request. One method is called per request, in request order."""
+    """The connection that sent a request.
+
+    Exactly one of its methods is called for each request, in request order.
+    """
 
     def respond(self, ticket: Any, buffers: Buffers, /) -> None:  # noqa: ANN401 -- its own
         """Send the response."""
 
     def fail(self, ticket: Any, error: Exception, /) -> None:  # noqa: ANN401 -- its own
-        """End the connection, because the broker has a bug."""
+        """Close the connection after an internal broker error."""
 
 
 _Member = tuple[UsualProduce, Requester, object, Charging | None]
@@ -141,7 +144,7 @@ class _Plans(dict[str | bytes, TopicPlan | None]):
 
 
 class _Round:
-    """Requests that are appended together. They have the same timeout."""
+    """Produce requests that are appended together and have the same timeout."""
 
     __slots__ = ("appends", "begun_s", "has_producer", "members", "size_bytes", "timeout_ms")
 
@@ -156,7 +159,7 @@ class _Round:
 
 
 class ProduceRounds:
-    """Gathers the rounds of a broker, and sends their responses."""
+    """Collects a broker's Produce requests into rounds, and sends their responses."""
 
     def __init__(self) -> None:
         self.observe: ObserveRound | None = None
@@ -176,7 +179,7 @@ class ProduceRounds:
         requester: Requester,
         ticket: object,
     ) -> bool:
-        """Add a Produce request to the current round; return False if it is unusual.
+        """Add a Produce request to the current round. Return False if it is not eligible.
 
         Requests are appended in the order of these calls. Call `end_round` before appending
         anything else that must come after them.

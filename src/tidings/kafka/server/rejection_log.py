@@ -6,7 +6,7 @@ import logging
 logger = logging.getLogger(__name__)
 
 INTERVAL_S = 60.0
-"""The minimum interval between warnings about one client and kind of problem."""
+"""The minimum interval between warnings for the same client and the same kind of problem."""
 
 CLIENTS_MAX = 1000
 """The maximum number of clients that are tracked separately. The others share one entry."""

@@ -41,34 +41,39 @@ from tidings.protocol.wire.schema import Entity
 from tidings.topics.append_rules import TooSlowForLoop
 
 DECODED_ON_LOOP_BYTES_MAX = 4096
-"""Larger requests are decoded on another thread."""
+"""The maximum size of a request that is decoded on the event loop rather than on a thread."""
 
 ITEMS_DROPPED_AT_ONCE_MAX = 10_000
-"""Freeing more objects at once would block the event loop."""
+"""The maximum number of request items freed at once. Freeing more would block the event loop."""
 
 ITEMS_ON_LOOP_MAX = 1000
-"""Produce requests with more array items are decoded on another thread."""
+"""The maximum number of array items in a Produce request that is decoded on the event loop.
+
+Larger requests are decoded on another thread.
+"""
 
 BURST_REQUESTS_MAX = 1000
 BURST_BYTES_MAX = 128 * 1024
-"""The limits of a burst, which shares one round trip to the order store."""
+"""The size limits of a burst: queued requests that share one round trip to the order store."""
 
 BURST_STEP_BYTES = 16 * 1024
 """The number of bytes of a burst to decode before yielding to the event loop."""
 
 _SCALARS = frozenset([int, bool, str, ErrorCode, type(None)])
-"""A response with only such values is small, and is encoded in one step."""
+"""Scalar types. A response that contains only scalars is small, and is encoded in one step."""
 
 
 class Peer(NamedTuple):
-    """The client, and the address at which it reaches this broker."""
+    """A client, and the broker address that it connected to."""
 
     client: Client
     listener: Listener
     turn: Turn = Turn()
     """Keeps the connection's pipelined requests in order."""
     is_only_asked: bool = False
-    """Whether the client queries only this broker. Listings then include other coordinators' items.
+    """Whether the client queries only this broker.
+
+    If so, listings also include the items that other brokers coordinate.
     """
 
 
@@ -91,14 +96,14 @@ class Pending(msgspec.Struct, frozen=True, gc=False):
 
 
 class Begun(Protocol):
-    """A request that has started without a task."""
+    """A request that is being handled inline, without an asyncio task."""
 
     @property
     def results(self) -> asyncio.Future[Any]:
-        """Done when there is a response."""
+        """A future that completes when the response is ready."""
 
     def answer(self) -> Buffers | None:
-        """Return the response; None if the request needs a task after all.
+        """Return the response, or None if the request must be handled in an asyncio task after all.
 
         Called once when `results` is done, even after `cancel`.
 
@@ -113,18 +118,18 @@ class Begun(Protocol):
 class RequestHandler(NamedTuple):
     """The functions that handle requests: `answer` and `begin`, or wrappers of them.
 
-    Requests of a pipelined API that need a task take turns. The connection begins the next one when
-    the handler has ended the turn, or when it has the response.
+    Pipelined requests that need an asyncio task take turns: the connection starts the next request
+    when the handler ends the turn or returns its response.
     """
 
     answer: Callable[[Broker, Peer, Pending, int], Awaitable[Buffers]]
     begin: Callable[[Broker, Peer, Pending], Begun | None]
-    """Begins a request; returns None if it needs a task."""
+    """Starts handling a request inline. Returns None if it must run in an asyncio task."""
     allows_rounds: Callable[[Broker, Peer], bool] = lambda _broker, _peer: False
     """Whether a client's requests may now be handled in bulk.
 
-    Its usual Produce requests then skip both functions and use `produce_rounds`, and `answer` may
-    get a burst.
+    If so, its typical Produce requests bypass `answer` and `begin` and go to `produce_rounds`, and
+    `answer` may receive a burst.
     """
 
 
@@ -148,7 +153,7 @@ def accept(frame: bytes | memoryview, settings: BrokerSettings) -> Pending:
 
 
 def take_burst(pending: Pending, queue: deque[bytes | memoryview], bytes_max: int) -> Pending:
-    """Extend a request to a *burst*: dequeue the frames of the same API and version that follow it.
+    """Extend a request to a *burst* by dequeuing the following frames of the same API and version.
 
     A client that does not wait for responses queues up requests while one is in progress. The API's
     `burst_handler` lets them share one write to the journal. `bytes_max` is the request size limit.
@@ -200,7 +205,7 @@ async def answer(broker: Broker, peer: Peer, pending: Pending, answer_bytes_max:
 async def _handle(
     broker: Broker, context: Context, pending: Pending, request: Entity
 ) -> tuple[Encoded | None, Buffers]:
-    """Return the encoded body of the response, and no later responses."""
+    """Handle a single request. Return its encoded response body, and no later responses."""
     api = pending.api
     return await _encoded(broker, context, api, await api.handler(broker, context, request)), ()
 
@@ -208,7 +213,7 @@ async def _handle(
 async def _handle_burst(
     broker: Broker, context: Context, pending: Pending, request: Entity
 ) -> tuple[Encoded | None, Buffers]:
-    """Return the encoded body of the first response, and the complete later responses."""
+    """Handle a burst. Return the first response body, and the later responses in full."""
     api, version = pending.api, context.api_version
     assert api.burst_handler is not None, f"{api.module} has no bursts"
     requests, step_bytes = [request], 0
@@ -244,7 +249,7 @@ async def _encoded(broker: Broker, context: Context, api: Api, body: Answer) -> 
 
 
 def begin(broker: Broker, peer: Peer, pending: Pending) -> Begun | None:
-    """Start a request without a task, or return None if it needs one.
+    """Start handling a request inline. Return None if it must run in an asyncio task.
 
     The effect is the same as with `answer`. Requests take effect in the order of these calls. A
     request that would block the event loop for long needs a task.
@@ -298,7 +303,7 @@ def context_of(
 
 
 def response(api: Api, prefix: Prefix, body: Answer, later: Buffers = ()) -> Buffers:
-    """Return the whole response with this body, followed by the `later` responses of a burst."""
+    """Build the complete response for a body, followed by the `later` responses of a burst."""
     if body is None:
         return ()
     if isinstance(body, Encoded):

@@ -19,13 +19,13 @@ class Runtime:
 
     clock: Clock = field(default_factory=SystemClock)
     rng: random.Random = field(default_factory=random.Random)
-    """The generator for choices that need only a uniform distribution."""
+    """The random number generator for choices that are not security-sensitive."""
     secret_rng: random.Random = field(default_factory=random.SystemRandom)
     """The generator for ids and keys that must be unique and unguessable."""
     listen: Callable[[str, int], socket.socket] = listen
     """Binds an address; see `tidings.kafka.server.listeners.listen`."""
     now_s: Callable[[], float] = time.perf_counter
-    """A monotonic clock that measures how long requests hold the event loop."""
+    """A monotonic clock, used to measure how long requests block the event loop."""
     make_workers: Callable[[], Workers] = WorkerThreads
     page_format: PageFormat | None = None
     """See `tidings.engine.log.Log`."""

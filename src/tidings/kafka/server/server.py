@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 ARRIVAL_TURNS = 20
-"""A stopping broker accepts clients until none has connected for this many loop iterations.
+"""The number of loop iterations without a new client after which a stopping broker stops accepting.
 
 The kernel may hold connections and requests that arrived before the stop signal. The loop accepts
 one client per iteration, and reads from it in a later one.
@@ -41,7 +41,7 @@ class Server:
         tasks: asyncio.TaskGroup,
         request_handler: RequestHandler = REQUEST_HANDLER,
     ) -> None:
-        """Handle requests in `tasks`. A failing request does not cancel the group."""
+        """Run requests in the task group `tasks`. A failing request does not cancel the group."""
         self._broker = broker
         self._request_handler = request_handler
         self._tasks = tasks
@@ -104,7 +104,7 @@ class Server:
     def _admit(
         self, guest: "Guest", listener: ListenerSettings, principal: str, login: "Login | None"
     ) -> None:
-        """Hand a guest over to a connection. `login` is given if its session expires."""
+        """Hand a guest over to a `Connection`. `login` is given only if the session expires."""
         if login is None:
             guest.hand_over(self._connection(listener, principal))
             return
@@ -136,7 +136,7 @@ class Server:
             self._entrance.renew_certificate()
 
     def stop_accepting(self) -> None:
-        """Leave new clients in the kernel's accept queue.
+        """Stop accepting clients, leaving new ones in the kernel's accept queue.
 
         Call this one loop iteration before `stop_listening`: asyncio leaks a newly accepted
         connection if the server closes in the same iteration.

@@ -11,7 +11,7 @@ from tidings.protocol.wire import fetch_response, produce_response
 from tidings.protocol.wire.codec import FETCH_KEY, PRODUCE_KEY, Buffers, Encoded, throttled
 
 _CHANGE_PARTITIONS = ("create_topics", "delete_topics", "create_partitions")
-"""The handlers of these APIs charge the partition quota themselves."""
+"""The APIs whose handlers charge the partition quota themselves."""
 
 THROTTLE_S_MAX = 3600.0
 """The maximum throttle time of one request."""
@@ -20,7 +20,7 @@ _PERCENT = 100
 
 
 class Throttled(tuple[bytes | memoryview, ...]):
-    """A response after which the broker mutes the connection for a while.
+    """A response that tells the broker to mute the connection for the client's throttle time.
 
     It is empty if the client expects no response.
     """
@@ -42,7 +42,7 @@ class Charging:
     """The time for which the request has kept the event loop busy."""
 
     def __call__(self, body: Encoded | None) -> Buffers:
-        """Return the response with this body, as a `Throttled` if the client must wait after it."""
+        """Build the response for a body. Returns a `Throttled` if the client must be delayed."""
         response = self.respond(body)
         delay_s = min(self._delay_s(response), THROTTLE_S_MAX)
         if not delay_s:

@@ -1,4 +1,4 @@
-"""The error for an unsupported API or version. It names the client and the setting to change.
+"""Builds the error for an unsupported API or version, naming the client and the setting to change.
 
 Kafka's protocol has no response for such a request: the client sees only a closed connection. The
 broker's log is therefore the only place where the user can learn the cause.
@@ -18,7 +18,7 @@ _SETTINGS = {
     "rdkafka": "librdkafka's broker.version.fallback",
     "kgo": "franz-go's MaxVersions",
 }
-"""The setting that pins a client to a Kafka version, by the prefix of its default client id."""
+"""Maps a client library's default client id prefix to its setting that pins the Kafka version."""
 
 
 class UnsupportedRequest(InvalidRequest):

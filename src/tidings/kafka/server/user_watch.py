@@ -17,7 +17,7 @@ class UserWatch:
     """Compares the users with the previous snapshot after each change."""
 
     def __init__(self, log: Log, users: Users, end: Callable[[str], int]) -> None:
-        """`end` closes the connections of a principal, and returns their number."""
+        """`end` closes a principal's connections, and returns how many it closed."""
         self._log = log
         self._users = users
         self._end = end

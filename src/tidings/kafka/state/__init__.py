@@ -7,5 +7,5 @@
 - `large_responses` bounds the memory of responses that are being built.
 - `deadlines` times out requests.
 - `refusals` limits how often rejected requests are logged.
-- `loop_holds` measures how long requests hold the event loop.
+- `loop_holds` measures how long requests block the event loop.
 """

@@ -13,11 +13,11 @@ INITIAL_DELAY_MS = 300
 """The shortest initial rebalance delay for these clients."""
 
 CLIENTS_MAX = 10_000
-"""The maximum number of remembered clients. The one that connected longest ago is dropped first."""
+"""The maximum number of remembered clients. The least recently connected is evicted first."""
 
 
 class EarlyJoiners:
-    """The affected clients of a broker, by host and client id."""
+    """Tracks the clients that join a group before they have metadata, by host and client id."""
 
     def __init__(self) -> None:
         # Hashes, because a client id can be long. A collision only delays one rebalance.

@@ -1,9 +1,9 @@
 """Incremental fetch sessions, in which a client sends only what has changed (KIP-227).
 
 A consumer of a thousand partitions fetches all of them several times a second, although most have
-nothing new. In a session it lists only the partitions whose offset has changed, and the response
-lists only those with changes. The broker checks only partitions that received records, so an idle
-partition costs nothing.
+nothing new. In a session, the request lists only the partitions whose fetch offset has changed, and
+the response lists only the partitions with new results. The broker checks only partitions that
+received records, so an idle partition costs nothing.
 
 Sessions are in memory. A client whose session is gone gets an error, and lists all partitions
 again.
@@ -31,14 +31,13 @@ PARTITIONS_PER_TURN = 250
 """The number of partitions that are checked per event loop iteration."""
 
 PARTITIONS_MIN = 20
-"""Clients with fewer partitions get no session, since listing them is cheaper than tracking them.
-"""
+"""The minimum number of partitions for a session. Listing fewer is cheaper than tracking them."""
 
 PARTITIONS_MAX = 100_000
 """The maximum number of partitions in all sessions together."""
 
 NAME_MAX = 256
-"""Clients that request longer topic names get no session, since no such topic can exist."""
+"""The maximum topic name length. A request with a longer, invalid name gets no session."""
 
 IDLE_S = 120.0
 """A session that has been idle for this long may be evicted."""
@@ -63,19 +62,19 @@ class Wanted(NamedTuple):
 
     topic: NamedTopic
     name: TopicPartition
-    """See `name_in_session`."""
+    """The partition's key; see `name_in_session`."""
     offset: Offset
     size_bytes_max: int
     leader_epoch: int
 
 
 def name_in_session(topic: NamedTopic, partition: int) -> TopicPartition:
-    """Return a partition's key. An unknown topic id gets a name that no topic can have."""
+    """Return a partition's key in a session. An unknown topic id maps to an invalid topic name."""
     return TopicPartition(topic.name or f"/{topic.topic_id.hex()}", partition)
 
 
 class Session:
-    """One client's partitions, and the state of each that was last sent to the client."""
+    """A fetch session: a client's partitions, and the last state sent to the client for each."""
 
     def __init__(self, session_id: int, log: Log, *, has_ids: bool) -> None:
         self.session_id = session_id
@@ -101,7 +100,7 @@ class Session:
     async def change(
         self, wanted: Sequence[Wanted], forgotten: Iterable[TopicPartition] = ()
     ) -> None:
-        """Remove partitions, add others, or change their fetch positions."""
+        """Remove the `forgotten` partitions, and add or update the `wanted` partitions."""
         self._change(wanted[:PARTITIONS_PER_TURN], forgotten)
         for start in range(PARTITIONS_PER_TURN, len(wanted), PARTITIONS_PER_TURN):
             await asyncio.sleep(0)
@@ -136,13 +135,19 @@ class Session:
         return self.woken(self._due)
 
     async def wait(self) -> Mapping[TopicPartition, None]:
-        """Wait for records and return their partitions. They stay due until they are fully read."""
+        """Wait for new records, and return the partitions that received them.
+
+        These partitions stay due until they are fully read.
+        """
         names = await self.watch.wait()
         self._due.update({name: None for name in names if name in self.wanted})
         return names
 
     def woken(self, names: Iterable[TopicPartition]) -> list[Wanted]:
-        """Return the given partitions that belong to the session, sorted by topic."""
+        """Return the session's entries for the given partitions, sorted by topic.
+
+        Partitions that are not in the session are ignored.
+        """
         return [self.wanted[name] for name in sorted(names) if name in self.wanted]
 
     def news(
@@ -242,7 +247,7 @@ class FetchSessions:
 
 
 async def has_long_name(partitions: Iterable[Wanted]) -> bool:
-    """Whether a request has a topic name that is too long to exist, and would waste memory."""
+    """Whether any topic name is too long to be valid. Storing such names would waste memory."""
     async for chunk in slices(partitions):
         if any(len(item.name.topic) > NAME_MAX for item in chunk):
             return True

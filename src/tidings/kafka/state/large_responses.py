@@ -8,7 +8,7 @@ from typing import Protocol
 from tidings.errors import InvalidRequest
 
 SMALL_BYTES_MAX = 1024 * 1024
-"""A larger response waits until no other large one is being built."""
+"""The maximum size of a small response. Larger responses are built one at a time."""
 
 ITEM_BYTES = 100
 """The approximate memory of a decoded request item, in addition to its bytes in the frame."""
@@ -19,17 +19,17 @@ class Memory(Protocol):
 
     @property
     def is_full(self) -> bool:
-        """Whether usage exceeds the limit."""
+        """Whether memory usage exceeds the limit."""
 
     @property
     def answer_bytes_max(self) -> int:
         """The recommended maximum size of a response."""
 
     def hold(self, size: int) -> None:
-        """Add bytes to the usage."""
+        """Add `size` bytes to the memory usage."""
 
     def release(self, size: int) -> None:
-        """Undo a `hold`."""
+        """Subtract `size` bytes from the memory usage, undoing a `hold`."""
 
 
 class _NoConnections:
@@ -79,7 +79,7 @@ class Held:
         self.add(-self.size_bytes)
 
     def add(self, size_bytes: int) -> None:
-        """Add bytes to the usage, or release them if the number is negative."""
+        """Add bytes to the memory usage, or release them if `size_bytes` is negative."""
         self.size_bytes += size_bytes
         if size_bytes > 0:
             self._memory.hold(size_bytes)
@@ -109,7 +109,7 @@ class ResponseSize:
             self._answers.turn.release()
 
     async def grow(self, size_bytes: int) -> None:
-        """Add bytes. If the response has become large or memory is full, wait for the lock.
+        """Count more bytes. If the response becomes large or memory is full, wait for the lock.
 
         Raises:
             InvalidRequest: The response exceeds the maximum size.

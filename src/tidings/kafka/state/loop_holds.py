@@ -1,4 +1,4 @@
-"""Measures how long requests block the event loop, and with it all other clients."""
+"""Measures how long requests block the event loop, which delays all other clients."""
 
 import logging
 import time
@@ -59,15 +59,18 @@ class Holds:
     """Records how long the requests of each API block the event loop."""
 
     def __init__(self, now_s: Callable[[], float] = time.perf_counter) -> None:
-        """`now_s` is a monotonic clock. Virtual time measures 0, as it advances only in awaits."""
+        """`now_s` is a monotonic clock.
+
+        With virtual time all measurements are 0, because the clock advances only at awaits.
+        """
         self.now_s = now_s
         self.observe: Callable[[str, float], None] | None = None
-        """The metrics callback. Receives kio's name of the API and each measurement."""
+        """The metrics callback. It receives the API's kio module name and each measurement."""
         # By API: the time of the next warning, and the long holds since the last one.
         self._named: dict[str, tuple[float, int]] = {}
 
     def note(self, module: str, held_s: float) -> None:
-        """Record how long a request held the loop, and warn if that was too long."""
+        """Record how long a request blocked the event loop, and warn if that was too long."""
         if self.observe is not None:
             self.observe(module, held_s)
         if held_s <= HOLD_S_MAX:

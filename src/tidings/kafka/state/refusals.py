@@ -7,7 +7,7 @@ logger = logging.getLogger(__name__)
 
 INTERVAL_S = 60.0
 NAMED_MAX = 100
-"""The maximum number of denials logged per principal and `INTERVAL_S`. The rest are counted."""
+"""The maximum number of denials logged per principal in `INTERVAL_S`. The rest are only counted."""
 
 PRINCIPALS_MAX = 1000
 """The maximum number of principals that are tracked at a time."""

@@ -1,5 +1,5 @@
 """Hosts the broker's HTTP services.
 
-`parts` starts them. `guard` makes visitors authenticate as Kafka clients would, and `exposure`
-determines who can reach an address.
+`parts` starts them. `guard` requires the same authentication from web users as from Kafka clients,
+and `exposure` determines who can reach an address.
 """

@@ -22,7 +22,7 @@ def leads_to(address: str, listener: str) -> bool:
 
 
 def is_open(settings: BrokerSettings, listening: Listening) -> bool:
-    """Whether clients of a listener need neither a login nor a certificate."""
+    """Whether a listener accepts clients without a login or a client certificate."""
     if listening.settings.protocol.has_login:
         return False
     tls = settings.tls_of(listening.settings)

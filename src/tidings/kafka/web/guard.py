@@ -23,7 +23,7 @@ from tidings.web.users import IsUser, User
 logger = logging.getLogger(__name__)
 
 CheckPassword = Callable[[str, str, str], Awaitable[bool]]
-"""Whether a user with this name and password may connect from this address."""
+"""Returns whether a user with this name and password may connect from this address."""
 
 
 class WebAddress(NamedTuple):
@@ -52,7 +52,7 @@ def protection(broker: Broker, host: str, is_right: CheckPassword) -> Protection
     complaints = RejectionLog()
 
     async def is_user(user: User, address: str) -> bool:
-        """Check a login. A failure is delayed and logged like that of a Kafka client."""
+        """Verify a login. Failures are delayed and logged, as they are for Kafka clients."""
         began_s = asyncio.get_running_loop().time()
         if await is_right(*user, address):
             return True

@@ -29,25 +29,25 @@ class WebPart(NamedTuple):
     application: Callable[[Broker, Sequence[Listening]], MakeApplication]
     """Returns the application factory, given the running broker and its listeners."""
     takes_any_port: bool = False
-    """Whether to use a free port if this one is in use, instead of refusing to start."""
+    """Whether to fall back to a free port if `port` is in use, instead of failing to start."""
     body_bytes_max: int = BODY_BYTES_MAX
     names: Sequence[str] = ()
     """Allowed host names, besides localhost and the broker's advertised hosts."""
     beside: Callable[[Broker, WebAddress], Coroutine[None, None, None]] | None = None
-    """A background task that is called with the part's address. It is restarted if it fails."""
+    """An optional background task, called with the service's address and restarted if it fails."""
     knows_logins: bool = False
     """Whether the application enforces authentication itself; see `tidings.web.guard.Guard`."""
 
 
 class ListeningPart(NamedTuple):
-    """A part with its open socket."""
+    """An HTTP service with its listening socket."""
 
     part: WebPart
     socket: socket.socket
 
 
 def listen_for(parts: Sequence[WebPart]) -> Sequence[ListeningPart]:
-    """Listen on the addresses of all parts.
+    """Open a listening socket for each HTTP service.
 
     Raises:
         InvalidRequest: An address cannot be bound. The message says what to do.
@@ -72,9 +72,9 @@ def _listen(part: WebPart) -> socket.socket:
 async def serving_parts(
     parts: Sequence[ListeningPart], broker: Broker, listeners: Sequence[Listening]
 ) -> AsyncIterator[Mapping[str, WebAddress]]:
-    """Serve the parts until the block ends, and yield their addresses by name.
+    """Run the HTTP services until the block ends, and yield their addresses by name.
 
-    Visitors have the rights that they would have as clients.
+    Web users have the same permissions that they would have as Kafka clients.
     """
     addresses: dict[str, WebAddress] = {}
     advertised_hosts = [listener.told.host for listener in listeners]
