@@ -189,6 +189,7 @@ def test_page_lists_every_metric_that_is_exported_with_its_kind(
         "tidings_checkpoint_timestamp_seconds": "gauge",
         "tidings_guests": "gauge",
         "tidings_guests_turned_away_total": "counter",
+        "tidings_logins_total": "counter",
         "tidings_certificate_expiry_timestamp_seconds": "gauge",
         "tidings_table_records": "gauge",
         "tidings_table_bytes": "gauge",
