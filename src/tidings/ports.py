@@ -246,7 +246,7 @@ async def room_of(store: OrderStore) -> Room | None:
 
 
 class BlobStore(Protocol):
-    """Immutable bytes under names that are used once."""
+    """A store of immutable, named blobs. Names are never reused."""
 
     can_delete: bool
     """Whether blobs can be deleted. If not, `delete` does nothing."""

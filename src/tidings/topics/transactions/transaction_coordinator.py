@@ -268,7 +268,7 @@ class TransactionCoordinator:
         return known.number if known is not None and is_open else None
 
     def _answer_repeat(self, request: EndTransaction) -> TransactionEnded:
-        """Respond from the state if there is nothing to end, or if it has already ended.
+        """Respond without writing to the journal if no transaction is open.
 
         The journal must not get this request: the producer continues with the same epoch, so a
         delayed operation could end its next transaction.
