@@ -33,7 +33,7 @@ consumer = Consumer(
     {**common, "group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.commit": False}
     | {"heartbeat.interval.ms": 100}
 )
-consumer.subscribe(["orders"])
+consumer.subscribe(["orders"], on_revoke=lambda *_: print("revoked", flush=True))
 producer.list_topics("invoices")
 
 def write(order):
@@ -156,10 +156,9 @@ def test_late_input_reveals_a_consumer_that_stopped_reading(tmp_path, monkeypatc
 
 def test_late_input_follows_the_rebalance_of_an_idle_group(tmp_path, monkeypatch) -> None:
     monkeypatch.setattr(commands, "PAUSE_TIMEOUT_S", EXIT_TIMEOUT_S)
-    setup = "consumer.subscribe(['orders'], on_revoke=lambda *_: print('revoked', flush=True))"
     step = "print('offset', order.offset(), flush=True); write(order); commit(order)"
     with forced(kind_named("late input"), kind_named("second member", at=At.IDLE)):
-        result = serve(tmp_path, "--seed", "1", setup=setup, step=step)
+        result = serve(tmp_path, "--seed", "1", step=step)
     assert "occurred: late input (1), second member (1)." in result.output
     log = (tmp_path / "runs" / "run-1.log").read_text()
     assert re.match(r"started\noffset 0\n(revoked\n)+offset 1\n", log), log
