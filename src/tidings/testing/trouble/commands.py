@@ -312,9 +312,15 @@ class _Supervisor:
             yield None
         connected_s = recorder.now()
         new_waiter = partial(Waiter, [promise], recorder, broker.is_rebalancing, is_running=True)
+
+        def has_started() -> bool:
+            # After a restart all outputs may exist already. It must get the chance to repeat them.
+            has_fetched = any(event.what is What.FETCHED for event in recorder.events[first_event:])
+            return has_fetched or recorder.now() > connected_s + START_S
+
         if self._is_pause_due:
             waiter = new_waiter(idle_timeout_s=PAUSE_TIMEOUT_S, quiet_s=PAUSE_QUIET_S)
-            while not waiter.is_over():
+            while not (waiter.is_over() and has_started()):
                 yield None
             self._is_pause_due = False
             broker.note_idle(promise.source)
@@ -323,11 +329,6 @@ class _Supervisor:
         while self._late_inputs:
             partition, record = self._late_inputs.popitem()
             broker.append(promise.source, [record], partition=partition)
-
-        def has_started() -> bool:
-            # After a restart all outputs may exist already. It must get the chance to repeat them.
-            has_fetched = any(event.what is What.FETCHED for event in recorder.events[first_event:])
-            return has_fetched or recorder.now() > connected_s + START_S
 
         waiter = new_waiter(idle_timeout_s=self._task.idle_timeout_s, quiet_s=QUIET_S)
         while not (waiter.is_over() and (waiter.timed_out_after_s or has_started())):

@@ -120,6 +120,6 @@ def _novelty(events: Sequence[DrawnEvent], tried: Counter[object]) -> float:
     weights = _features(events)
     total = sum(weight / (1 + tried[feature]) ** 2 for feature, weight in weights.items())
     # Events can mask each other: a rebalance redelivers a record that was about to be lost.
-    # Late input masks nothing, and reveals the damage that other events have done.
-    masking_count = sum(event.kind.at is not At.LAST_INPUT for event in events)
+    # Events after the application's work mask nothing.
+    masking_count = sum(event.kind.at not in (At.IDLE, At.LAST_INPUT) for event in events)
     return total / sqrt(max(1, masking_count))
