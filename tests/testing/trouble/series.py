@@ -85,8 +85,8 @@ class Series(NamedTuple):
         if self.is_faulty:
             return f"{failed[0].failure} in run {failed[0].number}"
         counts = Counter(outcome.failure for outcome in failed)
-        failures = "; ".join(f"{failure} in {count}" for failure, count in counts.most_common())
-        return f"**alarm**: {failures} of {len(outcomes)} runs"
+        failures = "; ".join(f"{failure} ({count})" for failure, count in counts.most_common())
+        return f"**alarm** in {len(failed)} of {len(outcomes)} runs: {failures}"
 
 
 def parse_options(description: str | None) -> argparse.Namespace:
