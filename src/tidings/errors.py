@@ -75,6 +75,6 @@ class Indeterminate(TidingsError):
 
 
 class Corrupt(TidingsError):
-    """Stored data fails its checksum, may be lost, or has an unknown format."""
+    """Stored data has a bad checksum or an unknown format, or may have been lost."""
 
     definite = False

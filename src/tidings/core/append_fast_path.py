@@ -1,4 +1,4 @@
-"""Folds the common appends of a submission in compiled code, if that is available.
+"""An optional compiled fast path for applying a submission's ordinary appends.
 
 A broker folds every batch of its cluster, and most of that time goes to `State._append`. Nearly
 every batch is its producer's next one, for a partition that already has records. `_fold.c` handles
@@ -21,7 +21,7 @@ _NATIVE_VERSION = 1
 
 
 class FoldUsual(Protocol):
-    """Folds the next operations of a submission until one is not a common append."""
+    """Applies a submission's operations, stopping at the first that is not an ordinary append."""
 
     def __call__(
         self,

@@ -68,7 +68,7 @@ class BlobNumbers(msgspec.Struct, array_like=True):
     doomed: list[Doomed] = []
     """In the order in which they were doomed."""
     unneeded: list[BlobRange] = []
-    """The numbers of once-referenced blobs that belong to no page and are no longer needed."""
+    """The numbers of blobs that were once referenced, but are now unneeded and in no page."""
 
     def reserve(self, wanted: BlobRange, now_ms: int) -> Done | Refused:
         """Reserve numbers, replacing what is left of the origin's previous reservation."""

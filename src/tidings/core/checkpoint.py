@@ -53,7 +53,7 @@ class PartitionState(msgspec.Struct, frozen=True, array_like=True):
     collected_offset: Offset
     """The sections below this offset are released."""
     start_bytes: int
-    """The part of `end_bytes` that lies below `log_start_offset`."""
+    """The number of bytes in `end_bytes` that precede `log_start_offset`."""
     spine: Spine
     """The roots of the partition's section trees, newest first."""
     producers: dict[int, Producer]
@@ -189,7 +189,7 @@ ENCODED_AT_ONCE = 200
 """The number of partitions or rows that are encoded at once, in about a millisecond."""
 
 STEP_BYTES = 64 * 1024
-"""A step of `CheckpointInSteps` ends once it has written this much."""
+"""The number of bytes after which a step of `CheckpointInSteps` ends."""
 
 _encoder = msgspec.msgpack.Encoder()
 
@@ -274,7 +274,7 @@ def checkpoint_of(state: State) -> CheckpointInSteps:
 
 
 def _blocks(pieces: Iterable[bytes]) -> Iterator[bytes]:
-    """Join pieces into blocks, of which all but the last have at least `STEP_BYTES`."""
+    """Join pieces into blocks of at least `STEP_BYTES`; the last block may be smaller."""
     block = bytearray()
     for piece in pieces:
         block += piece
@@ -291,7 +291,7 @@ def _chunks(rows: Mapping[K, V]) -> Iterator[dict[K, V]]:
 
 
 def _map_pieces(count: int, chunks: Iterable[Mapping[Any, Any]]) -> Iterator[bytes]:
-    """Encode a map with `count` entries, which are in `chunks`."""
+    """Encode a map of `count` entries, given as `chunks`."""
     yield _header_of_map(count)
     yield from map(_encode_entries, chunks)
 
@@ -340,7 +340,7 @@ _decoder = msgspec.msgpack.Decoder(Checkpoint)
 
 
 def encode_checkpoint(checkpoint: Checkpoint) -> bytes:
-    """Return the bytes of the checkpoint's blob."""
+    """Serialize a checkpoint."""
     return documents.encode(documents.Kind.CHECKPOINT, checkpoint, checkpoint.level)
 
 

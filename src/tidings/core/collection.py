@@ -56,7 +56,7 @@ class PageSize(msgspec.Struct, array_like=True, gc=False):
 
 
 class Collection(msgspec.Struct, array_like=True):
-    """The garbage, and the bookkeeping needed to find it."""
+    """Tracks garbage pages and checkpoints, and the counts needed to detect them."""
 
     live_sections: dict[int, int] = {}
     """The number of unreleased sections, for each page that has any."""

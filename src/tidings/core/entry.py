@@ -332,7 +332,7 @@ class RewritePage(msgspec.Struct, frozen=True, array_like=True, tag=18):
 
     page: int
     before: InBlob | None
-    """The location of the page's current document, or None if it has never been rewritten."""
+    """The location of the page's current document, or None if the page was never rewritten."""
     blob: Inline | InBlob
     """Record bytes followed by the page's document. Lanes always store this in a blob."""
     document_position: int

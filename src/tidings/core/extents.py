@@ -76,7 +76,7 @@ def compacted_part(extents: Sequence[Extent]) -> Sequence[Extent]:
 
 
 def begin_before(extents: Sequence[Extent], offset: Offset) -> Offset:
-    """Return the start of the extent that holds `offset`, or `offset` if no extent does."""
+    """Return the start of the extent that contains `offset`, or `offset` if there is none."""
     index = bisect_left(extents, offset, key=lambda extent: extent.last_offset)
     return end_of(extents[:index]) if index < len(extents) else offset
 
@@ -136,7 +136,7 @@ def place_in_extent(position: int, size_bytes: int) -> InBlob:
 def find_in_extent(
     section: Section, extent: Extent, reaches: Reaches, count_max: int
 ) -> list[IndexEntry]:
-    """Return an extent's index entries from the first match on, with resolved locations."""
+    """Return an extent's index entries, starting at the first match, with locations resolved."""
     start_bytes = extent.end_bytes - extent.size_bytes
 
     def meant(entry: IndexEntry) -> IndexEntry:

@@ -1,4 +1,4 @@
-"""Consumer groups: their committed offsets, and a document that only their coordinator reads.
+"""Consumer groups: their committed offsets and their coordinator's opaque metadata document.
 
 A group exists while it has offsets or a document. F3 is defined in `tidings.core.state`.
 
@@ -43,11 +43,11 @@ class Group(msgspec.Struct, frozen=True, array_like=True):
     """Incremented for each new document; 0 if there is none."""
     document: bytes = b""
     pending: dict[int, dict[TopicPartition, Committed | None]] = {}
-    """Pending transactional offsets by producer id. None marks one superseded by a later commit."""
+    """Pending transactional offsets by producer id; None if superseded by a later commit."""
 
     @property
     def is_empty(self) -> bool:
-        """Whether it has neither offsets nor a document."""
+        """Whether the group has no committed offsets, pending offsets or stored metadata."""
         return not self.committed and self.version == 0 and not self.pending
 
 
@@ -63,7 +63,7 @@ class Groups:
         self._thawed: dict[str, None] = {}
 
     def snapshot(self) -> Snapshot[Group]:
-        """Return all groups in chunks. The next change to each group is made to a copy."""
+        """Return a chunked, copy-on-write snapshot of all groups."""
         self._thawed.clear()
         return self._table.snapshot()
 
@@ -139,7 +139,7 @@ class Groups:
         self._put(name, group)
 
     def save(self, operation: SaveGroup, *, may_amend: bool = True) -> GroupSaved | Refused:
-        """Replace or amend a group's document, if the stored one is the preceding version."""
+        """Replace or amend a group's document, provided that the stored version precedes it."""
         if operation.version != self._version(operation.group) + 1:
             return Refused(Reason.FENCED)
         group = self.by_name.get(operation.group) or Group()
@@ -211,7 +211,7 @@ def _pending_times(pending: _Pending, partition: TopicPartition) -> list[int]:
 
 
 def _overrule(pending: _Pending, partition: TopicPartition, committed_ms: int) -> None:
-    """Drop pending offsets of a partition that are older than a committed one."""
+    """Drop a partition's pending offsets that are older than its committed offset."""
     for offsets in pending.values():
         commit = offsets.get(partition)
         if commit is not None and commit.committed_ms < committed_ms:

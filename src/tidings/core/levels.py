@@ -1,4 +1,4 @@
-"""Format levels: how nodes of neighboring versions fold one journal to the same state.
+"""Format levels, which let nodes of adjacent versions compute the same state from a journal.
 
 A change to the fold, or a new operation, requires a new *format level*. Every entry declares its
 level, which is also the layout version in its frame. So a version of Tidings that does not know the

@@ -1,4 +1,4 @@
-"""The limits of operations, independent of the state.
+"""Limits on operations that can be checked without the state.
 
 An entry may come from a node with a bug or from a newer version of Tidings. The fold refuses
 operations outside these limits, identically on every node. Values within the limits fit both the
@@ -81,7 +81,7 @@ DOCUMENT_NAME_MAX = 1024
 """The maximum length of a shared document's name."""
 
 SUBMISSION_SLOTS_MAX = 4096
-"""The maximum number of slots between applying a submission and its last slot.
+"""The maximum distance from the slot that applies a submission to the submission's last slot.
 
 This bounds how long an origin must be remembered, whatever last slot it claims.
 """
@@ -176,7 +176,7 @@ def _lowest_offset(version: int) -> int:
 
 
 def has_negative_offsets(operation: CommitOffsets) -> bool:
-    """Whether any offset is negative, which nodes accept from level 7 on."""
+    """Whether any offset is negative. Negative offsets require format level 7."""
     return any(offset < 0 for _, offset in operation.offsets)
 
 

@@ -58,7 +58,7 @@ class PageFormat(msgspec.Struct, frozen=True, array_like=True):
 
 
 IN_PLACE = PageFormat(256, 2**31, 2**31, has_segments=False)
-"""For stores that cannot trim: record bytes stay where they are."""
+"""The page format for stores that cannot trim. Record bytes stay in the journal."""
 
 IN_SEGMENTS = PageFormat(4096, 8192, 16 * MIB, has_segments=True, stored_bytes_max=256 * MIB)
 """For stores that can trim. With these limits, writing a page takes a few milliseconds."""
@@ -204,7 +204,7 @@ def find_tree(spine: Spine, reaches: Reaches) -> SectionRef | None:
 
 
 def step_down(section: Section, reaches: Reaches) -> SectionRef | None:
-    """Return the subtree that contains the first matching entry; None if the root does."""
+    """Return the subtree with the first matching entry, or None if that entry is in the root."""
     children = (section.older, section.newer)
     return next((tree for tree in children if tree is not None and reaches(tree)), None)
 
@@ -223,7 +223,7 @@ _section_decoder = msgspec.msgpack.Decoder(Section)
 
 
 def encode_page(page: Page) -> bytes:
-    """Return the bytes of the page's blob."""
+    """Serialize a page."""
     return documents.encode(documents.Kind.PAGE, page)
 
 

@@ -137,7 +137,7 @@ class Partition:
 
     @property
     def size_bytes(self) -> int:
-        """The size of the readable batches."""
+        """The total size of the readable batches."""
         return self.end_bytes - self.start_bytes
 
     def append(

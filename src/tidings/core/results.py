@@ -41,7 +41,7 @@ class Done(msgspec.Struct, frozen=True, gc=False):
 
 
 class RecordsDeleted(msgspec.Struct, frozen=True, gc=False):
-    """The result of deleting records, if there were any: the partition's new log start offset."""
+    """The partition's log start offset after a deletion, even if no records were deleted."""
 
     log_start_offset: Offset
 

@@ -27,7 +27,7 @@ class Rewriting(NamedTuple):
     """The plan for rewriting a page."""
 
     moved: list[IndexEntry]
-    """The batches whose bytes are copied in front of the document, in this order."""
+    """The batches to copy into the new blob ahead of the document, in order."""
     page: Page
     """The new document."""
     stored_bytes: int
@@ -133,7 +133,7 @@ def _bytes_by_blob(sections: Iterable[PageSection]) -> dict[str, int]:
 def _move(
     sections: list[PageSection], copied: dict[str, None], moved: list[IndexEntry]
 ) -> list[PageSection]:
-    """Return the sections with batches in `copied` blobs relocated; add the batches to `moved`."""
+    """Relocate the batches in `copied` blobs, add them to `moved`, and return the new sections."""
     position = 0
 
     def new_place(entry: IndexEntry) -> IndexEntry:
@@ -156,12 +156,12 @@ def _move(
 
 
 def call_own_blob(section: Section, name: str) -> Section:
-    """Resolve a rewritten section's references to its own blob, which is called `name`."""
+    """Replace a rewritten section's own-blob references with the blob name `name`."""
     return replace(section, entries=[_with_own_blob(entry, name) for entry in section.entries])
 
 
 def call_own_blob_in_page(page: Page, name: str) -> Page:
-    """Resolve a rewritten page's references to its own blob, which is called `name`."""
+    """Replace a rewritten page's own-blob references with the blob name `name`."""
     return replace(
         page,
         sections=[

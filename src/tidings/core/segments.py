@@ -30,7 +30,7 @@ def inline_places(page: Page) -> Iterator[InEntry]:
 
 
 def move_to_segment(page: Page) -> Page:
-    """Return the page as it is stored: with its inline batches in its segment."""
+    """Return the stored form of a page, in which inline batches refer to the page's segment."""
     name = segment_blob(page.number)
     position = 0
     sections = []

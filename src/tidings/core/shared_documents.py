@@ -68,7 +68,7 @@ class SharedDocuments:
         return self._sizes[kind]
 
     def version_of(self, kind: str) -> int:
-        """Return a number that changes whenever a document of this kind does.
+        """Return a version number that changes whenever a document of this kind changes.
 
         A kind is a name prefix, up to and including the first slash.
         """

@@ -88,7 +88,10 @@ class Acknowledgement(NamedTuple):
 
 
 class SharePartitionDocument(msgspec.Struct, frozen=True, array_like=True):
-    """The stored state: `runs` from `start_offset` on. Later records are new."""
+    """The stored state of a share partition. Records after the last run were never delivered.
+
+    The `runs` begin at `start_offset`.
+    """
 
     start_offset: int
     runs: list[tuple[int, int, int]] = []
@@ -100,7 +103,7 @@ _decoder = msgspec.msgpack.Decoder(SharePartitionDocument)
 
 
 def encode_share_partition(document: SharePartitionDocument) -> bytes:
-    """Return the bytes to store."""
+    """Serialize a share partition's state."""
     return _encoder.encode(document)
 
 
@@ -157,7 +160,7 @@ class SharePartition:
 
     @property
     def document(self) -> SharePartitionDocument:
-        """The partition as it would be stored now."""
+        """The partition's current state in its stored form."""
         runs: list[tuple[int, int, int]] = []
         for run in self._runs:
             state = RecordState.AVAILABLE if run.state is RecordState.ACQUIRED else run.state
@@ -232,7 +235,7 @@ class SharePartition:
     def _choose(
         self, run: _Run, size_max: int, acquired: list[Acquired], rules: SharingRules
     ) -> bool:
-        """Deliver a run or a prefix of it; return whether more may follow."""
+        """Deliver all or the first part of a run; return whether more records may be delivered."""
         is_last_try = _is_isolated(run, rules)
         if size_max <= 0 or (is_last_try and acquired):
             return False
@@ -370,7 +373,10 @@ def _is_locked(run: _Run, member: str, now_ms: int) -> bool:
 
 
 def _is_isolated(run: _Run, rules: SharingRules) -> bool:
-    """Whether records are delivered alone: on the last attempt, unless it is the only retry."""
+    """Whether to deliver records one at a time.
+
+    This applies to the last delivery attempt, unless that attempt is the only retry.
+    """
     return run.count == rules.deliveries_max - 1 and rules.deliveries_max > 2
 
 

@@ -121,7 +121,8 @@ It is measured across publishers' wall clocks, whose skew must be far smaller th
 """
 
 COMPACTED_PAGE_BYTES = 1024 * 1024
-"""Compacting records in the open page seals it if it is this large. Part of the stored format."""
+"""The minimum size at which compaction of its records seals the open page. This value is part of
+the stored format."""
 
 PRUNED_AT_ONCE = 1000
 """The number of partitions or committed offsets per pruning step, which takes about 1 ms."""
@@ -282,12 +283,12 @@ class State:
         self.level = level
 
     def is_settled(self, origin: str, number: int) -> bool:
-        """Whether this submission, or a later one of its origin, has been applied."""
+        """Whether this submission, or a later submission from the same origin, has been applied."""
         newest = self.origins.get(origin)
         return newest is not None and newest[0] >= number
 
     def _admit(self, slot: Slot, submission: Submission) -> bool:
-        """Return whether a submission is applied at this slot, and remember it if so (F2)."""
+        """Return whether to apply a submission at this slot; if so, record it as applied (F2)."""
         origin, number, last_slot = submission.origin, submission.number, submission.last_slot
         if self.is_settled(origin, number) or not slot <= last_slot <= slot + SUBMISSION_SLOTS_MAX:
             return False

@@ -1,4 +1,4 @@
-"""A dictionary of which a snapshot can be taken without copying it.
+"""A dictionary with copy-on-write snapshots.
 
 Copying a dictionary with a million rows would block the event loop for tens of milliseconds.
 """
@@ -17,7 +17,7 @@ Snapshot: TypeAlias = Sequence[Mapping[str, V]]
 
 
 class Table(Generic[V]):
-    """Rows by name. They are also kept in chunks, which snapshots share until one changes."""
+    """Rows by name, also stored in copy-on-write chunks that snapshots share."""
 
     def __init__(self, rows: dict[str, V] | None = None) -> None:
         self.rows = rows or {}
@@ -33,7 +33,7 @@ class Table(Generic[V]):
             self._chunks[len(self._chunks)] = chunk
 
     def put(self, name: str, value: V) -> None:
-        """Add or replace a row. Snapshots share the value, so it must not change after one."""
+        """Add or replace a row. Do not mutate the value after a snapshot, which shares it."""
         number = self._chunk_numbers.get(name)
         if number is None:
             number = next(reversed(self._chunks), 0)

@@ -45,7 +45,7 @@ class TableDocument(msgspec.Struct, frozen=True, array_like=True):
     committed_ms: int = 0
     """When the offsets last advanced."""
     data_files: list[str] | None = None
-    """Always saved as None. If it is set, earlier versions of Tidings query these files."""
+    """Always saved as None. If set, older versions of Tidings would query these files."""
 
 
 class ReservedFiles(msgspec.Struct, frozen=True, array_like=True):
@@ -63,7 +63,7 @@ class ReservedFiles(msgspec.Struct, frozen=True, array_like=True):
 
 
 def newest_table(state: State, topic: str) -> TableDocument | None:
-    """Return the table of a topic as this node knows it, or None."""
+    """Return a topic's latest table known to this node, or None."""
     topic_state = state.topics.get(topic)
     shared_document = state.shared.by_name.get(table_name(topic))
     if topic_state is None or shared_document is None:
@@ -73,7 +73,7 @@ def newest_table(state: State, topic: str) -> TableDocument | None:
 
 
 def table_name(topic: str) -> str:
-    """Return the name of the document of a topic's table."""
+    """Return the document name for a topic's table."""
     return f"{TABLES}{topic}"
 
 

@@ -23,7 +23,7 @@ class Topic(msgspec.Struct, frozen=True, array_like=True):
     configs: dict[str, str]
     created_slot: Slot
     created_page: int
-    """The index page that was open at topic creation. Earlier pages have no sections for it."""
+    """The index page that was open at topic creation. Earlier pages have no data for the topic."""
 
 
 class Topics:

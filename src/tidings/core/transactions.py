@@ -63,7 +63,7 @@ class TransactionalProducer(msgspec.Struct, frozen=True, array_like=True):
     changed_ms: int
     """The wall-clock time of the latest change; ids that stay idle expire."""
     former: Identity = NO_PRODUCER
-    """The client's previous identity, if it may not have received the new one."""
+    """The client's previous producer id and epoch, kept in case it missed the new ones."""
     status: Status = Status.NONE
     number: int = 0
     """The number of the latest transaction, incremented for each new one."""
@@ -246,7 +246,7 @@ class Transactions:
         return bool(expired)
 
     def admit_groups(self) -> None:
-        """Let all open transactions commit offsets of groups that were not added to them."""
+        """Allow open transactions to commit offsets for any group, even if it was not added."""
         for name in self._open:
             self.add(name, groups=[ANY_GROUP])
 
@@ -267,7 +267,7 @@ class Transactions:
 def _check_end_of_holder(
     operation: EndTransaction, known: TransactionalProducer
 ) -> TransactionalProducer | Refused | None:
-    """The part of `check_end` for the current holder of the transactional id."""
+    """Implement `check_end` for the producer that currently holds the transactional id."""
     is_open = known.status is Status.OPEN
     if operation.number != ANY_TRANSACTION and not (is_open and operation.number == known.number):
         return Refused(Reason.OTHER_TRANSACTION)

@@ -94,7 +94,7 @@ class Missing(Corrupt):
 
 
 class Journal:
-    """A journal, folded up to the last entry known to this node."""
+    """A journal and its state, replayed through the last entry known to this node."""
 
     def __init__(
         self,

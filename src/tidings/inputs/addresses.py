@@ -23,7 +23,7 @@ class Address(NamedTuple):
 
 
 def read_address(text: str, *, port_min: int = 1) -> Address:
-    """Return the address in `text`, without its scheme.
+    """Parse an address, discarding any scheme.
 
     Raises:
         InvalidRequest: The address is malformed, or its scheme is not a plaintext one.
@@ -69,7 +69,7 @@ def split_scheme(text: str) -> tuple[str | None, str]:
 
 
 def read_host(text: str) -> str:
-    """Return a host name or IP address, without the brackets that a URL needs.
+    """Parse a host name or IP address, stripping the brackets from an IPv6 literal.
 
     Raises:
         InvalidRequest: The string is not a valid host name or IP address.

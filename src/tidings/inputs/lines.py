@@ -66,7 +66,7 @@ def split_line(
 
 
 def check_not_utf16(start: bytes) -> None:
-    """Raise InvalidRequest if a file starts like UTF-16 without a byte-order mark."""
+    """Raise InvalidRequest if the first bytes look like UTF-16 without a byte-order mark."""
     if _UTF16.match(start):
         encoding = "utf-16-be" if start[0] == 0 else "utf-16-le"
         raise InvalidRequest(

@@ -48,7 +48,7 @@ def read_path(text: str | os.PathLike[str]) -> Path:
 
 
 def read_place(text: str | os.PathLike[str]) -> Path | None:
-    """Return the data folder that a path or `file:` URL names; None for memory.
+    """Parse a data folder path or `file:` URL; return None for in-memory storage.
 
     Raises:
         InvalidRequest: The URL has a scheme other than `file`, or names a remote host.

@@ -50,7 +50,7 @@ def read_encoding(name: str) -> str:
 
 
 def decode_line(number: int, line: bytes) -> str:
-    """Decode a line as UTF-8, or raise InvalidRequest with its number."""
+    """Decode a line as UTF-8, or raise InvalidRequest with the line number."""
     try:
         return line.decode()
     except UnicodeDecodeError as error:
@@ -58,7 +58,7 @@ def decode_line(number: int, line: bytes) -> str:
 
 
 def not_utf8(line: int, error: UnicodeDecodeError) -> InvalidRequest:
-    """Return the error for a line that is in another encoding."""
+    """Return the error for a line that is not valid UTF-8."""
     return InvalidRequest(
         f"line {line} is not UTF-8 (byte 0x{error.object[error.start]:02x}). Give the encoding "
         "with --encoding, such as windows-1252 for Excel in Western Europe and the Americas."

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta, tzinfo
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 EPOCH_MS_MIN = 10**11
-"""The smallest number that is read as milliseconds since the epoch. It is in March 1973."""
+"""The smallest number interpreted as milliseconds since the epoch (a time in March 1973)."""
 
 _EPOCH_S_MIN = 10**9
 
@@ -14,7 +14,7 @@ _DATE = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}(?:[Tt _]|\Z)|[0-9]{8}T")
 
 
 def read_time(text: str, zone: tzinfo | None = None) -> datetime | None:
-    """Parse an ISO 8601 date or time and return it in UTC, or None if the string is not one.
+    """Parse an ISO 8601 date or time and convert it to UTC; return None for invalid input.
 
     A time without an offset is in `zone`, which defaults to the local time zone.
     """

@@ -39,7 +39,7 @@ tiny. Nodes that restart every two seconds and compact one key per life need thi
 
 
 async def run_nodes(plan: Plan, outcome: Outcome) -> None:
-    """Execute a run."""
+    """Run one node simulation according to `plan`."""
     async with asyncio.TaskGroup() as tasks:
         world = NodeWorld(plan, tasks, outcome.trace)
         clients = NodeClients(world)

@@ -254,7 +254,7 @@ def _draw_journal(plan: Plan, rng: Random) -> None:
 
 
 def _draw_cluster(plan: Plan, rng: Random) -> None:
-    """Draw newer options from a separate random stream, so that existing seeds are stable."""
+    """Randomize the cluster options with a separate RNG, so that existing seeds stay stable."""
     plan.intervals_s |= {name: rate for name in JOURNAL_TROUBLES if (rate := _draw_interval_s(rng))}
     plan.settings = replace(
         plan.settings,

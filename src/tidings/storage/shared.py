@@ -64,7 +64,7 @@ class FollowedOrderStore(OrderStore, Protocol):
 
 @dataclass(frozen=True, slots=True)
 class SharedStorage:
-    """Stores that brokers share, and the identity of their cluster."""
+    """A cluster's shared stores and its identity."""
 
     order: FollowedOrderStore
     blobs: BlobStore

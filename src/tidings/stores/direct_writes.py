@@ -1,4 +1,4 @@
-"""Lets the event loop's thread wait for the disk while the disk is fast.
+"""Runs writes directly on the event loop thread as long as the disk is fast.
 
 That saves two thread switches for each write, which take as long as a fast sync. The price is that
 the first slow write holds up everything else in the process. Later ones go to the writer thread.
@@ -23,10 +23,10 @@ logger = logging.getLogger(__name__)
 T = TypeVar("T")
 
 FAST_S = 0.002
-"""A write that takes longer is slow."""
+"""The latency above which a write counts as slow."""
 
 PROBATION_WRITES = 8
-"""After a slow write, this many fast ones must follow for each `FAST_S` that it took.
+"""The number of fast writes required after a slow write, per `FAST_S` of its duration.
 
 However often a disk stalls, it then holds the loop for a fraction of `FAST_S` per write.
 """
@@ -39,7 +39,7 @@ WATCHDOG_INTERVAL_S = 1.0
 
 
 class DirectWrites:
-    """Times a store's writes, and watches those that run on the loop's thread."""
+    """Measures a store's write latency, and runs a watchdog for writes on the event loop thread."""
 
     def __init__(
         self,
@@ -81,7 +81,7 @@ class DirectWrites:
                 self._probation -= 1
 
     def watched(self, write: Callable[[], T]) -> T:
-        """Like `timed`, for the loop's thread: the process ends if `write` never returns."""
+        """Like `timed`, but for the event loop thread. The process exits if `write` hangs."""
         self._current = next(self._numbers)
         try:
             return self.timed(write)

@@ -1,4 +1,4 @@
-"""A client for Maelstrom's key-value services, and both stores on top of it.
+"""A client for Maelstrom's key-value services, and the order and blob stores built on it.
 
 lin-kv   <journal>/<slot>         an entry, as base64 text; created once, never changed
          <journal>/cell/<name>    a cell, as base64 text

@@ -230,7 +230,7 @@ class S3BlobStore:
         return await self._answer(look)
 
     async def _find(self, call: Callable[[], Awaitable[T]]) -> T | None:
-        """Run a call; return None if the object does not exist.
+        """Send an S3 request; return None if the object does not exist.
 
         Raises:
             Unavailable: The call timed out or was rejected.
@@ -241,7 +241,7 @@ class S3BlobStore:
             return None
 
     async def _answer(self, call: Callable[[], Awaitable[T]]) -> T:
-        """Run a call.
+        """Send an S3 request and return its response.
 
         Raises:
             Unavailable: The call timed out or was rejected.

@@ -81,7 +81,7 @@ class Threads:
 
     @property
     def is_idle(self) -> bool:
-        """Whether the threads have nothing to do. If so, the loop may use their data."""
+        """Whether all threads are idle, in which case the event loop may access their data."""
         return not (self._unfinished or self._is_closed)
 
     def wake(self) -> None:
@@ -159,7 +159,7 @@ class Threads:
     # On the loop again --------------------------------------------------------------------------
 
     def _settle(self, future: asyncio.Future[T], result: T, failure: Exception | None) -> None:
-        """Return an outcome to the caller."""
+        """Deliver a call's result or exception to the caller."""
         self._waiting.pop(future, None)
         if future.done():
             return

@@ -15,7 +15,7 @@ from tidings.errors import Corrupt
 from tidings.ports import AccessDenied
 
 CELL = "cluster"
-"""The cell with the identity of a cluster, or with a transfer."""
+"""The cell that holds a cluster's identity or a transfer marker."""
 
 _MAP = 0x80
 """The first byte of a small MessagePack map. Identities are arrays."""
@@ -44,7 +44,7 @@ class Transfer(msgspec.Struct, frozen=True):
 
 
 def encode_end(transfer: Transfer) -> bytes:
-    """Return the contents of the slot that ends a journal."""
+    """Encode the end marker for a journal's last slot."""
     return MOVED + msgspec.msgpack.encode(transfer)
 
 
@@ -54,12 +54,15 @@ def decode_end(slot: bytes) -> Transfer | None:
 
 
 def encode_cell(transfer: Transfer) -> bytes:
-    """Return the value of the cell."""
+    """Encode a transfer marker for the `cluster` cell."""
     return msgspec.msgpack.encode(transfer)
 
 
 def decode_cell(value: bytes | None) -> Transfer | None:
-    """Return the transfer in the cell `cluster`; None if it holds an identity, or nothing."""
+    """Decode the transfer marker in the `cluster` cell.
+
+    Return None if the cell is empty or holds an identity.
+    """
     return _decode(value) if value and value[0] & 0xF0 == _MAP else None
 
 
@@ -71,7 +74,7 @@ def _decode(data: bytes) -> Transfer:
 
 
 def refuse_moved(cell: bytes | None) -> None:
-    """Check the value of the cell `cluster` for a journal that has moved away.
+    """Raise an error if the `cluster` cell shows that the journal has moved.
 
     Raises:
         AccessDenied: The journal has moved.

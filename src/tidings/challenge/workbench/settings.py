@@ -28,7 +28,7 @@ class Fault(StrEnum):
 
 
 class PartitionKind(StrEnum):
-    """Which messages a partition drops."""
+    """The topology of a network partition."""
 
     HALVES = "halves"
     BRIDGE = "bridge"

@@ -93,7 +93,7 @@ class AssignedMembers(Roster[A], Generic[A, N]):
         self._owners: dict[Hashable, str] = {}
 
     def _exclusive_keys(self, member: A, name: N) -> tuple[Hashable, ...]:
-        """Return the keys that a member holds exclusively while it owns this partition or task."""
+        """Return the keys that the owner of this partition or task holds exclusively."""
         del member
         return (name,)
 

@@ -145,7 +145,7 @@ class Group:
 
     @property
     def document(self) -> GroupDocument:
-        """The group as it would be stored now."""
+        """The group's current state in its stored form."""
         return GroupDocument(
             self._generation,
             self._protocol_type,
@@ -182,7 +182,7 @@ class Group:
 
     @property
     def next_deadline_ms(self) -> int | None:
-        """When to call `advance`; None if nothing is due."""
+        """The time at which `advance` must next be called, or None if there is no deadline."""
         due: Iterable[int | None] = chain(
             (self._join_deadline_ms, self._sync_deadline_ms),
             (member.deadline_ms for member in self._members.all()),
@@ -210,7 +210,7 @@ class Group:
         member.deadline_ms = now_ms + member.session_timeout_ms
 
     def _note_alive(self, member: Member, now_ms: int) -> None:
-        """Extend a member's session, unless a waiting request suspends it."""
+        """Extend a member's session, unless the session is suspended by a pending request."""
         if member.join_ticket is None and member.sync_ticket is None:
             self._begin_session(member, now_ms)
 
@@ -279,7 +279,7 @@ class Group:
             self._admit(ticket, request, request.new_member_id, now_ms)
 
     def _give_id(self, ticket: Ticket, request: JoinRequest, now_ms: int) -> None:
-        """Issue a member id to join with, so that a lost response leaves no orphaned member."""
+        """Issue a member id before the join, so that a lost response leaves no orphaned member."""
         if len(self._pending) >= self._limits.size_max:
             del self._pending[next(iter(self._pending))]
         self._pending[request.new_member_id] = now_ms + request.session_timeout_ms
@@ -382,7 +382,7 @@ class Group:
         return self._take_effects()
 
     def _await_generation(self, member: Member, ticket: Ticket) -> None:
-        """Hold a member's newest JoinGroup, and fail its previous one."""
+        """Defer the response to a member's latest JoinGroup, and fail any earlier request."""
         if member.join_ticket is not None:
             self._answer_join(member, _refused_join(member, GroupError.REBALANCE_IN_PROGRESS))
         member.join_ticket = ticket
@@ -493,7 +493,7 @@ class Group:
         )
 
     def _await_assignment(self, member: Member, ticket: Ticket) -> None:
-        """Hold a member's newest SyncGroup, and fail its previous one."""
+        """Defer the response to a member's latest SyncGroup, and fail any earlier request."""
         if member.sync_ticket is not None:
             self._answer_sync(member, GroupError.REBALANCE_IN_PROGRESS)
         member.sync_ticket = ticket
@@ -517,7 +517,7 @@ class Group:
     # Heartbeat and OffsetCommit -----------------------------------------------------------------
 
     def heartbeat(self, claim: Claim, generation: int, now_ms: int) -> GroupError:
-        """Extend a member's session. The result says whether it must rejoin."""
+        """Extend a member's session. The result indicates whether the member must rejoin."""
         member = self._find(claim, generation)
         if isinstance(member, GroupError):
             return member

@@ -60,7 +60,7 @@ class ConsumerGroup(HeartbeatGroup[ConsumerMember, TopicIdPartition]):
 
     @property
     def document(self) -> SubscribedGroupDocument:
-        """The group as it would be stored now."""
+        """The group's current state in its stored form."""
         members = [member.stored or stored(member) for member in self._members.by_id.values()]
         return self._layout(self._epoch, self._target_epoch, self._topics, members)
 

@@ -1,4 +1,4 @@
-"""The stored form of a group: enough to continue after a restart.
+"""The stored form of a group, from which it is restored after a restart.
 
 `SaveGroup` stores it in the journal, framed by `core/documents.py` as kind G. The frame's layout
 version identifies the group type.
@@ -182,7 +182,7 @@ class PackedGroupDocument(msgspec.Struct, frozen=True, array_like=True):
 
 
 class GroupAmendment(msgspec.Struct, frozen=True, array_like=True):
-    """A change to the group that the preceding documents of a chain describe. Level 8."""
+    """An incremental change to the preceding documents of a chain. Requires format level 8."""
 
     removed_ids: list[str]
     """The ids of the members that have left."""
@@ -213,7 +213,7 @@ _decoders: dict[int, msgspec.msgpack.Decoder[AnyGroupDocument]] = {
 
 
 def encode_group(document: AnyGroupDocument) -> bytes:
-    """Return the bytes to store.
+    """Serialize a group for storage.
 
     Raises:
         InvalidRequest: The encoded document is larger than `DOCUMENT_BYTES_MAX`.
@@ -227,7 +227,7 @@ def layout_group(document: AnyGroupDocument) -> bytes:
 
 
 def pack_group(data: bytes) -> bytes:
-    """Return the bytes to store, compressed if they are large; see `encode_group`.
+    """Compress an encoded group for storage if it is large; see `encode_group`.
 
     Compression takes 50 ms per megabyte.
     """

@@ -20,7 +20,7 @@ from tidings.core.membership.document import (
 )
 
 AMENDED_FROM_MEMBERS = 3
-"""A smaller group is always stored whole."""
+"""The minimum group size for amendments. Smaller groups are always stored in full."""
 
 AMENDMENTS_MAX = 500
 """The maximum number of amendments in a chain, which is decoded in one step."""
@@ -30,7 +30,9 @@ _member_id = attrgetter("member_id")
 
 
 class GroupEncoder:
-    """Encodes only the members whose document is a different object than in the previous call.
+    """Encodes a group, reusing the cached encoding of each member whose document is unchanged.
+
+    Documents are compared by identity with those of the previous call.
 
     Each result must be stored before the next call, because an amendment refers to it.
     """
@@ -62,7 +64,7 @@ class GroupEncoder:
         return begin_chain(packed)
 
     def amendment(self, document: AnyGroupDocument) -> bytes | None:
-        """Return the bytes to append to the stored document; None if it must be replaced.
+        """Return an amendment to the stored document, or None if a full rewrite is needed.
 
         The amendments of a chain are never larger than the document that begins it.
         """

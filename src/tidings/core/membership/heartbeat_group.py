@@ -113,23 +113,23 @@ class HeartbeatGroup(ABC, Generic[A, N]):
     @property
     @abstractmethod
     def document(self) -> AssignedGroupDocument:
-        """The group as it would be stored now."""
+        """The group's current state in its stored form."""
 
     @property
     def is_idle(self) -> bool:
-        """Whether nothing is lost if the group is dropped and later restored from its document."""
+        """Whether the group can be dropped from memory and fully restored from its document."""
         return not self._members
 
     @property
     def has_consumers(self) -> bool:
-        """Whether there are members; all are consumers."""
+        """Whether the group has members. All members count as consumers."""
         return bool(self._members)
 
     # Time ---------------------------------------------------------------------------------------
 
     @property
     def next_deadline_ms(self) -> int | None:
-        """When to call `advance`; None if nothing is due. May be earlier than necessary."""
+        """The time of the next `advance` call, possibly early; None if there is no deadline."""
         return self._due_ms
 
     def advance(self, now_ms: int) -> list[Effect]:
@@ -272,7 +272,7 @@ class HeartbeatGroup(ABC, Generic[A, N]):
     # Effects ------------------------------------------------------------------------------------
 
     def close(self, error: GroupError = GroupError.COORDINATOR_NOT_AVAILABLE) -> list[Effect]:
-        """Close the group, so that later requests fail. No request is ever waiting."""
+        """Close the group, so that later requests fail. This group type has no pending requests."""
         del error
         self._is_closed = True
         self._due_ms = None

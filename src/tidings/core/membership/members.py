@@ -33,7 +33,7 @@ class Member:
         )
 
     def names(self) -> list[str]:
-        """Return its distinct protocol names, in order of preference."""
+        """Return the member's distinct protocol names, in order of preference."""
         return list(dict.fromkeys(protocol.name for protocol in self.protocols))
 
     def update(self, request: JoinRequest) -> None:
@@ -122,7 +122,7 @@ class Members(Roster[Member]):
         )
 
     def as_documents(self) -> list[MemberDocument]:
-        """Return the members as they are stored."""
+        """Return the stored form of the members."""
         return [
             MemberDocument(
                 member.member_id,
@@ -139,7 +139,7 @@ class Members(Roster[Member]):
 
 
 def restored(document: MemberDocument) -> Member:
-    """Return a member as it was stored."""
+    """Restore a member from its stored form."""
     return Member(
         member_id=document.member_id,
         instance_id=document.instance_id,

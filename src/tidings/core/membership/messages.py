@@ -16,7 +16,7 @@ from tidings.core.membership.topology import InternalTopic, Status, Topology
 from tidings.types import TopicPartition
 
 Ticket = NewType("Ticket", int)
-"""Identifies a request until its response. The caller chooses it and uses it once."""
+"""Matches a request to its response. The caller chooses a unique ticket for each request."""
 
 
 class GroupError(Enum):
@@ -72,11 +72,11 @@ class JoinRequest:
     can_skip_assignment: bool = True
     """Whether the client supports being the leader without assigning (KIP-814)."""
     initial_delay_ms_min: int = 0
-    """The shortest initial rebalance delay that the client works with."""
+    """The minimum initial rebalance delay that the client requires."""
 
     @property
     def claim(self) -> Claim:
-        """The sender's ids."""
+        """The sender's member id and group instance id."""
         return Claim(self.member_id, self.instance_id)
 
 
@@ -153,7 +153,7 @@ class Heartbeat:
 
     @property
     def claim(self) -> Claim:
-        """The sender's ids."""
+        """The sender's member id and group instance id."""
         return Claim(self.member_id, self.instance_id)
 
 
@@ -173,7 +173,7 @@ class ConsumerHeartbeat(Heartbeat):
 
     @property
     def is_full(self) -> bool:
-        """Whether all fields are set. A member sends them if it may have missed a response."""
+        """Whether all fields are set, as they are when a member may have missed a response."""
         has_topics = self.topics is not None or self.pattern is not None
         return self.rebalance_timeout_ms is not None and has_topics and self.owned is not None
 

@@ -202,7 +202,7 @@ class MixedGroup(ConsumerGroup):
         return self._take_effects()
 
     def heartbeat(self, claim: Claim, generation: int, now_ms: int) -> GroupError:
-        """Extend a classic member's session. The result says whether it must rejoin."""
+        """Extend a classic member's session. The result indicates whether it must rejoin."""
         member = self._find_classic(claim, generation)
         if isinstance(member, GroupError):
             return member

@@ -82,7 +82,7 @@ class StreamsGroup(NoClassicMembers, HeartbeatGroup[StreamsMember, Task]):
 
     @property
     def document(self) -> StreamsGroupDocument:
-        """The group as it would be stored now."""
+        """The group's current state in its stored form."""
         return StreamsGroupDocument(
             self._epoch,
             self._target_epoch,
@@ -200,7 +200,7 @@ class StreamsGroup(NoClassicMembers, HeartbeatGroup[StreamsMember, Task]):
             self._shut_down_by = self._shut_down_by or member.member_id
 
     def _statuses(self, now_ms: int) -> Iterator[Status]:
-        """Yield the statuses that keep members from working."""
+        """Yield the statuses that prevent members from running tasks."""
         if self._fitting.status is not None:
             yield self._fitting.status
         elif now_ms < self._opens_ms:
@@ -246,7 +246,7 @@ class StreamsGroup(NoClassicMembers, HeartbeatGroup[StreamsMember, Task]):
     # Interactive queries ------------------------------------------------------------------------
 
     def _find_partitions(self, topology: Topology) -> tuple[int, tuple[ProcessPartitions, ...]]:
-        """Return the partitions of each process, and an epoch that changes with them.
+        """Return each process's partitions, and an epoch that changes whenever they change.
 
         The epoch is a checksum, so the next coordinator computes the same one. Moving tasks always
         changes member epochs, which invalidates the cached result.

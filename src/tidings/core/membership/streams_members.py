@@ -20,7 +20,7 @@ class StreamsMember(AssignedMember[Task]):
 
     @property
     def metadata(self) -> tuple[object, ...]:
-        """The stored fields that its heartbeats can change."""
+        """The stored fields that the member's heartbeats can change."""
         return (
             self.rack_id,
             self.client_id,
@@ -49,7 +49,7 @@ class StreamsMembers(AssignedMembers[StreamsMember, Task]):
 
 
 def stored(member: StreamsMember) -> StreamsMemberDocument:
-    """Return a member as it is stored."""
+    """Return the stored form of a member."""
     if member.stored is None:
         member.stored = _document(member)
     document: StreamsMemberDocument = member.stored
@@ -76,7 +76,7 @@ def _document(member: StreamsMember) -> StreamsMemberDocument:
 
 
 def restored(document: StreamsMemberDocument) -> StreamsMember:
-    """Return a member as it was stored."""
+    """Restore a member from its stored form."""
     return StreamsMember(
         member_id=document.member_id,
         instance_id=None,

@@ -1,4 +1,4 @@
-"""The subscriptions and assignments of classic consumers, as far as a coordinator needs them.
+"""Encodes and decodes the classic consumer protocol fields that a coordinator needs.
 
 These are Kafka's ConsumerProtocolSubscription and ConsumerProtocolAssignment, in all versions. A
 version is an INT16. Arrays have an INT32 count, strings an INT16 length, and bytes an INT32 length,
@@ -36,7 +36,7 @@ class Subscription(NamedTuple):
 
     topics: list[str]
     owned: list[tuple[str, int]]
-    """The partitions that it still owns; empty with eager rebalancing."""
+    """The partitions that the consumer still owns; empty with eager rebalancing."""
 
 
 class _Reader:

@@ -76,7 +76,7 @@ def assign_tasks(
 def _assign_active(
     worker_count: int, places: Sequence[_Place], holders: _Holders
 ) -> dict[_Place, int]:
-    """Return which worker runs each task."""
+    """Assign each active task to a worker."""
     size, longer = divmod(len(places), worker_count)
     sizes = [0] * worker_count
     found: dict[_Place, int] = {}

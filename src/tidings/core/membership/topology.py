@@ -48,7 +48,7 @@ class Subtopology(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def reads(self) -> list[str]:
-        """The names of all topics that it reads."""
+        """The names of all topics that the subtopology reads."""
         return [*self.sources, *(topic.name for topic in self.repartition_sources)]
 
 
@@ -60,7 +60,7 @@ class Topology(msgspec.Struct, frozen=True, array_like=True):
 
 
 class StatusCode(IntEnum):
-    """Why members cannot or should not work, with Kafka's codes."""
+    """Kafka's status codes for conditions that prevent members from running tasks."""
 
     MISSING_SOURCE_TOPICS = 1
     INCORRECTLY_PARTITIONED_TOPICS = 2
@@ -173,7 +173,7 @@ def _partition_counts(topology: Topology, sources: Mapping[str, int]) -> dict[st
 
 
 def _follow(topology: Topology, counts: dict[str, int], flexible: Iterable[str]) -> None:
-    """Give each repartition topic the highest partition count among its writers' input topics.
+    """Set each repartition topic's partition count to the maximum among its upstream topics.
 
     Topics can form a cycle, as in a foreign-key join. In that case, only inputs from outside the
     cycle count.

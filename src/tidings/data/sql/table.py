@@ -93,7 +93,7 @@ class TopicTable:
         return batches + list(record_batches(stored_in(parts), tails))
 
     def was_recreated(self) -> bool:
-        """Return whether the topic was recreated, so that a scan may mix old and new records."""
+        """Whether the topic was recreated, in which case a scan may mix old and new records."""
         try:
             return self._reader.topic_id(self.topic) != self._topic_id
         except TidingsError:

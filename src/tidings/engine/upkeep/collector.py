@@ -157,7 +157,10 @@ class Collector:
         return [release for release in releases if release is not None]
 
     def _partitions(self) -> list[TopicPartition | int]:
-        """Return the next partitions with dead sections, identifying condemned ones by number."""
+        """Return the next partitions to garbage-collect.
+
+        Live partitions are returned as `TopicPartition`, condemned partitions as numbers.
+        """
         state = self._journal.state
         names = [
             name

@@ -23,7 +23,7 @@ _SHOWN_CHARACTERS = 40
 
 @dataclass(slots=True)
 class Field:
-    """A column or a path into one, which tracks whether any record had a value for it."""
+    """A reference to a column or nested field. Tracks whether the field occurred in any record."""
 
     text: str
     column: str
@@ -166,7 +166,7 @@ class Condition:
         return self.root.evaluate(record) is True
 
     def warnings(self) -> list[str]:
-        """Describe likely mistakes, such as a misspelled field, based on the records so far."""
+        """Return warnings about likely mistakes, such as a field that no record has had yet."""
         present = {field.text for field in self.fields if field.was_present}
         missing = [
             f"{field.text} is missing or null in every record that was examined."

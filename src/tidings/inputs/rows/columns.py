@@ -87,7 +87,7 @@ class Column:
                 self._observe_number(line, mark, match, matches[_OTHER_MARK[mark]] is not None)
 
     def _is_settled(self, cell: str) -> bool:
-        """Count a cell and return True if it adds no new evidence. Most cells take this path."""
+        """Count a cell; return True if it cannot change the inferred type (the usual case)."""
         if len(self._misfits) == len(_NUMBERS):
             self._numbers += _PLAIN_DECIMAL.fullmatch(cell) is not None
             return True
@@ -126,7 +126,7 @@ class Column:
         return self._has_ambiguous_comma
 
     def check_unambiguous(self) -> None:
-        """Raise InvalidRequest if the column is numeric with either decimal mark."""
+        """Raise InvalidRequest if the column's decimal mark is ambiguous."""
         if self._ambiguous and not self._misfits and not self._is_identifier:
             raise InvalidRequest(
                 f"column {self.name!r} is ambiguous: {self._ambiguous}. Give the decimal mark with "
@@ -160,7 +160,7 @@ class Column:
 
 
 def converter(kind: str, mark: str) -> Callable[[str], bytes]:
-    """Return a function that converts a cell to JSON, and raises ValueError if it does not fit."""
+    """Return a cell-to-JSON converter, which raises ValueError for a cell of the wrong type."""
 
     def to_number(cell: str) -> bytes:
         cell = cell.strip()

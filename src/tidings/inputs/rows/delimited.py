@@ -1,4 +1,4 @@
-"""Reads CSV and TSV files, including those that spreadsheets save.
+"""Reads CSV and TSV files, including spreadsheet exports.
 
 Opening a file reads it once to infer the column types. Rows that are probably not data, such as a
 row of totals, are errors rather than records.
@@ -36,7 +36,7 @@ _TOTAL = re.compile(
 
 
 def open_delimited(file: BinaryIO, options: RowOptions) -> RowFile:
-    """Open a seekable file whose rows become objects with the column names as members.
+    """Open a seekable CSV or TSV file. Each row becomes an object keyed by column name.
 
     Raises:
         InvalidRequest: The file is invalid or ambiguous.
@@ -127,7 +127,7 @@ class _Table:
             yield Cells(line, cells)
 
     def profile(self) -> list[Column]:
-        """Read all rows, and return the evidence about each column."""
+        """Read all rows, and return the type evidence for each column."""
         columns = [Column(name) for name in self._names]
         first_rows: list[Cells] = []
         row = None
@@ -188,7 +188,7 @@ def _check_last_row(row: Cells) -> None:
 def _converters(
     columns: Sequence[Column], delimiter: str, options: RowOptions, notes: list[str]
 ) -> dict[int, Callable[[str], bytes]]:
-    """Return the converter of each named column by its index, and add to `notes`."""
+    """Return the converters of the named columns by index, and append any warnings to `notes`."""
     names = [column.name for column in columns if column.name]
     for name in options.types:
         if name not in names:

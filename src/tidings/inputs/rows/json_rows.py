@@ -1,4 +1,4 @@
-"""Reads JSON files and JSON Lines. Numbers keep their spelling, so no digit is lost."""
+"""Reads JSON and JSON Lines files. Numbers are kept verbatim, so no precision is lost."""
 
 import json
 import re
@@ -114,7 +114,7 @@ class _Documents:
                     self._fail(self._line, "expected ',' or ']'")
 
     def _row(self, *, is_item: bool = True) -> Row:
-        """Read the next document. One that is a line of its own is not reformatted."""
+        """Read the next document. A document on a line of its own is not reformatted."""
         start, line = self._skip_space(), self._line
         try:
             self._advance(self._decoder.raw_decode(self._text, start)[1])

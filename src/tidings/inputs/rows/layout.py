@@ -39,12 +39,12 @@ class Cells(NamedTuple):
 
     @property
     def width(self) -> int:
-        """The number of cells up to the last one that is not blank."""
+        """The number of cells, excluding trailing blank cells."""
         return max((n for n, cell in enumerate(self.cells, 1) if cell.strip()), default=0)
 
     @property
     def has_data(self) -> bool:
-        """Whether a cell is a number, date or boolean, which is unlikely in a header."""
+        """Whether any cell is a number, date or boolean, which is unlikely in a header."""
         return any(_DATA.fullmatch(cell.strip()) for cell in self.cells)
 
 
@@ -80,7 +80,7 @@ def split_rows(lines: Iterable[str], dialect: Dialect, first_line: int = 1) -> I
 
 
 def sample_rows(sample: Sequence[str], dialect: Dialect, first_line: int = 1) -> list[Cells]:
-    """Return the rows of a sample up to the first error: the sample may end inside a cell."""
+    """Parse a sample's rows, stopping at the first error: the sample may be truncated mid-cell."""
     rows: list[Cells] = []
     with suppress(InvalidRequest):
         rows.extend(split_rows(sample, dialect, first_line))
@@ -94,7 +94,7 @@ def declared_delimiter(line: str) -> str | None:
 
 
 def detect_dialect(sample: Sequence[str], delimiter: str | None = None) -> Dialect:
-    """Return the dialect that splits the most rows of a sample into the same number of cells.
+    """Return the dialect that gives the most consistent column count in a sample.
 
     Raises:
         InvalidRequest: Two delimiters fit equally well.
@@ -124,7 +124,7 @@ def _score(rows: Sequence[Cells]) -> tuple[int, int]:
 
 
 def find_header(rows: Sequence[Cells]) -> Cells:
-    """Return the header among the first rows: the first row, unless that is clearly a title.
+    """Return the header row. This is the first row, unless the file clearly starts with a title.
 
     Raises:
         InvalidRequest: No row looks like a header.
@@ -153,7 +153,10 @@ def _is_title(row: Cells, width: int) -> bool:
 
 
 def _is_header_below_titles(row: Cells, title: Cells, body: Sequence[Cells]) -> bool:
-    """Whether a row below title rows is clearly the header. A wrong guess would lose a data row."""
+    """Whether the row after the title rows is clearly the header.
+
+    A false positive would drop a data row.
+    """
     if row.has_data:
         return False
     follows_gap = row.line > title.line + 1

@@ -44,7 +44,7 @@ class RowOptions:
     types: Mapping[str, str] = field(default_factory=dict)
     """Column types that the user chose. Each of these columns must exist."""
     schema_types: Mapping[str, str] = field(default_factory=dict)
-    """Column types that follow from the schema of the records."""
+    """Column types derived from the record schema."""
 
 
 class RowFile(NamedTuple):
@@ -77,7 +77,10 @@ def read_types(types: Mapping[str, str]) -> dict[str, str]:
 
 
 def resembles_field(document: bytes, name: str) -> bool:
-    """Whether `name` is a field of a row, a path into one, a word of one, or a likely typo."""
+    """Whether `name` resembles one of a row's fields.
+
+    It may be a field name, a path into a field, a word in a field name, or a likely typo.
+    """
     try:
         members = msgspec.json.decode(document, type=dict[str, msgspec.Raw])
     except (ValueError, RecursionError):

@@ -46,7 +46,7 @@ def open_parquet(file: BinaryIO) -> RowFile:
 
 
 def _conversion(kind: pa.DataType) -> tuple[pa.DataType, _Convert]:
-    """Return a type that Python can hold without loss, and the converter for its values."""
+    """Return a type that converts to Python losslessly, and the converter for its values."""
     target, convert = _non_null_conversion(kind)
     return target, lambda value: None if value is None else convert(value)
 

@@ -163,7 +163,7 @@ class Member:
         peers: TcpPeers,
         gossip: socket.socket,
     ) -> None:
-        """`gossip` is the socket that listens for other brokers. `running` closes it."""
+        """`gossip` is the listening socket for other brokers, closed when `running()` exits."""
         self.settings = settings
         self.engine: Settings = storage.engine
         self.peers = peers

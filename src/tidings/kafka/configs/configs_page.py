@@ -94,7 +94,7 @@ without a telemetry plug-in: clients are not asked for their metrics.
 
 
 def page() -> str:
-    """Return the page."""
+    """Render the configuration reference page as Markdown."""
     defaults = TOPIC_CONFIG_OF
     own = [
         config

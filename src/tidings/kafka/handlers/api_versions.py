@@ -64,7 +64,7 @@ def body(
 
 
 def check(request: Entity, cluster_id: str) -> ErrorCode:
-    """Return the error code for a request to this cluster."""
+    """Validate an ApiVersions request and return its error code."""
     names = ("client_software_name", "client_software_version")
     if not all(_SOFTWARE.fullmatch(field(request, name, "none")) for name in names):
         return ErrorCode.invalid_request

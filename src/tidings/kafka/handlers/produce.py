@@ -63,13 +63,13 @@ TIMEOUT_S_MIN = 1.0
 """The minimum append timeout. A client's timeout is meant to cover only replication."""
 
 BYTES_ON_LOOP_MAX = 2 * 1024 * 1024
-"""A request with more decompressed record bytes would block the event loop for too long."""
+"""The maximum decompressed size of a request that is validated on the event loop."""
 
 PARTITIONS_ON_LOOP_MAX = 200
-"""A request with more partitions would block the event loop for too long."""
+"""The maximum number of partitions in a request that is validated on the event loop."""
 
 TRANSACTIONAL_ID_BYTES_PER_ENTRY = 512 * 1024
-"""The space for transactional ids in an entry: half of it. Each batch repeats its id, which can
+"""The space reserved for transactional ids: half of an entry. Each batch repeats its id, which can
 take 32 KiB."""
 
 JOINS_FROM = 12
@@ -298,7 +298,7 @@ def produced(
     items: Iterable[Item],
     outcomes: Iterable[Outcome],
 ) -> Iterator[ProducedPartition]:
-    """Yield the result of each item; `outcomes` belong to the accepted ones, in order."""
+    """Yield each item's result. `outcomes` has one entry per accepted item, in order."""
     left = iter(outcomes)
     for item in items:
         if isinstance(item.outcome, Accepted):
@@ -315,7 +315,7 @@ def produced(
 
 
 def _refusal_code(error: TidingsError, version: int) -> ErrorCode:
-    """Return the code of a batch that was not appended."""
+    """Return the error code for a batch that was not appended."""
     if isinstance(error, ProducerFenced):
         # The same code as for a batch that the partition refuses.
         return ErrorCode.invalid_producer_epoch

@@ -1,4 +1,4 @@
-"""Copies the blobs that a state needs.
+"""Copies the blobs that a journal's state refers to.
 
 Brokers keep running during a copy: they store blobs, rewrite pages and delete garbage. Blobs are
 therefore copied in rounds, each for a newer state. Blobs that the last state does not need are
@@ -33,7 +33,7 @@ CONCURRENT_BLOBS_MAX = 4
 """The maximum number of concurrent blob copies. Each may hold hundreds of MiB in memory."""
 
 LIST_NAMES_MAX = 200
-"""A list of copied blobs is stored after every this many blobs."""
+"""The number of copied blobs after which a list of their names is stored."""
 
 UNIQUE_NAMES = (DATA_BLOBS, TABLE_BLOBS)
 """Prefixes of names with a random part. Other blobs are numbered by page or slot, so two histories
@@ -92,7 +92,7 @@ class BlobCopier:
         self.total_bytes = 0
 
     async def resume(self, unverified_lists: int | None) -> None:
-        """Read the lists of an interrupted copy.
+        """Load the lists of blobs that an interrupted copy has already transferred.
 
         Args:
             unverified_lists: How many leading lists may come from a diverged history; None for
@@ -141,7 +141,7 @@ class BlobCopier:
         return failures
 
     async def copy_one(self, source: ReadableBlobs, name: str) -> Failures:
-        """Copy one more blob that the state needs.
+        """Copy a single additional blob that the state refers to.
 
         Raises:
             Unavailable, Conflict: See `copy`.
@@ -190,7 +190,7 @@ class BlobCopier:
             await self._copy(source, name, failures if last_offset >= start else {})
 
     async def _salvage(self, source: ReadableBlobs, state: State, name: str) -> bool:
-        """Copy an unreadable blob if the state needs only undamaged parts; return whether it did.
+        """Copy a damaged blob if its live data is intact; return whether it was copied.
 
         The blob never counts as verified, so each round checks it against its own state.
         """
@@ -206,7 +206,7 @@ class BlobCopier:
         return data is not None
 
     def _refers_to(self, key: PageKey, name: str) -> bool:
-        """Whether a page is stored in a blob, or has records in it."""
+        """Whether a blob contains a page's document or any of the page's records."""
         sections = self._sections.get(key, ())
         return name == _blob_of(key) or any(name in section.last_offsets for section in sections)
 
@@ -233,7 +233,7 @@ class BlobCopier:
         return data
 
     async def _store(self, name: str, data: bytes) -> None:
-        """Write a blob unless the destination has it, and compare the stored bytes."""
+        """Write a blob to the destination unless it exists there, and verify the stored bytes."""
         stored = None
         if name in self._is_verified:
             stored = await with_retries(self._destination.get, name)
@@ -261,7 +261,9 @@ class BlobCopier:
         await self._destination.put(name, data)
 
     async def delete_unneeded(self) -> None:
-        """Delete the blobs that the last round did not need. No later round needs them either.
+        """Delete the copied blobs that were no longer referenced in the last round.
+
+        Later rounds cannot refer to them either.
 
         Call this only after a round without failures: a page that could not be read may still refer
         to them.
@@ -276,7 +278,7 @@ class BlobCopier:
             del self._is_verified[name]
 
     async def delete_lists(self) -> None:
-        """Delete the lists, once the copy is complete.
+        """Delete the list blobs from the destination once the copy is complete.
 
         Raises:
             Unavailable: The destination did not respond. The remaining lists are harmless.
@@ -288,7 +290,7 @@ class BlobCopier:
 
 
 async def _for_each(items: Sequence[T], action: Callable[[T], Awaitable[object]]) -> None:
-    """Process items with bounded concurrency; raise the first error, unwrapped from its group."""
+    """Process items with bounded concurrency; raise the first error without its ExceptionGroup."""
     remaining = iter(items)
 
     async def work() -> None:
@@ -318,7 +320,7 @@ def _live_pages(state: State) -> Iterator[PageKey]:
 
 
 def _blobs_outside_pages(state: State) -> Iterator[str]:
-    """Yield the blobs of extents, and of records whose pages are not durable yet."""
+    """Yield the blobs that hold extents, or records whose pages are not yet durable."""
     for partition in state.partitions.values():
         start = partition.log_start_offset
         for extent in partition.extents:

@@ -66,7 +66,7 @@ class Claim:
             raise self._fenced()
 
     async def update(self, **fields: int) -> None:
-        """Change fields of the mark. No `check` may run concurrently.
+        """Update fields of the mark. Must not run concurrently with `check`.
 
         Raises:
             Fenced, Unavailable: See `check`.

@@ -76,7 +76,7 @@ class Copier:
         self.slots = SlotCopier(destination.order, self._claim.check, page_format)
 
     async def move(self) -> None:
-        """Copy everything, end the source and open the destination.
+        """Copy all data, write the source's end marker, and release the destination to brokers.
 
         Raises:
             InvalidRequest: The destination holds other data, or the source has already moved.
@@ -104,7 +104,7 @@ class Copier:
             await self._open_destination(source)
 
     async def back_up(self) -> None:
-        """Copy a consistent snapshot and open the destination. The source is not changed.
+        """Copy a consistent snapshot and release the destination. The source is not changed.
 
         Raises:
             InvalidRequest, Unavailable, Corrupt, Conflict, Fenced: See `move`. Also Unavailable if
@@ -159,7 +159,9 @@ class Copier:
             )
 
     async def _check_prefix(self, mark: Mark) -> bool:
-        """Check that an interrupted copy can resume; return whether it is provably a source prefix.
+        """Check that an interrupted copy can resume.
+
+        Return whether the destination is provably a prefix of the source.
 
         Backups of one cluster share its id, but one may be shorter than another, or diverge after a
         restore. An entry contains its publisher's random id and a timestamp, so if the last copied
@@ -202,7 +204,7 @@ class Copier:
     # Rounds -------------------------------------------------------------------------------------
 
     async def _copy_in_rounds(self, source: ReadOnlyStores | WritableStores) -> None:
-        """Copy until a round is short, or takes more than half as long as the previous one.
+        """Copy in rounds until a round is short, or takes over half as long as the previous round.
 
         Raises:
             Corrupt: The source has lost data.
@@ -224,7 +226,7 @@ class Copier:
             previous_s, previous = duration_s, failures
 
     async def _copy_until_complete(self, source: ReadOnlyStores) -> None:
-        """Copy until a round finds every blob that its state needs."""
+        """Repeat the copy until no referenced blob is missing in a round."""
         previous: Failures = {}
         for _ in range(INCOMPLETE_ROUNDS_MAX):
             failures = await self._copy_round(source)

@@ -35,7 +35,8 @@ from tidings.types import Slot
 T = TypeVar("T")
 
 LOCK_INTERVAL_S = 0.02
-"""The interval between attempts to lock the folder: shorter than a supervised broker restart."""
+"""The interval between attempts to lock the folder. It is shorter than the time a supervisor takes
+to restart a broker."""
 
 REQUEST_INTERVAL_S = 1.0
 """The interval between stop requests. A broker that is starting discards earlier requests."""

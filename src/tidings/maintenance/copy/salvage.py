@@ -17,7 +17,7 @@ from tidings.types import Offset, TopicPartition
 
 
 def first_live_offset(state: State, name: TopicPartition, page: int) -> Offset | None:
-    """Return the offset from which a partition's section is still read; None if it was deleted."""
+    """Return the first live offset of a partition's section, or None if it was deleted."""
     topic, partition = state.topics.get(name.topic), state.partitions.get(name)
     if topic is None or partition is None or page < topic.created_page:
         return None
@@ -25,7 +25,7 @@ def first_live_offset(state: State, name: TopicPartition, page: int) -> Offset |
 
 
 async def read_intact_page(source: ReadableBlobs, key: PageKey) -> Page | None:
-    """Return a page from a blob that may be damaged elsewhere; None if the page is unreadable."""
+    """Read a page from a partly damaged blob; return None if the page itself is unreadable."""
     number, document = key
     name = document.name if document else page_blob(number)
     blob = await _read(source, name)
@@ -40,7 +40,7 @@ async def read_intact_page(source: ReadableBlobs, key: PageKey) -> Page | None:
 async def salvage(
     source: ReadableBlobs, state: State, name: str, pages: Iterable[PageKey]
 ) -> bytes | None:
-    """Return a blob with zeros for its damaged blocks; None if the state needs any of them.
+    """Return the blob with damaged blocks zero-filled, or None if any of them holds live data.
 
     `pages` are the live pages that are stored in the blob or have records in it.
     """
@@ -76,7 +76,7 @@ async def _read(source: ReadableBlobs, name: str) -> Salvaged | None:
 
 
 def _ranges(entries: Iterable[IndexEntry], start: Offset, name: str) -> Iterator[InBlob]:
-    """Yield the ranges of a blob that hold batches from an offset on."""
+    """Yield the blob's byte ranges that hold batches at or after an offset."""
     for entry in entries:
         where = entry.where
         if isinstance(where, InBlob) and where.name == name and entry.last_offset >= start:

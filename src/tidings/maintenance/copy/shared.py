@@ -56,7 +56,7 @@ class SharedDestination:
         self.order, self.blobs = order, blobs
 
     async def release(self) -> None:
-        """See `Destination`. Only the cell `cluster` keeps brokers from starting."""
+        """See `Destination`. Only the `cluster` cell prevents brokers from starting."""
 
 
 @asynccontextmanager

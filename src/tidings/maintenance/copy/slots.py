@@ -1,4 +1,4 @@
-"""Copies the slots of a journal, and folds them to learn which blobs are needed."""
+"""Copies a journal's slots, and replays them to determine which blobs are needed."""
 
 from collections.abc import Awaitable, Callable, Sequence
 
@@ -93,7 +93,7 @@ class SlotCopier:
             self.state.prune(index_entries_max=0)
 
     async def _load(self, entries: Sequence[bytes]) -> None:
-        """Fill slots of the destination, and verify them by reading them back."""
+        """Write slots to the destination, and verify them by reading them back."""
         start = self.next_slot
         while entries:
             chunk = _first_chunk(entries)
@@ -158,7 +158,7 @@ async def find_start(order: ReadableOrder, trimmed: Slot, present: Slot) -> Slot
 
 
 async def find_end(order: ReadableOrder, start: Slot) -> Slot:
-    """Return the first empty slot at or after `start`. It may have been filled since.
+    """Return the first empty slot at or after `start`. A broker may fill it concurrently.
 
     Raises:
         Unavailable: The store did not respond.

@@ -44,7 +44,7 @@ class ReadableBlobs(Protocol):
 
 @runtime_checkable
 class SalvageableBlobs(Protocol):
-    """A source that can tell which parts of a blob are damaged."""
+    """A source that can identify the damaged parts of a blob."""
 
     async def salvage(self, name: str) -> Salvaged | None:
         """Return the undamaged blocks of a blob, or None if it does not exist.
@@ -103,7 +103,7 @@ class Destination(Protocol):
         """The blob store."""
 
     async def release(self) -> None:
-        """Remove anything besides the cell `cluster` that keeps brokers from starting."""
+        """Remove everything that prevents brokers from starting, except the `cluster` cell."""
 
 
 async def with_retries(call: Callable[P, Awaitable[T]], *args: P.args, **kwargs: P.kwargs) -> T:

@@ -1,4 +1,4 @@
-"""Walks the index as a starting node would, and checks that everything it refers to exists."""
+"""Traverses the index as a node does at startup, and checks that all referenced data exists."""
 
 from collections.abc import Callable, Container, Iterable, Iterator
 from dataclasses import dataclass
@@ -28,7 +28,7 @@ from tidings.maintenance.verify.report import LostRange, Report
 from tidings.types import Offset, Slot, TopicPartition
 
 FindMalformed = Callable[[bytes], str]
-"""Returns a description of a malformed batch's problem; an empty string if the batch is valid."""
+"""A callback that describes why a batch is malformed, or returns an empty string if it is valid."""
 
 
 def find_nothing(_batch: bytes) -> str:
@@ -52,7 +52,7 @@ class Journal:
 
     entries: dict[Slot, Entry]
     checkpoint: bytes | None
-    """The value of the cell `checkpoint`."""
+    """The value of the `checkpoint` cell."""
     page_format: PageFormat = IN_SEGMENTS
     """The page format to use if there is no checkpoint."""
 
@@ -172,7 +172,7 @@ class _Walk:
     def _lost_in_extent(
         self, name: TopicPartition, extent: Extent, start: Offset
     ) -> Iterator[LostRange]:
-        """Yield the unreadable ranges of an extent from an offset on."""
+        """Yield an extent's unreadable ranges at or after an offset."""
         page = self._read_page("the index of compacted records", extent.document)
         if isinstance(page, str):
             yield start, extent.last_offset, page
@@ -205,7 +205,7 @@ class _Walk:
                 yield max(first, start), min(last, Offset(end - 1)), problem
 
     def _section(self, state: State, number: int, name: TopicPartition) -> _Section | str:
-        """Return a partition's section of a page, or why it is unreadable."""
+        """Return a partition's section of a page, or the reason it is unreadable."""
         if number not in self._pages:
             document = state.collection.rewritten.get(number) or page_blob(number)
             page = state.unwritten.get(number) or self._read_page(f"index page {number}", document)
@@ -279,7 +279,7 @@ class _Walk:
         return "" if len(data) == part.size_bytes else f"blob {part.name} is too short"
 
     def _read_page(self, description: str, where: InBlob | str) -> Page | str:
-        """Return the page in a blob or in part of one, or why it is unreadable."""
+        """Return the page stored in all or part of a blob, or the reason it is unreadable."""
         name = where.name if isinstance(where, InBlob) else where
         self.referenced[name] = None
         try:

@@ -10,7 +10,7 @@ LostRange = tuple[Offset, Offset, str]
 
 @dataclass(slots=True)
 class Report:
-    """How much was read, which parts are damaged, and which records are lost as a result."""
+    """The verification results: the amount of data read, the damage found and the records lost."""
 
     slot_count: int = 0
     blob_count: int = 0
@@ -19,15 +19,15 @@ class Report:
     lost: dict[TopicPartition, list[LostRange]] = field(default_factory=dict)
     """The unreadable ranges of each partition, in ascending order."""
     orphan_count: int = 0
-    """Unreferenced blobs, intact or torn. A crash leaves some; they are harmless."""
+    """The number of unreferenced blobs, intact or torn. They are harmless crash leftovers."""
 
     @property
     def is_sound(self) -> bool:
-        """Whether nothing is damaged."""
+        """Whether verification found no damage or data loss."""
         return not self.damages and not self.lost
 
     def lose(self, name: TopicPartition, first: Offset, last: Offset, reason: str) -> None:
-        """Add unreadable records. Calls for one partition must have ascending offsets."""
+        """Record a range as unreadable. Each partition's ranges must be added in offset order."""
         ranges = self.lost.setdefault(name, [])
         if ranges and ranges[-1][1] + 1 == first and ranges[-1][2] == reason:
             first = ranges.pop()[0]

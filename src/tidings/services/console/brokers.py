@@ -1,4 +1,4 @@
-"""Handlers for broker configs, and for broker and store activity from Tidings metrics."""
+"""Handlers for broker configs and for broker and store metrics."""
 
 import asyncio
 from functools import partial

@@ -195,7 +195,7 @@ class EtcdClient:
         self._token = Fields(response).one(2).decode()
 
     async def _ready(self, deadline: float) -> int:
-        """Return the index of a usable member, which becomes the current one.
+        """Select a usable member as the current member, and return its index.
 
         Raises:
             Unavailable: No member is reachable, or the credentials are rejected.

@@ -20,7 +20,7 @@ TIMEOUT_DOUBLINGS_MAX = 6
 """The maximum number of times that a member's timeout doubles."""
 
 AVOID_S = 15.0
-"""How long a member that timed out or cannot serve is used only as a last resort."""
+"""The time for which a slow or unavailable member is used only as a last resort."""
 
 
 @dataclass(slots=True)
@@ -77,12 +77,12 @@ class Members:
         member.avoided_until = member.noted_at + AVOID_S
 
     def avoid(self, index: int) -> None:
-        """Avoid a member for a while, because it responds but cannot serve."""
+        """Temporarily avoid a member that responds but cannot serve requests."""
         self._members[index].avoided_until = self._now() + AVOID_S
         self.move_on(index)
 
     def move_on(self, index: int) -> None:
-        """Switch to the next member, if this one is the current one."""
+        """Switch to the next member, if the given member is the current one."""
         if index == self.current:
             self.move_to((index + 1) % len(self._members))
 

@@ -192,7 +192,7 @@ class KeyValue:
     key: bytes
     value: bytes
     mod_revision: int
-    """The revision at which it was written."""
+    """The revision at which the key was last written."""
 
     @classmethod
     def decode(cls, data: bytes) -> "KeyValue":
@@ -209,7 +209,7 @@ class RangeResponse:
     count: int
     """The number of keys in the range, regardless of the request's limit."""
     revision: int
-    """The revision at which it was read."""
+    """The revision at which the range was read."""
 
     @classmethod
     def decode(cls, data: bytes) -> "RangeResponse":

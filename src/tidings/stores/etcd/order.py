@@ -48,7 +48,7 @@ from tidings.stores.steps import read_in_steps
 from tidings.types import Slot
 
 ENTRY_BYTES_MAX = 1024 * 1024
-"""etcd accepts requests of 1.5 MiB by default (--max-request-bytes)."""
+"""The maximum entry size. etcd accepts requests of 1.5 MiB by default (--max-request-bytes)."""
 
 INLINE_BYTES_MAX = 16 * 1024
 """etcd retains all revisions until compaction, and its default quota is 2 GiB."""
@@ -162,7 +162,7 @@ class EtcdOrderStore:
     async def _append(
         self, slot: Slot, entry: bytes, former: list[bytes]
     ) -> Appended | Occupied | Trimmed | None:
-        """Fill a slot if the `former` conditions also hold; return None if only they fail."""
+        """Fill a slot, subject to the extra `former` conditions; return None if only those fail."""
         key = self._slot_key(slot)
         request = transaction(
             [is_absent(key), is_below(self._boundary, digits(slot + 1)), *former],

@@ -99,7 +99,7 @@ def encode_header(name: str, data: bytes, version: int = VERSION) -> bytes:
 
 
 def header_bytes(start: bytes) -> int:
-    """Return the header size that the prefix `start` declares; 0 if it is not a header."""
+    """Return the header size declared in the first bytes, `start`; 0 if they are not a header."""
     if len(start) < _FIXED.size:
         return 0
     magic, version, name_bytes, data_bytes = _FIXED.unpack_from(start)

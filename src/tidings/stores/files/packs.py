@@ -85,9 +85,9 @@ class _Contents:
     positions: dict[int, int] = field(default_factory=dict)
     """Where each blob begins, by its number."""
     damages: list[tuple[int, int, int]] = field(default_factory=list)
-    """Positions without a readable header, each with the previous and next blob number."""
+    """The positions of unreadable headers, each with the previous and next blob number."""
     last_number: int = -1
-    """The highest number so far, deleted or not."""
+    """The highest blob number so far, including deleted blobs."""
 
 
 @dataclass(slots=True)
@@ -236,7 +236,7 @@ class Packs:
         return self._look(self._path(series, firsts[-1])).last_number if firsts else -1
 
     def _begin(self, name: Numbered) -> _Growing | None:
-        """Create a pack; None if an earlier process left one with this name."""
+        """Create a pack; return None if an earlier process left a pack with the same name."""
         while len(self._growing) >= OPEN_PACKS_MAX:
             self._end(next(iter(self._growing)))
         path = self._path(*name)

@@ -9,7 +9,8 @@ from tidings.stores.files.layout import BLOCK_BYTES, Header, decode_header, head
 from tidings.stores.files.system_calls import READ, open_file, read_at
 
 FIRST_READ_BYTES = 4096
-"""Enough for the header of a blob of about ten megabytes; a longer one takes a second read."""
+"""The size of the first read, which covers the header of a blob of up to about ten megabytes.
+Longer headers need a second read."""
 
 HEADER_BYTES_MAX = 16 * 1024 * 1024
 """A header that declares a larger size is damaged: its blob would exceed 64 GiB."""

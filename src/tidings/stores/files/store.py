@@ -15,7 +15,7 @@ logger = logging.getLogger(__name__)
 T = TypeVar("T")
 
 WRITER_COUNT = 2
-"""Threads for puts and deletions: while one waits for the disk, the other fills a file."""
+"""The number of threads for puts and deletes. One can write while the other waits for the disk."""
 
 READER_COUNT = 2
 """Threads for reads, so that no read waits for a write."""

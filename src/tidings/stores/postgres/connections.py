@@ -131,7 +131,7 @@ class Connections:
         return self._servers.address.trusts_storage
 
     async def connect(self) -> Session:
-        """Open a connection, which the caller closes.
+        """Open a connection. The caller must close it.
 
         Raises:
             InvalidRequest, Unavailable: See `Servers.connect`.
@@ -274,7 +274,7 @@ class Connections:
             self._idle.append(session)
 
     def _keep_or_close(self, error: Exception, session: Session | None) -> None:
-        """Keep a connection if only its statement failed; otherwise close it."""
+        """Keep a connection after a statement error; close it after any other error."""
         if session is None:
             return
         code = getattr(error, "sqlstate", None) or ""
@@ -291,7 +291,7 @@ class Connections:
             self._idle.pop().connection.terminate()
 
     def close(self) -> None:
-        """Close all connections, which ends the writes that await a response."""
+        """Close all connections, aborting any writes that are waiting for a response."""
         self._is_closed = True
         self._close_idle()
         for session in self._writing:
@@ -299,7 +299,7 @@ class Connections:
 
 
 def _failure(error: Exception, kind: type[Unavailable | Indeterminate]) -> Exception:
-    """Translate an error for the port; use `kind` if the outcome is unknown."""
+    """Translate an error into the port's error type; use `kind` if the outcome is unknown."""
     verb = "refused" if isinstance(error, asyncpg.PostgresError) else "did not respond"
     return (kind if _is_unsettled(error) else Unavailable)(
         f"PostgreSQL {verb}: {error_text(error)}"

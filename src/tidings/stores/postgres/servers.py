@@ -33,7 +33,7 @@ FIRST_SHARE = 0.25
 """The fraction of the timeout given to the last known primary, if there are other servers."""
 
 RIVAL_S = 0.3
-"""How long to wait for the other servers once one accepts writes."""
+"""How long to wait for the other servers after finding a server that accepts writes."""
 
 _ABOUT = """
 SELECT
@@ -90,7 +90,7 @@ class Opened:
 
 
 class Servers:
-    """The servers of one address, and their state."""
+    """The servers listed in an address, and their state."""
 
     def __init__(self, address: PostgresAddress) -> None:
         """Nothing is opened yet."""
@@ -107,7 +107,7 @@ class Servers:
         self._current = None
 
     async def connect(self, timeout_s: float) -> Opened:
-        """Open a connection to the primary, which the caller closes.
+        """Connect to the primary. The caller must close the connection.
 
         Raises:
             InvalidRequest: The URL is invalid.
@@ -136,7 +136,7 @@ class Servers:
         return await self._choose()
 
     async def _choose(self) -> Opened:
-        """Try all servers at once; return a connection to the one with the newest timeline."""
+        """Probe all servers concurrently, and connect to the server with the newest timeline."""
         results: asyncio.Queue[Opened | Unavailable | InvalidRequest] = asyncio.Queue()
         opened: list[Opened] = []
         errors: list[Unavailable | InvalidRequest] = []

@@ -244,7 +244,10 @@ class SqliteOrderStore:
             return happened
 
     def _find_out(self, outcome: Callable[[], T | None], refusal: Unavailable) -> T | None:
-        """Return the result of a failed transaction that took effect, or None if it never will."""
+        """Return the result of a transaction that committed despite an error.
+
+        Return None if the transaction did not take effect and never will.
+        """
         try:
             with translated():
                 self._wal_room_bytes = 0
@@ -275,7 +278,7 @@ class SqliteOrderStore:
         return held
 
     def _held(self, slot: Slot) -> Occupied | Trimmed | None:
-        """Return why a slot cannot be filled; None if it can."""
+        """Return the reason a slot cannot be filled, or None if it can be filled."""
         entries = read_entries(self._writer_connection, slot, 1)
         if isinstance(entries, Trimmed):
             return entries
@@ -324,7 +327,7 @@ class SqliteOrderStore:
         return apsw.SQLITE_OK
 
     def _tidy_log(self) -> None:
-        """After each call, checkpoint a long log, or preallocate space for a short one."""
+        """Checkpoint the WAL if it is long, or else preallocate space. Runs after each call."""
         if self._broken:
             return
         if self._wal_bytes >= WAL_BYTES_MAX:

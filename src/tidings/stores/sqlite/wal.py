@@ -114,7 +114,10 @@ def _checksum(data: bytes, magic: int, before: Checksum) -> Checksum:
 
 
 def frames_of(connection: apsw.Connection) -> int:
-    """Return the number of log frames in use by a writable connection that has read the file."""
+    """Return the number of WAL frames in use.
+
+    The connection must be writable, and must already have read the file.
+    """
     frames, _ = connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_NOOP)
     return max(frames, 0)
 
@@ -133,7 +136,7 @@ _FRAMES_END = 20
 
 
 def write_again(path: Path, vfs: str | None) -> None:
-    """Rewrite and sync the log of a process that was killed.
+    """Rewrite and sync the WAL left by a killed process.
 
     After a failed sync, the operating system may treat bytes as written although they never reached
     the disk. Everything that SQLite reads now must be durable before anything is appended.

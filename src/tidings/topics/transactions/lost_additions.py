@@ -1,4 +1,4 @@
-"""Restores the partitions that an earlier version added to a transaction only in memory.
+"""Recovers transaction partitions that an older broker version acknowledged but did not persist.
 
 A single broker of such a version answered AddPartitionsToTxn before it stored the addition. After
 an upgrade, the producer's next batch would be rejected, and librdkafka treats that as fatal. So the
@@ -18,13 +18,13 @@ from tidings.errors import TidingsError
 from tidings.types import TopicPartition
 
 PENDING_MAX = 1000
-"""The maximum number of additions in one round. The producers' retries bring the others."""
+"""The maximum number of partitions added per round. The rest are added when producers retry."""
 
 logger = logging.getLogger(__name__)
 
 
 class LostAdditions:
-    """The additions that producers rely on, but that the journal lacks."""
+    """Partitions acknowledged by AddPartitionsToTxn but missing from the journal."""
 
     def __init__(self, log: Log) -> None:
         self._log = log
@@ -32,16 +32,19 @@ class LostAdditions:
         self._pending: dict[InTransaction, dict[TopicPartition, None]] = {}
 
     def start(self) -> None:
-        """Remember the producers of the recovered state. In a cluster, no addition was lost."""
+        """Record the producers found at recovery.
+
+        Does nothing in a cluster, where added partitions were always persisted.
+        """
         if self._log.journal.store.is_exclusive and self._log.state.level >= EXACT_LEVEL:
             self._at_start = dict(self._log.state.transactions.by_id)
 
     def expire(self) -> None:
-        """Forget the producers. Call this once their transactions must have timed out."""
+        """Forget the recovered producers. Call this after the maximum transaction timeout."""
         self._at_start = {}
 
     def note(self, claim: InTransaction, partition: TopicPartition) -> bool:
-        """Note a batch that its transaction rejected; return whether a retry can succeed."""
+        """Queue a rejected batch's partition to be added; return whether a retry can succeed."""
         before = self._at_start.get(claim.transactional_id)
         now = self._log.state.transactions.by_id.get(claim.transactional_id)
         if before is None or now is None:
@@ -56,7 +59,10 @@ class LostAdditions:
         return True
 
     async def write(self) -> None:
-        """Store the noted additions. After a failure, the next rejected batch notes them again."""
+        """Add the queued partitions to their transactions.
+
+        If this fails, the next rejected batch queues its partition again.
+        """
         pending, self._pending = self._pending, {}
         for addition, partitions in pending.items():
             try:

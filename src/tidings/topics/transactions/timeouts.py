@@ -12,7 +12,7 @@ from math import inf
 from tidings.core.transactions import TransactionalProducer
 
 OpenTransaction = tuple[str, TransactionalProducer]
-"""A transactional id, and the state of its producer, which has an open transaction."""
+"""The transactional id and producer state of an open transaction."""
 
 
 class TransactionTimeouts:

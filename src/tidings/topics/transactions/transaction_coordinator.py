@@ -1,4 +1,4 @@
-"""The transaction coordinator: turns requests of producers into operations of the journal.
+"""The transaction coordinator, which turns producer requests into journal operations.
 
 The fold of the journal knows every transaction and decides about every request, so any broker can
 serve any producer. The preferred broker of a transactional id also aborts its transactions after
@@ -105,7 +105,7 @@ class TransactionCoordinator:
     async def register(
         self, transactional_id: str, timeout_ms: int, holder: Identity = NO_PRODUCER
     ) -> ProducerRegistered:
-        """Make a client the only producer of a transactional id; abort an open transaction.
+        """Register a client as a transactional id's only producer, aborting any open transaction.
 
         `holder` is the producer id and epoch that the client has from an earlier registration.
 
@@ -221,7 +221,7 @@ class TransactionCoordinator:
     async def abort(
         self, transactional_id: str, known: TransactionalProducer, *, is_overdue: bool = False
     ) -> bool:
-        """Abort this transaction; return False if it had ended.
+        """Abort this transaction; return False if it has already ended.
 
         `known` is the producer's state at the time of the decision. If its next transaction has
         begun since, that one goes on.
@@ -312,7 +312,7 @@ class TransactionCoordinator:
     # Time-outs ----------------------------------------------------------------------------------
 
     async def run(self) -> None:
-        """Abort transactions that are open for too long, until cancelled."""
+        """Periodically abort timed-out transactions, until cancelled."""
         await self._log.wait_until_recovered()
         self.lost_additions.start()
         loop = asyncio.get_running_loop()

@@ -50,7 +50,7 @@ class WorkerProcess:
     def __init__(
         self, log: Log, read: ReadFile, clock: Clock, url_affixes: tuple[str, str]
     ) -> None:
-        """`url_affixes` is the prefix and suffix of file addresses. Call `close` when finished."""
+        """`url_affixes` is the (prefix, suffix) pair for file URLs. Call `close` when finished."""
         self._log = log
         self._read = read
         self._clock = clock
