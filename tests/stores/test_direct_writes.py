@@ -121,12 +121,12 @@ def test_append_waits_for_a_busy_writer_thread(tmp_path):
 
 
 def test_direct_appends_do_not_let_the_write_ahead_log_grow(tmp_path, monkeypatch):
-    monkeypatch.setattr(store, "WAL_BYTES_MAX", 200_000)
+    monkeypatch.setattr(store, "WAL_BYTES_MAX", 100_000)
 
     async def test(timed):
         await timed.count_indirect_appends()
-        assert all([await timed.append(entry=bytes(20_000)) for _ in range(40)])
-        assert (tmp_path / "journal-wal").stat().st_size < 300_000
+        assert all([await timed.append(entry=bytes(store.DIRECT_BYTES_MAX)) for _ in range(40)])
+        assert (tmp_path / "journal-wal").stat().st_size < 200_000
 
     with_store(tmp_path, test)
 

@@ -73,7 +73,7 @@ INLINE_BYTES_MAX = 64 * 1024
 See docs/decisions/0010.
 """
 
-DIRECT_BYTES_MAX = 32 * 1024
+DIRECT_BYTES_MAX = 4 * 1024
 """Larger entries always go to the writer thread, so that the loop can read the next ones."""
 
 TRIM_STEP_SLOTS = 256
