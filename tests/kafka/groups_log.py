@@ -42,6 +42,8 @@ class State:
 class GroupsLog:
     """What outlives a coordinator."""
 
+    is_exclusive = False
+
     def __init__(self) -> None:
         self.state = State()
         # Seconds that a save takes to be durable, and what it raises instead.

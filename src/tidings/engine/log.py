@@ -206,6 +206,11 @@ class Log:
         await self._parts.collector.has_looked.wait()
 
     @property
+    def is_exclusive(self) -> bool:
+        """Whether this node is the only one that writes to the order store."""
+        return self.journal.store.is_exclusive
+
+    @property
     def preferred_publisher(self) -> str:
         """The node that this node currently considers the preferred publisher."""
         return self._parts.preference.preferred()

@@ -36,7 +36,7 @@ class LostAdditions:
 
         Does nothing in a cluster, where added partitions were always persisted.
         """
-        if self._log.journal.store.is_exclusive and self._log.state.level >= EXACT_LEVEL:
+        if self._log.is_exclusive and self._log.state.level >= EXACT_LEVEL:
             self._at_start = dict(self._log.state.transactions.by_id)
 
     def expire(self) -> None:
