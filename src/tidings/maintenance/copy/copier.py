@@ -88,7 +88,8 @@ class Copier:
         """
         await self._begin(may_have_moved=False)
         await self._copy_in_rounds(self._source.stores)
-        self._report("Nearly everything is copied. Stopping the source.")
+        # Scripts wait for this line before they switch clients over, so keep its wording.
+        self._report("Nearly everything is copied. The source ends now.")
         async with self._source.acquire() as source:
             await self._copy_in_rounds(source)
             await self._end_source(source)
