@@ -1,7 +1,7 @@
 """Runs writes directly on the event loop thread as long as the disk is fast.
 
-That saves two thread switches for each write, which take as long as a fast sync. The price is that
-the first slow write holds up everything else in the process. Later ones go to the writer thread.
+That saves two thread switches for each write. The price is that the first slow write blocks the
+event loop. Later writes go to the writer thread.
 
 A blocked thread cannot time out, or even handle a signal. So a watchdog thread reports a write that
 hangs, and finally ends the process. Only a program that owns its process may use this module.

@@ -88,7 +88,7 @@ class Copier:
         """
         await self._begin(may_have_moved=False)
         await self._copy_in_rounds(self._source.stores)
-        # Scripts wait for this line before they switch clients over, so keep its wording.
+        # Scripts may wait for this line, so keep its wording.
         self._report("Nearly everything is copied. The source ends now.")
         async with self._source.acquire() as source:
             await self._copy_in_rounds(source)
