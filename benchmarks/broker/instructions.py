@@ -161,19 +161,22 @@ def fetches(count: int) -> Workload:
 
 
 WORKLOADS: dict[str, tuple[Workload, int]] = {
-    "one Produce": (produces(1, 1), 50),
-    "Produce, 50 at once": (produces(CONNECTIONS, 1), 10),
-    "Produce to 20 partitions": (produces(1, PARTITIONS), 10),
-    "one Fetch and one Produce": (fetches(1), 30),
-    "49 identical Fetches and one Produce": (fetches(CONNECTIONS - 1), 6),
-    "one OffsetCommit": (commits(1), 20),
-    "OffsetCommit, 16 at once": (commits(16), 4),
-    "OffsetCommit, 200 at once": (commits(200), 2),
+    "one Produce": (produces(1, 1), 200),
+    "Produce, 50 at once": (produces(CONNECTIONS, 1), 60),
+    "Produce to 20 partitions": (produces(1, PARTITIONS), 50),
+    "one Fetch and one Produce": (fetches(1), 100),
+    "49 identical Fetches and one Produce": (fetches(CONNECTIONS - 1), 20),
+    "one OffsetCommit": (commits(1), 100),
+    "OffsetCommit, 16 at once": (commits(16), 20),
+    "OffsetCommit, 200 at once": (commits(200), 5),
     "Heartbeat": (classic_heartbeats, 100),
     "ConsumerGroupHeartbeat": (consumer_heartbeats, 100),
-    "the three requests of a transaction": (transactions, 60),
+    "the three requests of a transaction": (transactions, 150),
 }
-"""Each with the number of groups that are counted. As many come before, to warm up."""
+"""Each with the number of groups that are counted. As many come before, to warm up.
+
+The numbers are large enough that the broker's periodic tasks add little to a request.
+"""
 
 
 def measure(folder: Path) -> Figures:
