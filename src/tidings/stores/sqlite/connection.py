@@ -63,6 +63,8 @@ class _Translated:
         error: BaseException | None,
         _trace: TracebackType | None,
     ) -> None:
+        if error is None:
+            return
         if isinstance(error, _DAMAGES):
             raise Corrupt(f"the journal file is damaged: {error}") from error
         if isinstance(error, apsw.FullError):

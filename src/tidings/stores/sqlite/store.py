@@ -83,11 +83,17 @@ RECHECK_DELAYS_S = (0.05, 0.5)
 """The delays before rechecking a corruption error, which SQLite also raises for read errors.
 """
 
+_APPENDED = Appended()
+
 _APPEND = """
-INSERT INTO slot (slot, entry, crc)
-SELECT ?1, ?2, ?3 FROM boundary
-WHERE ?1 = below OR (?1 > below AND EXISTS (SELECT 1 FROM slot WHERE slot = ?1 - 1))
-ON CONFLICT (slot) DO NOTHING
+INSERT OR IGNORE INTO slot (slot, entry, crc) VALUES (?1, ?2, (
+  SELECT ?3 FROM boundary
+  WHERE ?1 = below OR (?1 > below AND EXISTS (SELECT 1 FROM slot WHERE slot = ?1 - 1))
+))
+"""
+"""Inserts nothing if the slot is filled, or if Q1 forbids it, which makes `crc` null.
+
+With `INSERT ... SELECT`, SQLite would first copy the entry into a temporary table.
 """
 
 _TRIM_STEP = """
@@ -270,7 +276,7 @@ class SqliteOrderStore:
         connection = self._writer_connection
         connection.execute(_APPEND, (slot, entry, entry_crc(entry)))
         if connection.changes():
-            return Appended()
+            return _APPENDED
         # There is no other writer, so nothing has changed since the INSERT.
         held = self._held(slot)
         if held is None:
