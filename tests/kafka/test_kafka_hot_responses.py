@@ -9,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from kio.schema.errors import ErrorCode
 from kio.serial import entity_reader
+from msgspec.structs import astuple
 from supported_versions import versions_of
 
 from tidings.core.isolation import AbortedTransaction
@@ -107,7 +108,7 @@ def test_fetch_response_is_read_back(
     for found, topic in zip(message.responses, topics, strict=True):
         for one, partition in zip(found.partitions, topic.partitions, strict=True):
             watermarks = (one.high_watermark, one.last_stable_offset)
-            assert (one.partition_index, one.error_code, *watermarks) == partition[:4]
+            assert (one.partition_index, one.error_code, *watermarks) == astuple(partition)[:4]
             if version >= 5:
                 assert one.log_start_offset == partition.log_start_offset
             if lists_aborted:

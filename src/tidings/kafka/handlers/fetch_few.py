@@ -18,6 +18,7 @@ import msgspec
 from kio.schema.errors import ErrorCode
 
 from tidings.core.partition import Partition
+from tidings.core.state import State
 from tidings.engine.read.reader import RecordBatch
 from tidings.kafka.broker import Broker
 from tidings.kafka.handlers.fetch_partition import read_from
@@ -210,13 +211,14 @@ class SharedFetch:
         self._asked = request
         self._wanted = requested
         self._key = key
-        self._topics = [broker.log.state.topic_ids[topic_id] for topic_id in request.topics]
+        state = broker.log.state
+        self._topics = list(map(state.topic_ids.__getitem__, request.topics))
         self._is_committed = request.isolation_level == _READ_COMMITTED
-        self._known: _Known = {name: self._look(name) for name in requested}
+        self._known: _Known = {name: self._look(state, name) for name in requested}
         self._waiting: dict[asyncio.Future[None], None] = {}
         self._body: Buffers | None = None
         # The state's next slot when all of `_known` was last renewed.
-        self._slot = broker.log.state.next_slot
+        self._slot = state.next_slot
         self.body_bytes = 0
         """The size of the most recently encoded body."""
         is_due = request.min_bytes <= 0 or request.max_wait_ms <= 0 or None in self._known.values()
@@ -238,10 +240,10 @@ class SharedFetch:
             broker.log.watchers.add(self, self._wanted)
             if self._key is not None:
                 broker.waiting_fetches[self._key] = self
-        elif self._slot != broker.log.state.next_slot:
+        elif self._slot != (state := broker.log.state).next_slot:
             # A move of the log start offset does not wake up waiters.
-            self._slot, self._body = broker.log.state.next_slot, None
-            self._known = {name: self._look(name) for name in self._wanted}
+            self._slot, self._body = state.next_slot, None
+            self._known = {name: self._look(state, name) for name in self._wanted}
         self._waiting[results] = None
 
     def remove(self, results: asyncio.Future[None]) -> None:
@@ -258,9 +260,9 @@ class SharedFetch:
             del self._broker.waiting_fetches[self._key]
             self._key = None
 
-    def _look(self, name: TopicPartition) -> FetchedPartition | None:
+    def _look(self, state: State, name: TopicPartition) -> FetchedPartition | None:
         """Return a partition's empty result if the client is caught up, otherwise None."""
-        state, requested = self._broker.log.state, self._wanted[name]
+        requested = self._wanted[name]
         partition = state.partitions.get(name, _EMPTY)
         end, stable = partition.end_offset, partition.stable_offset
         if not (stable if self._is_committed else end) <= requested.offset <= end:
@@ -273,7 +275,7 @@ class SharedFetch:
 
     def stir(self, name: TopicPartition, /) -> None:
         """See `Waiter`."""
-        self._known[name] = result = self._look(name)
+        self._known[name] = result = self._look(self._broker.log.state, name)
         self._body = None
         if result is None and self.wait_s:
             self.wait_s = 0.0

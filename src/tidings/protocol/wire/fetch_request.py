@@ -19,7 +19,8 @@ fields. A partition is a `PartitionFields`.
 
 import struct
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
+
+import msgspec
 
 READ_FROM = 13
 """The first version that this reader supports."""
@@ -44,7 +45,7 @@ PartitionFields = tuple[int, int, int, int, int, int, int]
 """Index, leader epoch, fetch offset, last fetched epoch, log start offset, max bytes, and 0."""
 
 
-class FewPartitions(NamedTuple):
+class FewPartitions(msgspec.Struct, frozen=True, gc=False):
     """A decoded Fetch request for a few partitions."""
 
     max_wait_ms: int
@@ -75,7 +76,9 @@ def _read(version: int, frame: bytes) -> FewPartitions | None:
     if frame[position]:
         return None
     position += 1 if version >= _REPLICA_ID_BEFORE else 1 + _REPLICA_ID_BYTES
-    *limits, topic_size = _LIMITS.unpack_from(frame, position)
+    max_wait_ms, min_bytes, size_bytes_max, isolation_level, session_id, epoch, topic_size = (
+        _LIMITS.unpack_from(frame, position)
+    )
     position += _LIMITS.size
     topics: dict[bytes, Sequence[PartitionFields]] = {}
     for _ in range(topic_size - 1):
@@ -99,4 +102,8 @@ def _read(version: int, frame: bytes) -> FewPartitions | None:
         and 0 < rack_size < _LONG_SIZE
         and not frame[end]
     )
-    return FewPartitions._make((*limits, topics)) if is_typical else None
+    if not is_typical:
+        return None
+    return FewPartitions(
+        max_wait_ms, min_bytes, size_bytes_max, isolation_level, session_id, epoch, topics
+    )

@@ -13,8 +13,8 @@ The tests compare it with the schema library's reader.
 import asyncio
 import struct
 from collections.abc import Sequence
-from typing import NamedTuple
 
+import msgspec
 from kio.schema.errors import ErrorCode
 
 from tidings.core.isolation import AbortedTransaction
@@ -52,14 +52,14 @@ _EMPTY_TAIL_COMMITTED = b"\1" + _EMPTY_TAIL[1:]
 """Like `_EMPTY_TAIL`, with an empty list of aborted transactions."""
 
 
-class FetchedBatch(NamedTuple):
+class FetchedBatch(msgspec.Struct, frozen=True, gc=False):
     """A stored batch and its base offset."""
 
     base_offset: Offset
     data: bytes
 
 
-class FetchedPartition(NamedTuple):
+class FetchedPartition(msgspec.Struct, frozen=True, gc=False):
     """The result for one partition."""
 
     partition: int
@@ -78,10 +78,13 @@ class FetchedPartition(NamedTuple):
     @property
     def size_bytes(self) -> int:
         """The total size of the partition's record batches."""
-        return sum(len(batch.data) for batch in self.batches) if self.batches else 0
+        size_bytes = 0
+        for batch in self.batches:
+            size_bytes += len(batch.data)
+        return size_bytes
 
 
-class FetchedTopic(NamedTuple):
+class FetchedTopic(msgspec.Struct, frozen=True, gc=False):
     """The results for one topic."""
 
     name: str
@@ -185,7 +188,12 @@ def _write_topics(
         out.pending += name
         out.pending += _COUNT.pack(len(topic.partitions))
         for partition in topic.partitions:
-            out.pending += _PARTITION.pack(*partition[:4])
+            out.pending += _PARTITION.pack(
+                partition.partition,
+                partition.error_code,
+                partition.high_watermark,
+                partition.last_stable_offset,
+            )
             if version >= _LOG_START_OFFSET_FROM:
                 out.pending += _LOG_START_OFFSET.pack(partition.log_start_offset)
             out.pending += _COUNT.pack(len(partition.aborted)) if lists_aborted else _NULL_ARRAY
@@ -213,7 +221,13 @@ def _write_flexible_topics(
             pending += name
         write_uvarint(pending, len(topic.partitions) + 1)
         for partition in topic.partitions:
-            pending += _FLEXIBLE_PARTITION.pack(*partition[:5])
+            pending += _FLEXIBLE_PARTITION.pack(
+                partition.partition,
+                partition.error_code,
+                partition.high_watermark,
+                partition.last_stable_offset,
+                partition.log_start_offset,
+            )
             if not partition.batches and not partition.aborted:
                 pending += empty_tail
                 continue
