@@ -78,6 +78,15 @@ def after_an_hour(
     return lambda check: run(main(check))
 
 
+def test_store_that_does_not_respond_is_logged_once_for_an_entry(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    @after_an_hour(lambda log: log.append(A, b"late"), lambda log: log.append(A, b"new"))
+    async def check(_log: Log) -> None:
+        warning = "the order store did not confirm an entry, will retry: no answer"
+        assert caplog.messages.count(warning) == 1
+
+
 def test_record_that_was_given_up_does_not_come_later() -> None:
     @after_an_hour(lambda log: log.append(A, b"late"), lambda log: log.append(A, b"new"))
     async def check(log: Log) -> None:

@@ -129,8 +129,8 @@ MUTANTS = [
     Mutant(
         "an entry refers to a blob that a replica lacks",
         "engine/write/lost_blobs.py",
-        "        if submission.blob_number > 0\n",
-        "        if False\n",
+        "        if submission.blob_number > 0:\n",
+        "        if False:\n",
         RESTORED,
     ),
     Mutant(

@@ -10,7 +10,7 @@ _MUTANTS = [
     Mutant(
         "a queued batch is stored after an earlier one was refused",
         SUBMITTER,
-        "self._refused_batches.hold_back(operations)",
+        "self._refused_batches.hold_back(contents.operations)",
         "{}",
     ),
     Mutant(

@@ -497,7 +497,13 @@ def _extra_size(operation: Operation) -> int:
         if operation.transaction is not None:
             size += _claim_size(operation.transaction)
         return _text_size(operation.partition.topic) + size
+    # Each case that is tried takes time, so the frequent operations come first.
     match operation:
+        case EndTransaction(name, marker=marker):
+            return _text_size(name) + len(marker.data)
+        case AddToTransaction(transaction, partitions, groups):
+            names = sum(TEXT_BYTES + _text_size(name) for name in groups)
+            return _claim_size(transaction) + _names_size(partitions) + names
         case CommitOffsets(group, offsets, _, details, _, topic_ids, transaction):
             texts = sum(_text_size(metadata) for _, metadata in details)
             names = _names_size([name for name, _ in offsets]) + COMMITTED_BYTES * len(offsets)
@@ -536,11 +542,6 @@ def _extra_size(operation: Operation) -> int:
             return _text_size(group) + len(document)
         case RegisterProducer(name):
             return _text_size(name)
-        case EndTransaction(name, marker=marker):
-            return _text_size(name) + len(marker.data)
-        case AddToTransaction(transaction, partitions, groups):
-            names = sum(TEXT_BYTES + _text_size(name) for name in groups)
-            return _claim_size(transaction) + _names_size(partitions) + names
         case ForgetTransactionalIds(producers):
             return sum(RANGE_BYTES + _text_size(name) for name, _, _ in producers)
         case SaveDocuments(documents, versions):

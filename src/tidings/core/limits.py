@@ -92,6 +92,9 @@ def is_within_limits(operation: Operation) -> bool:
     match operation:
         case Append():
             return is_append_within_limits(operation)
+        case AddToTransaction() | EndTransaction():
+            # Frequent, and each case that is tried takes time.
+            return True
         case CommitOffsets(_, offsets, _, details, version):
             return (
                 _is_version(version)
@@ -151,8 +154,6 @@ def is_within_limits(operation: Operation) -> bool:
             | ForgetBlobs()
             | ForgetCheckpoints()
             | ForgetFormerBlobs()
-            | AddToTransaction()
-            | EndTransaction()
             | ForgetTransactionalIds()
         ):  # pragma: no branch: the last kinds of operation
             return True

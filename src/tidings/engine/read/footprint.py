@@ -21,8 +21,10 @@ def bytes_footprint(data: bytes) -> int:
 
 def entry_footprint(data: bytes, entry: Entry) -> int:
     """Estimate the memory used by a cached entry, which holds its records encoded and decoded."""
-    operations = sum(len(submission.operations) for submission in entry.submissions)
-    return 2 * (HELD_BYTES + len(data)) + OPERATION_BYTES * operations
+    size_bytes = 2 * (HELD_BYTES + len(data))
+    for submission in entry.submissions:
+        size_bytes += OPERATION_BYTES * len(submission.operations)
+    return size_bytes
 
 
 def page_footprint(data: bytes, sections: Sized) -> int:

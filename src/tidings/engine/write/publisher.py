@@ -22,9 +22,9 @@ import logging
 import random
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from tidings.core.entry import Entry, Submission, encode_entry, encode_submission
 from tidings.engine.journal import Journal, Missing
@@ -64,7 +64,7 @@ the journal concurrently.
 """
 
 
-class _Offer(NamedTuple):
+class _Offer(msgspec.Struct, frozen=True):
     """A submission to publish."""
 
     submission: Submission
@@ -83,7 +83,7 @@ class _Offer(NamedTuple):
         """Return a copy of this offer with a different submission."""
         if submission is self.submission:
             return self
-        return self._replace(submission=submission, encoded=encode_submission(submission))
+        return replace(self, submission=submission, encoded=encode_submission(submission))
 
 
 class Publisher:
@@ -242,7 +242,7 @@ class Publisher:
             if offer.is_wanted is None:
                 del self._offered[origin]
             elif not offer.is_wanted():
-                empty = msgspec.structs.replace(offer.submission, operations=[], blob_number=0)
+                empty = replace(offer.submission, operations=[], blob_number=0)
                 self._offered[origin] = offer.with_submission(empty)
 
     def _withdraw(self, submission: Submission) -> None:
@@ -280,6 +280,10 @@ class Publisher:
                 await self._pause.pause()
                 return False
             if isinstance(outcome, Unsettled):
+                if not ambiguous:
+                    logger.warning(
+                        "the order store did not confirm an entry, will retry: %s", outcome.reason
+                    )
                 ambiguous = True
                 await self._pause.pause()
                 continue
@@ -312,15 +316,15 @@ class Publisher:
         for submission in entry.submissions:
             offer = self._offer_of(submission)
             if offer is not None:
-                self._offered[submission.origin] = offer._replace(
-                    refuse=offer.refuse if is_refusable else None
+                self._offered[submission.origin] = replace(
+                    offer, refuse=offer.refuse if is_refusable else None
                 ).with_submission(without_blobs(submission, lost))
 
     async def _append(self, slot: Slot, data: bytes, entry: Entry) -> AppendOutcome | BlobsLost:
         store, reach = self._journal.store, self._journal.reach
         needed = needed_blobs(entry.submissions) if self._may_lack_blobs else ()
         started = self._loop.time()
-        reach.ask()
+        reach.ask(started)
         try:
             outcome = await append_with_blobs(store, slot, data, entry.before, needed)
         except Unavailable:

@@ -15,10 +15,10 @@ class Reach:
         # The loop time since which an append has been waiting, or None if the store has responded.
         self._asked_s: float | None = None
 
-    def ask(self) -> None:
-        """Record the start of an append."""
+    def ask(self, now_s: float) -> None:
+        """Record the start of an append, at loop time `now_s`."""
         if self._asked_s is None:
-            self._asked_s = asyncio.get_running_loop().time()
+            self._asked_s = now_s
 
     def hear(self) -> None:
         """Record that the store has responded."""

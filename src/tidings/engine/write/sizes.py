@@ -1,7 +1,6 @@
 """Calculates the size of operations in the queue, and in an entry with or without records."""
 
 from collections.abc import Sequence
-from operator import attrgetter
 
 import msgspec
 
@@ -15,8 +14,6 @@ ENVELOPE_BYTES = 256
 
 ALL_IN_BLOB = -1
 """A value for the inline size limit that moves every batch into a blob."""
-
-_TOPIC, _TRANSACTION = attrgetter("partition.topic"), attrgetter("transaction")
 
 
 class Sizes(msgspec.Struct, frozen=True, gc=False):
@@ -34,27 +31,22 @@ class Sizes(msgspec.Struct, frozen=True, gc=False):
 
 def sizes_of(operations: Sequence[Operation], inline_bytes_max: int) -> Sizes:
     """Return the sizes of operations. Batches above `inline_bytes_max` go into a blob."""
-    appends = [operation for operation in operations if type(operation) is Append]
-    batch_sizes = [len(append.payload.data) for append in appends if type(append.payload) is Inline]
-    batch_bytes = sum(batch_sizes)
-    topics = "".join(map(_TOPIC, appends))
-    if (
-        len(batch_sizes) == len(operations)
-        and topics.isascii()
-        and not any(map(_TRANSACTION, appends))
-    ):
-        # An inlined version of the code below, which saves three calls per batch.
-        total = len(operations) * OPERATION_BYTES + len(topics) + batch_bytes
-    else:
-        total = sum(map(operation_size, operations))
-    large_sizes = (
-        [size for size in batch_sizes if size > inline_bytes_max]
-        if batch_bytes > inline_bytes_max
-        else []
-    )
-    return Sizes(
-        total,
-        total - sum(large_sizes) + len(large_sizes) * BLOB_PLACE_BYTES,
-        total - batch_bytes + len(batch_sizes) * BLOB_PLACE_BYTES,
-        bool(large_sizes),
-    )
+    total = batch_bytes = batch_count = saved_bytes = 0
+    has_large_batch = False
+    for operation in operations:
+        if type(operation) is not Append or type(payload := operation.payload) is not Inline:
+            total += operation_size(operation)
+            continue
+        size, topic = len(payload.data), operation.partition[0]
+        batch_bytes += size
+        batch_count += 1
+        if operation.transaction is None and topic.isascii():
+            # The result of `operation_size`, without its three calls.
+            total += OPERATION_BYTES + len(topic) + size
+        else:
+            total += operation_size(operation)
+        if size > inline_bytes_max:
+            has_large_batch = True
+            saved_bytes += size - BLOB_PLACE_BYTES
+    bare = total - batch_bytes + batch_count * BLOB_PLACE_BYTES
+    return Sizes(total, total - saved_bytes, bare, has_large_batch)

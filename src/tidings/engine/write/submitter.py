@@ -55,7 +55,7 @@ the same partition.
 class Request(msgspec.Struct, frozen=True):
     """The operations from a single caller, which are applied together."""
 
-    operations: Sequence[Operation]
+    operations: list[Operation]
     results: asyncio.Future[list[Result]]
     """The future that receives the results of the operations."""
     sizes: Sizes
@@ -65,6 +65,16 @@ class Request(msgspec.Struct, frozen=True):
     """The index and result of each held-back batch (R5), in the order in which they are
     reinserted.
     """
+
+
+class _Contents(msgspec.Struct, frozen=True):
+    """The combined operations and sizes of the requests that form a submission."""
+
+    operations: list[Operation]
+    total_bytes: int
+    inline_bytes: int
+    bare_bytes: int
+    needs_blob: bool
 
 
 class Submitter:
@@ -115,15 +125,16 @@ class Submitter:
         """
         for operation in operations:
             check_operation(operation)
-        if sum(map(operation_size, operations)) > self._settings.queued_bytes_max:
+        request = self._request_of(list(operations), self._loop.create_future())
+        if request.sizes.total > self._settings.queued_bytes_max:
             self._refused_batches.note_all(operations, may_skip=True)
             raise InvalidRequest(
                 f"the request is too large: send at most {self._settings.queued_bytes_max} bytes "
                 "at once"
             )
-        return await self.submit_soon(operations)
+        return await self._enqueue(request)
 
-    def submit_soon(self, operations: Sequence[Operation]) -> asyncio.Future[list[Result]]:
+    def submit_soon(self, operations: list[Operation]) -> asyncio.Future[list[Result]]:
         """Like `submit`, but return a future for the results or the error.
 
         The values of operations must have the right types: this is not checked. An empty queue
@@ -135,7 +146,10 @@ class Submitter:
             InvalidRequest, Unavailable: See `submit`. Raised only if the failure is known
                 immediately.
         """
-        request = self._request_of(operations, self._loop.create_future())
+        return self._enqueue(self._request_of(operations, self._loop.create_future()))
+
+    def _enqueue(self, request: Request) -> asyncio.Future[list[Result]]:
+        operations = request.operations
         try:
             self._check(request)
         except TidingsError as error:
@@ -152,7 +166,7 @@ class Submitter:
 
     def _request_of(
         self,
-        operations: Sequence[Operation],
+        operations: list[Operation],
         results: asyncio.Future[list[Result]],
         held_back: Sequence[tuple[int, Refused]] = (),
     ) -> Request:
@@ -240,9 +254,11 @@ class Submitter:
             sizes = request.sizes
             # During a blob store outage, a request that needs a blob is submitted alone.
             is_apart = request.needs_blob and self._writer.is_away
-            is_full = total + sizes.total > settings.submission_blob_bytes_max
-            fits = not is_full and self._fit(inline + sizes.inline, bare + sizes.bare)
-            if gathered and (is_apart or not fits):
+            if gathered and (
+                is_apart
+                or total + sizes.total > settings.submission_blob_bytes_max
+                or not self._fit(inline + sizes.inline, bare + sizes.bare)
+            ):
                 break
             self._take()
             if self._is_wanted(request):
@@ -328,44 +344,45 @@ class Submitter:
         """Whether small record batches may be spilled into a shared blob."""
         return self._settings.spill_bytes_max > 0 and not self._writer.is_away
 
-    def _inline_bytes_max(self, requests: list[Request]) -> int | None:
+    def _inline_bytes_max(self, contents: _Contents) -> int | None:
         """Return the maximum size of a batch that stays inline, or None if all stay inline."""
-        inline_bytes = sum([request.sizes.inline for request in requests])
-        needs_blob = any(request.needs_blob for request in requests)
-        may_spill = self._settings.spill_bytes_max > 0 and (self._may_spill or needs_blob)
-        bytes_max = self._submission_bytes_max if may_spill else self._entry_bytes_max
-        if (
-            inline_bytes > bytes_max
-            and sum([request.sizes.bare for request in requests]) <= self._entry_bytes_max
-            and any(map(_has_records, requests))
-        ):
-            return ALL_IN_BLOB
-        return self._journal.store.inline_bytes_max if needs_blob else None
+        if contents.inline_bytes > self._submission_bytes_max:
+            spills = self._settings.spill_bytes_max > 0 and (self._may_spill or contents.needs_blob)
+            if (
+                (spills or contents.inline_bytes > self._entry_bytes_max)
+                and contents.bare_bytes <= self._entry_bytes_max
+                and any(isinstance(operation, Append) for operation in contents.operations)
+            ):
+                return ALL_IN_BLOB
+        return self._journal.store.inline_bytes_max if contents.needs_blob else None
 
     async def _submit(self, lane: Lane, requests: list[Request]) -> None:
         """Submit requests until each has an outcome, dropping those that are cancelled."""
-        if not self._reserve.has_room_for(sum([request.sizes.total for request in requests])):
+        contents = _contents_of(requests)
+        if not self._reserve.has_room_for(contents.total_bytes):
             requests = await self._with_room(requests)
+            contents = _contents_of(requests)
         while requests:
-            operations = _operations_of(requests)
-            if held_back := self._refused_batches.hold_back(operations):
+            if held_back := self._refused_batches.hold_back(contents.operations):
                 requests = self._without(requests, held_back)
                 if not requests:
                     return
-                operations = _operations_of(requests)
-            self._note_waiting(requests)
-            inline_bytes_max = self._inline_bytes_max(requests)
+                contents = _contents_of(requests)
+            if contents.needs_blob or self._writer.is_away:
+                self._note_waiting(requests)
+            inline_bytes_max = self._inline_bytes_max(contents)
             wants_blob = inline_bytes_max is not None
             self._wanting_blobs += wants_blob
             try:
                 await lane.submit(
-                    operations,
+                    contents.operations,
                     inline_bytes_max,
                     partial(_are_all_waiting, requests),
                     partial(_hand_over, requests),
                 )
             except Abandoned:
                 requests = [request for request in requests if self._is_wanted(request)]
+                contents = _contents_of(requests)
             except (Unavailable, Indeterminate) as error:
                 self._refuse(requests, error)
                 return
@@ -394,10 +411,8 @@ class Submitter:
 
     def _note_waiting(self, requests: list[Request]) -> None:
         """Tell the blob writer whether requests that need no blob are blocked by blob writes."""
-        if self._writer.is_away or any(request.needs_blob for request in requests):
-            everybody = chain(requests, self._queue)
-            others_wait = not all(request.needs_blob for request in everybody)
-            self._writer.note_waiting(others_wait=others_wait)
+        others_wait = not all(request.needs_blob for request in chain(requests, self._queue))
+        self._writer.note_waiting(others_wait=others_wait)
 
     def _refuse(self, requests: list[Request], error: TidingsError) -> None:
         """Fail the callers' requests with an error."""
@@ -424,8 +439,17 @@ class Submitter:
         return left
 
 
-def _operations_of(requests: list[Request]) -> list[Operation]:
-    return list(chain.from_iterable([request.operations for request in requests]))
+def _contents_of(requests: list[Request]) -> _Contents:
+    operations: list[Operation] = []
+    total = inline = bare = 0
+    needs_blob = False
+    for request in requests:
+        operations += request.operations
+        total += request.sizes.total
+        inline += request.sizes.inline
+        bare += request.sizes.bare
+        needs_blob |= request.needs_blob
+    return _Contents(operations, total, inline, bare, needs_blob)
 
 
 def _may_pass(request: Request) -> bool:
@@ -461,7 +485,3 @@ def _with_held_back(request: Request, results: list[Result]) -> list[Result]:
     for position, result in request.held_back:
         results.insert(position, result)
     return results
-
-
-def _has_records(request: Request) -> bool:
-    return any(isinstance(operation, Append) for operation in request.operations)
