@@ -5,8 +5,6 @@ add up.
 """
 
 from collections.abc import Iterator
-from operator import attrgetter
-from typing import cast
 
 from tidings.core.entry import Append, Entry, Inline
 from tidings.core.results import Placed
@@ -16,8 +14,6 @@ from tidings.types import Slot
 from tidings.web.prometheus import Family, Histogram, Sample
 
 _BATCHES = (1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000)
-
-_RECORD_COUNT, _PAYLOAD = attrgetter("record_count"), attrgetter("payload")
 
 
 class AppendMetrics:
@@ -34,25 +30,22 @@ class AppendMetrics:
         """Count the batches, records and bytes that an entry appended."""
         if node_of(entry.publisher) != self._node_id:
             return
-        appends = cast(
-            "list[Append]",
-            [
-                operation
-                for submission, results in applied
-                for operation, result in zip(submission.operations, results or (), strict=False)
-                if type(result) is Placed
-            ],
-        )
-        if not appends:
-            return
-        self._batches.observe(len(appends))
-        self._records += sum(map(_RECORD_COUNT, appends))
-        self._bytes += sum(
-            [
-                len(payload.data) if isinstance(payload, Inline) else payload.size_bytes
-                for payload in map(_PAYLOAD, appends)
-            ]
-        )
+        batches = records = size_bytes = 0
+        for submission, results in applied:
+            for position, result in enumerate(results or ()):
+                operation = submission.operations[position]
+                if type(result) is Placed and type(operation) is Append:
+                    payload = operation.payload
+                    batches += 1
+                    records += operation.record_count
+                    if isinstance(payload, Inline):
+                        size_bytes += len(payload.data)
+                    else:
+                        size_bytes += payload.size_bytes
+        if batches:
+            self._batches.observe(batches)
+            self._records += records
+            self._bytes += size_bytes
 
     def families(self) -> Iterator[Family]:
         """Yield the metrics."""

@@ -1,7 +1,9 @@
 """Wrappers that count and time the calls to the stores."""
 
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 
 from tidings.engine.journal import CHECKPOINT_CELL, checkpoint_slot
 from tidings.errors import Unavailable
@@ -23,18 +25,25 @@ from tidings.web.prometheus import Family, Histogram, Sample
 _ENTRY_BYTES = tuple(256.0 * 4**power for power in range(8))
 """The bucket bounds for entry sizes, from 256 bytes to 4 MiB."""
 
+_Key = tuple[str, str]
+"""The names of a store and of a call."""
+
+_APPEND = "order", "append"
+
 
 class StoreMetrics:
     """Metrics about calls to both stores, and about the latest checkpoint."""
 
     def __init__(self, now_s: Callable[[], float], wall_ms: Callable[[], int]) -> None:
         """`now_s` is a monotonic clock, and `wall_ms` is the wall clock."""
-        self._now_s = now_s
+        self.now_s = now_s
         self._wall_ms = wall_ms
-        self._durations: dict[tuple[str, str], Histogram] = {}
-        self._failures: dict[tuple[str, str], int] = {}
-        self._bytes: dict[tuple[str, str], int] = {}
-        self.publishes: dict[str, int] = {}
+        # These three are keyed by store and call.
+        self.durations = defaultdict[_Key, Histogram](partial(Histogram, DURATIONS_S))
+        self.failures = defaultdict[_Key, int](int)
+        self.transferred_bytes = defaultdict[_Key, int](int)
+        self.publishes = defaultdict[str, int](int)
+        """The number of conditional appends, by outcome."""
         self.entry_bytes = Histogram(_ENTRY_BYTES)
         self.checkpoint_slot = 0
         # None until this process writes a checkpoint.
@@ -53,26 +62,18 @@ class StoreMetrics:
     @contextmanager
     def call(self, store: str, name: str) -> Iterator[None]:
         """Count a call to a store."""
-        begun_s = self._now_s()
-        key = (store, name)
+        begun_s = self.now_s()
         try:
             yield
         except Exception:
-            self._failures[key] = self._failures.get(key, 0) + 1
+            self.failures[store, name] += 1
             raise
         finally:
-            if key not in self._durations:
-                self._durations[key] = Histogram(DURATIONS_S)
-            self._durations[key].observe(self._now_s() - begun_s)
+            self.durations[store, name].observe(self.now_s() - begun_s)
 
     def carried(self, store: str, name: str, size_bytes: int) -> None:
         """Count the bytes that a call transferred."""
-        key = (store, name)
-        self._bytes[key] = self._bytes.get(key, 0) + size_bytes
-
-    def published(self, outcome: str) -> None:
-        """Count the outcome of a conditional append."""
-        self.publishes[outcome] = self.publishes.get(outcome, 0) + 1
+        self.transferred_bytes[store, name] += size_bytes
 
     def checkpointed(self, cell: bytes) -> None:
         """Record that a checkpoint was committed to its cell."""
@@ -87,7 +88,7 @@ class StoreMetrics:
             "Duration of store calls. An append to the order store includes a disk sync.",
             [
                 sample
-                for (store, call), durations in sorted(self._durations.items())
+                for (store, call), durations in sorted(self.durations.items())
                 for sample in durations.samples({"store": store, "call": call})
             ],
         )
@@ -97,7 +98,7 @@ class StoreMetrics:
             "Failed store calls, for example because of a full disk.",
             [
                 Sample(count, {"store": store, "call": call})
-                for (store, call), count in sorted(self._failures.items())
+                for (store, call), count in sorted(self.failures.items())
             ],
         )
         yield Family(
@@ -106,7 +107,7 @@ class StoreMetrics:
             "Bytes written to or read from the stores.",
             [
                 Sample(count, {"store": store, "call": call})
-                for (store, call), count in sorted(self._bytes.items())
+                for (store, call), count in sorted(self.transferred_bytes.items())
             ],
         )
         yield Family(
@@ -161,15 +162,20 @@ class CountedOrderStore:
         self, slot: Slot, entry: bytes, before: bytes, blobs: Sequence[str]
     ) -> AppendOutcome | BlobsLost:
         """See `JointStore`."""
-        self._metrics.entry_bytes.observe(len(entry))
-        self._metrics.carried("order", "append", len(entry))
-        outcome_name = "refused"
+        metrics = self._metrics
+        outcome_name, begun_s = "refused", metrics.now_s()
+        # Every entry passes here, and `call` would take three times as long.
         try:
-            with self._metrics.call("order", "append"):
-                outcome = await append_with_blobs(self._store, slot, entry, before, blobs)
+            outcome = await append_with_blobs(self._store, slot, entry, before, blobs)
             outcome_name = type(outcome).__name__.lower()
+        except Exception:
+            metrics.failures[_APPEND] += 1
+            raise
         finally:
-            self._metrics.published(outcome_name)
+            metrics.durations[_APPEND].observe(metrics.now_s() - begun_s)
+            metrics.transferred_bytes[_APPEND] += len(entry)
+            metrics.entry_bytes.observe(len(entry))
+            metrics.publishes[outcome_name] += 1
         return outcome
 
     async def room(self) -> Room | None:

@@ -189,7 +189,7 @@ class Connection(asyncio.Protocol):
         # Fast path for the common case: an idle connection receives one small Produce request.
         if (
             data[_API_KEY] == _PRODUCE_PREFIX
-            and not (self._state or self._slots or self._waiting or self._unsent_bytes)
+            and not (self._state or self._received_bytes or self._unsent_bytes)
             and self._silence is None
             and (frame := self._frames.single_frame(data))
             and not self._connections.is_full
