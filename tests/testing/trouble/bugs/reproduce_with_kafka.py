@@ -1,13 +1,15 @@
 """Reproduces bugs that trouble found in recent releases with Apache Kafka, without Tidings.
 
 Run it as `python tests/testing/trouble/bugs/reproduce_with_kafka.py`. The exit status is 1 if a bug
-does not occur.
+does not occur. An optional argument is a regular expression that selects functions in `BUGS`.
 """
 
 import asyncio
+import re
 import struct
 import sys
-from collections.abc import AsyncIterator, Callable
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
@@ -17,7 +19,7 @@ sys.path[:0] = [str(HERE), str(HERE.parent)]
 import compare_with_kafka  # noqa: E402 -- found through the path above, and extends it
 from aiokafka import AIOKafkaProducer  # noqa: E402
 from catalog import faststream, faust, kafkajs  # noqa: E402
-from causes import Cause  # noqa: E402
+from causes import Cause, Proxy, RemovesMember  # noqa: E402
 from releases import Release  # noqa: E402
 from scenarios import KafkaCluster, read_invoices, start_process  # noqa: E402
 
@@ -28,12 +30,18 @@ from tidings.protocol.wire.codec import decode  # noqa: E402
 ORDER_COUNT = 200
 TIMEOUT_S = 240.0
 RACE_ATTEMPTS = 10
+SLOW_RESPONSE_S = 1.0
+IDLE_FETCHES = 4
+"""After this many fetches, a consumer has received all records and is waiting for more."""
+
+FAUST = faust("0.15.3", requirements=("aiokafka==0.14.0",))
 
 
 class Traffic:
-    """Counts the writes and commits that pass the proxies."""
+    """Counts the requests, writes and commits that pass the proxies."""
 
     def __init__(self) -> None:
+        self.requests: Counter[str] = Counter()
         self.written = 0
         self.written_in_transactions = 0
         self.committed = 0
@@ -43,6 +51,7 @@ class Traffic:
     def note(self, frame: bytes) -> None:
         key, version = struct.unpack_from(">hh", frame)
         module = API_OF_KEY[key].module if key in API_OF_KEY else ""
+        self.requests[module] += 1
         if module == "produce":
             for topic in decode(module, version, frame).body.topic_data:
                 for partition in topic.partition_data:
@@ -62,17 +71,45 @@ class Traffic:
                     self.changed.clear()
                     await self.changed.wait()
 
+    async def wait_until_idle(self) -> None:
+        fetch_count = self.requests["fetch"] + IDLE_FETCHES
+        await self.wait_until(lambda: self.requests["fetch"] >= fetch_count)
+
+
+class OrdersArrive(Cause):
+    """The orders are written while the request is in flight."""
+
+    async def before(self, frame: bytes, node: Proxy) -> None:
+        del frame
+        await write_orders(node.address, range(ORDER_COUNT))
+
+
+class SlowResponse(Cause):
+    """The response is late, but well within the client's timeouts."""
+
+    async def after(self, node: Proxy) -> None:
+        del node
+        await asyncio.sleep(SLOW_RESPONSE_S)
+
+
+async def write_orders(address: str, numbers: Iterable[int]) -> None:
+    async with AIOKafkaProducer(bootstrap_servers=address) as producer:
+        for number in numbers:
+            await producer.send("orders", b'{"order_id": %d}' % number, b"key")
+
 
 @asynccontextmanager
 async def running(
-    cluster: KafkaCluster, release: Release, *arguments: str, cause: Cause | None = None
+    cluster: KafkaCluster,
+    release: Release,
+    *arguments: str,
+    cause: Cause | None = None,
+    order_count: int = ORDER_COUNT,
 ) -> AsyncIterator[Traffic]:
     """Run an application on new orders."""
     cluster.stage.begin(None)
     await compare_with_kafka.create_topics(cluster.address, {"orders": {}, "invoices": {}})
-    async with AIOKafkaProducer(bootstrap_servers=cluster.address) as producer:
-        for number in range(ORDER_COUNT):
-            await producer.send("orders", b'{"order_id": %d}' % number, b"key")
+    await write_orders(cluster.address, range(order_count))
     traffic = Traffic()
     cluster.stage.begin(cause, traffic.note)
     process = await start_process([*release.command(), *arguments], cluster.address)
@@ -102,27 +139,59 @@ async def faststream_commits_early(cluster: KafkaCluster) -> tuple[int, str]:
 
 
 async def faust_bypasses_transactions(cluster: KafkaCluster) -> tuple[int, str]:
-    release = faust("0.15.3", requirements=("aiokafka==0.14.0",))
-    async with running(cluster, release, "exactly_once") as traffic:
+    async with running(cluster, FAUST, "exactly_once") as traffic:
         await traffic.wait_until(lambda: traffic.written >= ORDER_COUNT)
     count = traffic.written - traffic.written_in_transactions
     return count, f"Faust 0.15.3: {count} of {traffic.written} records were not in a transaction"
 
 
-async def reproduce(cluster: KafkaCluster) -> int:
+async def faust_skips_records(cluster: KafkaCluster) -> tuple[int, str]:
+    """Make records arrive during a rebalance, before the group's first commit.
+
+    Faust discards what a pending poll returns before the rebalance is complete, and seeks to the
+    committed offset. Without one, that seek does nothing.
+    """
+    for _ in range(RACE_ATTEMPTS):
+        async with running(cluster, FAUST, order_count=0) as traffic:
+            await traffic.wait_until_idle()
+            for cause in (
+                RemovesMember("heartbeat", 1),
+                OrdersArrive("join_group", 1),
+                # The first request is from aiokafka's fetcher. Faust resumes after the second.
+                SlowResponse("offset_fetch", 2),
+            ):
+                cluster.stage.begin(cause, traffic.note)
+                await traffic.wait_until(lambda: cluster.stage.hits > 0)
+            await traffic.wait_until_idle()
+            await write_orders(cluster.address, [ORDER_COUNT])
+            await traffic.wait_until(lambda traffic=traffic: traffic.committed > ORDER_COUNT)
+        if (lost := traffic.committed - len(await read_invoices(cluster.address))) > 0:
+            break
+    return lost, f"Faust 0.15.3: {lost} of {traffic.committed} committed records have no output"
+
+
+BUGS = (
+    kafkajs_loses_records,
+    faststream_commits_early,
+    faust_bypasses_transactions,
+    faust_skips_records,
+)
+
+
+async def reproduce(cluster: KafkaCluster, pattern: str) -> int:
     counts = []
-    for bug in (kafkajs_loses_records, faststream_commits_early, faust_bypasses_transactions):
+    for bug in (bug for bug in BUGS if re.search(pattern, bug.__name__)):
         count, description = await bug(cluster)
         counts.append(count)
         sys.stdout.write(f"{description}\n")
         sys.stdout.flush()
-    return 0 if min(counts) > 0 else 1
+    return 0 if min(counts, default=0) > 0 else 1
 
 
-async def main() -> int:
+async def main(pattern: str = "") -> int:
     async with compare_with_kafka.kafka_cluster() as cluster:
-        return await reproduce(cluster)
+        return await reproduce(cluster, pattern)
 
 
 if __name__ == "__main__":
-    sys.exit(asyncio.run(main()))
+    sys.exit(asyncio.run(main(*sys.argv[1:])))
