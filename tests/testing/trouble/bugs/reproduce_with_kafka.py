@@ -18,7 +18,7 @@ sys.path[:0] = [str(HERE), str(HERE.parent)]
 
 import compare_with_kafka  # noqa: E402 -- found through the path above, and extends it
 from aiokafka import AIOKafkaProducer  # noqa: E402
-from catalog import faststream, faust, kafkajs  # noqa: E402
+from catalog import faststream, faust, kafka_python, kafkajs  # noqa: E402
 from causes import Cause, Proxy, RemovesMember  # noqa: E402
 from releases import Release  # noqa: E402
 from scenarios import KafkaCluster, read_invoices, start_process  # noqa: E402
@@ -29,6 +29,7 @@ from tidings.protocol.wire.codec import decode  # noqa: E402
 
 ORDER_COUNT = 200
 TIMEOUT_S = 240.0
+HANG_S = 60.0
 RACE_ATTEMPTS = 10
 SLOW_RESPONSE_S = 1.0
 IDLE_FETCHES = 4
@@ -42,6 +43,7 @@ class Traffic:
 
     def __init__(self) -> None:
         self.requests: Counter[str] = Counter()
+        self.member_ids: set[str] = set()
         self.written = 0
         self.written_in_transactions = 0
         self.committed = 0
@@ -62,11 +64,13 @@ class Traffic:
             for topic in decode(module, version, frame).body.topics:
                 self.committed = topic.partitions[0].committed_offset
                 self.early_commits += self.committed > self.written
+        elif module == "sync_group":
+            self.member_ids.add(decode(module, version, frame).body.member_id)
         self.changed.set()
 
-    async def wait_until(self, condition: Callable[[], bool]) -> None:
+    async def wait_until(self, condition: Callable[[], bool], timeout_s: float = TIMEOUT_S) -> None:
         with suppress(TimeoutError):
-            async with asyncio.timeout(TIMEOUT_S):
+            async with asyncio.timeout(timeout_s):
                 while not condition():
                     self.changed.clear()
                     await self.changed.wait()
@@ -119,6 +123,10 @@ async def running(
         with suppress(ProcessLookupError):
             process.kill()  # Faust does not always exit after SIGTERM.
         await process.wait()
+        # Otherwise the next application would wait for this one's session to expire.
+        members = [{"member_id": name, "group_instance_id": None} for name in traffic.member_ids]
+        for proxy in cluster.proxies:  # One of them is the coordinator.
+            await proxy.ask("leave_group", 3, {"group_id": "billing", "members": members})
 
 
 async def kafkajs_loses_records(cluster: KafkaCluster) -> tuple[int, str]:
@@ -170,11 +178,31 @@ async def faust_skips_records(cluster: KafkaCluster) -> tuple[int, str]:
     return lost, f"Faust 0.15.3: {lost} of {traffic.committed} committed records have no output"
 
 
+async def kafka_python_hangs(cluster: KafkaCluster) -> tuple[int, str]:
+    """Make a poll time out during a rejoin that new metadata has caused.
+
+    Computing the assignment clears the reason to rejoin, so later polls never apply the result.
+    """
+    # The first two requests bootstrap the producer and the consumer. The third asks for `orders`.
+    late_metadata = SlowResponse("metadata", 3)
+    for _ in range(RACE_ATTEMPTS):
+        async with running(cluster, kafka_python("3.0.12"), cause=late_metadata) as traffic:
+            requests = traffic.requests
+            await traffic.wait_until(lambda requests=requests: requests["sync_group"] > 0)
+            cluster.stage.begin(SlowResponse("sync_group", 1), traffic.note)
+            await traffic.wait_until(lambda requests=requests: requests["fetch"] > 0, HANG_S)
+        if is_hung := cluster.stage.hits > 0 and not requests["fetch"]:
+            break
+    counts = f"{requests['fetch']} fetches and {requests['heartbeat']} heartbeats"
+    return is_hung, f"kafka-python 3.0.12: {counts} after {requests['sync_group']} assignments"
+
+
 BUGS = (
     kafkajs_loses_records,
     faststream_commits_early,
     faust_bypasses_transactions,
     faust_skips_records,
+    kafka_python_hangs,
 )
 
 
