@@ -17,7 +17,7 @@ HERE = Path(__file__).parent
 sys.path[:0] = [str(HERE), str(HERE.parent)]
 
 import compare_with_kafka  # noqa: E402 -- found through the path above, and extends it
-from aiokafka import AIOKafkaProducer  # noqa: E402
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition  # noqa: E402
 from catalog import faststream, faust, kafka_python, kafkajs  # noqa: E402
 from causes import Cause, Proxy, RemovesMember  # noqa: E402
 from releases import Release  # noqa: E402
@@ -114,6 +114,9 @@ async def running(
     cluster.stage.begin(None)
     await compare_with_kafka.create_topics(cluster.address, {"orders": {}, "invoices": {}})
     await write_orders(cluster.address, range(order_count))
+    # KafkaJS crashes if the coordinator of a new cluster is still loading. aiokafka waits for it.
+    async with AIOKafkaConsumer(bootstrap_servers=cluster.address, group_id="billing") as consumer:
+        await consumer.committed(TopicPartition("orders", 0))
     traffic = Traffic()
     cluster.stage.begin(cause, traffic.note)
     process = await start_process([*release.command(), *arguments], cluster.address)
@@ -193,8 +196,8 @@ async def kafka_python_hangs(cluster: KafkaCluster) -> tuple[int, str]:
             await traffic.wait_until(lambda requests=requests: requests["fetch"] > 0, HANG_S)
         if is_hung := cluster.stage.hits > 0 and not requests["fetch"]:
             break
-    counts = f"{requests['fetch']} fetches and {requests['heartbeat']} heartbeats"
-    return is_hung, f"kafka-python 3.0.12: {counts} after {requests['sync_group']} assignments"
+    counts = f"{requests['fetch']} fetches after {requests['sync_group']} assignments"
+    return is_hung, f"kafka-python 3.0.12: {counts}"
 
 
 BUGS = (
