@@ -106,7 +106,9 @@ def test_folder_that_has_moved_refuses_brokers_and_can_still_be_copied(
     source: Path, tmp_path: Path
 ) -> None:
     moved, again = tmp_path / "moved", tmp_path / "again"
-    assert run_copy("--from", source, "--to", moved).exit_code == 0
+    result = run_copy("--from", source, "--to", moved)
+    assert result.exit_code == 0
+    assert "The source ends now" in result.output, "scripts wait for this line"
     assert asyncio.run(read(moved)) == VALUES
     with pytest.raises(Unavailable, match=f"has moved to {moved}"):
         asyncio.run(read(source))
