@@ -232,7 +232,11 @@ async function adminTopics(broker, topic) {
     const grown = await count();
     const shrunk = await code(() => grow(4));
     await admin.deleteTopics({ topics: [topic] });
-    const missing = await code(() => admin.deleteTopics({ topics: [topic] }));
+    // KafkaJS retries this error five times, which takes ten seconds with its default backoff.
+    const missing = await connected(
+      client(broker).admin({ retry: { initialRetryTime: 10 } }),
+      (impatient) => code(() => impatient.deleteTopics({ topics: [topic] })),
+    );
     return { created, again, invalid, copies, grown, shrunk, missing };
   });
 }

@@ -3,6 +3,7 @@
 import os
 from collections.abc import Callable
 from contextlib import ExitStack
+from functools import partial
 
 import brokers
 import pytest
@@ -24,7 +25,11 @@ def wait_until(is_so: Callable[[], bool]) -> None:
     assert any(is_so() for _ in range(TRIES_MAX))
 
 
-@pytest.mark.parametrize("start", [brokers.kafka, brokers.kfake], ids=["Apache Kafka", "kfake"])
+@pytest.mark.parametrize(
+    "start",
+    [partial(brokers.kafka, is_measured=False), brokers.kfake],
+    ids=["Apache Kafka", "kfake"],
+)
 def test_console_works_with_apache_kafka(start) -> None:
     with ExitStack() as stack:
         try:
