@@ -3,6 +3,9 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 
+# Tests start Python hundreds of times. Without cached bytecode, each start compiles Tidings again.
+unexport PYTHONDONTWRITEBYTECODE
+
 .PHONY: $(shell sed -n 's/^\([a-z][a-z-]*\):.*/\1/p' Makefile)
 
 run: install  ## a broker on 127.0.0.1:9092, with its data in ./tidings-data
@@ -135,7 +138,7 @@ define install_checkout
 @touch $@
 endef
 
-test: lint types imports unit  ## all checks, with real servers and clients; 20 to 24 minutes on 2 cores
+test: static unit  ## all checks, with real servers and clients; 20 to 24 minutes on 2 cores
 
 QUICK := $(addprefix tests/,core engine protocol topics inputs embedded kafka data cli web metrics test_tidy.py)
 
@@ -144,6 +147,8 @@ quick: setup imports  ## lint and the fast tests that need no server; TESTS=test
 	$(BIN)/ruff format --check .
 	$(BIN)/pytest -q -n 2 --dist worksteal $(or $(TESTS),-m "not real" $(QUICK))
 
+static: setup  ## lint, types and import rules, in parallel
+	@$(MAKE) --no-print-directory --jobs 4 types lint imports
 
 lint: setup
 	$(BIN)/ruff check .
@@ -151,17 +156,23 @@ lint: setup
 	@command -v npm >/dev/null || tests/servers/install_from_debian
 	$(BIN)/python tests/servers/run_biome.py check
 
-types: setup  ## for each platform: a call that one of them lacks is an error
-	$(BIN)/mypy
-	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
-	$(BIN)/mypy --platform win32 --cache-dir .mypy_cache/win32
+TYPE_CHECKS := types-linux types-darwin types-win32
+.PHONY: $(TYPE_CHECKS)
+
+types: $(TYPE_CHECKS)  ## for each platform: a call that one of them lacks is an error
+
+$(TYPE_CHECKS): types-%: setup
+	$(BIN)/mypy --platform $* --cache-dir .mypy_cache/$*
 
 imports: setup
 	$(BIN)/lint-imports
 
+# Two for each of 2 cores: tests with real servers and clients wait about half of the time.
+WORKERS := 4
+
 unit: setup
 	tests/servers/install_from_debian
-	$(BIN)/pytest -n 2 --dist worksteal
+	$(BIN)/pytest -n $(WORKERS) --dist worksteal
 
 format: setup
 	$(BIN)/ruff check --fix-only .

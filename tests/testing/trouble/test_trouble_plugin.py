@@ -1,6 +1,5 @@
 """`@pytest.mark.kafka_trouble`, in runs of pytest of their own, as users have them."""
 
-import os
 import re
 import subprocess
 import sys
@@ -113,7 +112,6 @@ def run_pytest(folder: Path, *options: str, tests: str = TESTS, name: str = "tes
     done = subprocess.run(
         [*command, *options],
         cwd=folder,
-        env={**os.environ, "PYTHONPYCACHEPREFIX": str(folder.parent / "bytecode")},
         capture_output=True,
         text=True,
         check=False,
