@@ -246,6 +246,8 @@ class State:
                     operations, results, (slot, position, now_ms), known
                 )
                 self._count_batches(count, size_bytes, size_bytes)
+                if len(results) == len(operations):
+                    break
                 here = 1 if count else here
             place = len(results)
             # Nearly all operations are appends, and a `match` takes longer than this.
