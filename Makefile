@@ -138,7 +138,7 @@ define install_checkout
 @touch $@
 endef
 
-test: static unit  ## all checks, with real servers and clients; 20 to 24 minutes on 2 cores
+test: static unit  ## all checks, with real servers and clients; about 18 minutes on 2 cores
 
 QUICK := $(addprefix tests/,core engine protocol topics inputs embedded kafka data cli web metrics test_tidy.py)
 
