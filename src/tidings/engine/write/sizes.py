@@ -37,7 +37,7 @@ def sizes_of(operations: Sequence[Operation], inline_bytes_max: int) -> Sizes:
         if type(operation) is not Append or type(payload := operation.payload) is not Inline:
             total += operation_size(operation)
             continue
-        size, topic = len(payload.data), operation.partition[0]
+        size, topic = len(payload.data), operation.partition.topic
         batch_bytes += size
         batch_count += 1
         if operation.transaction is None and topic.isascii():

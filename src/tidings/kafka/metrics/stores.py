@@ -164,7 +164,7 @@ class CountedOrderStore:
         """See `JointStore`."""
         metrics = self._metrics
         outcome_name, begun_s = "refused", metrics.now_s()
-        # Every entry passes here, and `call` would take three times as long.
+        # This runs for every entry, so it avoids the overhead of the context manager `call`.
         try:
             outcome = await append_with_blobs(self._store, slot, entry, before, blobs)
             outcome_name = type(outcome).__name__.lower()
