@@ -1,7 +1,7 @@
 """Runs Apache Kafka's integration tests against Tidings, and compares them with the expectations.
 
 The tests come unchanged from Kafka's test jars. The classes in java/ precede those jars on the
-class path, so that each broker of a test is a Tidings process. Everything runs in a network
+class path, so that each broker of a test is a Tidings process. Each worker runs in a network
 namespace of its own. Exit status: 0 as expected, 1 an unexpected result, 2 cannot run here.
 """
 
@@ -9,13 +9,13 @@ namespace of its own. Exit status: 0 as expected, 1 an unexpected result, 2 cann
 
 import argparse
 import contextlib
+import itertools
 import json
 import os
 import subprocess
 import sys
 import tempfile
 import threading
-from collections import deque
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -124,6 +124,7 @@ def run_class(process: subprocess.Popen[str], name: str, results: Results) -> bo
 
 
 def run_classes(names: list[str], results: Results) -> None:
+    """Run the classes that no other worker has claimed. The caller is in a new namespace."""
     # A file system in memory that only this namespace sees: syncs are free, and nothing is left.
     folder = Path("/dev/shm")
     subprocess.run(["mount", "-t", "tmpfs", "none", str(folder)], check=True)
@@ -134,21 +135,26 @@ def run_classes(names: list[str], results: Results) -> None:
         (results.folder / "brokers.log").open("a+b") as log,
         launcher(postgres.address, folder, log),
     ):
-        pending = deque(names)
-        while pending:
+        claimed = filter(results.claim, names)
+        for first in claimed:
             with jvm(folder, log) as process:
-                while pending:
-                    if not run_class(process, pending.popleft(), results):
+                for name in itertools.chain([first], claimed):
+                    if not run_class(process, name, results):
                         break
 
 
-def restart_in_namespace() -> None:
-    """Fetch the jars, then replace this process with one that has only a loopback network."""
+def run_workers(names: list[str], results: Results, jobs: int) -> None:
+    """Run the classes in parallel processes, each of which has only a loopback network."""
     class_path()
     if reason := why_not():
         raise fetched.Missing(reason)
-    command = alone([sys.executable, "-m", __spec__.name, *sys.argv[1:], "--in-namespace"])
-    os.execvp(command[0], command)
+    for name in names:
+        results.release(name)
+    options = ["--worker", "--results", str(results.folder), *names]
+    command = alone([sys.executable, "-m", __spec__.name, *options])
+    with contextlib.ExitStack() as workers:
+        for _ in range(min(jobs, len(names))):
+            workers.enter_context(subprocess.Popen(command))
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -160,11 +166,12 @@ def parse_arguments() -> argparse.Namespace:
         default=ROOT / "build" / "kafka-tests",
         help="The folder for results and logs.",
     )
+    parser.add_argument("--jobs", type=int, default=3, help="Classes that run at once.")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--resume", action="store_true", help="Run only tests without a result.")
     mode.add_argument("--retry", action="store_true", help="Resume, and repeat unexpected results.")
     mode.add_argument("--report", action="store_true", help="Only report the existing results.")
-    parser.add_argument("--in-namespace", action="store_true", help=argparse.SUPPRESS)
+    parser.add_argument("--worker", action="store_true", help=argparse.SUPPRESS)
     return parser.parse_args()
 
 
@@ -174,8 +181,9 @@ def main() -> int:
     results = Results(arguments.results.resolve())
     try:
         names = expectations.select(arguments.classes)
-        if not (arguments.report or arguments.in_namespace):
-            restart_in_namespace()
+        if arguments.worker:
+            run_classes(names, results)
+            return 0
         if not arguments.report:
             for name in names:
                 if arguments.retry:
@@ -183,7 +191,7 @@ def main() -> int:
                 elif not arguments.resume:
                     results.clear(name)
             pending = [name for name in names if not results.is_complete(name)]
-            run_classes(pending, results)
+            run_workers(pending, results, arguments.jobs)
     except (fetched.Missing, LookupError) as error:
         print(error, file=sys.stderr)
         return 2

@@ -57,6 +57,17 @@ class Results:
     def mark_complete(self, name: str) -> None:
         self._marker(name).touch()
 
+    def claim(self, name: str) -> bool:
+        """Reserve a class for the calling worker. Return False if another worker has it."""
+        try:
+            (self.folder / f"{name}.claimed").touch(exist_ok=False)
+        except FileExistsError:
+            return False
+        return True
+
+    def release(self, name: str) -> None:
+        (self.folder / f"{name}.claimed").unlink(missing_ok=True)
+
     def forget(self, name: str, methods: Collection[str]) -> None:
         """Remove the results of methods, so that they run again."""
         if methods:
