@@ -1,4 +1,4 @@
-"""The tests of Tidings. Their folders mirror the packages of `src/tidings`.
+"""The Tidings test suite. Its folders mirror the packages of `src/tidings`.
 
 - `support` has the helpers, fakes and servers that tests share. It contains no tests.
 - `programs` has the long checks that make targets run: `python -m tests.programs.chaos.run`.

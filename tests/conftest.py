@@ -1,4 +1,4 @@
-"""Set-up for every test: repeatable examples, and no frozen objects from earlier tests."""
+"""Setup for every test: deterministic Hypothesis examples, and default GC settings."""
 
 import gc
 
@@ -14,6 +14,8 @@ def default_garbage_collector():
     """Undo the tuning of an in-process `tidings serve`, whose `gc.freeze` confuses Hypothesis."""
     thresholds = gc.get_threshold()
     yield
-    gc.callbacks[:] = [call for call in gc.callbacks if "tune_garbage" not in repr(call)]
+    gc.callbacks[:] = [
+        callback for callback in gc.callbacks if "tune_garbage" not in repr(callback)
+    ]
     gc.set_threshold(*thresholds)
     gc.unfreeze()

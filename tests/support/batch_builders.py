@@ -27,6 +27,7 @@ GOOD_RECORDS = st.lists(
 
 
 def varint(number: int) -> bytes:
+    """Encode a zigzag varint."""
     number = (number << 1) ^ (number >> 63)
     out = bytearray()
     while number > 0x7F:
@@ -36,13 +37,14 @@ def varint(number: int) -> bytes:
     return bytes(out)
 
 
-def sized(content: bytes | None) -> bytes:
+def length_prefixed(content: bytes | None) -> bytes:
+    """Prefix bytes with their length as a varint; None has length -1."""
     return varint(-1) if content is None else varint(len(content)) + content
 
 
 def record_bytes(delta: int, base_ms: int, record: MadeRecord) -> bytes:
-    beginning = b"\x00" + varint(record.timestamp_ms - base_ms) + varint(delta)
-    body = beginning + sized(record.key) + sized(record.value) + varint(0)
+    prefix = b"\x00" + varint(record.timestamp_ms - base_ms) + varint(delta)
+    body = prefix + length_prefixed(record.key) + length_prefixed(record.value) + varint(0)
     return varint(len(body)) + body
 
 
@@ -55,8 +57,8 @@ def xerial(data: bytes, block_bytes: int = 32) -> bytes:
     return b"".join(out)
 
 
-def compress(code: int, data: bytes) -> bytes:
-    match code:
+def compress(codec: int, data: bytes) -> bytes:
+    match codec:
         case Compression.GZIP:
             return bytes(cramjam.gzip.compress(data))
         case Compression.SNAPPY:
@@ -88,13 +90,13 @@ def batch_of(
     count = len(records)
     base_ms = records[0].timestamp_ms if records else -1
     if payload is None:
-        plain = b"".join(
+        uncompressed = b"".join(
             record_bytes(delta, base_ms, record) for delta, record in enumerate(records)
         )
-        payload = compress(attributes & 7, plain)
+        payload = compress(attributes & 7, uncompressed)
     if max_timestamp_ms is None:
         max_timestamp_ms = max((record.timestamp_ms for record in records), default=-1)
-    covered = (
+    checksummed = (
         struct.pack(
             ">hiqqqhii",
             attributes,
@@ -106,13 +108,13 @@ def batch_of(
         )
         + payload
     )
-    before = struct.pack(">iBI", leader_epoch, magic, crc32c(covered))
-    length = len(before) + len(covered)
-    return struct.pack(">qi", base_offset, length) + before + covered
+    prefix = struct.pack(">iBI", leader_epoch, magic, crc32c(checksummed))
+    length = len(prefix) + len(checksummed)
+    return struct.pack(">qi", base_offset, length) + prefix + checksummed
 
 
 def with_changed_byte(data: bytes, position: int, change: int = 1) -> bytes:
-    """Return bytes with one of them altered."""
+    """Return a copy of `data` with the byte at `position` XORed with `change`."""
     changed = bytearray(data)
     changed[position] ^= change
     return bytes(changed)

@@ -1,6 +1,6 @@
-"""Runs `tidings` with HTTP services that crash at each SIGUSR1.
+"""Runs `tidings` with HTTP services that crash on every SIGUSR1.
 
-Their background tasks also fail once. The servers report on standard output.
+Their background tasks also fail once. Each server prints a line when it starts and when it crashes.
 """
 
 import asyncio
@@ -14,17 +14,17 @@ from tidings.web import supervision
 from tidings.web.server import HttpServer
 
 run_server = HttpServer._run_open
-doomed = []
+crash_events = []
 
 
 def crash_servers() -> None:
-    while doomed:
-        doomed.pop().set()
+    while crash_events:
+        crash_events.pop().set()
 
 
 async def run_until_signal(listening, connection) -> None:
     asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, crash_servers)
-    doomed.append(crash := asyncio.Event())
+    crash_events.append(crash := asyncio.Event())
     os.write(1, b"serving\n")
     try:
         async with asyncio.TaskGroup() as tasks:
@@ -35,8 +35,8 @@ async def run_until_signal(listening, connection) -> None:
         os.write(1, b"crashed\n")
 
 
-def fail_once(owner) -> None:
-    run = owner.run
+def fail_once(service_class) -> None:
+    run = service_class.run
     failures = [RuntimeError("a bug in the background")]
 
     async def run_after_failure(self) -> None:
@@ -44,7 +44,7 @@ def fail_once(owner) -> None:
             raise failures.pop()
         await run(self)
 
-    owner.run = run_after_failure
+    service_class.run = run_after_failure
 
 
 supervision.RESTART_DELAY_S = 0

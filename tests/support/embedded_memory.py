@@ -15,12 +15,12 @@ NOW_MS = EPOCH_MS
 T = TypeVar("T")
 
 
-def with_log(act: Callable[[EmbeddedLog], Awaitable[T]]) -> T:
+def with_log(scenario: Callable[[EmbeddedLog], Awaitable[T]]) -> T:
     """Run a function on a new log, and return its result."""
 
     async def main() -> T:
         clock = SimClock(lambda: 0.0)
         async with in_memory() as storage, running(storage, clock, random.Random("log")) as log:
-            return await act(log)
+            return await scenario(log)
 
     return run(main())

@@ -1,4 +1,4 @@
-"""Submits every operation whose size a client controls just below, at and above the entry limit."""
+"""Checks operations of client-controlled size just below, at and above the entry size limit."""
 
 import pytest
 
@@ -45,28 +45,28 @@ OPERATIONS = [
 
 
 async def check_entry_limit(log):
-    """Records of any size are stored. Other operations are applied or refused, and do no harm."""
+    """Check that records of any size are stored, and other oversized operations rejected."""
     limit = log.journal.store.entry_bytes_max - ENVELOPE_BYTES
     await log.create_topic(TOPIC, 100)
     for operation_with in OPERATIONS:
-        room = limit - operation_size(operation_with(""))
-        for size in (room - 1, room):
+        available = limit - operation_size(operation_with(""))
+        for size in (available - 1, available):
             assert len(await log._submitter.submit([operation_with("x" * size)])) == 1
         with pytest.raises(InvalidRequest, match="too large"):
-            await log._submitter.submit([operation_with("x" * (room + 1))])
+            await log._submitter.submit([operation_with("x" * (available + 1))])
     for large_batches in (0, 30):
         for excess in (-5000, -1, 0, 1, 5000):
             await _check_records(log, limit + excess, large_batches)
 
 
 async def _check_records(log, size_bytes, large_batches):
-    """Append to 100 partitions at once, so that the batches which stay inline have this size."""
+    """Append to 100 partitions at once, with inline batches that total `size_bytes`."""
     producer = ProducerStamp(HUGE + size_bytes + large_batches, 2**15 - 1, 2**31 - 2)
     names = [TopicPartition(TOPIC, number) for number in range(100)]
     record_bytes = size_bytes - len(names) * operation_size(*log._appends([NewBatch(NAME, b"")]))
-    each, rest = divmod(record_bytes, len(names) - large_batches)
+    batch_bytes, remainder = divmod(record_bytes, len(names) - large_batches)
     sizes = [log.journal.store.inline_bytes_max + 1] * large_batches
-    sizes += [each + rest] + [each] * (len(names) - large_batches - 1)
+    sizes += [batch_bytes + remainder] + [batch_bytes] * (len(names) - large_batches - 1)
     batches = [
         NewBatch(name, bytes([name.partition]) * size, 1, producer, HUGE)
         for name, size in zip(names, sizes, strict=True)

@@ -1,4 +1,4 @@
-"""Generated JSON schemas, and values that are likely to fit them."""
+"""Hypothesis strategies for JSON schemas, and for values that are likely to match them."""
 
 from hypothesis import strategies as st
 
@@ -24,8 +24,8 @@ types = st.sampled_from(["null", "boolean", "integer", "number", "string", "arra
 
 
 def _keywords(inner):
-    """One keyword, or two that belong together."""
-    some = st.dictionaries(st.sampled_from(NAMES), inner, min_size=1, max_size=2)
+    """Return a strategy for one schema keyword, or a group of related ones."""
+    properties = st.dictionaries(st.sampled_from(NAMES), inner, min_size=1, max_size=2)
     return st.one_of(
         st.fixed_dictionaries(
             {"type": types | st.lists(types, min_size=1, max_size=3, unique=True)}
@@ -38,8 +38,8 @@ def _keywords(inner):
         st.fixed_dictionaries({"minLength": st.integers(0, 2)}),
         st.fixed_dictionaries({"maxLength": st.integers(0, 2)}),
         st.fixed_dictionaries({"pattern": st.sampled_from(PATTERNS)}),
-        st.fixed_dictionaries({"properties": some}),
-        st.fixed_dictionaries({"properties": some, "additionalProperties": inner}),
+        st.fixed_dictionaries({"properties": properties}),
+        st.fixed_dictionaries({"properties": properties, "additionalProperties": inner}),
         st.fixed_dictionaries(
             {
                 "patternProperties": st.dictionaries(
@@ -94,7 +94,7 @@ subschemas = st.recursive(
 
 @st.composite
 def schemas(draw):
-    """Return a schema that may contain itself."""
+    """Draw a schema, which may be recursive."""
     root = draw(subschemas)
     inner = draw(subschemas)
     if isinstance(inner, dict) and "$ref" in inner:
@@ -109,7 +109,7 @@ SCHEMAS = ("additionalProperties", "additionalItems", "propertyNames", "items", 
 
 @st.composite
 def changed(draw, schema, is_root=True):
-    """Return a schema with few changes, so that it is often compatible."""
+    """Draw a slightly modified schema, which is often compatible with the original."""
     kind = draw(st.integers(0, 7))
     if kind == 0 and not is_root:
         return draw(subschemas)
@@ -118,8 +118,8 @@ def changed(draw, schema, is_root=True):
     if not isinstance(schema, dict):
         return schema
     if kind == 2 and len(schema) > 1:
-        gone = draw(st.sampled_from(sorted(schema.keys() - {"definitions"})))
-        return {key: value for key, value in schema.items() if key != gone}
+        removed = draw(st.sampled_from(sorted(schema.keys() - {"definitions"})))
+        return {key: value for key, value in schema.items() if key != removed}
     return {key: draw(_changed_keyword(key, value)) for key, value in schema.items()}
 
 
@@ -127,12 +127,14 @@ def changed(draw, schema, is_root=True):
 def _changed_keyword(draw, key, value):
     if key in MAPS and isinstance(value, dict):
         return {
-            name: each if isinstance(each, list) else draw(changed(each, is_root=False))
-            for name, each in value.items()
+            name: subschema
+            if isinstance(subschema, list)
+            else draw(changed(subschema, is_root=False))
+            for name, subschema in value.items()
         }
     if key in LISTS and isinstance(value, list):
-        more = draw(st.lists(subschemas, max_size=1)) if key == "anyOf" else []
-        return [draw(changed(each, is_root=False)) for each in value] + more
+        extra = draw(st.lists(subschemas, max_size=1)) if key == "anyOf" else []
+        return [draw(changed(subschema, is_root=False)) for subschema in value] + extra
     if key in SCHEMAS:
         return draw(changed(value, is_root=False))
     if key in ("enum", "type", "required") and isinstance(value, list) and len(value) > 1:

@@ -1,4 +1,4 @@
-"""Clients of a log that moves from some stores in memory to others, on virtual time."""
+"""Simulates clients of a log during its migration between in-memory stores, on virtual time."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -47,21 +47,25 @@ def new_stores() -> MemoryStores:
 
 
 def copier_between(
-    source: MemoryStores, destination: MemoryStores, faults: CopyFaults, rng: Random, place="old"
+    source: MemoryStores,
+    destination: MemoryStores,
+    faults: CopyFaults,
+    rng: Random,
+    source_name="old",
 ) -> Copier:
-    old, new = CopyEndpoint(place, source, faults), CopyEndpoint("new", destination, faults)
+    old, new = CopyEndpoint(source_name, source, faults), CopyEndpoint("new", destination, faults)
     return Copier(old, new, rng, lambda _text: None, page_format=SMALL_PAGES)
 
 
 class World:
-    """Two nodes on the old stores, one that waits for the new ones, and their clients."""
+    """Two nodes on the old stores, one node that waits for the new stores, and their clients."""
 
     def __init__(self, seed: str) -> None:
         self.rng = Random(seed)
         self.old, self.new = new_stores(), new_stores()
         # The nodes that are serving.
         self.logs: list[Log] = []
-        # What was acknowledged, by partition.
+        # The acknowledged records, by partition.
         self.sent: dict[TopicPartition, list[bytes]] = {}
         self.committed: dict[TopicPartition, Offset] = {}
         # The errors with which nodes have stopped.
@@ -77,7 +81,7 @@ class World:
             await asyncio.sleep(0.001)
 
     async def node(self, stores: MemoryStores, name: str) -> None:
-        """Run a node from when the stores allow it until their journal is closed."""
+        """Start a node once the stores are available, and run it until their journal is closed."""
         while True:
             try:
                 await read_or_make_identity(stores.order, self.rng)
@@ -119,7 +123,7 @@ class World:
         await self.surely(lambda log: log.save_documents({name: content}))
 
     async def write(self, name: TopicPartition, *, keeps: int = 10**9) -> None:
-        """Append records of an idempotent producer, and delete all but the newest."""
+        """Append records with an idempotent producer, retaining only the newest `keeps`."""
         await self.surely(lambda log: log.create_topic(name.topic))
         producer_id = await self.surely(lambda log: log.allocate_producer_id())
         sent = self.sent[name] = []
@@ -128,7 +132,7 @@ class World:
             data = b"%s %d " % (name.topic.encode(), number) + b"." * self.rng.choice([0, 30, 300])
             stamp = ProducerStamp(producer_id, 0, number)
             offset = await self.surely(lambda log: log.append(name, data, producer=stamp))  # noqa: B023
-            assert offset == number, f"{name} has {offset} where {number} belongs"
+            assert offset == number, f"{name} returned offset {offset}, not {number}"
             sent.append(data)
             if number % 20 == 19 and number > keeps:
                 before = Offset(number - keeps)
@@ -136,7 +140,7 @@ class World:
             await asyncio.sleep(self.rng.uniform(0, 0.05))
 
     async def create_and_delete(self, topic: str) -> None:
-        """Create a topic with large records, and delete it, again and again."""
+        """Repeatedly create a topic, append large records, and delete it."""
         log = self.logs[0]
         while not self.is_over:
             await log.create_topic(topic)
@@ -159,18 +163,20 @@ class World:
         await self.surely(lambda log: log.create_topic(name.topic))
         sent = self.sent[name] = []
         while not self.is_over:
-            known = await self.surely(
+            producer = await self.surely(
                 lambda log: log.register_producer(RegisterProducer("t", 60_000))
             )
-            claim = InTransaction("t", known.producer_id, known.epoch, joins=True)
+            claim = InTransaction("t", producer.producer_id, producer.epoch, joins=True)
             for sequence in range(4):
-                stamp = ProducerStamp(known.producer_id, known.epoch, sequence)
+                stamp = ProducerStamp(producer.producer_id, producer.epoch, sequence)
                 batch = NewBatch(name, b"%d" % len(sent), producer=stamp, transaction=claim)
                 (offset,) = await self.surely(lambda log: log.append_all([batch]))  # noqa: B023
-                assert offset == len(sent), f"{name} has {offset} where {len(sent)} belongs"
+                assert offset == len(sent), f"{name} returned offset {offset}, not {len(sent)}"
                 sent.append(batch.data)
                 await asyncio.sleep(self.rng.uniform(0, 0.1))
             is_commit = self.rng.random() < 0.5
-            end = EndTransaction("t", known.producer_id, known.epoch, is_commit, Inline(b"end"))
+            end = EndTransaction(
+                "t", producer.producer_id, producer.epoch, is_commit, Inline(b"end")
+            )
             await self.surely(lambda log: log.end_transaction(end))  # noqa: B023
             sent.append(b"end")

@@ -1,4 +1,4 @@
-"""A registry without a log, which appends its records to a list."""
+"""An in-process schema registry that stores its records in a list instead of a topic."""
 
 import json
 from urllib.parse import parse_qs, unquote, urlsplit
@@ -9,7 +9,7 @@ from tidings.services.registry.state import Registry
 
 
 class RegistryClient:
-    """Sends requests as text, and checks that replaying the topic gives the same state."""
+    """Calls the registry's routes by URL. `records` are replayed as its initial state."""
 
     def __init__(self, records=()):
         self.records = list(records)
@@ -18,7 +18,7 @@ class RegistryClient:
             self.registry.catalog.apply(*record)
 
     def call(self, method, url, body=None):
-        """Return the body of a reply; raise Refused."""
+        """Return the response body. Raises `Refused` for an error response."""
         parts = urlsplit(url)
         path = [unquote(part) for part in parts.path.split("/")]
         data = b"" if body is None else json.dumps(body).encode()
@@ -41,21 +41,21 @@ class RegistryClient:
         return self.call("DELETE", url)
 
     def code(self, method, url, body=None):
-        """Return the error code of a request that is refused."""
+        """Send a request that must fail, and return its error code."""
         try:
-            found = self.call(method, url, body)
+            response = self.call(method, url, body)
         except Refused as error:
             return error.code
-        raise AssertionError(f"it was answered: {found}")
+        raise AssertionError(f"the request succeeded: {response}")
 
-    def register(self, subject, schema, **more):
-        """Register an Avro schema, or another; return its id."""
+    def register(self, subject, schema, **fields):
+        """Register a schema, by default as Avro; return its id."""
         text = schema if isinstance(schema, str) else json.dumps(schema)
-        return self.post(f"/subjects/{subject}/versions", {"schema": text, **more})["id"]
+        return self.post(f"/subjects/{subject}/versions", {"schema": text, **fields})["id"]
 
 
 def compacted(records):
-    """Return what compaction leaves of records, with and without the tombstones."""
+    """Return the latest record of each key, without tombstones."""
     newest = {}
     for key, value in records:
         newest.pop(key, None)

@@ -14,7 +14,7 @@ def same(sent, cell) -> bool:
         case str():
             return cell == sent and isinstance(cell, str)
         case _ if isinstance(cell, str):
-            # A field that has values of any type is a string, with JSON for all but strings.
+            # A field of mixed type is a string column, in which non-strings are stored as JSON.
             try:
                 return not isinstance(parsed := json.loads(cell), str) and same(sent, parsed)
             except ValueError:
@@ -37,14 +37,14 @@ def same(sent, cell) -> bool:
 
 
 def _as_object(cell) -> dict | None:
-    """Return a struct, or a map as pyarrow returns it."""
+    """Return a pyarrow struct or map as a dict, or None for any other value."""
     if isinstance(cell, list) and all(isinstance(entry, tuple) for entry in cell):
         return dict(cell)
     return cell if isinstance(cell, dict) else None
 
 
 def recoverable(data: bytes | None, sent, cell, raw: bytes | None) -> bool:
-    """Whether a row has a key or value. `sent` is its decoded form, or None if it has none."""
+    """Whether a row preserves the key or value `data`. `sent` is its decoded form, or None."""
     if raw is not None:
         return raw == data
     if data is None:
@@ -71,8 +71,8 @@ def random_value(rng: Random, depth: int = 0):
 
 
 def random_records(rng: Random, count: int) -> list:
-    """Return objects, most of which are alike, and a few malformed records and tombstones."""
-    usual = [random_value(rng) for _ in range(rng.randint(1, 3))]
+    """Return mostly similar objects, mixed with a few malformed records and tombstones."""
+    common = [random_value(rng) for _ in range(rng.randint(1, 3))]
     return [
-        rng.choice([*usual * 6, random_value(rng), rng.choice(MALFORMED)]) for _ in range(count)
+        rng.choice([*common * 6, random_value(rng), rng.choice(MALFORMED)]) for _ in range(count)
     ]

@@ -8,7 +8,7 @@ from tidings.testing.loop import run
 
 
 def on_virtual_time(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
-    """Run an async test on its own loop, with the usual pytest arguments."""
+    """Decorate an async test to run on virtual time. Fixtures and parameters still work."""
 
     @wraps(test)
     def runs(*arguments: Any, **fixtures: Any) -> None:

@@ -46,7 +46,7 @@ class Recorded:
         return self.complete(process, [["poll", polled]], ends=ends)
 
     def txn(self, process: int, *micro_operations: Json, ends: EventType = "ok") -> int:
-        self.invoke(process, "txn", [_asked(each) for each in micro_operations])
+        self.invoke(process, "txn", [_as_invoked(operation) for operation in micro_operations])
         return self.complete(process, list(micro_operations), ends=ends)
 
     def assign(self, process: int, *keys: str, ends: EventType = "ok") -> int:
@@ -63,11 +63,12 @@ class Recorded:
 
 
 def sent(key: str, message: Json, at: int | None = None) -> list[Json]:
-    """Return the micro-operation of a send, with its offset if that is known."""
+    """Return a send micro-operation, with its offset if `at` is given."""
     return ["send", key, message if at is None else [at, message]]
 
 
-def _asked(micro_operation: Json) -> Json:
+def _as_invoked(micro_operation: Json) -> Json:
+    """Return a completed micro-operation as it appears in the invocation."""
     if micro_operation[0] == "poll":
         return ["poll"]
     kind, key, payload = micro_operation
@@ -80,7 +81,7 @@ def names_of(history: Recorded) -> list[str]:
 
 
 def only_anomaly(history: Recorded, name: str) -> Anomaly:
-    """Return the one anomaly of a history, which must be bad and have this name."""
+    """Assert that `name` is the history's only anomaly and makes it invalid; return it."""
     verdict = check(history.events)
     assert verdict.anomaly_counts == {name: 1}
     assert verdict.bad == [name]
@@ -89,6 +90,6 @@ def only_anomaly(history: Recorded, name: str) -> Anomaly:
 
 
 def proof(verdict: Verdict, name: str) -> list[int]:
-    """Return the events that prove the only instance of an anomaly."""
+    """Return the event indexes of an anomaly that occurs exactly once."""
     (anomaly,) = verdict.anomalies[name]
     return anomaly.event_indexes

@@ -34,7 +34,7 @@ def make_network(
 
 
 class FakeNode:
-    """Answers each request with what a handler returns; keeps the requests."""
+    """Records each request, and replies with the handler's result."""
 
     def __init__(self, network: Network, node_id: str, handler: Handler) -> None:
         self.requests: list[Body] = []
@@ -44,13 +44,13 @@ class FakeNode:
         network.attach_node(node_id, self.receive)
 
     def receive(self, message: Message) -> None:
-        asyncio.get_running_loop().call_soon(self._answer, message)
+        asyncio.get_running_loop().call_soon(self._handle_request, message)
 
     def reply(self, client: str, body: Body) -> None:
         raw = msgspec.Raw(msgspec.json.encode(body))
         self._network.send(Message(self._node_id, client, raw))
 
-    def _answer(self, message: Message) -> None:
+    def _handle_request(self, message: Message) -> None:
         request = msgspec.json.decode(message.body)
         self.requests.append(request)
         body = self._handler(request)
@@ -59,7 +59,7 @@ class FakeNode:
 
 
 class Log:
-    """A correct log in memory, shared by all nodes that are given its `handle`."""
+    """A correct in-memory log. Nodes that use its `handle` method share it."""
 
     def __init__(self) -> None:
         self.messages: dict[str, list[Any]] = {}
@@ -83,8 +83,8 @@ class Log:
                 self.committed.update(body["offsets"])
                 return {"type": "commit_offsets_ok"}
             case "list_committed_offsets":
-                known = {k: self.committed[k] for k in body["keys"] if k in self.committed}
-                return {"type": "list_committed_offsets_ok", "offsets": known}
+                offsets = {k: self.committed[k] for k in body["keys"] if k in self.committed}
+                return {"type": "list_committed_offsets_ok", "offsets": offsets}
             case kind:
                 raise AssertionError(kind)
 

@@ -1,4 +1,4 @@
-"""A sample run for reports, which lost a record during a partition."""
+"""A sample run for report tests, in which a poll skips a record after a network partition."""
 
 from pathlib import Path
 from typing import Any
@@ -25,7 +25,7 @@ SKIPPING: list[Event] = history(
     *HEALED,
     *polled(1, {"k": [[0, 1], [2, 3]]}),
 )
-"""Process 1, of n1, polls over offset 1, which it wrote itself."""
+"""Process 1 (on node n1) skips offset 1, which it wrote itself."""
 
 SETTINGS = {"name": "forgetful", "node_count": 2, "concurrency": 4, "time_limit_s": 5.0}
 
@@ -41,14 +41,14 @@ def write_messages(path: Path, count: int = 40) -> None:
     for number in range(count):
         body = {"type": "send", "key": "k", "msg": number, "text": EVIL}
         raw = msgspec.Raw(msgspec.json.encode(body))
-        ends = ("c0", "n0") if number % 2 else ("n0", "lin-kv")
+        endpoints = ("c0", "n0") if number % 2 else ("n0", "lin-kv")
         times_s[0] = 0.01 * number
-        sent_as = log.sent(Message(*ends, raw))
+        message_number = log.sent(Message(*endpoints, raw))
         times_s[0] += 0.005
         if number < count - 1:
-            log.arrived(sent_as)
+            log.arrived(message_number)
         else:
-            log.lost(sent_as)
+            log.lost(message_number)
     log.close()
 
 
@@ -62,5 +62,5 @@ def store_run(folder: Path, events: list[Event] | None = None) -> Path:
 
 
 def record(events: list[Event] | None = None) -> RunRecord:
-    """Return a run without settings and messages."""
+    """Return a `RunRecord` without settings or messages."""
     return load_record(Path("run.jsonl"), SKIPPING if events is None else events)

@@ -1,4 +1,4 @@
-"""A design's network without a node: calls go straight to the workbench's services."""
+"""A fake network for testing designs without a node. It calls the workbench's services directly."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -12,15 +12,15 @@ from tidings.stores.maelstrom_kv import CallFailed
 
 
 class Loss(Enum):
-    """The outcome of one call."""
+    """The part of a call that the network drops."""
 
     NOTHING = auto()
     REQUEST = auto()
     REPLY = auto()
 
 
-Lose = Callable[[str, Body], Loss]
-"""Decides the outcome of a call from the service name and the request."""
+LossRule = Callable[[str, Body], Loss]
+"""Decides which part of a call to drop, given the service name and the request."""
 
 
 def lose_nothing(service: str, body: Body) -> Loss:
@@ -38,25 +38,28 @@ class Services:
             "seq-kv": SeqKV(Random(f"{seed}/seq-kv")),
         }
         self.networks: dict[str, ScriptedNetwork] = {}
-        self._look_count = 0
+        self._read_count = 0
 
-    def ask(self, client: str, service: str, body: Body) -> Body:
+    def call(self, client: str, service: str, body: Body) -> Body:
         """Call a service directly, to inspect or change its state."""
         return self._services[service].handle(client, body)
 
     def put(self, service: str, key: str, value: object) -> None:
         """Write as another client."""
-        self.ask("meddler", service, {"type": "write", "key": key, "value": value})
+        self.call("meddler", service, {"type": "write", "key": key, "value": value})
 
     def value(self, service: str, key: str) -> object:
-        """Return what the newest state holds, or None."""
-        self._look_count += 1
-        self.put(service, "look", self._look_count)
-        return self.ask("meddler", service, {"type": "read", "key": key}).get("value")
+        """Return the latest value of a key, or None.
+
+        The write before the read brings this client's view of seq-kv up to date.
+        """
+        self._read_count += 1
+        self.put(service, "look", self._read_count)
+        return self.call("meddler", service, {"type": "read", "key": key}).get("value")
 
 
 class ScriptedNetwork:
-    """The `Network` of one node. Nothing is lost unless `lose` says so."""
+    """The `Network` of one node. Set `lose` to drop requests or replies."""
 
     def __init__(
         self, services: Services, node_id: str = "n0", node_ids: tuple[str, ...] = ("n0",)
@@ -64,7 +67,7 @@ class ScriptedNetwork:
         self.node_id = node_id
         self.node_ids: Sequence[str] = node_ids
         self._services = services
-        self.lose: Lose = lose_nothing
+        self.lose: LossRule = lose_nothing
         self.latency_s = 0.01
         self.calls: list[tuple[str, Body]] = []
         self.sent: list[tuple[str, Body]] = []
@@ -77,7 +80,7 @@ class ScriptedNetwork:
         loss = self.lose(destination, body)
         await asyncio.sleep(self.latency_s)
         if loss is not Loss.REQUEST:
-            reply = self._services.ask(self.node_id, destination, body)
+            reply = self._services.call(self.node_id, destination, body)
             await asyncio.sleep(self.latency_s)
             if loss is not Loss.REPLY:
                 if reply["type"] == "error":
@@ -93,13 +96,13 @@ class ScriptedNetwork:
             receiver.design.handle_message(self.node_id, body)
 
 
-def is_first(service: str, type_: str, loss: Loss) -> Lose:
-    """Lose the first call of that type to that service."""
-    seen: list[Body] = []
+def is_first(service: str, type_: str, loss: Loss) -> LossRule:
+    """Return a rule that applies `loss` to the first request of this type to the service."""
+    dropped: list[Body] = []
 
     def lose(destination: str, body: Body) -> Loss:
-        if destination == service and body["type"] == type_ and not seen:
-            seen.append(body)
+        if destination == service and body["type"] == type_ and not dropped:
+            dropped.append(body)
             return loss
         return Loss.NOTHING
 

@@ -1,7 +1,7 @@
-"""Nodes of this project inside the test's own loop, under the workbench's network and workload.
+"""Runs Tidings nodes in the test's event loop, with the workbench's network and workload.
 
-Only the processes are left out: the same `Node`, the same designs, the same services, clients,
-nemeses and checker, on virtual time. One seed decides everything.
+The nodes, designs, services, clients, nemeses and checker are the real ones, but run on virtual
+time and without subprocesses. The seed determines the whole run.
 """
 
 import asyncio
@@ -32,11 +32,11 @@ FINAL_POLLS_S = 10.0
 """The time limit for the final polls, which includes timeouts for lost replies."""
 
 Intercept = Callable[["SimulatedCluster", Message], bool]
-"""Sees each message that a node sends; returns whether it goes out."""
+"""Called with each message that a node sends; returns False to drop it."""
 
 
 class Incarnation:
-    """One node from its start to its end."""
+    """One lifetime of a node, from start to crash."""
 
     def __init__(self, node_id: str, node: Node) -> None:
         self.node_id = node_id
@@ -46,17 +46,17 @@ class Incarnation:
         # While the node is paused, input is queued with its arrival time, and output with its
         # deadline.
         self.paused = False
-        self.unheard: list[tuple[Message, float]] = []
-        self.unsaid: list[tuple[Message, float]] = []
+        self.queued_input: list[tuple[Message, float]] = []
+        self.queued_output: list[tuple[Message, float]] = []
 
     def receive(self, message: Message) -> None:
         now_s = asyncio.get_running_loop().time()
         if self.paused:
-            self.unheard.append((message, now_s))
+            self.queued_input.append((message, now_s))
         else:
-            self.hear(message, now_s)
+            self.deliver(message, now_s)
 
-    def hear(self, message: Message, sent_s: float) -> None:
+    def deliver(self, message: Message, sent_s: float) -> None:
         if not self.dead:
             self.node.receive(msgspec.json.encode(message), sent_s)
 
@@ -75,7 +75,7 @@ class SimulatedCluster:
         self._incarnations: dict[str, Incarnation] = {}
         self._start_count = 0
         self.states = dict.fromkeys(settings.node_ids, NodeState.DOWN)
-        # A node that answers a closed client fails the test.
+        # Required by the `Cluster` interface. Simulated nodes are never muted.
         self.muted: dict[str, str] = {}
         self.on_muted: Callable[[], None] | None = None
 
@@ -86,7 +86,7 @@ class SimulatedCluster:
     async def __aexit__(self, *failure: object) -> None:
         assert self._tasks is not None
         for incarnation in self._incarnations.values():
-            self._end(incarnation)
+            self._stop(incarnation)
         await self._tasks.__aexit__(None, None, None)
 
     def in_state(self, *states: NodeState) -> list[str]:
@@ -102,10 +102,10 @@ class SimulatedCluster:
         rng = Random(f"{self._settings.seed}/node/{self._start_count}")
 
         def write_line(line: bytes, until_s: float) -> None:
-            self._say(incarnation, msgspec.json.decode(line, type=Message), until_s)
+            self._send(incarnation, msgspec.json.decode(line, type=Message), until_s)
 
         incarnation = Incarnation(node_id, Node(self._make_design, rng, write_line))
-        incarnation.task = self._tasks.create_task(self._live(incarnation))
+        incarnation.task = self._tasks.create_task(self._run_node(incarnation))
         await asyncio.sleep(0)
         self._incarnations[node_id] = incarnation
         self._network.attach_node(node_id, incarnation.receive)
@@ -116,15 +116,15 @@ class SimulatedCluster:
         connection.close()
         self.states[node_id] = NodeState.RUNNING
 
-    async def _live(self, incarnation: Incarnation) -> None:
+    async def _run_node(self, incarnation: Incarnation) -> None:
         with contextlib.suppress(asyncio.CancelledError):
             await incarnation.node.run()
 
-    def _say(self, incarnation: Incarnation, message: Message, until_s: float) -> None:
+    def _send(self, incarnation: Incarnation, message: Message, until_s: float) -> None:
         if incarnation.dead or until_s <= asyncio.get_running_loop().time():
             return
         if incarnation.paused:
-            incarnation.unsaid.append((message, until_s))
+            incarnation.queued_output.append((message, until_s))
         elif self._intercept is None or self._intercept(self, message):
             self._network.send(message)
 
@@ -134,9 +134,9 @@ class SimulatedCluster:
     def crash(self, node_id: str) -> None:
         self.states[node_id] = NodeState.DOWN
         self._network.detach_node(node_id)
-        self._end(self._incarnations[node_id])
+        self._stop(self._incarnations[node_id])
 
-    def _end(self, incarnation: Incarnation) -> None:
+    def _stop(self, incarnation: Incarnation) -> None:
         incarnation.dead = True
         if incarnation.task is not None:
             incarnation.task.cancel()
@@ -149,12 +149,12 @@ class SimulatedCluster:
         self.states[node_id] = NodeState.RUNNING
         incarnation = self._incarnations[node_id]
         incarnation.paused = False
-        for message, until_s in incarnation.unsaid:
-            self._say(incarnation, message, until_s)
-        for message, sent_s in incarnation.unheard:
-            incarnation.hear(message, sent_s)
-        incarnation.unsaid.clear()
-        incarnation.unheard.clear()
+        for message, until_s in incarnation.queued_output:
+            self._send(incarnation, message, until_s)
+        for message, sent_s in incarnation.queued_input:
+            incarnation.deliver(message, sent_s)
+        incarnation.queued_output.clear()
+        incarnation.queued_input.clear()
 
 
 def simulate(
@@ -173,7 +173,7 @@ def simulate(
     intercept: Intercept | None = None,
     handling_s: float = 0.0,
 ) -> tuple[Verdict, Outcome]:
-    """Run the kafka workload on `design`; return what the checker says, and what happened."""
+    """Run the Kafka workload on `design`; return the checker's verdict and the outcome."""
     settings = Settings(
         command=(),
         store=Path(),
@@ -210,11 +210,11 @@ async def _simulate(
     )
     outcome = Outcome(traffic=network.traffic)
     async with SimulatedCluster(settings, design, network, intercept) as cluster:
-        run = Run(settings, network, cast("Cluster", cluster), outcome, _ignore)
+        run = Run(settings, network, cast("Cluster", cluster), outcome, _ignore_progress)
         await run.execute()
     return outcome
 
 
-def _ignore(line: str) -> None:
+def _ignore_progress(line: str) -> None:
     """Discard progress updates."""
     del line

@@ -22,10 +22,10 @@ def check_arguments(arguments):
     while isinstance(command, click.Group):
         name, *arguments = arguments
         command = command.get_command(context, name)
-        assert command, f"there is no command {name}"
+        assert command, f"unknown command: {name}"
         context = click.Context(command, context, name)
-    values, left, _ = command.make_parser(context).parse_args(arguments)
-    assert not left, f"{left} is left over"
+    values, extra, _ = command.make_parser(context).parse_args(arguments)
+    assert not extra, f"unexpected arguments: {extra}"
     for parameter in command.params:
         if parameter.name in values and not isinstance(parameter.type, click.Path | click.File):
             parameter.process_value(context, values[parameter.name])

@@ -13,5 +13,5 @@ COMPOSE_FILES = [
 
 
 def warned_settings(log: str) -> list[str]:
-    """Return the settings that a broker's log has a warning about."""
+    """Return the settings that the broker's log reports as having no effect."""
     return sorted(re.findall(r"WARNING.*?(\S+) has no effect", log, re.IGNORECASE))

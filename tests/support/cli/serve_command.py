@@ -32,19 +32,21 @@ class Command:
     def __call__(
         self, *options: str, file: str | None = None, variables: Mapping[str, str] | None = None
     ) -> Result:
-        named = []
+        config_option = []
         if file is not None:
             self._file.write_text(file)
-            named = ["--config", str(self._file)]
-        return CliRunner().invoke(main, ["serve", *named, *options], env=variables)
+            config_option = ["--config", str(self._file)]
+        return CliRunner().invoke(main, ["serve", *config_option, *options], env=variables)
 
-    def started(self, *options: str, **told: object) -> Started:
-        result = self(*options, **told)  # type: ignore[arg-type] # they are those of __call__
+    def started(self, *options: str, **kwargs: object) -> Started:
+        """Run the command, assert that it succeeds, and return the broker's configuration."""
+        result = self(*options, **kwargs)  # type: ignore[arg-type] # see __call__
         assert result.exit_code == 0, result.output
         return self._started.pop()
 
-    def refused(self, *options: str, **told: object) -> str:
-        result = self(*options, **told)  # type: ignore[arg-type] # they are those of __call__
+    def refused(self, *options: str, **kwargs: object) -> str:
+        """Run the command, assert that it fails with a usage error, and return its output."""
+        result = self(*options, **kwargs)  # type: ignore[arg-type] # see __call__
         assert result.exit_code == 2, result.output
         assert not self._started
         return result.output

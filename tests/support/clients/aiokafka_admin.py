@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from importlib import import_module
 from typing import Any
 
-from aiokafka import (  # type: ignore[import-untyped]  # it comes without types
+from aiokafka import (  # type: ignore[import-untyped]  # it has no type hints
     AIOKafkaConsumer,
     TopicPartition,
     __version__,
@@ -31,60 +31,60 @@ class AiokafkaAdmin:
         self._run = loop.run_until_complete
         self._address = address
 
-    def _do(self, ask: Callable[[Any], Awaitable[Any]]) -> Any:
+    def _call(self, operation: Callable[[Any], Awaitable[Any]]) -> Any:
         async def main() -> Any:
             admin = AIOKafkaAdminClient(bootstrap_servers=self._address)
             await admin.start()
             try:
-                return await ask(admin)
+                return await operation(admin)
             finally:
                 await admin.close()
 
         return self._run(main())
 
     def create_topic(self, topic: str, partitions: int, copies: int = 1) -> int:
-        new = arguments.NewTopic(topic, partitions, copies)
-        return int(self._do(lambda admin: admin.create_topics([new])).topic_errors[0][1])
+        new_topic = arguments.NewTopic(topic, partitions, copies)
+        return int(self._call(lambda admin: admin.create_topics([new_topic])).topic_errors[0][1])
 
     def partition_count(self, topic: str) -> int:
-        (found,) = self._do(lambda admin: admin.describe_topics([topic]))
-        return len(found["partitions"])
+        (description,) = self._call(lambda admin: admin.describe_topics([topic]))
+        return len(description["partitions"])
 
     def grow(self, topic: str, partitions: int) -> int:
-        wanted = {topic: arguments.NewPartitions(partitions)}
+        new_partitions = {topic: arguments.NewPartitions(partitions)}
         try:
-            self._do(lambda admin: admin.create_partitions(wanted))
+            self._call(lambda admin: admin.create_partitions(new_partitions))
         except KafkaError as error:
             return int(error.errno)
         return 0
 
     def delete_topic(self, topic: str) -> int:
-        answer = self._do(lambda admin: admin.delete_topics([topic]))
-        return int(answer.topic_error_codes[0][1])
+        response = self._call(lambda admin: admin.delete_topics([topic]))
+        return int(response.topic_error_codes[0][1])
 
     def config(self, topic: str, name: str) -> tuple[str, str]:
         resource = configs.ConfigResource("TOPIC", topic)
-        (answer,) = self._do(lambda admin: admin.describe_configs([resource]))
-        (_, _, _, _, entries), *_ = answer.resources
-        ((value, source),) = [(one[1], one[3]) for one in entries if one[0] == name]
+        (response,) = self._call(lambda admin: admin.describe_configs([resource]))
+        (_, _, _, _, entries), *_ = response.resources
+        ((value, source),) = [(entry[1], entry[3]) for entry in entries if entry[0] == name]
         return value, SOURCES[source]
 
     def set_config(self, topic: str, name: str, value: str) -> int:
         resource = configs.ConfigResource("TOPIC", topic, {name: value})
-        (answer,) = self._do(lambda admin: admin.alter_configs([resource]))
-        return int(answer.resources[0][0])
+        (response,) = self._call(lambda admin: admin.alter_configs([resource]))
+        return int(response.resources[0][0])
 
     def group(self, group: str) -> tuple[str, int]:
-        (answer,) = self._do(lambda admin: admin.describe_consumer_groups([group]))
-        ((_, _, state, _, _, members, *_),) = answer.groups
+        (response,) = self._call(lambda admin: admin.describe_consumer_groups([group]))
+        ((_, _, state, _, _, members, *_),) = response.groups
         return state, len(members)
 
     def groups(self) -> list[str]:
-        return [name for name, *_ in self._do(lambda admin: admin.list_consumer_groups())]
+        return [name for name, *_ in self._call(lambda admin: admin.list_consumer_groups())]
 
     def committed(self, group: str, topic: str) -> int:
-        found = self._do(lambda admin: admin.list_consumer_group_offsets(group))
-        return int(found[TopicPartition(topic, 0)].offset)
+        offsets = self._call(lambda admin: admin.list_consumer_group_offsets(group))
+        return int(offsets[TopicPartition(topic, 0)].offset)
 
     def delete_group(self, group: str) -> int:
         raise Unsupported(f"no DeleteGroups, so {group} stays")
@@ -93,12 +93,12 @@ class AiokafkaAdmin:
         if not hasattr(AIOKafkaAdminClient, "delete_records"):
             raise Unsupported("no DeleteRecords")
         partition = TopicPartition(topic, 0)
-        wanted = {partition: arguments.RecordsToDelete(before)}
+        deletions = {partition: arguments.RecordsToDelete(before)}
         try:
-            answer = self._do(lambda admin: admin.delete_records(wanted))
+            response = self._call(lambda admin: admin.delete_records(deletions))
         except KafkaError as error:
             return int(error.errno), -1
-        return 0, int(answer[partition])
+        return 0, int(response[partition])
 
     def start(self, topic: str) -> int:
         async def main() -> int:

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from aiokafka import (  # type: ignore[import-untyped]  # it comes without types
+from aiokafka import (  # type: ignore[import-untyped]  # it has no type hints
     AIOKafkaConsumer,
     AIOKafkaProducer,
     TopicPartition,
@@ -47,22 +47,22 @@ class _Reader:
             self._consumer.seek(self._partition, self.end() if start == LATEST else start)
 
     def read(self, count: int) -> list[ClientRecord]:
-        found: list[ClientRecord] = []
-        while len(found) < count:
-            more = self._consumer.getmany(timeout_ms=TIMEOUT_MS, max_records=count - len(found))
-            polled = self._run(more)
+        records: list[ClientRecord] = []
+        while len(records) < count:
+            poll = self._consumer.getmany(timeout_ms=TIMEOUT_MS, max_records=count - len(records))
+            polled = self._run(poll)
             if not polled:
                 break
-            found += [_record(record) for record in polled[self._partition]]
-        return found
+            records += [_record(record) for record in polled[self._partition]]
+        return records
 
     def end(self) -> int:
         return int(self._run(self._consumer.end_offsets([self._partition]))[self._partition])
 
     def offset_for_time(self, timestamp_ms: int) -> int | None:
-        wanted = {self._partition: timestamp_ms}
-        found = self._run(self._consumer.offsets_for_times(wanted))[self._partition]
-        return found.offset if found else None
+        timestamps = {self._partition: timestamp_ms}
+        result = self._run(self._consumer.offsets_for_times(timestamps))[self._partition]
+        return result.offset if result else None
 
     def close(self) -> None:
         self._run(self._consumer.stop())
@@ -80,7 +80,7 @@ async def _consumer(address: str, partition: TopicPartition, isolation: str) -> 
 class _Transactional:
     def __init__(self, loop: asyncio.AbstractEventLoop, address: str, name: str) -> None:
         self._run = loop.run_until_complete
-        self._producer = self._run(_started(address, name))
+        self._producer = self._run(_transactional_producer(address, name))
 
     def write(self, topic: str, value: bytes, *, is_commit: bool) -> None:
         self._run(self._producer.begin_transaction())
@@ -91,7 +91,7 @@ class _Transactional:
             self._run(self._producer.abort_transaction())
 
 
-async def _started(address: str, name: str) -> AIOKafkaProducer:
+async def _transactional_producer(address: str, name: str) -> AIOKafkaProducer:
     producer = AIOKafkaProducer(**connection_arguments(address), transactional_id=name)
     await producer.start()
     return producer
@@ -112,7 +112,7 @@ class _Member:
         self._run(self._consumer.commit())
 
     def assigned(self) -> list[int]:
-        return sorted(one.partition for one in self._consumer.assignment())
+        return sorted(partition.partition for partition in self._consumer.assignment())
 
     def leave(self) -> None:
         self._run(self._consumer.stop())
@@ -157,7 +157,7 @@ class _Library:
                 enable_idempotence=is_idempotent,
             )
             await producer.start()
-            sent = []
+            futures = []
             for record in records:
                 future = await producer.send(
                     topic,
@@ -169,8 +169,8 @@ class _Library:
                 )
                 if one_by_one:
                     await future
-                sent.append(future)
-            offsets = [(await future).offset for future in sent]
+                futures.append(future)
+            offsets = [(await future).offset for future in futures]
             await producer.stop()
             return offsets
 

@@ -1,4 +1,4 @@
-"""Runs client programs and reads their output; scenarios.py describes both."""
+"""Runs client programs and parses their output. scenarios.py describes the interface."""
 
 import contextlib
 import os
@@ -41,8 +41,8 @@ def run_scenarios(
             check=False,
             env=environment,
         )
-    printed = map(_decode, process.stdout.splitlines())
-    lines = {line["scenario"]: line for line in printed}
+    decoded = map(_decode, process.stdout.splitlines())
+    lines = {line["scenario"]: line for line in decoded}
     error = f"no result; exit status {process.returncode}, stderr ends {process.stderr[-500:]!r}"
     return {scenario: lines.get(scenario, {"error": error}) for scenario in scenarios}
 
@@ -68,57 +68,57 @@ def _login_environment(login: ClientSettings, folder: Path) -> dict[str, str]:
 
 
 class Member:
-    """A member of a group that runs as a process."""
+    """A consumer group member that runs in a subprocess."""
 
     def __init__(self, process: subprocess.Popen[bytes]) -> None:
         self._process = process
         self.read: list[str] = []
-        """The values that it has consumed and committed so far."""
+        """The values that the member has consumed and committed so far."""
 
     def next_line(self) -> Json:
-        """Return its next output line, and add the values in it to `read`."""
+        """Parse the next output line, and add any consumed values to `read`."""
         assert self._process.stdout is not None
         line = self._process.stdout.readline()
-        assert line, f"the member ended with {self._process.wait()}"
+        assert line, f"the member exited with status {self._process.wait()}"
         event = _decode(line)
         self.read += event.get("read", [])
         return event
 
     def await_assigned(self, *counts: int) -> list[int]:
-        """Wait until the number of its partitions is one of `counts`; return the partitions."""
+        """Wait for an assignment whose size is one of `counts`; return its partitions."""
         while True:
             assigned: list[int] | None = self.next_line().get("assigned")
             if assigned is not None and len(assigned) in counts:
                 return assigned
 
     def await_read(self, count: int) -> None:
-        """Wait until it has read and committed `count` records in total."""
+        """Wait until the member has consumed and committed `count` records in total."""
         while len(self.read) < count:
             self.next_line()
 
     def leave(self) -> None:
-        """End its input, and wait until it has left."""
+        """Close the member's stdin, and wait until it has left the group."""
         assert self._process.stdin is not None
         self._process.stdin.close()
         while not self.next_line().get("left"):
             pass
         self._process.wait(MEMBER_TIMEOUT_S)
 
-    def die(self) -> None:
-        """Kill it, so that it cannot leave the group."""
+    def kill(self) -> None:
+        """Kill the member without letting it leave the group."""
         _kill(self._process)
         self._process.wait()
 
 
 @contextlib.contextmanager
 def member(command: Sequence[str], address: str, topic: str, group: str) -> Iterator[Member]:
-    """Run a member of a group; a watchdog ends one that hangs.
+    """Run a group member under a watchdog that kills it if it hangs.
 
-    The program takes the group's protocol from the environment: GROUP_PROTOCOL.
+    The environment variable GROUP_PROTOCOL selects the group protocol.
     """
-    watched = ["timeout", str(MEMBER_TIMEOUT_S), *command, "member", address, topic, group]
+    with_watchdog = ["timeout", str(MEMBER_TIMEOUT_S), *command, "member", address, topic, group]
     with subprocess.Popen(
-        watched,
+        with_watchdog,
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.DEVNULL,

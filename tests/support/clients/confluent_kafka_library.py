@@ -26,7 +26,7 @@ TIMEOUT_S = 30.0
 _STARTS = {EARLIEST: OFFSET_BEGINNING, LATEST: OFFSET_END}
 
 
-def _connection(address: str) -> dict[str, Any]:
+def _connection_config(address: str) -> dict[str, Any]:
     if "CLIENT_CA" not in os.environ:
         return {"bootstrap.servers": address}
     return {
@@ -44,11 +44,11 @@ class _Reader:
         self._partition = TopicPartition(topic, 0)
         self._consumer = Consumer(
             {
-                **_connection(address),
+                **_connection_config(address),
                 "group.id": "unused",
                 "enable.auto.commit": False,
                 "isolation.level": isolation,
-                # An offset out of range must not go unnoticed.
+                # Fail on an out-of-range offset instead of resetting it.
                 "auto.offset.reset": "error",
             }
         )
@@ -57,23 +57,23 @@ class _Reader:
         self._consumer.assign([TopicPartition(topic, 0, _STARTS.get(start, start))])
 
     def read(self, count: int) -> list[ClientRecord]:
-        found: list[ClientRecord] = []
-        while len(found) < count:
+        records: list[ClientRecord] = []
+        while len(records) < count:
             message = self._consumer.poll(TIMEOUT_S)
             if message is None:
                 break
             assert not message.error(), message.error()
-            found.append(_record(message))
-        return found
+            records.append(_record(message))
+        return records
 
     def end(self) -> int:
         _, end = self._consumer.get_watermark_offsets(self._partition, timeout=TIMEOUT_S)
         return int(end)
 
     def offset_for_time(self, timestamp_ms: int) -> int | None:
-        wanted = TopicPartition(self._partition.topic, 0, timestamp_ms)
-        (found,) = self._consumer.offsets_for_times([wanted], timeout=TIMEOUT_S)
-        return found.offset if found.offset >= 0 else None
+        query = TopicPartition(self._partition.topic, 0, timestamp_ms)
+        (result,) = self._consumer.offsets_for_times([query], timeout=TIMEOUT_S)
+        return result.offset if result.offset >= 0 else None
 
     def close(self) -> None:
         self._consumer.close()
@@ -81,7 +81,7 @@ class _Reader:
 
 class _Transactional:
     def __init__(self, address: str, name: str) -> None:
-        self._producer = Producer({**_connection(address), "transactional.id": name})
+        self._producer = Producer({**_connection_config(address), "transactional.id": name})
         self._producer.init_transactions(TIMEOUT_S)
 
     def write(self, topic: str, value: bytes, *, is_commit: bool) -> None:
@@ -97,7 +97,7 @@ class _Transactional:
 class _Member:
     def __init__(self, address: str, topic: str, group: str) -> None:
         settings: dict[str, Any] = {
-            **_connection(address),
+            **_connection_config(address),
             "group.id": group,
             "enable.auto.commit": False,
             "auto.offset.reset": "earliest",
@@ -118,7 +118,7 @@ class _Member:
         self._consumer.commit(asynchronous=False)
 
     def assigned(self) -> list[int]:
-        return sorted(one.partition for one in self._consumer.assignment())
+        return sorted(partition.partition for partition in self._consumer.assignment())
 
     def leave(self) -> None:
         self._consumer.close()
@@ -139,14 +139,14 @@ class _Library:
     ) -> list[int]:
         producer = Producer(
             {
-                **_connection(self._address),
+                **_connection_config(self._address),
                 "compression.type": compression,
                 "enable.idempotence": is_idempotent,
             }
         )
         offsets: list[int] = []
 
-        def delivered(error: Any, message: Any) -> None:
+        def on_delivery(error: Any, message: Any) -> None:
             assert error is None, error
             offsets.append(message.offset())
 
@@ -158,7 +158,7 @@ class _Library:
                 value=record.value,
                 timestamp=record.timestamp_ms,
                 headers=list(record.headers),
-                on_delivery=delivered,
+                on_delivery=on_delivery,
             )
             if one_by_one:
                 producer.flush(TIMEOUT_S)
@@ -178,7 +178,7 @@ class _Library:
         return _Member(self._address, topic, group)
 
     def admin(self) -> ConfluentAdmin:
-        return ConfluentAdmin(_connection(self._address))
+        return ConfluentAdmin(_connection_config(self._address))
 
 
 def _record(message: Any) -> ClientRecord:

@@ -18,14 +18,14 @@ from tidings.types import Json
 PARTITIONS = 4
 
 
-def _topic(address: str, name: str) -> None:
+def _create_topic(address: str, name: str) -> None:
     # The variable keeps the client alive until the response arrives.
     admin = AdminClient({"bootstrap.servers": address, "log_level": 4})
     admin.create_topics([NewTopic(name, PARTITIONS)])[name].result(timeout=30)
 
 
 def let_share_group_begin_at_the_start(address: str, group: str) -> None:
-    """Set the offset reset of a share group, whose members cannot set it themselves."""
+    """Set `share.auto.offset.reset` to earliest. It is a group config, not a client config."""
     admin = AdminClient({"bootstrap.servers": address})
     entry = ConfigEntry(
         "share.auto.offset.reset", "earliest", incremental_operation=AlterConfigOpType.SET
@@ -68,14 +68,14 @@ def _leave_with_consumer_protocol(command: Sequence[str], address: str, name: st
     return _leave(["env", "GROUP_PROTOCOL=consumer", *command], address, name)
 
 
-def _die(command: Sequence[str], address: str, name: str) -> Json:
+def _kill_member(command: Sequence[str], address: str, name: str) -> Json:
     with (
         member(command, address, name, name) as first,
         member(command, address, name, name) as second,
     ):
         first.await_assigned(2)
         second.await_assigned(2)
-        second.die()
+        second.kill()
         return first.await_assigned(PARTITIONS)
 
 
@@ -94,7 +94,7 @@ def _resume(command: Sequence[str], address: str, name: str) -> Json:
 GROUP_SCENARIOS: dict[str, tuple[Callable[[Sequence[str], str, str], Json], Json]] = {
     "group-share": (_share, ([2, 2], [0, 1, 2, 3])),
     "group-leave": (_leave, [0, 1, 2, 3]),
-    "group-die": (_die, [0, 1, 2, 3]),
+    "group-die": (_kill_member, [0, 1, 2, 3]),
     "group-resume": (_resume, [["a", "b", "c", "d"], ["e", "f", "g", "h"]]),
     "group-protocol": (_leave_with_consumer_protocol, [0, 1, 2, 3]),
 }
@@ -105,8 +105,8 @@ BASIC_SCENARIOS = [name for name in GROUP_SCENARIOS if name != "group-protocol"]
 
 
 def run_group_scenario(command: Sequence[str], address: str, name: str, scenario: str) -> Json:
-    """Return the result; the topic and the group are NAME-SCENARIO."""
+    """Run a scenario and return its result. The topic and group are named NAME-SCENARIO."""
     run, _ = GROUP_SCENARIOS[scenario]
     topic = f"{name}-{scenario}"
-    _topic(address, topic)
+    _create_topic(address, topic)
     return run(command, address, topic)

@@ -8,24 +8,24 @@ from contextlib import contextmanager
 
 import pytest
 
-QUICK_GROUPS = (
+SHORT_GROUP_TIMEOUTS = (
     "--group-consumer-session-timeout-ms=6000",
     "--group-consumer-heartbeat-interval-ms=500",
 )
-"""The timing that clients choose themselves in the classic protocol."""
+"""Short timeouts for the consumer protocol, matching the clients' own classic settings."""
 
 
 @contextmanager
 def serving() -> Iterator[str]:
     """Run an in-memory broker without retention; yield `HOST:PORT`."""
     # Test records have timestamps from 1970.
-    options = ["--memory", "--port", "0", "--retention-ms", "-1", *QUICK_GROUPS]
+    options = ["--memory", "--port", "0", "--retention-ms", "-1", *SHORT_GROUP_TIMEOUTS]
     command = [sys.executable, "-m", "tidings", "serve", *options]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout
             match = re.search(r"listens on (\S+:\d+)", process.stdout.readline())
-            assert match, "the broker does not say where it listens"
+            assert match, "the broker did not print its address"
             yield match[1]
         finally:
             process.kill()
@@ -33,6 +33,6 @@ def serving() -> Iterator[str]:
 
 @pytest.fixture(scope="module")
 def kafka_broker() -> Iterator[str]:
-    """The address of a broker that serves all tests of a module; each has topics of its own."""
+    """The address of a broker shared by all tests of a module. Each test uses its own topics."""
     with serving() as address:
         yield address

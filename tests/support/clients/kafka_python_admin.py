@@ -10,23 +10,23 @@ from typing import Any
 from tests.support.clients.python_admin import SOURCES
 from tests.support.clients.python_client import Unsupported
 
-# By name: the type checker takes the folder of tests of that name for the package.
+# Imported by name, because the type checker would find tests/kafka instead.
 kafka: Any = import_module("kafka")
 kafka_admin: Any = import_module("kafka.admin")
 
 
-def _code(ask: Callable[[], Any]) -> int:
+def _error_code(operation: Callable[[], Any]) -> int:
     try:
-        ask()
+        operation()
     except kafka.errors.BrokerResponseError as error:
         return int(error.errno)
     return 0
 
 
-def _code_of(answer: str) -> int:
-    """Return the error code of a response that is OK or names an error."""
-    name = re.search(r"\w+Error\b", answer)
-    assert name or answer == "OK", answer
+def _parse_error_code(result: str) -> int:
+    """Return the error code for a result string, which is `OK` or contains an error class name."""
+    name = re.search(r"\w+Error\b", result)
+    assert name or result == "OK", result
     return int(getattr(kafka.errors, name[0]).errno) if name else 0
 
 
@@ -38,18 +38,18 @@ class KafkaPythonAdmin:
         self._admin = kafka_admin.KafkaAdminClient(bootstrap_servers=address)
 
     def create_topic(self, topic: str, partitions: int, copies: int = 1) -> int:
-        new = kafka_admin.NewTopic(topic, partitions, copies)
-        return _code(lambda: self._admin.create_topics([new]))
+        new_topic = kafka_admin.NewTopic(topic, partitions, copies)
+        return _error_code(lambda: self._admin.create_topics([new_topic]))
 
     def partition_count(self, topic: str) -> int:
-        (found,) = self._admin.describe_topics([topic])
-        return len(found["partitions"])
+        (description,) = self._admin.describe_topics([topic])
+        return len(description["partitions"])
 
     def grow(self, topic: str, partitions: int) -> int:
-        return _code(lambda: self._admin.create_partitions({topic: partitions}))
+        return _error_code(lambda: self._admin.create_partitions({topic: partitions}))
 
     def delete_topic(self, topic: str) -> int:
-        return _code(lambda: self._admin.delete_topics([topic]))
+        return _error_code(lambda: self._admin.delete_topics([topic]))
 
     def config(self, topic: str, name: str) -> tuple[str, str]:
         resource = kafka_admin.ConfigResource("TOPIC", topic, None)
@@ -59,22 +59,22 @@ class KafkaPythonAdmin:
 
     def set_config(self, topic: str, name: str, value: str) -> int:
         resource = kafka_admin.ConfigResource("TOPIC", topic, {name: value})
-        (answers,) = self._admin.alter_configs([resource], raise_on_unknown=False).values()
-        return _code_of(answers[topic])
+        (results,) = self._admin.alter_configs([resource], raise_on_unknown=False).values()
+        return _parse_error_code(results[topic])
 
     def group(self, group: str) -> tuple[str, int]:
-        found = self._admin.describe_groups([group])[group]
-        return found["group_state"], len(found["members"])
+        description = self._admin.describe_groups([group])[group]
+        return description["group_state"], len(description["members"])
 
     def groups(self) -> list[str]:
-        return [one["group_id"] for one in self._admin.list_groups()]
+        return [listing["group_id"] for listing in self._admin.list_groups()]
 
     def committed(self, group: str, topic: str) -> int:
-        found = self._admin.list_group_offsets(group)[group]
-        return int(found[kafka.TopicPartition(topic, 0)].offset)
+        offsets = self._admin.list_group_offsets(group)[group]
+        return int(offsets[kafka.TopicPartition(topic, 0)].offset)
 
     def delete_group(self, group: str) -> int:
-        return _code_of(self._admin.delete_groups([group])[group])
+        return _parse_error_code(self._admin.delete_groups([group])[group])
 
     def delete_records(self, topic: str, before: int) -> tuple[int, int]:
         if not hasattr(self._admin, "delete_records"):
@@ -82,17 +82,17 @@ class KafkaPythonAdmin:
         low_watermark = -1
         partition = kafka.TopicPartition(topic, 0)
 
-        def ask() -> None:
+        def delete() -> None:
             nonlocal low_watermark
-            answer = self._admin.delete_records({partition: before})[partition]
-            low_watermark = answer["low_watermark"]
+            result = self._admin.delete_records({partition: before})[partition]
+            low_watermark = result["low_watermark"]
 
-        return _code(ask), low_watermark
+        return _error_code(delete), low_watermark
 
     def start(self, topic: str) -> int:
         partition = kafka.TopicPartition(topic, 0)
-        found = self._admin.list_partition_offsets({partition: kafka_admin.OffsetSpec.EARLIEST})
-        return int(found[partition].offset)
+        offsets = self._admin.list_partition_offsets({partition: kafka_admin.OffsetSpec.EARLIEST})
+        return int(offsets[partition].offset)
 
 
 class KafkaPython2Admin(KafkaPythonAdmin):
@@ -100,7 +100,7 @@ class KafkaPython2Admin(KafkaPythonAdmin):
 
     def grow(self, topic: str, partitions: int) -> int:
         total = kafka_admin.NewPartitions(partitions)
-        return _code(lambda: self._admin.create_partitions({topic: total}))
+        return _error_code(lambda: self._admin.create_partitions({topic: total}))
 
     def config(self, topic: str, name: str) -> tuple[str, str]:
         (response,) = self._admin.describe_configs([kafka_admin.ConfigResource("TOPIC", topic)])

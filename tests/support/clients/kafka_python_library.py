@@ -33,7 +33,7 @@ TIMEOUT_S = 30.0
 TIMEOUT_MS = 30_000
 
 _HAS_TRANSACTIONS = "transactional_id" in kafka.KafkaProducer.DEFAULT_CONFIG
-"""Since 2.2, together with the idempotent producer."""
+"""Transactions and the idempotent producer both arrived in 2.2."""
 
 
 class _Reader:
@@ -54,20 +54,20 @@ class _Reader:
             self._consumer.seek(self._partition, start)
 
     def read(self, count: int) -> list[ClientRecord]:
-        found: list[ClientRecord] = []
-        while len(found) < count:
-            polled = self._consumer.poll(TIMEOUT_MS, max_records=count - len(found))
+        records: list[ClientRecord] = []
+        while len(records) < count:
+            polled = self._consumer.poll(TIMEOUT_MS, max_records=count - len(records))
             if not polled:
                 break
-            found += [_record(record) for record in polled[self._partition]]
-        return found
+            records += [_record(record) for record in polled[self._partition]]
+        return records
 
     def end(self) -> int:
         return int(self._consumer.end_offsets([self._partition])[self._partition])
 
     def offset_for_time(self, timestamp_ms: int) -> int | None:
-        found = self._consumer.offsets_for_times({self._partition: timestamp_ms})[self._partition]
-        return found.offset if found else None
+        result = self._consumer.offsets_for_times({self._partition: timestamp_ms})[self._partition]
+        return result.offset if result else None
 
     def close(self) -> None:
         self._consumer.close()
@@ -96,11 +96,11 @@ reports assignments meanwhile.
 """
 
 
-class _Ended(Exception):
-    """The program's input has ended."""
+class _InputClosed(Exception):
+    """Raised inside a poll when stdin has been closed."""
 
 
-class _Listener(kafka.ConsumerRebalanceListener):  # type: ignore[misc]  # it comes as Any
+class _Listener(kafka.ConsumerRebalanceListener):  # type: ignore[misc]  # the base class is Any
     def __init__(self, on_assigned: Callable[[], None]) -> None:
         self._on_assigned = on_assigned
 
@@ -126,7 +126,7 @@ class _Member:
         )
         self._is_polling = False
         if on_assigned is None:
-            # Part of a scenario, whose input means nothing. An interrupt would only disturb it.
+            # Inside a scenario stdin is unused, so its end must not interrupt the poll.
             self._consumer.subscribe([topic])
             return
         self._consumer.subscribe([topic], listener=_Listener(on_assigned))
@@ -136,14 +136,14 @@ class _Member:
     def _end_poll(self, *_: object) -> None:
         if self._is_polling:
             self._is_polling = False
-            raise _Ended
+            raise _InputClosed
 
     def poll(self) -> Sequence[bytes | None]:
         try:
             self._is_polling = True
             polled = self._consumer.poll(GROUP_POLL_MS)
             self._is_polling = False
-        except _Ended:
+        except _InputClosed:
             return []
         return [record.value for records in polled.values() for record in records]
 
@@ -151,7 +151,7 @@ class _Member:
         self._consumer.commit()
 
     def assigned(self) -> list[int]:
-        return sorted(one.partition for one in self._consumer.assignment())
+        return sorted(partition.partition for partition in self._consumer.assignment())
 
     def leave(self) -> None:
         self._consumer.close()

@@ -1,7 +1,7 @@
 """A client program (see scenarios.py) that uses Kafka's command-line tools.
 
-kafka-topics, kafka-configs, kafka-consumer-groups, kafka-delete-records, the console producer and
-consumer: a scenario does what users of these tools do, and no more.
+The scenarios use kafka-topics, kafka-configs, kafka-consumer-groups, kafka-delete-records and the
+console producer and consumer. They cover only what these tools offer.
 """
 
 import base64
@@ -30,7 +30,7 @@ TOOLS = {
     "offsets": "org.apache.kafka.tools.GetOffsetShell",
 }
 
-CODES = {
+ERROR_CODES = {
     "TopicExistsException": 36,
     "InvalidTopicException": 17,
     "InvalidReplicationFactorException": 38,
@@ -44,7 +44,7 @@ CODES = {
 
 
 class Tools:
-    """The tools, in one Java process: see java/Tools.java."""
+    """Runs the tools in a single JVM; see java/Tools.java."""
 
     def __init__(self) -> None:
         self._process = subprocess.Popen(
@@ -53,11 +53,11 @@ class Tools:
             stdout=subprocess.PIPE,
         )
 
-    def run(self, name: str, *options: str, given: str = "") -> str:
+    def run(self, name: str, *options: str, stdin: str = "") -> str:
         """Run a tool and return its output."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None
-        words = [TOOLS[name], *options, given]
+        words = [TOOLS[name], *options, stdin]
         line = b" ".join(base64.b64encode(word.encode()) for word in words) + b"\n"
         self._process.stdin.write(line)
         self._process.stdin.flush()
@@ -67,39 +67,39 @@ class Tools:
 TOOLS_PROCESS = Tools()
 
 
-def tool(name: str, broker: str, *options: str, given: str = "") -> str:
+def tool(name: str, broker: str, *options: str, stdin: str = "") -> str:
     """Run a tool and return its output."""
-    return TOOLS_PROCESS.run(name, "--bootstrap-server", broker, *options, given=given)
+    return TOOLS_PROCESS.run(name, "--bootstrap-server", broker, *options, stdin=stdin)
 
 
-def code(printed: str) -> int:
+def error_code(output: str) -> int:
     """Return the code of the first error in a tool's output; 0 if there is none."""
-    found = [number for text, number in CODES.items() if text in printed]
-    return found[0] if found else 0
+    codes = [number for text, number in ERROR_CODES.items() if text in output]
+    return codes[0] if codes else 0
 
 
-def number(pattern: str, printed: str) -> int:
+def parse_integer(pattern: str, output: str) -> int:
     """Return the integer that a pattern captures.
 
     Raises:
-        RuntimeError: It finds none; the text is what was printed.
+        RuntimeError: The pattern does not match. The message is the end of the output.
     """
-    found = re.search(pattern, printed)
-    if found is None:
-        raise RuntimeError(printed.strip()[-500:])
-    return int(found[1])
+    match = re.search(pattern, output)
+    if match is None:
+        raise RuntimeError(output.strip()[-500:])
+    return int(match[1])
 
 
 def produce_with(codec: str) -> Callable[[str, str], Json]:
-    """Return the scenario of the console producer and consumer."""
+    """Return a scenario that runs the console producer and consumer with a codec."""
 
     def scenario(broker: str, topic: str) -> Json:
         lines = "".join(f"v{index}\n" for index in range(10))
-        tool("produce", broker, "--topic", topic, "--compression-codec", codec, given=lines)
+        tool("produce", broker, "--topic", topic, "--compression-codec", codec, stdin=lines)
         options = ["--topic", topic, "--from-beginning", "--max-messages", "10"]
-        form = ["--formatter-property", "print.offset=true", "--timeout-ms", "20000"]
-        printed = tool("consume", broker, *options, *form)
-        pairs = re.findall(r"^Offset:(\d+)\t(.*)$", printed, re.MULTILINE)
+        formatting = ["--formatter-property", "print.offset=true", "--timeout-ms", "20000"]
+        output = tool("consume", broker, *options, *formatting)
+        pairs = re.findall(r"^Offset:(\d+)\t(.*)$", output, re.MULTILINE)
         return {
             "offsets": [int(offset) for offset, _ in pairs],
             "read": [value for _, value in pairs],
@@ -115,16 +115,16 @@ def admin_topics(broker: str, topic: str) -> Json:
         return tool("topics", broker, f"--{verb}", "--topic", name, *options)
 
     def count() -> int:
-        return number(r"PartitionCount: (\d+)", topics("describe", topic))
+        return parse_integer(r"PartitionCount: (\d+)", topics("describe", topic))
 
     topics("create", topic, "--partitions", "3")
     created = count()
-    again = code(topics("create", topic))
-    invalid = code(topics("create", "not-ä-name"))
-    copies = code(topics("create", f"{topic}-copies", "--replication-factor", "3"))
+    again = error_code(topics("create", topic))
+    invalid = error_code(topics("create", "not-ä-name"))
+    copies = error_code(topics("create", f"{topic}-copies", "--replication-factor", "3"))
     topics("alter", topic, "--partitions", "5")
     grown = count()
-    shrunk = code(topics("alter", topic, "--partitions", "4"))
+    shrunk = error_code(topics("alter", topic, "--partitions", "4"))
     topics("delete", topic)
     return {
         "created": created,
@@ -133,7 +133,7 @@ def admin_topics(broker: str, topic: str) -> Json:
         "copies": copies,
         "grown": grown,
         "shrunk": shrunk,
-        "missing": code(topics("delete", topic)),
+        "missing": error_code(topics("delete", topic)),
     }
 
 
@@ -142,16 +142,16 @@ def admin_configs(broker: str, topic: str) -> Json:
     entity = ["--entity-type", "topics", "--entity-name", topic]
 
     def retention() -> list[str]:
-        printed = tool("configs", broker, "--describe", "--all", *entity)
-        found = re.search(
-            r"^ +retention\.ms=(-?\d+) sensitive=\w+ synonyms=\{(\w*)", printed, re.MULTILINE
+        output = tool("configs", broker, "--describe", "--all", *entity)
+        match = re.search(
+            r"^ +retention\.ms=(-?\d+) sensitive=\w+ synonyms=\{(\w*)", output, re.MULTILINE
         )
-        if found is None:
-            raise RuntimeError(printed.strip()[-500:])
-        return [found[1], found[2]]
+        if match is None:
+            raise RuntimeError(output.strip()[-500:])
+        return [match[1], match[2]]
 
     def alter(setting: str) -> int:
-        return code(tool("configs", broker, "--alter", "--add-config", setting, *entity))
+        return error_code(tool("configs", broker, "--alter", "--add-config", setting, *entity))
 
     tool("topics", broker, "--create", "--topic", topic)
     before = retention()
@@ -165,7 +165,7 @@ def admin_configs(broker: str, topic: str) -> Json:
 
 
 def admin_records(broker: str, topic: str) -> Json:
-    """Delete records with the tool, and read what is left."""
+    """Delete records with kafka-delete-records, and read the first remaining one."""
 
     def delete(before: int) -> str:
         partition = {"topic": topic, "partition": 0, "offset": before}
@@ -174,28 +174,30 @@ def admin_records(broker: str, topic: str) -> Json:
             return tool("records", broker, "--offset-json-file", file.name)
 
     lines = "".join(f"v{index}\n" for index in range(10))
-    tool("produce", broker, "--topic", topic, given=lines)
-    # The producer outlives its tool, so wait until all records have arrived.
+    tool("produce", broker, "--topic", topic, stdin=lines)
+    # The producer may still be sending when its tool returns, so wait for all records.
     tool("consume", broker, "--topic", topic, "--from-beginning", "--max-messages", "10")
-    low = number(r"low_watermark: (\d+)", delete(4))
+    low = parse_integer(r"low_watermark: (\d+)", delete(4))
     beyond = 1 if "OffsetOutOfRangeException" in delete(99) else 0
-    start = number(rf"{topic}:0:(\d+)", tool("offsets", broker, "--topic", topic, "--time", "-2"))
+    start = parse_integer(
+        rf"{topic}:0:(\d+)", tool("offsets", broker, "--topic", topic, "--time", "-2")
+    )
     options = ["--topic", topic, "--from-beginning", "--max-messages", "1"]
-    printed = tool("consume", broker, *options, "--timeout-ms", "20000")
-    found = re.search(r"^v\d$", printed, re.MULTILINE)
+    output = tool("consume", broker, *options, "--timeout-ms", "20000")
+    match = re.search(r"^v\d$", output, re.MULTILINE)
     return {
         "low_watermark": low,
         "beyond": beyond,
         "start": start,
-        "first": found[0] if found else printed,
+        "first": match[0] if match else output,
     }
 
 
 def admin_groups(broker: str, topic: str) -> Json:
-    """Read with a group; describe, list and delete it."""
+    """Consume with a group, then describe, list and delete the group."""
     group = f"{topic}-group"
     lines = "".join(f"v{index}\n" for index in range(10))
-    tool("produce", broker, "--topic", topic, given=lines)
+    tool("produce", broker, "--topic", topic, stdin=lines)
     jvm = [*JAVA, TOOLS["consume"]]
     options = ["--bootstrap-server", broker, "--topic", topic, "--from-beginning"]
     command = [
@@ -211,12 +213,12 @@ def admin_groups(broker: str, topic: str) -> Json:
         for _ in range(10):
             consumer.stdout.readline()
         stable = _state(broker, group)
-        busy = code(tool("groups", broker, "--delete", "--group", group))
+        busy = error_code(tool("groups", broker, "--delete", "--group", group))
         consumer.terminate()
     empty, _ = _state(broker, group)
     listed = group in tool("groups", broker, "--list").split()
-    printed = tool("groups", broker, "--describe", "--group", group)
-    committed = number(rf"{group} +{topic} +0 +(\d+)", printed)
+    output = tool("groups", broker, "--describe", "--group", group)
+    committed = parse_integer(rf"{group} +{topic} +0 +(\d+)", output)
     tool("groups", broker, "--delete", "--group", group)
     return {
         "stable": stable,
@@ -224,16 +226,16 @@ def admin_groups(broker: str, topic: str) -> Json:
         "empty": empty,
         "listed": listed,
         "committed": committed,
-        "gone": code(tool("groups", broker, "--delete", "--group", group)),
+        "gone": error_code(tool("groups", broker, "--delete", "--group", group)),
     }
 
 
 def _state(broker: str, group: str) -> list[Json]:
-    printed = tool("groups", broker, "--describe", "--state", "--group", group)
-    found = re.search(r" (Stable|Empty) +(\d+) *$", printed, re.MULTILINE)
-    if found is None:
-        raise RuntimeError(printed.strip()[-500:])
-    return [found[1], int(found[2])]
+    output = tool("groups", broker, "--describe", "--state", "--group", group)
+    match = re.search(r" (Stable|Empty) +(\d+) *$", output, re.MULTILINE)
+    if match is None:
+        raise RuntimeError(output.strip()[-500:])
+    return [match[1], int(match[2])]
 
 
 SCENARIOS: dict[str, Callable[[str, str], Json]] = {
@@ -245,9 +247,9 @@ SCENARIOS: dict[str, Callable[[str, str], Json]] = {
 }
 
 
-def main(broker: str, prefix: str, wanted: list[str]) -> None:
+def main(broker: str, prefix: str, names: list[str]) -> None:
     """Run scenarios and print their results."""
-    for name in wanted:
+    for name in names:
         line: Json = {"scenario": name}
         try:
             if name in SCENARIOS:

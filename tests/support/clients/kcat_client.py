@@ -11,41 +11,41 @@ from tidings.types import Json
 TIMEOUT_S = 30.0
 
 
-def kcat(broker: str, *options: str, given: str = "") -> str:
+def kcat(broker: str, *options: str, stdin: str = "") -> str:
     """Run kcat and return its output."""
-    done = subprocess.run(
+    process = subprocess.run(
         ["kcat", "-b", broker, "-q", *options],
-        input=given,
+        input=stdin,
         capture_output=True,
         text=True,
         timeout=TIMEOUT_S,
         check=False,
     )
-    if done.returncode:
-        raise RuntimeError(done.stderr.strip())
-    return done.stdout
+    if process.returncode:
+        raise RuntimeError(process.stderr.strip())
+    return process.stdout
 
 
-def produce(broker: str, topic: str, *options: str, given: str | None = None) -> None:
-    """Produce the ten records, or lines of KEY:VALUE."""
-    lines = given or "".join(f"k{number}:v{number}\n" for number in range(10))
-    kcat(broker, "-P", "-t", topic, "-p", "0", "-K:", *options, given=lines)
+def produce(broker: str, topic: str, *options: str, stdin: str | None = None) -> None:
+    """Produce the KEY:VALUE lines in `stdin`, or ten default records."""
+    lines = stdin or "".join(f"k{number}:v{number}\n" for number in range(10))
+    kcat(broker, "-P", "-t", topic, "-p", "0", "-K:", *options, stdin=lines)
 
 
 def read(broker: str, topic: str, start: str) -> list[tuple[int, str]]:
     """Return the offsets and values from a start position to the end."""
-    told = kcat(broker, "-C", "-t", topic, "-p", "0", "-o", start, "-e", "-f", "%o %s\n")
-    pairs = [line.split(" ", 1) for line in told.splitlines()]
+    output = kcat(broker, "-C", "-t", topic, "-p", "0", "-o", start, "-e", "-f", "%o %s\n")
+    pairs = [line.split(" ", 1) for line in output.splitlines()]
     return [(int(offset), value) for offset, value in pairs]
 
 
 def values(records: list[tuple[int, str]]) -> list[str]:
-    """Return only the values."""
+    """Return the values of (offset, value) pairs."""
     return [value for _, value in records]
 
 
 def produce_with(codec: str) -> Callable[[str, str], Json]:
-    """Return the scenario for a compression."""
+    """Return a scenario that produces with a compression codec."""
 
     def scenario(broker: str, topic: str) -> Json:
         produce(broker, topic, "-z", codec)
@@ -83,9 +83,9 @@ SCENARIOS: dict[str, Callable[[str, str], Json]] = {
 }
 
 
-def main(broker: str, prefix: str, wanted: list[str]) -> None:
+def main(broker: str, prefix: str, names: list[str]) -> None:
     """Run scenarios and print their results."""
-    for name in wanted:
+    for name in names:
         line: Json = {"scenario": name}
         try:
             if name in SCENARIOS:

@@ -12,7 +12,7 @@ import msgspec
 
 from tests.support.clients.client_run import run_scenarios
 from tests.support.clients.group_scenarios import GROUP_SCENARIOS, run_group_scenario
-from tests.support.clients.kafka_broker import QUICK_GROUPS
+from tests.support.clients.kafka_broker import SHORT_GROUP_TIMEOUTS
 from tests.support.clients.releases import Release
 from tests.support.clients.scenarios import APPLICATION_EXPECTED, EXPECTED, LOGINS, matches
 from tests.support.servers import brokers
@@ -33,7 +33,7 @@ _USER, _PASSWORD = "alice", "alice-secret"
 _CLOCK_MS = re.compile(rb"\b\d{13}\b")
 
 _RUN_NUMBERS = itertools.count()
-"""Keeps the topics of repeated runs apart."""
+"""Gives repeated runs distinct topic names."""
 
 
 class Results(msgspec.Struct):
@@ -41,7 +41,7 @@ class Results(msgspec.Struct):
 
     tidings: dict[str, Json]
     kafka: dict[str, dict[str, Json]] = {}
-    """By Kafka version. It has only the scenarios that failed on Tidings."""
+    """Output lines by Kafka version, only for the scenarios that failed on Tidings."""
 
 
 class Target(NamedTuple):
@@ -49,9 +49,9 @@ class Target(NamedTuple):
 
     address: str
     secure_address: str
-    """Its SASL_SSL listener."""
+    """The address of the SASL_SSL listener."""
     authority: Path
-    """The certificate that clients must trust."""
+    """The CA certificate that clients must trust."""
 
 
 def has_failed(release: Release, scenario: str, line: Json) -> bool:
@@ -118,7 +118,7 @@ def _log_in(release: Release, target: Target, prefix: str, mechanism: str) -> Js
 
 @contextlib.contextmanager
 def _certificates() -> Iterator[tuple[Path, Path]]:
-    """Yield the certificate of an authority, and the key and certificate of a broker."""
+    """Yield the paths of a CA certificate and of the broker's PEM keystore."""
     with tempfile.TemporaryDirectory(prefix="tidings-matrix-") as folder:
         authority = new_authority(Path(folder))
         yield authority.certificate, authority.issue("broker", ["localhost", "127.0.0.1"])
@@ -132,7 +132,7 @@ def tidings() -> Iterator[Target]:
         users = authority.with_name("users")
         users.write_text(f"{_USER}:{_PASSWORD}\n")
         options = [
-            *QUICK_GROUPS,
+            *SHORT_GROUP_TIMEOUTS,
             *("--no-console", "--no-schema-registry", "--host", "127.0.0.1"),
             *("--listen", f"SASL_SSL://{secure}", "--users-file", str(users)),
             *("--ssl-keystore-location", str(keystore)),

@@ -40,13 +40,13 @@ class Admin(Protocol):
         """Delete a topic."""
 
     def config(self, topic: str, name: str) -> tuple[str, str]:
-        """Return the value of a config, and Kafka's name for its source."""
+        """Return the value of a topic config and the name of its source."""
 
     def set_config(self, topic: str, name: str, value: str) -> int:
         """Set a config."""
 
     def group(self, group: str) -> tuple[str, int]:
-        """Return the state of a group, and how many members it has."""
+        """Return the state and member count of a group."""
 
     def groups(self) -> list[str]:
         """Return all groups."""
@@ -106,7 +106,7 @@ def _read_all(member: Member) -> None:
         count += len(member.poll())
         if count == COUNT:
             return
-    raise AssertionError(f"only {count} records came")
+    raise AssertionError(f"received only {count} records")
 
 
 def _groups(library: Library, topic: str) -> Json:

@@ -80,10 +80,10 @@ class Member(Protocol):
         """Poll once and return the record values."""
 
     def commit(self) -> None:
-        """Commit everything that was returned."""
+        """Commit the offsets of all polled records."""
 
     def assigned(self) -> list[int]:
-        """Return the partitions that this member has now."""
+        """Return the currently assigned partitions."""
 
     def leave(self) -> None:
         """Leave the group."""
@@ -114,7 +114,7 @@ class Library(Protocol):
     ) -> Member:
         """Return a new member of a group, with the timing of POLL_S and SESSION_MS.
 
-        It may call `on_assigned` while it polls, when it has other partitions than before.
+        A poll may call `on_assigned` when the assignment has changed.
         """
 
     def admin(self) -> Admin:
@@ -160,9 +160,9 @@ def produce_with(compression: str) -> Callable[[Library, str], Json]:
     return scenario
 
 
-def strange_records(library: Library, topic: str) -> Json:
+def edge_case_records(library: Library, topic: str) -> Json:
     library.produce(topic, STRANGE)
-    found = read_from(library, topic, EARLIEST, len(STRANGE))
+    records = read_from(library, topic, EARLIEST, len(STRANGE))
     return {
         "records": [
             {
@@ -171,7 +171,7 @@ def strange_records(library: Library, topic: str) -> Json:
                 "timestamp": record.timestamp_ms,
                 "headers": [[name, text(value)] for name, value in record.headers],
             }
-            for record in found
+            for record in records
         ]
     }
 
@@ -206,7 +206,7 @@ def timestamp(library: Library, topic: str) -> Json:
     finally:
         reader.close()
     start = offsets[1]
-    assert start is not None, "there are records after that time"
+    assert start is not None, "no offset was found for the timestamp"
     (first,) = read_from(library, topic, start, 1)
     return {"offsets": offsets, "first": text(first.value)}
 
@@ -228,27 +228,27 @@ def transactions(library: Library, topic: str) -> Json:
     is_fenced = False
     try:
         first.write(topic, b"v3", is_commit=True)
-    except Exception:  # noqa: BLE001 -- each library has its own
+    except Exception:  # noqa: BLE001 -- each library raises its own exception type
         is_fenced = True
     del second
-    found = {}
+    results = {}
     for name, isolation, count in (
         ("committed", "read_committed", 2),
         ("all", "read_uncommitted", 3),
     ):
         reader = library.reader(topic, EARLIEST, isolation)
         try:
-            found[name] = values(reader.read(count))
+            results[name] = values(reader.read(count))
         finally:
             reader.close()
-    return {**found, "fenced": is_fenced}
+    return {**results, "fenced": is_fenced}
 
 
 COMPRESSIONS = ("none", "gzip", "snappy", "lz4", "zstd")
 
 SCENARIOS: dict[str, Callable[[Library, str], Json]] = {
     **{f"produce-{name}": produce_with(name) for name in COMPRESSIONS},
-    "records": strange_records,
+    "records": edge_case_records,
     "earliest": earliest,
     "offset": offset,
     "latest": latest,

@@ -36,7 +36,7 @@ def run(library: Library, prefix: str, names: Sequence[str]) -> None:
             line: Json = {"observed": scenario(library, f"{prefix}-{name}")}
         except Unsupported as reason:
             line = {"unsupported": str(reason)}
-        except Exception as error:  # noqa: BLE001 -- whatever a library raises is an outcome
+        except Exception as error:  # noqa: BLE001 -- any exception is reported as the result
             line = {"error": repr(error)}
         emit({"scenario": name, **line})
 

@@ -1,7 +1,7 @@
 """The client releases in the matrix, and how to start the client program with each.
 
-The Java client has every minor release since 2.8. The other clients have at least one release for
-each year since 2020 in which they published one that the registries offer.
+The matrix has every minor release of the Java client since 2.8. For the other clients it has at
+least one release for each year since 2020 in which the package registries have one.
 """
 
 import os
@@ -46,8 +46,12 @@ def _library(
     consumer_protocol_since: str | None = None,
 ) -> list[Release]:
     def scenarios(version: str) -> list[str]:
-        has_it = consumer_protocol_since and _is_at_least(version, consumer_protocol_since)
-        return [name for name in CLIENT_SCENARIOS if has_it or name != "group-protocol"]
+        has_consumer_protocol = consumer_protocol_since and _is_at_least(
+            version, consumer_protocol_since
+        )
+        return [
+            name for name in CLIENT_SCENARIOS if has_consumer_protocol or name != "group-protocol"
+        ]
 
     return [
         Release(client, version, partial(command, version), scenarios(version))
@@ -85,7 +89,7 @@ def _python(package: str, first_for_3_11: str, version: str) -> list[str]:
     python = "3.11" if _is_at_least(version, first_for_3_11) else "3.8"
     requirements = [f"{package}=={version}", *(() if package == "confluent-kafka" else _CODECS)]
     if package == "aiokafka" and not _is_at_least(version, "0.9"):
-        # These use the protocol classes of kafka-python, and set no upper bound for it.
+        # These releases use kafka-python's protocol classes, but set no upper bound on its version.
         requirements.append("kafka-python==2.0.2")
     packages = fetched.python_packages(python, requirements)
     # -S hides the interpreter's own packages.
@@ -103,8 +107,8 @@ def _kafka_go(version: str) -> list[str]:
 
 
 def _franz_go(version: str) -> list[str]:
-    more = ["franz_go_consumer_protocol"] if _is_at_least(version, "1.19") else []
-    return [str(fetched.go_client("github.com/twmb/franz-go", version, "franz_go", *more))]
+    extra_files = ["franz_go_consumer_protocol"] if _is_at_least(version, "1.19") else []
+    return [str(fetched.go_client("github.com/twmb/franz-go", version, "franz_go", *extra_files))]
 
 
 def _kafkajs(version: str) -> list[str]:

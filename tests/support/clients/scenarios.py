@@ -3,7 +3,7 @@
 A client program has two commands:
 
     PROGRAM run HOST:PORT PREFIX SCENARIO…     runs scenarios; the topic is PREFIX-SCENARIO
-    PROGRAM member HOST:PORT TOPIC GROUP       is a group member until its input ends
+    PROGRAM member HOST:PORT TOPIC GROUP       runs a group member until stdin closes
 
 `run` prints one line of JSON per scenario: {"scenario": …} with "observed", "error", or
 "unsupported" (a reason). `member` prints {"assigned": [partitions]} after each rebalance, {"read":
@@ -35,7 +35,7 @@ EXPECTED: dict[str, Json] = {
     },
     "earliest": {"read": _ALL},
     "offset": {"read": ["v7", "v8", "v9"]},
-    # One record is produced after the client has gone to the end.
+    # One record is produced after the client seeks to the end.
     "latest": {"end": 10, "read": ["new"]},
     # The offsets for 0, 1,002,500, 1,009,000 and 9,999,999 ms, and the first value after seeking to
     # the second timestamp.
@@ -43,8 +43,8 @@ EXPECTED: dict[str, Json] = {
     # Ten sequential requests from an idempotent producer. Some tests add a proxy that cuts
     # connections before the response.
     "idempotent": {"read": _ALL, "end": 10},
-    # Transactions with one record each: committed, aborted, committed. Another producer takes the
-    # transactional id; can the first one still commit?
+    # Three single-record transactions: committed, aborted, committed. Then a second producer takes
+    # over the transactional id, which must fence the first.
     "transactions": {"committed": ["v0", "v2"], "all": ["v0", "v1", "v2"], "fenced": True},
     # Create 3 partitions; repeat; use an invalid name; request 3 replicas; grow to 5; shrink to 4;
     # delete; delete again.
@@ -130,7 +130,7 @@ APPLICATION_SCENARIOS = {
 }
 
 NOT_REPORTED = "not reported"
-"""What a client program prints for a single value that its release does not expose."""
+"""The placeholder for a value that a client release does not expose."""
 
 
 def matches(observed: Json, expected: Json) -> bool:

@@ -1,4 +1,4 @@
-"""An operator's commands, and clients that compare what they read with what was acknowledged."""
+"""Runs operator commands and brokers, and writes and reads records to check the result."""
 
 import contextlib
 import os
@@ -41,7 +41,7 @@ def tidings(*arguments: str) -> tuple[int, str]:
 
 
 def postgres_tool(server: Server, tool: str, *arguments: str) -> None:
-    """Run a client program of PostgreSQL, such as `pg_dump`."""
+    """Run a PostgreSQL client program, such as `pg_dump`."""
     host, _, port = server.address.rpartition(":")
     program = str(databases._postgres_programs() / tool)
     login = ["-h", host, "-p", port, "-U", "tidings"]
@@ -59,7 +59,7 @@ QUIET_BROKER = ("--no-console", "--no-schema-registry", "--no-tables")
 
 @contextlib.contextmanager
 def serving(options: Sequence[str]) -> Iterator[Server]:
-    """Run a broker, and stop it in an orderly way."""
+    """Run a broker, and shut it down gracefully when the block ends."""
     with contextlib.ExitStack() as stack:
         broker = member(stack, [*QUIET_BROKER, *options])
         broker.start()
@@ -67,25 +67,25 @@ def serving(options: Sequence[str]) -> Iterator[Server]:
         broker.stop()
 
 
-def write(address: str, word: str, count: int, size_bytes: int = 0) -> Records:
-    """Send each record as a batch of its own, and return the acknowledged ones."""
+def write(address: str, prefix: str, count: int, size_bytes: int = 0) -> Records:
+    """Produce each record in its own batch; return the acknowledged values by offset."""
     acknowledged: Records = {}
 
-    def note(error: KafkaError | None, message: Message) -> None:
+    def on_delivery(error: KafkaError | None, message: Message) -> None:
         assert error is None, error
         acknowledged[message.offset()] = message.value()
 
     settings = {"batch.num.messages": 1, "linger.ms": 0, "enable.idempotence": False}
     producer = Producer(quiet({"bootstrap.servers": address, **settings}))
     for number in range(count):
-        value = f"{word} {number:05}".encode().ljust(size_bytes, b".")
-        producer.produce(TOPIC, value, partition=0, on_delivery=note)
+        value = f"{prefix} {number:05}".encode().ljust(size_bytes, b".")
+        producer.produce(TOPIC, value, partition=0, on_delivery=on_delivery)
     assert producer.flush(WAIT_TIMEOUT_S) == 0
     return acknowledged
 
 
 def read(address: str, start: int = OFFSET_BEGINNING, timeout_s: float = WAIT_TIMEOUT_S) -> Records:
-    """Read from an offset until the end of the partition, or until nothing arrives in time."""
+    """Read from an offset until the end of the partition, or until a poll times out."""
     settings = {"group.id": "check", "enable.partition.eof": True, "enable.auto.commit": False}
     consumer = Consumer(quiet({"bootstrap.servers": address, **settings}))
     consumer.assign([TopicPartition(TOPIC, 0, start)])

@@ -31,7 +31,7 @@ SESSION_MS = 6_000
 
 @dataclass(frozen=True, slots=True)
 class RealCluster:
-    """A cluster."""
+    """The brokers of a cluster and their store servers."""
 
     order: Server
     blobs: Server
@@ -39,20 +39,20 @@ class RealCluster:
     brokers: list[Server]
     metrics_ports: list[int]
 
-    def trouble(self, place: int) -> str:
+    def trouble(self, index: int) -> str:
         """Return why the broker at this index is not ready, or an empty string."""
-        return self._says(place, "readyz")
+        return self._health_error(index, "readyz")
 
-    def is_ready(self, place: int) -> bool:
-        return not self.trouble(place)
+    def is_ready(self, index: int) -> bool:
+        return not self.trouble(index)
 
-    def is_healthy(self, place: int) -> bool:
-        return not self._says(place, "healthz")
+    def is_healthy(self, index: int) -> bool:
+        return not self._health_error(index, "healthz")
 
-    def _says(self, place: int, page: str) -> str:
-        """Return the body of an unhealthy response."""
+    def _health_error(self, index: int, path: str) -> str:
+        """Return the body of a failed health check, or an empty string if it passes."""
         try:
-            url = f"http://127.0.0.1:{self.metrics_ports[place]}/{page}"
+            url = f"http://127.0.0.1:{self.metrics_ports[index]}/{path}"
             with urllib.request.urlopen(url, timeout=WAIT_TIMEOUT_S):
                 return ""
         except urllib.error.HTTPError as error:
@@ -85,13 +85,13 @@ def cluster_on(kind: str) -> Iterator[RealCluster]:
             options = ["--order", f"etcd://{order.address}"]
             options += ["--blobs", databases.s3_url(blobs.address)]
         metrics_ports = [free_port() for _ in range(BROKERS)]
-        found = [member(stack, [*options, "--metrics-port", str(port)]) for port in metrics_ports]
-        for broker in found:
+        brokers = [member(stack, [*options, "--metrics-port", str(port)]) for port in metrics_ports]
+        for broker in brokers:
             broker.begin_start()
-        for broker in found:
+        for broker in brokers:
             broker.await_ready()
-        cluster = RealCluster(order, blobs, found, metrics_ports)
-        until(lambda: all_know(found, BROKERS))
+        cluster = RealCluster(order, blobs, brokers, metrics_ports)
+        until(lambda: all_know(brokers, BROKERS))
         yield cluster
 
 
@@ -99,13 +99,13 @@ def until(condition: Callable[[], object]) -> None:
     """Wait until a condition holds."""
     deadline = time.monotonic() + WAIT_TIMEOUT_S  # noqa: TID251 -- real processes
     while not condition():
-        assert time.monotonic() < deadline, "it never came true"  # noqa: TID251 -- as above
+        assert time.monotonic() < deadline, "timed out waiting for a condition"  # noqa: TID251 -- as above
         time.sleep(0.05)
 
 
 def printed(broker: Server) -> str:
     """Return a broker's output since its last start."""
-    return broker._printed().decode()
+    return broker.read_output().decode()
 
 
 # Clients ------------------------------------------------------------------------------------------
@@ -116,7 +116,7 @@ def quiet(config: dict[str, str | int | float | bool]) -> dict[str, str | int | 
     return {"log_level": 0, **config}
 
 
-GIVEN_UP = (
+RETRIABLE_ERRORS = (
     KafkaError._DESTROY_BROKER,
     KafkaError._TRANSPORT,
     KafkaError._TIMED_OUT,
@@ -140,34 +140,34 @@ def with_retries(call: Callable[[], T]) -> T:
         try:
             return call()
         except KafkaException as error:
-            late = time.monotonic() > deadline  # noqa: TID251 -- as above
-            if late or error.args[0].code() not in GIVEN_UP:
+            is_late = time.monotonic() > deadline  # noqa: TID251 -- as above
+            if is_late or error.args[0].code() not in RETRIABLE_ERRORS:
                 raise
 
 
 def metadata_from(address: str, topic: str | None = None) -> ClusterMetadata:
     """Return the cluster metadata from an address, for one topic or all."""
-    wanted = {"timeout": WAIT_TIMEOUT_S} | ({} if topic is None else {"topic": topic})
-    return with_retries(lambda: admin_of(address).list_topics(**wanted))
+    options = {"timeout": WAIT_TIMEOUT_S} | ({} if topic is None else {"topic": topic})
+    return with_retries(lambda: admin_of(address).list_topics(**options))
 
 
 def admin_of(address: str) -> AdminClient:
     return AdminClient(quiet({"bootstrap.servers": address}))
 
 
-def leaders_known_by(broker: Server) -> list[str]:
-    """Return the broker addresses that one broker advertises."""
+def brokers_known_by(broker: Server) -> list[str]:
+    """Return the broker addresses in one broker's metadata."""
     brokers = metadata_from(broker.address).brokers
-    return sorted(f"{each.host}:{each.port}" for each in brokers.values())
+    return sorted(f"{node.host}:{node.port}" for node in brokers.values())
 
 
 def all_know(brokers: Sequence[Server], count: int) -> bool:
-    """Whether each of these brokers lists the given number of brokers.
+    """Whether the metadata of each of these brokers lists `count` brokers.
 
-    They converge within a second. Until then, librdkafka fails calls to a broker that another
-    broker does not list.
+    The brokers converge within a second. Until then, librdkafka fails calls to a broker that
+    another broker does not list.
     """
-    return all(len(leaders_known_by(each)) == count for each in brokers)
+    return all(len(brokers_known_by(broker)) == count for broker in brokers)
 
 
 def create_topic(cluster: RealCluster, topic: str) -> None:
@@ -187,9 +187,9 @@ def create_topic(cluster: RealCluster, topic: str) -> None:
 def leaders_of(cluster: RealCluster, topic: str) -> dict[int, str]:
     """Return the address of each partition's leader."""
     metadata = metadata_from(cluster.bootstrap, topic)
-    addresses = {each.id: f"{each.host}:{each.port}" for each in metadata.brokers.values()}
+    addresses = {broker.id: f"{broker.host}:{broker.port}" for broker in metadata.brokers.values()}
     partitions = metadata.topics[topic].partitions
-    return {partition: addresses[found.leader] for partition, found in partitions.items()}
+    return {partition: addresses[details.leader] for partition, details in partitions.items()}
 
 
 @dataclass
@@ -212,10 +212,10 @@ class Load:
                 }
             )
         )
-        self._is_over = threading.Event()
+        self._should_stop = threading.Event()
         self._number = 0
 
-    def _delivered(self, error: KafkaError | None, message: Message) -> None:
+    def _on_delivery(self, error: KafkaError | None, message: Message) -> None:
         if error is None:
             value = message.value()
             assert value is not None
@@ -224,16 +224,16 @@ class Load:
             self.failures.append(error)
 
     def _run(self) -> None:
-        while not self._is_over.is_set():
+        while not self._should_stop.is_set():
             self._producer.produce(
                 self.topic,
                 b"%d" % self._number,
                 partition=self._number % PARTITIONS,
-                on_delivery=self._delivered,
+                on_delivery=self._on_delivery,
             )
             self._number += 1
             self._producer.poll(0)
-            self._is_over.wait(0.002)
+            self._should_stop.wait(0.002)
         assert self._producer.flush(WAIT_TIMEOUT_S) == 0
 
     @contextlib.contextmanager
@@ -244,18 +244,20 @@ class Load:
         try:
             yield self
         finally:
-            self._is_over.set()
+            self._should_stop.set()
             thread.join()
 
     def await_more(self, count: int = 300) -> None:
-        """Wait for the given number of additional acknowledgements in every partition."""
+        """Wait for `count` more acknowledgements."""
         before = len(self.acknowledged)
         until(lambda: len(self.acknowledged) >= before + count)
 
 
-def end_of(consumer: Consumer, place: TopicPartition) -> int:
+def end_offset_of(consumer: Consumer, topic_partition: TopicPartition) -> int:
     """Return a partition's end offset."""
-    _, end = with_retries(lambda: consumer.get_watermark_offsets(place, timeout=WAIT_TIMEOUT_S))
+    _, end = with_retries(
+        lambda: consumer.get_watermark_offsets(topic_partition, timeout=WAIT_TIMEOUT_S)
+    )
     return end
 
 
@@ -264,22 +266,22 @@ def read_all(address: str, topic: str) -> list[bytes]:
     consumer = Consumer(
         quiet({"bootstrap.servers": address, "group.id": "reader", "enable.auto.commit": False})
     )
-    found: list[bytes] = []
+    values: list[bytes] = []
     try:
         for partition in range(PARTITIONS):
-            place = TopicPartition(topic, partition, 0)
-            end = end_of(consumer, place)
-            consumer.assign([place])
-            records = 0
-            while records < end:
+            topic_partition = TopicPartition(topic, partition, 0)
+            end = end_offset_of(consumer, topic_partition)
+            consumer.assign([topic_partition])
+            next_offset = 0
+            while next_offset < end:
                 for message in consumer.consume(1000, timeout=0.05):
                     assert message.error() is None, message.error()
-                    assert message.offset() == records, "an offset is missing"
-                    records += 1
-                    found.append(message.value() or b"")
+                    assert message.offset() == next_offset, "gap in the offsets"
+                    next_offset += 1
+                    values.append(message.value() or b"")
     finally:
         consumer.close()
-    return found
+    return values
 
 
 def read_known(address: str, topic: str, count: int) -> list[bytes]:
@@ -287,20 +289,20 @@ def read_known(address: str, topic: str, count: int) -> list[bytes]:
     consumer = Consumer(
         quiet({"bootstrap.servers": address, "group.id": "reader", "enable.auto.commit": False})
     )
-    found: list[bytes] = []
+    values: list[bytes] = []
     try:
         consumer.assign([TopicPartition(topic, partition, 0) for partition in range(PARTITIONS)])
 
         def has_all() -> bool:
             for message in consumer.consume(1000, timeout=0.05):
                 assert message.error() is None, message.error()
-                found.append(message.value() or b"")
-            return len(found) >= count
+                values.append(message.value() or b"")
+            return len(values) >= count
 
         until(has_all)
     finally:
         consumer.close()
-    return found
+    return values
 
 
 def numbers(values: list[bytes]) -> list[int]:
@@ -320,7 +322,7 @@ class Member:
     values: list[bytes] = field(default_factory=list)
 
     def __post_init__(self) -> None:
-        self._is_over = threading.Event()
+        self._should_stop = threading.Event()
         self._consumer = Consumer(
             quiet(
                 {
@@ -336,7 +338,7 @@ class Member:
 
     def _run(self) -> None:
         self._consumer.subscribe([self.topic])
-        while not self._is_over.is_set():
+        while not self._should_stop.is_set():
             for message in self._consumer.consume(1000, timeout=0.05):
                 if message.error() is None:
                     self.values.append(message.value() or b"")
@@ -347,13 +349,13 @@ class Member:
 
     @contextlib.contextmanager
     def running(self) -> Iterator["Member"]:
-        """Read until the block ends, and leave."""
+        """Consume until the block ends, then leave the group."""
         thread = threading.Thread(target=self._run)
         thread.start()
         try:
             yield self
         finally:
-            self._is_over.set()
+            self._should_stop.set()
             thread.join()
 
 
@@ -370,8 +372,8 @@ def committed(cluster: RealCluster, group: str, topic: str) -> dict[int, int]:
     """Return a group's committed offsets by partition, omitting partitions without one."""
     consumer = Consumer(quiet({"bootstrap.servers": cluster.bootstrap, "group.id": group}))
     try:
-        wanted = [TopicPartition(topic, partition) for partition in range(PARTITIONS)]
-        found = with_retries(lambda: consumer.committed(wanted, timeout=WAIT_TIMEOUT_S))
-        return {each.partition: each.offset for each in found if each.offset >= 0}
+        partitions = [TopicPartition(topic, partition) for partition in range(PARTITIONS)]
+        offsets = with_retries(lambda: consumer.committed(partitions, timeout=WAIT_TIMEOUT_S))
+        return {entry.partition: entry.offset for entry in offsets if entry.offset >= 0}
     finally:
         consumer.close()

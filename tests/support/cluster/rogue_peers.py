@@ -50,7 +50,7 @@ async def read_to_the_end(channel: Channel) -> None:
 async def relay(
     address: PeerAddress, alter: Callable[[bytes], bytes]
 ) -> AsyncIterator[PeerAddress]:
-    """Relay traffic to a node with modifications, and its responses unchanged."""
+    """Relay a node's traffic, passing its input through `alter` and its output unchanged."""
     async with asyncio.TaskGroup() as tasks:
 
         async def pump(
@@ -62,14 +62,14 @@ async def relay(
 
         async def serve(reader: StreamReader, writer: StreamWriter) -> None:
             async with (
-                connected_to(address) as (far_reader, far_writer),
-                asyncio.TaskGroup() as ways,
+                connected_to(address) as (node_reader, node_writer),
+                asyncio.TaskGroup() as pumps,
             ):
-                ways.create_task(pump(reader, far_writer, alter))
-                ways.create_task(pump(far_reader, writer, bytes))
+                pumps.create_task(pump(reader, node_writer, alter))
+                pumps.create_task(pump(node_reader, writer, bytes))
 
-        async with listening(serve, tasks) as where:
-            yield where
+        async with listening(serve, tasks) as relay_address:
+            yield relay_address
 
 
 @asynccontextmanager
@@ -77,25 +77,25 @@ async def listening(
     serve: Callable[[StreamReader, StreamWriter], Awaitable[None]], tasks: asyncio.TaskGroup
 ) -> AsyncIterator[PeerAddress]:
     """Serve connections with a handler until the block ends."""
-    at_work: list[asyncio.Task[None]] = []
+    handlers: list[asyncio.Task[None]] = []
     writers: list[StreamWriter] = []
 
-    async def guarded(reader: StreamReader, writer: StreamWriter) -> None:
+    async def serve_until_closed(reader: StreamReader, writer: StreamWriter) -> None:
         try:
             await serve(reader, writer)
         except* (OSError, EOFError):
             pass
 
-    def accepted(reader: StreamReader, writer: StreamWriter) -> None:
+    def on_accept(reader: StreamReader, writer: StreamWriter) -> None:
         writers.append(writer)
-        at_work.append(tasks.create_task(guarded(reader, writer)))
+        handlers.append(tasks.create_task(serve_until_closed(reader, writer)))
 
-    server = await asyncio.start_server(accepted, "127.0.0.1", 0)
+    server = await asyncio.start_server(on_accept, "127.0.0.1", 0)
     try:
         yield PeerAddress(*server.sockets[0].getsockname()[:2])
     finally:
         server.close()
-        for task in at_work:
+        for task in handlers:
             task.cancel()
         for writer in writers:
             writer.transport.abort()

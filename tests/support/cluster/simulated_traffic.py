@@ -1,4 +1,4 @@
-"""Nodes of the engine under steady traffic on virtual time, with their store calls counted."""
+"""Runs engine nodes under steady traffic on virtual time, and counts their store calls."""
 
 import asyncio
 import contextlib
@@ -18,7 +18,7 @@ from tidings.testing.loop import run
 from tidings.types import Offset, Slot, TopicPartition
 
 GOSSIP_S = 0.0005
-"""How long a message between nodes takes."""
+"""The latency between nodes."""
 
 PARTITIONS = 12
 
@@ -52,7 +52,7 @@ class SlowBlobs(MemoryBlobStore):
 
 
 @dataclass
-class Wire:
+class DelayedPeers:
     """A node's peers, with reliable and slightly delayed delivery."""
 
     node_id: str
@@ -71,10 +71,10 @@ def counted_calls(
 
     With `is_read`, the last node reads every record soon after it is produced.
     """
-    return run(_counted(traffic, limits, seconds, is_read=is_read))
+    return run(_count_calls(traffic, limits, seconds, is_read=is_read))
 
 
-async def _counted(
+async def _count_calls(
     traffic: Traffic, limits: Limits, seconds: float, *, is_read: bool
 ) -> dict[tuple[str, str], float]:
     loop = asyncio.get_running_loop()
@@ -88,7 +88,7 @@ async def _counted(
         log = Log(
             order,
             blobs,
-            peers=Wire(name, names, receivers),
+            peers=DelayedPeers(name, names, receivers),
             clock=SystemClock(),
             rng=Random(name),
             settings=limits.engine,
@@ -112,7 +112,7 @@ async def _counted(
 
 
 async def _produce(logs: list[Log], traffic: Traffic, seconds: float) -> None:
-    """Append batches to any node, at random times."""
+    """Append batches at random nodes, with Poisson arrivals."""
     loop = asyncio.get_running_loop()
     rng = Random("arrivals")
     data = bytes(traffic.batch_bytes)
@@ -123,8 +123,8 @@ async def _produce(logs: list[Log], traffic: Traffic, seconds: float) -> None:
         if due > end:
             break
         await asyncio.sleep(due - loop.time())
-        place = TopicPartition("t", number % PARTITIONS)
-        _ = rng.choice(logs).append_soon([NewBatch(place, data)])
+        topic_partition = TopicPartition("t", number % PARTITIONS)
+        _ = rng.choice(logs).append_soon([NewBatch(topic_partition, data)])
 
 
 async def _read(log: Log) -> None:
@@ -133,19 +133,19 @@ async def _read(log: Log) -> None:
     while True:
         await asyncio.sleep(READ_INTERVAL_S)
         for partition, offset in offsets.items():
-            place = TopicPartition("t", partition)
+            topic_partition = TopicPartition("t", partition)
             with contextlib.suppress(UnknownTopicOrPartition):
-                for batch in await log.fetch(place, offset, FETCH_BYTES_MAX):
+                for batch in await log.fetch(topic_partition, offset, FETCH_BYTES_MAX):
                     offsets[partition] = Offset(batch.last_offset + 1)
 
 
 def _counts(metrics: StoreMetrics) -> dict[tuple[str, str], float]:
-    found: dict[tuple[str, str], float] = {}
+    counts: dict[tuple[str, str], float] = {}
     for family in metrics.families():
         for sample in family.samples:
             if family.name == "tidings_store_call_duration_seconds" and sample.suffix == "_count":
-                found[sample.labels["store"], sample.labels["call"]] = sample.value
+                counts[sample.labels["store"], sample.labels["call"]] = sample.value
             if family.name == "tidings_store_call_bytes_total":
                 key = (sample.labels["store"], "bytes")
-                found[key] = found.get(key, 0.0) + sample.value
-    return found
+                counts[key] = counts.get(key, 0.0) + sample.value
+    return counts

@@ -1,4 +1,4 @@
-"""Nodes that talk over TCP on this machine."""
+"""Nodes connected by TCP on loopback."""
 
 import asyncio
 import random
@@ -17,19 +17,19 @@ WAIT_TIMEOUT_S = 30
 CLUSTER = "cluster-of-a-test"
 SECRET = b"a secret of 32 bytes, made up by"
 
-QUICK = PeerSettings(retry_min_s=0.01, retry_max_s=0.02)
+FAST_RECONNECT = PeerSettings(retry_min_s=0.01, retry_max_s=0.02)
 """Settings that reconnect almost immediately."""
 
 
 def run_real(main: Coroutine[Any, Any, None]) -> None:
     """Run a coroutine on the loop that production uses."""
 
-    async def bounded() -> None:
+    async def with_timeout() -> None:
         async with asyncio.timeout(WAIT_TIMEOUT_S):
             await main
 
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
-        runner.run(bounded())
+        runner.run(with_timeout())
 
 
 def listening_socket(port: int = 0) -> socket.socket:
@@ -42,12 +42,12 @@ def address_of(listening: socket.socket) -> PeerAddress:
 
 async def until(condition: Callable[[], object]) -> None:
     """Yield to the loop until a condition holds. `run_real` provides the timeout."""
-    while not condition():  # noqa: ASYNC110 -- what it waits for has no event of its own
+    while not condition():  # noqa: ASYNC110 -- the condition has no event to wait on
         await asyncio.sleep(0.001)
 
 
 class Node:
-    """One node, what it received, and where it listens."""
+    """A listening node that records the messages it receives."""
 
     def __init__(
         self,
@@ -56,7 +56,7 @@ class Node:
         port: int = 0,
         secret: bytes = SECRET,
         cluster: str = CLUSTER,
-        settings: PeerSettings = QUICK,
+        settings: PeerSettings = FAST_RECONNECT,
         encryption: Encryption | None = None,
     ) -> None:
         self.listening = listening_socket(port)
@@ -79,7 +79,7 @@ class Node:
 
 @asynccontextmanager
 async def running(*nodes: Node) -> AsyncIterator[None]:
-    """Run nodes as long as the block lasts."""
+    """Run nodes until the block ends."""
     try:
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(node.run()) for node in nodes]
@@ -98,7 +98,7 @@ async def running(*nodes: Node) -> AsyncIterator[None]:
 
 
 def introduce(*nodes: Node) -> None:
-    """Tell all nodes of each other."""
+    """Give every node the addresses of all nodes."""
     addresses = {node.peers.node_id: node.address for node in nodes}
     for node in nodes:
         node.peers.tell(addresses)
@@ -106,7 +106,7 @@ def introduce(*nodes: Node) -> None:
 
 @asynccontextmanager
 async def tcp_networks(count: int) -> AsyncIterator[Sequence[PeersNode]]:
-    """Make a network for the contract suite."""
+    """Create a network for the contract suite."""
     nodes = [Node(f"n{number}") for number in range(count)]
     async with running(*nodes):
         introduce(*nodes)

@@ -16,7 +16,7 @@ EMPTY = Entry("n0/1", 0, [])
 
 
 def create(topic: str, partition_count: int = 1) -> CreateTopic:
-    """Create a topic whose id follows from its name."""
+    """Return a CreateTopic operation whose topic id is derived from the name."""
     return CreateTopic(topic, partition_count, topic_id_of(topic))
 
 
@@ -71,10 +71,10 @@ def state_with_topics(*topics: str) -> State:
 
 
 def index_entry(base: int, last: int | None = None) -> IndexEntry:
-    """Return an entry of one byte for each record, timestamps going up with offsets."""
+    """Return an index entry with one byte per record, and timestamps equal to the offsets."""
     last = base if last is None else last
-    where = InEntry(Slot(0), 0, 0, last - base + 1)
-    return IndexEntry(Offset(base), Offset(last), 0, where, last, last, last + 1)
+    location = InEntry(Slot(0), 0, 0, last - base + 1)
+    return IndexEntry(Offset(base), Offset(last), 0, location, last, last, last + 1)
 
 
 def section_of(page: Page, name: TopicPartition) -> Section:
@@ -83,19 +83,19 @@ def section_of(page: Page, name: TopicPartition) -> Section:
 
 
 def read_index(state: State, durable: Mapping[int, Page], name: TopicPartition) -> list[IndexEntry]:
-    """Return all index entries of a partition, from pages where memory has dropped them.
+    """Return all index entries of a partition, reading pruned ones from pages.
 
-    Only pages that the state calls durable are looked up in `durable`.
+    A page is taken from `durable` only if the state marks it as durable.
     """
     partition = state.partitions.get(name)
-    found: list[IndexEntry] = []
-    while partition is not None and (offset := end_of(found)) < partition.end_offset:
+    entries: list[IndexEntry] = []
+    while partition is not None and (offset := end_of(entries)) < partition.end_offset:
         if offset >= partition.start_offset:
-            found += partition.locate(covers(offset), len(partition.entries))
+            entries += partition.locate(covers(offset), len(partition.entries))
         else:
             section = _find_section(state, durable, name, offset)
-            found += [entry for entry in section.entries if entry.last_offset >= offset]
-    return found
+            entries += [entry for entry in section.entries if entry.last_offset >= offset]
+    return entries
 
 
 def _find_section(
@@ -114,5 +114,5 @@ def _find_section(
 
 
 def end_of(entries: list[IndexEntry]) -> Offset:
-    """Return the offset that follows dense entries."""
+    """Return the offset after the last entry."""
     return Offset(entries[-1].last_offset + 1 if entries else 0)

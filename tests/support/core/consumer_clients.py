@@ -105,8 +105,8 @@ class Broker:
                 assert effect.ticket not in self.answers, "M1: answered twice"
                 self.answers[effect.ticket] = effect.body
         if isinstance(self.group, MixedGroup):
-            fresh = [stored(replace(member)) for member in self.group.members.all()]
-            assert self.group.document.members == fresh, "a change would not be saved"
+            current = [stored(replace(member)) for member in self.group.members.all()]
+            assert self.group.document.members == current, "the group document is stale"
 
     @staticmethod
     def epoch(document: AnyGroupDocument) -> int:
@@ -123,9 +123,9 @@ class Broker:
         effects = mixed.consumer_heartbeat(ticket, request, self.now_ms)
         self.group, effects = after_heartbeat(self.group, mixed, effects)
         self.do(effects)
-        answer = self.answers[ticket]
-        assert isinstance(answer, ConsumerAnswer)
-        return answer
+        response = self.answers[ticket]
+        assert isinstance(response, ConsumerAnswer)
+        return response
 
     def join(self, request: JoinRequest) -> Ticket:
         if isinstance(self.group, MixedGroup) and not self.group.has_consumers:
@@ -152,7 +152,7 @@ class Broker:
                 return
             self.now_ms = max(self.now_ms, deadline_ms)
             self.do(self.group.advance(self.now_ms))
-        raise AssertionError("M5: what is due stays due")
+        raise AssertionError("M5: an expired deadline is never cleared")
 
     def restart(self) -> None:
         """Restart from the durable state."""
@@ -164,7 +164,7 @@ class Broker:
 
 
 class Client:
-    """A consumer of the new protocol."""
+    """A consumer that uses the KIP-848 protocol."""
 
     def __init__(
         self,
@@ -183,45 +183,45 @@ class Client:
         self.stops: dict[TopicIdPartition, None] = {}
         # Whether the next heartbeat must be a full one, and whether its assignment has changed.
         self.must_say_all = True
-        self.has_moved = True
+        self.has_new_assignment = True
         self.last: ConsumerAnswer = ConsumerAnswer()
 
     def request(self, epoch: int | None = None) -> ConsumerHeartbeat:
-        says_all = self.must_say_all or self.epoch == JOINS
-        # It reports no partitions while it is revoking, so that it keeps owning them.
-        says_owned = not self.stops and (says_all or self.has_moved)
+        is_full = self.must_say_all or self.epoch == JOINS
+        # Report no partitions during a revocation, so that the member still owns them.
+        reports_owned = not self.stops and (is_full or self.has_new_assignment)
         return ConsumerHeartbeat(
             member_id=self.name,
             epoch=self.epoch if epoch is None else epoch,
             instance_id=self.instance,
             session_timeout_ms=SESSION_MS,
-            rebalance_timeout_ms=REBALANCE_MS if says_all else None,
-            topics=self.topics if says_all else None,
-            pattern=self.pattern if says_all else None,
-            assignor=self.assignor if says_all else None,
-            owned=tuple(self.reads) if says_owned else None,
+            rebalance_timeout_ms=REBALANCE_MS if is_full else None,
+            topics=self.topics if is_full else None,
+            pattern=self.pattern if is_full else None,
+            assignor=self.assignor if is_full else None,
+            owned=tuple(self.reads) if reports_owned else None,
         )
 
     def beat(self, *, is_lost: bool = False) -> GroupError:
         """Send a heartbeat and apply the response, unless it is lost."""
-        said = self.request()
-        answer = self.broker.beat(said)
+        request = self.request()
+        response = self.broker.beat(request)
         if is_lost:
             self.must_say_all = True
             return GroupError.NONE
-        self.last = answer
-        if answer.error is not GroupError.NONE:
+        self.last = response
+        if response.error is not GroupError.NONE:
             self.drop_all()
-            return answer.error
+            return response.error
         self.must_say_all = False
-        self.has_moved = self.has_moved and said.owned is None
-        self.epoch = answer.epoch
-        if answer.assignment is not None:
-            wanted = dict.fromkeys(answer.assignment)
-            self.stops = {name: None for name in self.reads if name not in wanted}
-            self.has_moved |= list(wanted) != list(self.reads)
-            self.reads = {**wanted, **self.stops}
-        return answer.error
+        self.has_new_assignment = self.has_new_assignment and request.owned is None
+        self.epoch = response.epoch
+        if response.assignment is not None:
+            target = dict.fromkeys(response.assignment)
+            self.stops = {name: None for name in self.reads if name not in target}
+            self.has_new_assignment |= list(target) != list(self.reads)
+            self.reads = {**target, **self.stops}
+        return response.error
 
     def finish_stopping(self) -> None:
         """Finish revoking partitions."""
@@ -230,7 +230,7 @@ class Client:
         self.stops = {}
 
     def drop_all(self) -> None:
-        self.epoch, self.must_say_all, self.has_moved = JOINS, True, True
+        self.epoch, self.must_say_all, self.has_new_assignment = JOINS, True, True
         self.reads, self.stops = {}, {}
 
     def step(self) -> None:
@@ -239,9 +239,9 @@ class Client:
         self.finish_stopping()
 
     def leave(self, epoch: int = LEAVES) -> GroupError:
-        answer = self.broker.beat(self.request(epoch))
+        response = self.broker.beat(self.request(epoch))
         self.drop_all()
-        return answer.error
+        return response.error
 
     @property
     def is_member(self) -> bool:
@@ -259,34 +259,34 @@ class ClassicClient:
         self._joining: Ticket | None = None
         self._syncing: Ticket | None = None
         self._has_joined = False
-        self._counts: list[int] = []
+        self._joined_partition_counts: list[int] = []
 
     def step(self) -> None:
         """Send the next request, or handle the last response."""
         if self._joining is not None:
-            self._take_place()
+            self._handle_join_response()
         elif self._syncing is not None:
-            self._take_assignment()
+            self._handle_sync_response()
         elif (
             self.generation < 0
-            or self._beat() is not GroupError.NONE
-            or self._counts != self._count()
+            or self._heartbeat() is not GroupError.NONE
+            or self._joined_partition_counts != self._partition_counts()
         ):
             self.join()
 
-    def _count(self) -> list[int]:
-        """Return the partition count of its topics. A leader rejoins when it changes."""
-        known = self.broker.topics
-        return [known[name].partition_count for name in self.topics if name in known]
+    def _partition_counts(self) -> list[int]:
+        """Return the partition counts of the subscribed topics. A change triggers a rejoin."""
+        topics = self.broker.topics
+        return [topics[name].partition_count for name in self.topics if name in topics]
 
-    def _beat(self) -> GroupError:
+    def _heartbeat(self) -> GroupError:
         error = self.broker.group.heartbeat(Claim(self.name), self.generation, self.broker.now_ms)
         if error not in (GroupError.NONE, GroupError.REBALANCE_IN_PROGRESS):
             self.drop_all()
         return error
 
     def join(self) -> None:
-        self._counts = self._count()
+        self._joined_partition_counts = self._partition_counts()
         if not self._has_joined:
             # Member ids are never reused.
             self.name += "'"
@@ -308,57 +308,65 @@ class ClassicClient:
                 must_know_id=False,
             )
         )
-        self._take_place()
+        self._handle_join_response()
 
-    def _take_place(self) -> None:
+    def _handle_join_response(self) -> None:
         if self._joining not in self.broker.answers:
             return
-        place = self.broker.answers[self._joining]
-        assert isinstance(place, JoinAnswer)
+        join_response = self.broker.answers[self._joining]
+        assert isinstance(join_response, JoinAnswer)
         self._joining = None
-        if place.error is not GroupError.NONE:
-            if place.error is not GroupError.REBALANCE_IN_PROGRESS:
+        if join_response.error is not GroupError.NONE:
+            if join_response.error is not GroupError.REBALANCE_IN_PROGRESS:
                 self.drop_all()
             return
-        self._has_joined, self.generation = True, place.generation
-        leads = place.leader == self.name
+        self._has_joined, self.generation = True, join_response.generation
+        is_leader = join_response.leader == self.name
         self._syncing = self.broker.sync(
             SyncRequest(
                 claim=Claim(self.name),
                 generation=self.generation,
                 protocol_type="consumer",
-                protocol=place.protocol,
-                assignments=self._assign(place) if leads else (),
+                protocol=join_response.protocol,
+                assignments=self._assign(join_response) if is_leader else (),
             )
         )
-        self._take_assignment()
+        self._handle_sync_response()
 
-    def _assign(self, place: JoinAnswer) -> tuple[tuple[str, bytes], ...]:
+    def _assign(self, join_response: JoinAnswer) -> tuple[tuple[str, bytes], ...]:
         """Assign each topic's partitions to its subscribers, as a leader does."""
-        wanted = {each.member_id: read_topics(each.metadata) or [] for each in place.members}
-        dealt: dict[str, dict[str, list[int]]] = {name: {} for name in wanted}
-        for topic, known in self.broker.topics.items():
-            readers = itertools.cycle([name for name, topics in wanted.items() if topic in topics])
-            for number, reader in zip(range(known.partition_count), readers, strict=False):
-                dealt[reader].setdefault(topic, []).append(number)
-        return tuple((name, write_assignment(held)) for name, held in dealt.items())
+        subscriptions = {
+            member.member_id: read_topics(member.metadata) or [] for member in join_response.members
+        }
+        assignments: dict[str, dict[str, list[int]]] = {name: {} for name in subscriptions}
+        for topic, details in self.broker.topics.items():
+            subscribers = itertools.cycle(
+                [name for name, topics in subscriptions.items() if topic in topics]
+            )
+            for number, subscriber in zip(
+                range(details.partition_count), subscribers, strict=False
+            ):
+                assignments[subscriber].setdefault(topic, []).append(number)
+        return tuple(
+            (name, write_assignment(partitions)) for name, partitions in assignments.items()
+        )
 
-    def _take_assignment(self) -> None:
+    def _handle_sync_response(self) -> None:
         if self._syncing not in self.broker.answers:
             return
-        answer = self.broker.answers[self._syncing]
-        assert isinstance(answer, SyncAnswer)
+        response = self.broker.answers[self._syncing]
+        assert isinstance(response, SyncAnswer)
         self._syncing = None
-        if answer.error is not GroupError.NONE:
-            if answer.error is not GroupError.REBALANCE_IN_PROGRESS:
+        if response.error is not GroupError.NONE:
+            if response.error is not GroupError.REBALANCE_IN_PROGRESS:
                 self.drop_all()
             else:
                 self.join()
             return
-        held = read_assignment(answer.assignment)
-        assert held is not None
+        partitions = read_assignment(response.assignment)
+        assert partitions is not None
         before = self.reads
-        self.reads = {(topic_id(name), number): None for name, number in held}
+        self.reads = {(topic_id(name), number): None for name, number in partitions}
         if not self.is_eager and any(name not in self.reads for name in before):
             # A cooperative client revokes its lost partitions and rejoins immediately.
             self.join()
@@ -379,4 +387,4 @@ def check_owners(clients: list[Client | ClassicClient], group: Group | MixedGrou
         if client.name in group.members:
             for name in client.reads:
                 owner = owners.setdefault(name, client.name)
-                assert owner == client.name, f"M7: {owner} and {client.name} read {name}"
+                assert owner == client.name, f"M7: {owner} and {client.name} both own {name}"

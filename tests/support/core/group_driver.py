@@ -31,7 +31,7 @@ STEPS_MAX = 100
 
 
 def subscription(*topics: str, owned: bytes = b"") -> bytes:
-    """Return consumer metadata of version 1, with whatever comes after the topics."""
+    """Return version 1 of a consumer's subscription metadata, followed by `owned`."""
     names = b"".join(struct.pack(">h", len(topic)) + topic.encode() for topic in topics)
     return struct.pack(">hi", 1, len(topics)) + names + owned
 
@@ -76,7 +76,7 @@ class Driver:
         self.now_ms = 0
         self.saved: list[GroupDocument] = []
         self.answers: dict[Ticket, Body] = {}
-        # The pending requests.
+        # The member id of each pending request.
         self.asked: dict[Ticket, str] = {}
         self._ticket = 0
 
@@ -84,7 +84,7 @@ class Driver:
         for effect in effects:
             match effect:
                 case Answer(ticket, body):
-                    assert ticket in self.asked, f"M1: {ticket} is answered twice or never asked"
+                    assert ticket in self.asked, f"M1: {ticket} has no pending request"
                     del self.asked[ticket]
                     self.answers[ticket] = body
                     self.answered(body)
@@ -104,10 +104,10 @@ class Driver:
     def answered(self, body: Body) -> None:
         """A hook that is called for each response."""
 
-    def ticket(self, who: str) -> Ticket:
+    def ticket(self, member_id: str) -> Ticket:
         self._ticket += 1
         ticket = Ticket(self._ticket)
-        self.asked[ticket] = who
+        self.asked[ticket] = member_id
         return ticket
 
     # Events -------------------------------------------------------------------------------------
@@ -125,10 +125,10 @@ class Driver:
     def leave(self, *claims: Claim) -> list[GroupError]:
         ticket = self.ticket("")
         self.do(self.group.leave(ticket, list(claims), self.now_ms))
-        answer = self.answers[ticket]
-        assert isinstance(answer, LeaveAnswer)
-        assert [claim for claim, _ in answer.members] == list(claims)
-        return [error for _, error in answer.members]
+        response = self.answers[ticket]
+        assert isinstance(response, LeaveAnswer)
+        assert [claim for claim, _ in response.members] == list(claims)
+        return [error for _, error in response.members]
 
     def heartbeat(self, member_id: str, generation: int, instance: str | None = None) -> GroupError:
         return self.group.heartbeat(Claim(member_id, instance), generation, self.now_ms)
@@ -146,7 +146,7 @@ class Driver:
             self.now_ms = max(self.now_ms, deadline_ms)
             self.do(self.group.advance(self.now_ms))
         else:
-            raise AssertionError("M5: what is due stays due")
+            raise AssertionError("M5: an expired deadline is never cleared")
         self.now_ms = end_ms
 
     def restart(self) -> None:
@@ -157,14 +157,14 @@ class Driver:
     # Queries ------------------------------------------------------------------------------------
 
     def joined(self, ticket: Ticket) -> JoinAnswer:
-        answer = self.answers[ticket]
-        assert isinstance(answer, JoinAnswer)
-        return answer
+        response = self.answers[ticket]
+        assert isinstance(response, JoinAnswer)
+        return response
 
     def synced(self, ticket: Ticket) -> SyncAnswer:
-        answer = self.answers[ticket]
-        assert isinstance(answer, SyncAnswer)
-        return answer
+        response = self.answers[ticket]
+        assert isinstance(response, SyncAnswer)
+        return response
 
     def error(self, ticket: Ticket) -> GroupError:
         return self.answers[ticket].error
@@ -196,5 +196,5 @@ class Driver:
         for name in names[1:]:
             self.fetch_assignment(name, generation, static.get(name))
         self.assign(names[0], generation, **{name: name.encode() for name in names})
-        assert not self.asked, f"nobody waits in a stable group: {self.asked}"
+        assert not self.asked, f"a stable group has pending requests: {self.asked}"
         return generation

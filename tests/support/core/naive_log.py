@@ -19,7 +19,7 @@ Batch = tuple[int, int, int]
 
 
 class NaiveLog:
-    """The model. It expects operations that are within their limits."""
+    """The reference model. It assumes that operations are within their size limits."""
 
     def __init__(self) -> None:
         self.slot = 0
@@ -29,24 +29,30 @@ class NaiveLog:
         self.starts: dict[TopicPartition, int] = {}
         self.committed: dict[tuple[str, TopicPartition], int] = {}
         self.numbers: dict[str, int] = {}
-        # Of each producer, by epoch: base sequence, record count, base offset.
+        # Each producer's batches by epoch, as (base sequence, record count, base offset).
         self.produced: dict[tuple[TopicPartition, int], dict[int, list[Batch]]] = {}
         self.durable = 0
 
     def apply(self, entry: Entry) -> list[list[Result] | None]:
         outcomes: list[list[Result] | None] = []
-        for i, each in enumerate(entry.submissions):
-            if each.number <= self.numbers.get(each.origin, 0) or self.slot > each.last_slot:
+        for i, submission in enumerate(entry.submissions):
+            if (
+                submission.number <= self.numbers.get(submission.origin, 0)
+                or self.slot > submission.last_slot
+            ):
                 outcomes.append(None)
                 continue
-            self.numbers[each.origin] = each.number
+            self.numbers[submission.origin] = submission.number
             outcomes.append(
-                [self._do(op, (self.slot, i, j)) for j, op in enumerate(each.operations)]
+                [
+                    self._apply_operation(op, (self.slot, i, j))
+                    for j, op in enumerate(submission.operations)
+                ]
             )
         self.slot += 1
         return outcomes
 
-    def _do(self, operation: Operation, place: tuple[int, int, int]) -> Result:
+    def _apply_operation(self, operation: Operation, position: tuple[int, int, int]) -> Result:
         match operation:
             case CreateTopic(topic, count):
                 before = self.topics.get(topic, 0)
@@ -62,15 +68,15 @@ class NaiveLog:
                 self.starts[name] = max(before_offset, self.starts.get(name, 0))
                 return RecordsDeleted(Offset(self.starts[name]))
             case Append():
-                return self._append(operation, place)
+                return self._append(operation, position)
             case CommitOffsets(group, offsets, may_move_back):
                 if any(name.partition >= self.topics.get(name.topic, 0) for name, _ in offsets):
                     return Refused(Reason.UNKNOWN_TOPIC_OR_PARTITION)
                 changed = False
                 for name, offset in offsets:
-                    was = self.committed.get((group, name), -1)
-                    self.committed[group, name] = offset if may_move_back else max(offset, was)
-                    changed |= self.committed[group, name] != was
+                    previous = self.committed.get((group, name), -1)
+                    self.committed[group, name] = offset if may_move_back else max(offset, previous)
+                    changed |= self.committed[group, name] != previous
                 return Done(changed)
             case other:
                 assert isinstance(other, MarkPagesDurable)
@@ -82,7 +88,9 @@ class NaiveLog:
     def _delete(self, topic: str) -> Result:
         if not self.topics.pop(topic, None):
             return Refused(Reason.UNKNOWN_TOPIC_OR_PARTITION)
-        self.records = {name: held for name, held in self.records.items() if name.topic != topic}
+        self.records = {
+            name: records for name, records in self.records.items() if name.topic != topic
+        }
         self.starts = {name: start for name, start in self.starts.items() if name.topic != topic}
         self.committed = {
             (group, name): offset
@@ -96,7 +104,7 @@ class NaiveLog:
         }
         return Done()
 
-    def _append(self, append: Append, place: tuple[int, int, int]) -> Result:
+    def _append(self, append: Append, position: tuple[int, int, int]) -> Result:
         if append.partition.partition >= self.topics.get(append.partition.topic, 0):
             return Refused(Reason.UNKNOWN_TOPIC_OR_PARTITION)
         records = self.records.setdefault(append.partition, [])
@@ -104,17 +112,17 @@ class NaiveLog:
             produced = self.produced.setdefault((append.partition, stamp.producer_id), {})
             if stamp.epoch < max(produced, default=0):
                 return Refused(Reason.FENCED)
-            placed = produced.get(stamp.epoch, [])
-            for sequence, count, offset in placed[-5:]:
+            batches = produced.get(stamp.epoch, [])
+            for sequence, count, offset in batches[-5:]:
                 if (sequence, count) == (stamp.base_sequence, append.record_count):
                     return Placed(Offset(offset), duplicate=True)
             expected = 0 if produced else stamp.base_sequence
-            if placed:
-                expected = (placed[-1][0] + placed[-1][1]) % 2**31
+            if batches:
+                expected = (batches[-1][0] + batches[-1][1]) % 2**31
             if stamp.base_sequence != expected:
                 return Refused(Reason.OUT_OF_ORDER_SEQUENCE)
             batch = (stamp.base_sequence, append.record_count, len(records))
-            produced[stamp.epoch] = [*placed, batch]
-        where = append.payload if isinstance(append.payload, InBlob) else place
-        records += [where] * append.record_count
+            produced[stamp.epoch] = [*batches, batch]
+        location = append.payload if isinstance(append.payload, InBlob) else position
+        records += [location] * append.record_count
         return Placed(Offset(len(records) - append.record_count))

@@ -45,9 +45,11 @@ def part(
     changelogs: tuple[str, ...] = (),
     joined: tuple[str, ...] = (),
 ) -> Subtopology:
-    logs = [internal(each) for each in changelogs]
-    together = [list(joined)] if joined else []
-    return Subtopology(name, list(sources), list(repartitioned), list(sinks), logs, together)
+    changelog_topics = [internal(topic) for topic in changelogs]
+    copartition_groups = [list(joined)] if joined else []
+    return Subtopology(
+        name, list(sources), list(repartitioned), list(sinks), changelog_topics, copartition_groups
+    )
 
 
 WORDS = Topology(
@@ -72,7 +74,7 @@ class StreamsBroker:
         self.group = StreamsGroup(self.limits, self.known, new_document())
         self.standby_count = self.initial_delay_ms = 0
         self._tickets = itertools.count(1)
-        self._answers: dict[Ticket, object] = {}
+        self._responses: dict[Ticket, object] = {}
         for name, count in partition_counts.items():
             self.create(name, count)
 
@@ -84,30 +86,30 @@ class StreamsBroker:
         ids = {topic.topic_id: name for name, topic in self.topics.items()}
         return SimpleNamespace(topics=self.topics, topic_ids=ids)
 
-    def do(self, effects: list[Effect]) -> None:
+    def apply_effects(self, effects: list[Effect]) -> None:
         """Apply effects in order, as `LiveGroup` does."""
         for effect in effects:
             if isinstance(effect, Save):
                 document = decode_group(encode_group(effect.document))
                 assert document == effect.document
                 assert isinstance(document, StreamsGroupDocument)
-                epochs = [each.epoch for each in self.saved[-1:]]  # type: ignore[union-attr]
-                assert all(epoch <= document.epoch for epoch in epochs), "M8: an epoch went back"
+                epochs = [previous.epoch for previous in self.saved[-1:]]  # type: ignore[union-attr]
+                assert all(epoch <= document.epoch for epoch in epochs), "M8: the epoch decreased"
                 self.saved.append(document)
             else:
-                assert effect.ticket not in self._answers, "M1: answered twice"
-                self._answers[effect.ticket] = effect.body
-        fresh = [stored(replace(member)) for member in self.group.members.all()]
-        assert self.group.document.members == fresh, "a change would not be saved"
+                assert effect.ticket not in self._responses, "M1: answered twice"
+                self._responses[effect.ticket] = effect.body
+        current = [stored(replace(member)) for member in self.group.members.all()]
+        assert self.group.document.members == current, "the group document is stale"
 
     def beat(self, request: StreamsHeartbeat) -> StreamsAnswer:
         ticket = Ticket(next(self._tickets))
         effects = self.group.streams_heartbeat(ticket, request, self.now_ms)
-        self.do(effects)
-        assert isinstance(effects[-1], Answer), "M8: what a member is told is saved before"
-        answer = self._answers[ticket]
-        assert isinstance(answer, StreamsAnswer)
-        return answer
+        self.apply_effects(effects)
+        assert isinstance(effects[-1], Answer), "M8: the response must follow the save"
+        response = self._responses[ticket]
+        assert isinstance(response, StreamsAnswer)
+        return response
 
     def wait(self, duration_ms: int) -> None:
         end_ms = self.now_ms + duration_ms
@@ -117,8 +119,8 @@ class StreamsBroker:
                 self.now_ms = end_ms
                 return
             self.now_ms = max(self.now_ms, deadline_ms)
-            self.do(self.group.advance(self.now_ms))
-        raise AssertionError("M5: what is due stays due")
+            self.apply_effects(self.group.advance(self.now_ms))
+        raise AssertionError("M5: an expired deadline is never cleared")
 
     def restart(self) -> None:
         """Restart from the durable state."""
@@ -135,49 +137,49 @@ class Thread:
         self.name, self.process = name, process or name
         self.endpoint: tuple[str, int] | None = None
         self.epoch = JOINS
-        # Its assigned tasks, and those that it is still closing.
+        # The assigned tasks, and the revoked tasks that are still closing.
         self.tasks: dict[Task, None] = {}
         self.closes: dict[Task, None] = {}
-        # Whether it must report its tasks, because they changed or a response may have been lost.
-        self.must_say = True
+        # Whether to report the tasks, because they changed or a response may have been lost.
+        self.must_report_tasks = True
         self.last: StreamsAnswer = StreamsAnswer()
 
-    def request(self, **more: object) -> StreamsHeartbeat:
-        joins = self.epoch == JOINS
+    def request(self, **overrides: object) -> StreamsHeartbeat:
+        is_joining = self.epoch == JOINS
         values = {
             "member_id": self.name,
             "epoch": self.epoch,
             "session_timeout_ms": SESSION_MS,
-            "rebalance_timeout_ms": REBALANCE_MS if joins else None,
-            "topology": self.broker.topology if joins else None,
-            "process_id": self.process if joins else None,
-            "endpoint": self.endpoint if joins else None,
-            # It reports no tasks while it is closing some, so that it keeps owning them.
-            "owned": tuple(self.tasks) if self.must_say and not self.closes else None,
+            "rebalance_timeout_ms": REBALANCE_MS if is_joining else None,
+            "topology": self.broker.topology if is_joining else None,
+            "process_id": self.process if is_joining else None,
+            "endpoint": self.endpoint if is_joining else None,
+            # Report no tasks while some are closing, so that the member still owns them.
+            "owned": tuple(self.tasks) if self.must_report_tasks and not self.closes else None,
             "standby_count": self.broker.standby_count,
             "initial_delay_ms": self.broker.initial_delay_ms,
         }
-        return StreamsHeartbeat(**{**values, **more})  # type: ignore[arg-type]
+        return StreamsHeartbeat(**{**values, **overrides})  # type: ignore[arg-type]
 
-    def beat(self, *, is_lost: bool = False, **more: object) -> GroupError:
+    def beat(self, *, is_lost: bool = False, **overrides: object) -> GroupError:
         """Send a heartbeat and apply the response, unless it is lost."""
-        said = self.request(**more)
-        answer = self.broker.beat(said)
+        request = self.request(**overrides)
+        response = self.broker.beat(request)
         if is_lost:
-            self.must_say = True
+            self.must_report_tasks = True
             return GroupError.NONE
-        self.last = answer
-        if answer.error is not GroupError.NONE:
+        self.last = response
+        if response.error is not GroupError.NONE:
             self.drop_all()
-            return answer.error
-        self.must_say = self.must_say and said.owned is None
-        self.epoch = answer.epoch
-        if answer.tasks is not None:
-            wanted = dict.fromkeys(answer.tasks)
-            self.closes = {task: None for task in self.tasks if task not in wanted}
-            self.must_say |= list(wanted) != list(self.tasks)
-            self.tasks = {**wanted, **self.closes}
-        return answer.error
+            return response.error
+        self.must_report_tasks = self.must_report_tasks and request.owned is None
+        self.epoch = response.epoch
+        if response.tasks is not None:
+            target = dict.fromkeys(response.tasks)
+            self.closes = {task: None for task in self.tasks if task not in target}
+            self.must_report_tasks |= list(target) != list(self.tasks)
+            self.tasks = {**target, **self.closes}
+        return response.error
 
     def finish_closing(self) -> None:
         for task in self.closes:
@@ -185,7 +187,7 @@ class Thread:
         self.closes = {}
 
     def drop_all(self) -> None:
-        self.epoch, self.must_say = JOINS, True
+        self.epoch, self.must_report_tasks = JOINS, True
         self.tasks, self.closes = {}, {}
 
     def step(self) -> None:
@@ -194,12 +196,12 @@ class Thread:
         self.finish_closing()
 
     def leave(self) -> GroupError:
-        answer = self.broker.beat(self.request(epoch=LEAVES, topology=None, owned=None))
+        response = self.broker.beat(self.request(epoch=LEAVES, topology=None, owned=None))
         self.drop_all()
-        return answer.error
+        return response.error
 
     def has(self, role: Role = Role.ACTIVE) -> list[str]:
-        """Return its tasks by Kafka's names."""
+        """Return the ids of the tasks in a role, in Kafka's format, such as `0_1`."""
         return sorted(f"{task[1]}_{task.partition}" for task in self.tasks if task.role is role)
 
 

@@ -1,9 +1,9 @@
 """Enumerates everything that can happen to a new producer's first batches at one broker (R5).
 
-The real `RefusedBatches` decides which batches are held back, and the real `Producers` plays the
-fold. Around them, every order of these steps is tried: the client sends a batch, the broker submits
-any number of queued batches, and the client reads a response. The first transmission of every batch
-may meet any of these refusals:
+The real `RefusedBatches` decides which batches are held back, and the real `Producers` stands in
+for the fold. The search tries every order of these steps: the client sends a batch, the broker
+submits any number of queued batches, and the client reads a response. The first transmission of
+each batch may fail in any of these ways:
 
 - it is refused on arrival, as retriable, invalid or too large;
 - it is refused in the queue (its upload fails, the disk is full), or times out and stays queued;
@@ -11,13 +11,13 @@ may meet any of these refusals:
 
 A limited number of further *faults* may occur at any point:
 
-- a resent batch meets one of the same refusals;
+- a resent batch fails in one of the same ways;
 - the topic is recreated, so that the fold refuses the queued batches and forgets the producer;
 - the client gives up on its oldest batch;
 - the client reconnects, and the requests on its old connection arrive late.
 
-While the partition knows the producer, the fold keeps the order. Then only one order of steps is
-tried, and the only fault is a recreated topic.
+Once the partition has state for the producer, the fold enforces the order. The search then tries
+only one order of steps, and the only fault is a recreated topic.
 """
 
 from collections.abc import Iterator
@@ -39,7 +39,7 @@ STEPS_MAX = 200
 _PRODUCER_ID = 7
 
 
-class Sent(NamedTuple):
+class SentBatch(NamedTuple):
     """A batch on its way to the log."""
 
     batch: Batch
@@ -56,32 +56,32 @@ class Sent(NamedTuple):
         return ProducerStamp(_PRODUCER_ID, self.epoch, self.sequence)
 
 
-class World(NamedTuple):
+class SystemState(NamedTuple):
     """A client, a broker and a partition."""
 
     client: Producer
     connection: int = 0
-    late: tuple[Sent, ...] = ()
-    """The requests of a former connection that have yet to arrive."""
-    queue: tuple[Sent, ...] = ()
+    late: tuple[SentBatch, ...] = ()
+    """Requests from a closed connection that have not arrived yet."""
+    queue: tuple[SentBatch, ...] = ()
     responses: tuple[Code | int, ...] = ()
-    """For each request in flight its response, or the position of its arrival."""
+    """For each request in flight, its response code, or its arrival number while it is queued."""
     refusals: tuple = ()
     """The contents of `RefusedBatches`."""
     topic: int = 0
-    known: tuple = ()
-    """The batches that the partition has stored, by which it knows the producer."""
+    producer_state: tuple = ()
+    """The producer state in the partition: epoch, sequence and count of each stored batch."""
     stored: frozenset[int] = frozenset()
-    """The records in this topic and its predecessors."""
+    """The records stored in any incarnation of the topic."""
 
 
 class _Broker:
-    """The real components, restored from a `World` for one step."""
+    """The real components, restored from a `SystemState` for one step."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: SystemState) -> None:
         self.world = world
         self._producers = producers.Producers()
-        for epoch, sequence, count in world.known:
+        for epoch, sequence, count in world.producer_state:
             self._producers.record(ProducerStamp(_PRODUCER_ID, epoch, sequence), count, 0, 0)
         state = SimpleNamespace(
             topic_ids={_topic_id(world.topic): A.topic},
@@ -95,14 +95,14 @@ class _Broker:
             for batch in batches:
                 self._refused._add(key, refused_batches._Batch(*batch))
 
-    def finish(self) -> World:
+    def finish(self) -> SystemState:
         """Return the world after the step, with arrivals renumbered so that equal worlds merge."""
         world = self.world
         epochs = {world.client.epoch, *(sent.epoch for sent in world.queue + world.late)}
         histories = sorted(
             (key, old.batches) for key, old in self._refused._histories.items() if key[1] in epochs
         )
-        # Otherwise only the eviction of old refusals would end the client's retries.
+        # The client must make progress without relying on the eviction of old refusals.
         assert all(len(batches) < refused_batches.PRODUCER_REFUSALS_MAX for _, batches in histories)
         arrivals = {sent.arrival for sent in world.queue}
         arrivals.update(batch.arrival for _, batches in histories for batch in batches)
@@ -116,7 +116,7 @@ class _Broker:
             ),
         )
 
-    def arrive(self, sent: Sent, refusal: Code | None) -> World:
+    def arrive(self, sent: SentBatch, refusal: Code | None) -> SystemState:
         """Queue a batch, or refuse it."""
         world = self.world
         response = refusal or self._refused.arrive(1)
@@ -130,13 +130,13 @@ class _Broker:
         self.world = world
         return self.finish()
 
-    def refuse_queued(self, sent: Sent) -> World:
+    def refuse_queued(self, sent: SentBatch) -> SystemState:
         """Remove a batch from the queue."""
         self._refused.note_request(_request_of(sent))
         self._respond(sent, Code.RETRIABLE)
         return self.finish()
 
-    def submit(self, count: int, *, is_stored: bool = True, is_known: bool = True) -> World:
+    def submit(self, count: int, *, is_stored: bool = True, is_known: bool = True) -> SystemState:
         """Submit the first batches of the queue."""
         batches = self.world.queue[:count]
         requests = [_request_of(sent) for sent in batches]
@@ -159,7 +159,7 @@ class _Broker:
             self._respond(sent, code)
         return self.finish()
 
-    def _fold(self, sent: Sent) -> Placed | Refused:
+    def _fold(self, sent: SentBatch) -> Placed | Refused:
         world, count = self.world, sent.batch.count
         if sent.topic != world.topic:
             return Refused(Reason.UNKNOWN_TOPIC_OR_PARTITION)
@@ -169,21 +169,21 @@ class _Broker:
             case producers.Verdict.OUT_OF_ORDER:
                 return Refused(Reason.OUT_OF_ORDER_SEQUENCE)
             case None:
-                wanted = records_of(*world.client.pending)
-                overtaken = [record for record in wanted if record < sent.batch.first]
+                pending = records_of(*world.client.pending)
+                overtaken = [record for record in pending if record < sent.batch.first]
                 assert world.stored.issuperset(overtaken), f"{sent} overtakes a wanted batch"
                 self._producers.record(sent.stamp, count, 0, 0)
                 self.world = world._replace(
-                    known=(*world.known, (sent.epoch, sent.sequence, count)),
+                    producer_state=(*world.producer_state, (sent.epoch, sent.sequence, count)),
                     stored=world.stored.union(records_of(sent.batch)),
                 )
         return Placed(0)
 
-    def _respond(self, sent: Sent, code: Code) -> None:
+    def _respond(self, sent: SentBatch, code: Code) -> None:
         world = self.world
         self.world = world._replace(
             queue=tuple(other for other in world.queue if other != sent),
-            responses=_answered(world, sent, code),
+            responses=_with_response(world, sent, code),
         )
 
 
@@ -194,57 +194,59 @@ def _topic_id(topic: int) -> bytes:
     return b"%16d" % topic
 
 
-def _request_of(sent: Sent) -> Request:
+def _request_of(sent: SentBatch) -> Request:
     append = Append(A, sent.batch.count, Inline(b""), sent.stamp, -1, _topic_id(sent.topic))
     return Request([append], None, None, False, sent.arrival, [sent.connection], 0.0)
 
 
-def _answered(world: World, sent: Sent, code: Code) -> tuple[Code | int, ...]:
+def _with_response(world: SystemState, sent: SentBatch, code: Code) -> tuple[Code | int, ...]:
     return tuple(code if response == sent.arrival else response for response in world.responses)
 
 
-def _sending(world: World) -> tuple[World, Sent] | None:
+def _send_next(world: SystemState) -> tuple[SystemState, SentBatch] | None:
     """Let the client send its next batch, if it has one."""
     client = world.client
     if (batch := client.next_batch()) is None:
         return None
     is_resent = batch.first < client.unsent_from or client.epoch > 0
-    sent = Sent(batch, client.epoch, client.sequence_of(batch.first), world.connection, is_resent)
+    sent = SentBatch(
+        batch, client.epoch, client.sequence_of(batch.first), world.connection, is_resent
+    )
     return world._replace(client=client.send(batch)), sent
 
 
-def _arrivals(world: World) -> Iterator[tuple[World, Sent]]:
-    if sending := _sending(world):
+def _arrivals(world: SystemState) -> Iterator[tuple[SystemState, SentBatch]]:
+    if sending := _send_next(world):
         yield sending
     if world.late:
         yield world._replace(late=world.late[1:]), world.late[0]
 
 
-def _steps(world: World) -> Iterator[tuple[str, World]]:
+def _steps(world: SystemState) -> Iterator[tuple[str, SystemState]]:
     """Yield the steps without a fault."""
     if world.responses[:1] == (Code.STORED,):
         # Reading a success later would not enable any other step.
-        yield "the client reads a success", _read(world)
+        yield "the client reads a success", _read_response(world)
         return
     for after, sent in _arrivals(world):
         yield f"{sent} arrives", _Broker(after).arrive(sent, None)
     for count in range(1, len(world.queue) + 1):
         yield f"{count} queued batches are submitted", _Broker(world).submit(count)
     if world.responses and isinstance(code := world.responses[0], Code):
-        assert world.known or world.topic or code is not Code.OUT_OF_ORDER, (
+        assert world.producer_state or world.topic or code is not Code.OUT_OF_ORDER, (
             "a sequence error without a stored batch: kafka-python cannot abort after it"
         )
-        yield f"the client reads {code}", _read(world)
+        yield f"the client reads {code}", _read_response(world)
 
 
-def _read(world: World) -> World:
+def _read_response(world: SystemState) -> SystemState:
     code, *later = world.responses
     return world._replace(client=world.client.receive(code), responses=tuple(later))
 
 
-def _refusals(world: World, *, is_resent: bool) -> Iterator[tuple[str, World]]:
-    """Yield the refusals of either the resent batches or the others."""
-    if world.known:
+def _refusals(world: SystemState, *, is_resent: bool) -> Iterator[tuple[str, SystemState]]:
+    """Yield every refusal of a resent batch, or of a first transmission."""
+    if world.producer_state:
         return
     for after, sent in _arrivals(world):
         if sent.is_resent is is_resent:
@@ -253,7 +255,7 @@ def _refusals(world: World, *, is_resent: bool) -> Iterator[tuple[str, World]]:
     for count, sent in enumerate(world.queue, 1):
         if sent.is_resent is is_resent:
             yield f"{sent} is refused in the queue", _Broker(world).refuse_queued(sent)
-            if (responses := _answered(world, sent, Code.RETRIABLE)) != world.responses:
+            if (responses := _with_response(world, sent, Code.RETRIABLE)) != world.responses:
                 yield f"{sent} times out", world._replace(responses=responses)
         if any(sent.is_resent for sent in world.queue[:count]) is is_resent:
             for is_stored in (False, True):
@@ -261,24 +263,24 @@ def _refusals(world: World, *, is_resent: bool) -> Iterator[tuple[str, World]]:
                 yield f"a submission of {count} fails; stored: {is_stored}", after
 
 
-def _faults(world: World) -> Iterator[tuple[str, World]]:
+def _faults(world: SystemState) -> Iterator[tuple[str, SystemState]]:
     client = world.client
     yield from _refusals(world, is_resent=True)
-    # The resend of a batch that only the former topic has is out of order in Kafka too.
+    # Skip recreation if a stored batch may be resent: Kafka also rejects that as out of order.
     is_reported = world.stored.isdisjoint(records_of(*client.pending)) and not world.late
-    if (world.queue or world.known) and is_reported:
-        yield "the topic is recreated", world._replace(topic=world.topic + 1, known=())
-    if world.known:
+    if (world.queue or world.producer_state) and is_reported:
+        yield "the topic is recreated", world._replace(topic=world.topic + 1, producer_state=())
+    if world.producer_state:
         return
     if client.pending and client.pending[0].first < client.unsent_from and not client.in_flight:
         yield "the client gives up on a batch", world._replace(client=client.give_up())
     if not world.late:
-        yield "the client reconnects", _reconnected(world)
+        yield "the client reconnects", _reconnect(world)
 
 
-def _reconnected(world: World) -> World:
+def _reconnect(world: SystemState) -> SystemState:
     late = []
-    while sending := _sending(world):
+    while sending := _send_next(world):
         world, sent = sending
         late.append(sent)
     client = world.client.disconnect()
@@ -293,11 +295,11 @@ def explore(library: Library, batch_count: int, faults_max: int) -> int:
         AssertionError: A record is lost or overtaken, or the client fails or is stuck. A note lists
             the steps.
     """
-    # The most faults that were left when each world was visited.
-    seen: dict[World, int] = {}
-    path: set[tuple[World, int]] = set()
+    # The largest remaining fault budget with which each state has been visited.
+    seen: dict[SystemState, int] = {}
+    path: set[tuple[SystemState, int]] = set()
 
-    def visit(world: World, faults_left: int) -> None:
+    def visit(world: SystemState, faults_left: int) -> None:
         assert (world, faults_left) not in path, "the client is stuck in a loop"
         assert len(path) < STEPS_MAX, "the client is stuck"
         if seen.get(world, -1) >= faults_left:
@@ -306,7 +308,7 @@ def explore(library: Library, batch_count: int, faults_max: int) -> int:
         client = world.client
         assert client.delivered <= world.stored, "a lost record is reported as delivered"
         assert not client.has_failed, "the client has a fatal error"
-        steps = list(islice(_steps(world), 1 if world.known else None))
+        steps = list(islice(_steps(world), 1 if world.producer_state else None))
         assert steps or not client.pending, "the client waits forever"
         steps += _refusals(world, is_resent=False)
         faults = list(_faults(world)) if faults_left else []
@@ -320,5 +322,5 @@ def explore(library: Library, batch_count: int, faults_max: int) -> int:
         path.remove((world, faults_left))
 
     batches = tuple(Batch(2 * number, 2) for number in range(batch_count))
-    visit(World(Producer(library, batches)), faults_max)
+    visit(SystemState(Producer(library, batches)), faults_max)
     return len(seen)

@@ -1,4 +1,4 @@
-"""A compacted topic on a node, and a plain model of which of its records Kafka would keep."""
+"""A compacted topic on one node, and a reference model of Kafka's compaction."""
 
 import asyncio
 from collections.abc import Iterable, Sequence
@@ -32,7 +32,7 @@ EAGER = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "segment
 
 
 class LoopClock:
-    """A wall clock that shows the loop's time."""
+    """A wall clock that follows the event loop's time."""
 
     def now_ms(self) -> int:
         return int(asyncio.get_running_loop().time() * 1000)
@@ -45,17 +45,17 @@ class Stores:
         self.order = WatchedOrder()
         self.blobs = WatchedBlobs(self.order)
         self.settings = settings
-        self._lives = 0
+        self._node_count = 0
 
     def log(self, *, blobs: BlobStore | None = None, **settings: float) -> Log:
-        """Return a node. `blobs` optionally wraps the blob store for that node."""
-        self._lives += 1
+        """Create a node. `blobs` optionally replaces the blob store for that node."""
+        self._node_count += 1
         return Log(
             self.order,
             blobs or self.blobs,
             peers=Mailbox(),
             clock=LoopClock(),
-            rng=Random(f"life {self._lives}"),
+            rng=Random(f"life {self._node_count}"),
             settings=replace(self.settings, **settings),
             page_format=FORMAT,
             batch_format=KeyedBatches(),
@@ -78,13 +78,13 @@ class SlowReads(WatchedBlobs):
         self.is_asked = asyncio.Event()
 
     async def get_range(self, name: str, start: int, size: int) -> bytes | None:
-        found = await super().get_range(name, start, size)
+        data = await super().get_range(name, start, size)
         self.is_asked.set()
         await self.is_open.wait()
-        return found
+        return data
 
 
-class Kept(NamedTuple):
+class ConsumedRecord(NamedTuple):
     """A record as a consumer sees it."""
 
     offset: int
@@ -99,66 +99,72 @@ KeyValue = tuple[bytes | None, bytes | None]
 def batch_of(
     records: Sequence[KeyValue], time_ms: int = 0, compression: Compression = Compression.NONE
 ) -> bytes:
-    """Return a batch; each of its records is a millisecond newer than the one before."""
+    """Return a batch whose record timestamps are one millisecond apart."""
     fields = [
-        RecordFields(time_ms + place, key, value, ()) for place, (key, value) in enumerate(records)
+        RecordFields(time_ms + delta, key, value, ()) for delta, (key, value) in enumerate(records)
     ]
     return encode_batch(fields, compression)
 
 
-async def append(log: Log, *records: KeyValue, name: TopicPartition = A, **more: object) -> int:
+async def append(log: Log, *records: KeyValue, name: TopicPartition = A, **options: object) -> int:
     """Append records as one batch; return the first offset."""
     time_ms = LoopClock().now_ms()
-    data = batch_of(records, time_ms, **more)  # type: ignore[arg-type]
+    data = batch_of(records, time_ms, **options)  # type: ignore[arg-type]
     newest_ms = time_ms + len(records) - 1
     return await log.append(name, data, len(records), max_timestamp_ms=newest_ms)
 
 
-async def read(log: Log, name: TopicPartition = A, start: int = 0) -> list[Kept]:
+async def read(log: Log, name: TopicPartition = A, start: int = 0) -> list[ConsumedRecord]:
     """Return the records that a consumer reads from an offset."""
-    found: list[Kept] = []
+    records: list[ConsumedRecord] = []
     offset = Offset(start)
     while offset < log.state.end_offset(name):
         batches = await log.fetch(name, offset, 300)
-        assert batches, f"a consumer never gets beyond {offset}"
+        assert batches, f"the consumer is stuck at offset {offset}"
         for batch in batches:
-            assert batch.last_offset >= offset, "a consumer goes back"
+            assert batch.last_offset >= offset, "a batch ends before the fetch offset"
             if not read_header(batch.data).is_control:
-                found += [
-                    Kept(batch.base_offset + delta, fields.timestamp_ms, fields.key, fields.value)
+                records += [
+                    ConsumedRecord(
+                        batch.base_offset + delta, fields.timestamp_ms, fields.key, fields.value
+                    )
                     for delta, fields in decode_batch(batch.data)
                     if batch.base_offset + delta >= offset
                 ]
             offset = Offset(batch.last_offset + 1)
-    return found
+    return records
 
 
 async def write_in_transaction(log: Log, transactional_id: str, *, is_commit: bool) -> None:
     """Write two records to key `t` in a transaction."""
     coordinator = TransactionCoordinator(log, LoopClock())
-    held = await coordinator.register(transactional_id, 10**6)
+    registration = await coordinator.register(transactional_id, 10**6)
     for sequence in range(2):
-        stamp = ProducerStamp(held.producer_id, held.epoch, sequence)
-        claim = InTransaction(transactional_id, held.producer_id, held.epoch, joins=True)
+        stamp = ProducerStamp(registration.producer_id, registration.epoch, sequence)
+        claim = InTransaction(
+            transactional_id, registration.producer_id, registration.epoch, joins=True
+        )
         fields = RecordFields(LoopClock().now_ms(), b"t", b"%d" % is_commit, ())
-        producer = (held.producer_id, held.epoch, sequence)
+        producer = (registration.producer_id, registration.epoch, sequence)
         data = encode_batch([fields], Compression.NONE, producer, TRANSACTIONAL)
         await log.append_all([NewBatch(A, data, 1, stamp, transaction=claim)])
-    await coordinator.end(transactional_id, (held.producer_id, held.epoch), is_commit=is_commit)
+    await coordinator.end(
+        transactional_id, (registration.producer_id, registration.epoch), is_commit=is_commit
+    )
 
 
 @dataclass
 class Model:
-    """Kafka's rules in their simplest form, for a topic that is compacted as a whole each time."""
+    """A minimal model of Kafka's compaction, in which each pass covers the whole topic."""
 
     retention_ms: int
-    records: list[Kept] = field(default_factory=list)
+    records: list[ConsumedRecord] = field(default_factory=list)
     # The deletion time of each tombstone, by offset.
     horizons: dict[int, int] = field(default_factory=dict)
 
     def append(self, base: int, records: Iterable[KeyValue], time_ms: int) -> None:
-        for place, (key, value) in enumerate(records):
-            self.records.append(Kept(base + place, time_ms + place, key, value))
+        for delta, (key, value) in enumerate(records):
+            self.records.append(ConsumedRecord(base + delta, time_ms + delta, key, value))
 
     def compact(self, now_ms: int) -> None:
         newest = {record.key: record.offset for record in self.records}

@@ -12,14 +12,14 @@ GET_TIMEOUT_S = 15.0
 
 
 class DistantBlobs(MemoryBlobStore):
-    """Concurrent calls share the link, like TCP connections."""
+    """A remote blob store whose concurrent calls share the link's bandwidth."""
 
     def __init__(self, latency_s: float = 0.1, bytes_per_s: float = math.inf) -> None:
         super().__init__()
         self.latency_s = latency_s
         self.bytes_per_s = bytes_per_s
         self.hangs: Callable[[bytes], bool] = lambda _data: False
-        """Decides for each put whether it never gets a response."""
+        """Called with the data of each put; returns True to make that put hang."""
         self.is_refusing = False
         self.put_sizes: list[int] = []
         self.get_count = 0
@@ -64,5 +64,5 @@ class DistantBlobs(MemoryBlobStore):
             size_bytes -= chunk_bytes
 
     def names(self) -> list[str]:
-        """Return the names of the blobs with record bytes."""
+        """Return the names of the data blobs."""
         return [name for name in self._blobs if name.startswith("data/")]

@@ -26,12 +26,12 @@ from tidings.types import Offset, Slot, TopicPartition
 
 A = TopicPartition("a", 0)
 ALL = 1_000_000
-LIFE_S = 3600.0
+TIME_LIMIT_S = 3600.0
 """A virtual-time limit that detects hangs."""
 
 
 class WatchedOrder:
-    """An order store that records its calls, and blocks them while it is closed."""
+    """An order store that records its calls, and blocks them while `is_open` is clear."""
 
     def __init__(
         self, inner: MemoryOrderStore | None = None, *, inline_bytes_max: int = 1000
@@ -44,12 +44,12 @@ class WatchedOrder:
         self.calls: list[str] = []
         self.is_open = asyncio.Event()
         self.is_open.set()
-        # The outcomes of the next appends. "unsettled" and "refused" have no effect; "lost reply"
-        # appends without a response.
+        # The outcomes of the next calls. An "unsettled" or "refused" append stores nothing, a "lost
+        # reply" append is stored but returns `Unsettled`, and "unavailable" fails a read.
         self.script: list[str] = []
         # Whether an `Occupied` result includes the entry, which is optional for stores.
         self.tells_entry = True
-        # Called before each append is carried out.
+        # Called before each append takes effect.
         self.before_append: Callable[[Slot], None] = lambda _slot: None
 
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
@@ -68,12 +68,12 @@ class WatchedOrder:
 
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
         self.calls.append(f"read {start}")
-        found = await self.inner.read(start, count_max)
+        entries = await self.inner.read(start, count_max)
         await self.is_open.wait()
         if self.script and self.script[0] == "unavailable":
             self.script.pop(0)
             raise Unavailable("no answer")
-        return found
+        return entries
 
     async def trim(self, below: Slot) -> None:
         self.calls.append(f"trim {below}")
@@ -112,7 +112,7 @@ class WatchedBlobs(MemoryBlobStore):
     def __init__(self, order: WatchedOrder) -> None:
         super().__init__()
         self._order = order
-        # The number of upcoming puts without a response, and whether they take effect.
+        # How many of the next puts raise `Unavailable`, and whether they still store the blob.
         self.lost_puts = 0
         self.stores_lost_puts = False
         # Whether deletes are refused.
@@ -133,12 +133,12 @@ class WatchedBlobs(MemoryBlobStore):
         await super().put(name, data)
 
     def names(self) -> list[str]:
-        """Return the names of all blobs, without their histories."""
+        """Return the names of all blobs, without their history hashes."""
         return list(map(without_history, self._blobs))
 
 
 class Mailbox:
-    """Peers that only record the messages sent to them."""
+    """A fake `Peers` that records sent messages and delivers none."""
 
     def __init__(self, node_id: str = "n0", node_ids: tuple[str, ...] = ("n0",)) -> None:
         self.node_id = node_id
@@ -181,18 +181,18 @@ def make_log(
 
 @asynccontextmanager
 async def running(*logs: Log) -> AsyncIterator[None]:
-    """Run recovered nodes until the block ends, with a time limit."""
-    async with asyncio.timeout(LIFE_S), asyncio.TaskGroup() as tasks:
-        running = [tasks.create_task(log.run()) for log in logs]
+    """Run nodes until the block ends. Enters the block once all of them have recovered."""
+    async with asyncio.timeout(TIME_LIMIT_S), asyncio.TaskGroup() as tasks:
+        node_tasks = [tasks.create_task(log.run()) for log in logs]
         for log in logs:
             await log.journal.recovered.wait()
         yield
-        for task in running:
+        for task in node_tasks:
             task.cancel()
 
 
 def entry_of(*operations: Operation, origin: str = "n9/1", number: int = 1, ms: int = 0) -> Entry:
-    """Return an entry of another node that holds one submission."""
+    """Return an entry with one submission, as if written by another node."""
     return Entry(origin, ms, [Submission(origin, number, Slot(4000), list(operations))])
 
 
@@ -208,9 +208,9 @@ CREATE_A = create_of("a")
 
 
 async def read_all(log: Log, name: TopicPartition = A) -> list[bytes]:
-    """Return every batch of a partition that the node knows of."""
-    found: list[bytes] = []
-    while batches := await log.fetch(name, Offset(len(found)), ALL):
-        assert batches[0].base_offset == len(found)
-        found += [batch.data for batch in batches]
-    return found
+    """Return the data of every batch in a partition, as this node sees it."""
+    contents: list[bytes] = []
+    while batches := await log.fetch(name, Offset(len(contents)), ALL):
+        assert batches[0].base_offset == len(contents)
+        contents += [batch.data for batch in batches]
+    return contents

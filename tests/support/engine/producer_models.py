@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 
 class Code(Enum):
-    """The responses that clients tell apart."""
+    """The response codes that clients distinguish."""
 
     STORED = "stored"
     RETRIABLE = "retriable"
@@ -27,7 +27,7 @@ class Library(Enum):
 
 
 class Batch(NamedTuple):
-    """Consecutive records. Records are numbered from 0."""
+    """A range of consecutive records, which are numbered from 0."""
 
     first: int
     count: int
@@ -49,7 +49,7 @@ class Producer(NamedTuple):
     """The first record that was never sent."""
     epoch: int = 0
     skipped: frozenset[int] = frozenset()
-    """The records that have no sequence in this epoch."""
+    """The records that use no sequence number in this epoch."""
     acknowledged_end: int = 0
     """The sequence after the last acknowledged one."""
     is_draining: bool = False
@@ -82,11 +82,11 @@ class Producer(NamedTuple):
         return self._replace(in_flight=(*self.in_flight, batch), unsent_from=unsent_from)
 
     def give_up(self) -> "Producer":
-        """Fail the oldest batch and keep the epoch, as after its expiry or a missing topic."""
+        """Fail the oldest batch without an epoch bump, as on a timeout or an unknown topic."""
         return self._replace(pending=self.pending[1:])
 
     def disconnect(self) -> "Producer":
-        """Lose the responses of everything in flight."""
+        """Drop the connection, losing the responses to all requests in flight."""
         return self._replace(in_flight=())._drained()
 
     def receive(self, code: Code) -> "Producer":
@@ -125,7 +125,7 @@ class Producer(NamedTuple):
         return self
 
     def _drained(self) -> "Producer":
-        """Resume sending once nothing is in flight, in a new epoch if that is necessary."""
+        """Resume sending once nothing is in flight, bumping the epoch if required."""
         if self.in_flight or not self.is_draining:
             return self
         if not (self.must_bump and self.pending):

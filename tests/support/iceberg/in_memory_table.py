@@ -1,4 +1,4 @@
-"""An in-memory table, written by the code of the worker process."""
+"""An in-memory Iceberg table, written with the worker process's code."""
 
 import json
 from collections.abc import Sequence
@@ -27,7 +27,7 @@ NOW_MS = 1_700_000_000_000
 
 
 class KeptTable:
-    """The table of a topic with one partition."""
+    """The table of a single-partition topic."""
 
     def __init__(self) -> None:
         self.files: dict[str, bytes] = {}
@@ -78,7 +78,7 @@ class KeptTable:
         self.append([json.dumps(value).encode() for value in values])
 
     def merge(self) -> bool:
-        """Merge small files; return whether there were enough."""
+        """Merge small files; return False if there are too few."""
         assert self.base is not None
         merger = Merger(self.base, self._names(), self.store)
         self.files |= merger.files
@@ -110,7 +110,7 @@ class KeptTable:
         return True
 
     def names(self) -> list[str]:
-        """Return the names of all files that are needed."""
+        """Return the names of all files that the table references."""
         assert self.base is not None
         return files_of(self.base, self.store)
 
@@ -124,7 +124,7 @@ class KeptTable:
         )
 
     def rows(self) -> list[dict[str, Any]]:
-        """Return all rows from the data files, without PyIceberg's empty lists for null ones."""
+        """Return all rows directly from the data files, as PyIceberg reads null lists as empty."""
         metadata = Metadata.decode(self.base)
         files = data_files(metadata, self.store.open("", Names("", 0)))
         contents = [self.files[name_in(file.file_path)] for file in files]
@@ -134,8 +134,8 @@ class KeptTable:
         )
 
     def column(self, name: str) -> list[Any]:
-        found: list[Any] = self.read().column(name).to_pylist()
-        return found
+        values: list[Any] = self.read().column(name).to_pylist()
+        return values
 
 
 def batch_of(records: Sequence[RecordFields], base_offset: int) -> StoredBatch:

@@ -37,7 +37,7 @@ class PlainFormat:
         return PlainRebuild(base, self._read)
 
     async def drop(self, base: bytes, names: Names, before_ms: int) -> Change | None:
-        """Treat all files as being as old as the run."""
+        """Drop all files if the cutoff is at or after the start of the run."""
         snapshots = json.loads(base)
         is_old = before_ms >= EPOCH_MS and snapshots[-1]
         return change(snapshots, [], snapshots[-1], names) if is_old else None
@@ -56,15 +56,15 @@ class PlainAddition:
         self._new: list[str] = []
 
     async def add(self, batches: Sequence[StoredBatch]) -> int:
-        taken = batches[: BATCHES_MAX - self._count]
-        self._count += len(taken)
-        for batch in taken:
+        accepted = batches[: BATCHES_MAX - self._count]
+        self._count += len(accepted)
+        for batch in accepted:
             if batch.data:
                 for delta, fields in decode_batch(batch.data):
                     offset = batch.base_offset + delta
                     if offset >= batch.first_offset:
                         self._rows.append((batch.partition, offset, fields.value.decode()))
-        return len(taken)
+        return len(accepted)
 
     async def close(self, names: Names) -> Mapping[str, bytes]:
         self._new = [f"{names.origin}{names.first}"] if self._rows else []

@@ -1,4 +1,4 @@
-"""A broker process with tables, and DuckDB as an outside reader of them."""
+"""A broker process with Iceberg tables, and DuckDB as an external reader."""
 
 import json
 import subprocess
@@ -24,10 +24,10 @@ _OPTIONS = ("--port=0", "--tables-port=0", "--schema-registry-port=0", "--no-con
 
 
 def eventually(condition: Callable[[], object]) -> None:
-    """Poll for a change in another process that offers no notification."""
+    """Poll until a condition holds, or fail after a timeout."""
     deadline_s = time.perf_counter() + TIMEOUT_S
     while not condition():
-        assert time.perf_counter() < deadline_s, "it did not happen"
+        assert time.perf_counter() < deadline_s, "timed out waiting for a condition"
         time.sleep(0.1)
 
 
@@ -81,14 +81,14 @@ def running_broker(folder: Path, *options: str) -> Iterator[TableBroker]:
 @contextmanager
 def duckdb_reader(catalog: str, attach: str = "") -> Iterator[duckdb.DuckDBPyConnection]:
     """Yield a connection with the catalog attached as `tidings`."""
-    # It would download extensions, including those that an extension needs.
+    # By default DuckDB downloads missing extensions and their dependencies.
     no_download = {"autoinstall_known_extensions": "false", "autoload_known_extensions": "false"}
     with duckdb.connect(config=no_download) as connection:
         for name in ("avro", "httpfs", "iceberg"):
             package = Path(find_spec(f"duckdb_extension_{name}").origin).parent
             (extension,) = package.rglob(f"{name}.duckdb_extension")
             connection.load_extension(str(extension))
-        # Without the catalog's keys it would look for files at Amazon; here the broker refuses it.
+        # Without the catalog's credentials DuckDB would contact AWS, so default to the broker.
         connection.execute(f"SET s3_endpoint = '{urlsplit(catalog).netloc}'")
         connection.execute("SET s3_url_style = 'path'; SET s3_use_ssl = false")
         options = f"TYPE iceberg, ENDPOINT '{catalog}', AUTHORIZATION_TYPE 'none'"

@@ -35,7 +35,7 @@ CONFIGS = {"table.enable": "true", "table.interval": "1s"}
 DAY_S = 86_400.0
 
 
-class Silence:
+class SilentPeers:
     """Peers without gossip, so that nodes learn everything from the stores."""
 
     def __init__(self, node_id: str) -> None:
@@ -47,7 +47,7 @@ class Silence:
 
 
 class Archive(MemoryBlobStore):
-    """A blob store that keeps deleted blobs and their deletion times for the judge."""
+    """A blob store that keeps deleted blobs and their deletion times for the final check."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -66,7 +66,7 @@ class Archive(MemoryBlobStore):
         self.deleted_s.setdefault(name, asyncio.get_running_loop().time())
 
 
-class Disk(MemoryOrderStore):
+class OrderWithDisk(MemoryOrderStore):
     """An order store that reports its free disk space."""
 
     def __init__(self) -> None:
@@ -77,57 +77,57 @@ class Disk(MemoryOrderStore):
         return Room(self.free_bytes, 10**12)
 
 
-class Fate:
-    """The faults of one broker process: lost responses, and a crash at some call."""
+class FaultSchedule:
+    """The faults of one broker process: lost calls, and a crash at call number `last_call`."""
 
-    def __init__(self, rng: Random, trouble: float, last_call: int | None) -> None:
+    def __init__(self, rng: Random, failure_rate: float, last_call: int | None) -> None:
         self.rng = rng
-        self.trouble = trouble
-        self.left = last_call
-        self.die: Callable[[], object] = lambda: None
+        self.failure_rate = failure_rate
+        self.calls_left = last_call
+        self.crash: Callable[[], object] = lambda: None
 
-    async def call(self, act: Callable[[], Awaitable[object]]) -> object:
+    async def call(self, operation: Callable[[], Awaitable[object]]) -> object:
         """Run a call, possibly dropping the request or the response."""
         await asyncio.sleep(self.rng.uniform(0, 0.01))
-        is_last = self.left == 0
-        if self.left is not None:
-            self.left -= 1
+        is_last = self.calls_left == 0
+        if self.calls_left is not None:
+            self.calls_left -= 1
         if is_last and self.rng.random() < 0.5:
-            await self._end()
-        if self.rng.random() < self.trouble:
-            raise Unavailable("the call was lost")
-        found = await act()
+            await self._crash()
+        if self.rng.random() < self.failure_rate:
+            raise Unavailable("the request was lost")
+        result = await operation()
         if is_last:
-            await self._end()
-        if self.rng.random() < self.trouble:
-            raise Unavailable("the answer was lost")
-        return found
+            await self._crash()
+        if self.rng.random() < self.failure_rate:
+            raise Unavailable("the response was lost")
+        return result
 
-    async def _end(self) -> None:
-        self.die()
+    async def _crash(self) -> None:
+        self.crash()
         await asyncio.Event().wait()
 
 
 class FaultyOrder:
-    def __init__(self, inner: MemoryOrderStore, fate: Fate) -> None:
-        self._inner, self._fate = inner, fate
+    def __init__(self, inner: MemoryOrderStore, faults: FaultSchedule) -> None:
+        self._inner, self._faults = inner, faults
         self.entry_bytes_max, self.can_trim = inner.entry_bytes_max, inner.can_trim
         self.inline_bytes_max, self.is_exclusive = inner.inline_bytes_max, False
 
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         try:
-            return await self._fate.call(lambda: self._inner.append(slot, entry))
+            return await self._faults.call(lambda: self._inner.append(slot, entry))
         except Unavailable as error:
             return Unsettled(str(error))
 
     async def read(self, start: Slot, count_max: int) -> object:
-        return await self._fate.call(lambda: self._inner.read(start, count_max))
+        return await self._faults.call(lambda: self._inner.read(start, count_max))
 
     async def trim(self, below: Slot) -> None:
-        await self._fate.call(lambda: self._inner.trim(below))
+        await self._faults.call(lambda: self._inner.trim(below))
 
     async def read_cell(self, name: str) -> object:
-        return await self._fate.call(lambda: self._inner.read_cell(name))
+        return await self._faults.call(lambda: self._inner.read_cell(name))
 
     async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> object:
         return await self._inner.swap_cell(name, old, new)
@@ -136,23 +136,23 @@ class FaultyOrder:
 class FaultyBlobs:
     can_delete = True
 
-    def __init__(self, inner: Archive, fate: Fate) -> None:
-        self._inner, self._fate = inner, fate
+    def __init__(self, inner: Archive, faults: FaultSchedule) -> None:
+        self._inner, self._faults = inner, faults
 
     async def put(self, name: str, data: bytes) -> None:
-        await self._fate.call(lambda: self._inner.put(name, data))
-        if name.startswith(FOLDER) and self._fate.rng.random() < self._fate.trouble:
+        await self._faults.call(lambda: self._inner.put(name, data))
+        if name.startswith(FOLDER) and self._faults.rng.random() < self._faults.failure_rate:
             # Long enough for cleanup to treat the file as unreferenced.
-            await asyncio.sleep(self._fate.rng.uniform(0, 20))
+            await asyncio.sleep(self._faults.rng.uniform(0, 20))
 
     async def get(self, name: str) -> object:
-        return await self._fate.call(lambda: self._inner.get(name))
+        return await self._faults.call(lambda: self._inner.get(name))
 
     async def get_range(self, name: str, position: int, size_bytes: int) -> object:
-        return await self._fate.call(lambda: self._inner.get_range(name, position, size_bytes))
+        return await self._faults.call(lambda: self._inner.get_range(name, position, size_bytes))
 
     async def delete(self, name: str) -> None:
-        await self._fate.call(lambda: self._inner.delete(name))
+        await self._faults.call(lambda: self._inner.delete(name))
 
 
 class TableWorld:
@@ -161,19 +161,19 @@ class TableWorld:
     def __init__(self, seed: int, tasks: asyncio.TaskGroup) -> None:
         self.seed = seed
         self.rng = Random(f"tables {seed}")
-        self.order, self.blobs = Disk(), Archive()
+        self.order, self.blobs = OrderWithDisk(), Archive()
         self.clock = SimClock(asyncio.get_running_loop().time)
         self.log = self._log("driver", self.order, self.blobs)
         self.lives = 0
         self._tasks = tasks
         # The committed records of every topic incarnation, by topic id.
         self.committed: dict[bytes, dict[tuple[int, int], str]] = {}
-        # Records that were deleted, perhaps before a table had them.
+        # The offset below which each partition's records were deleted, by topic id.
         self.deleted: dict[bytes, dict[int, int]] = {}
         # Every state of the table, with its time.
         self.states: list[tuple[float, TableDocument]] = []
         self._number = 0
-        # How many records were deleted before the first state of each topic's table.
+        # The number of records deleted before each table's first commit, by topic id.
         self._lost_before: dict[bytes, int] = {}
         self.log.journal.observers.append(lambda *_: self._observe())
 
@@ -181,7 +181,7 @@ class TableWorld:
         return Log(
             order,
             blobs,
-            peers=Silence(node),
+            peers=SilentPeers(node),
             clock=self.clock,
             rng=Random(f"{self.seed}/{node}/{getattr(self, 'lives', 0)}"),
             settings=Settings(retention_interval_s=DAY_S, compaction_interval_s=DAY_S),
@@ -189,9 +189,9 @@ class TableWorld:
         )
 
     def _observe(self) -> None:
-        found = self.log.state.shared.by_name.get(table_name(TOPIC))
-        if found is not None:
-            document = decode_table(found.content)
+        stored = self.log.state.shared.by_name.get(table_name(TOPIC))
+        if stored is not None:
+            document = decode_table(stored.content)
             if not self.states or self.states[-1][1] != document:
                 self.states.append((asyncio.get_running_loop().time(), document))
 
@@ -201,17 +201,17 @@ class TableWorld:
 
     # Brokers ------------------------------------------------------------------------------------
 
-    async def keep_writing(self, node: str, trouble: float, until_s: float) -> None:
+    async def keep_writing(self, node: str, failure_rate: float, until_s: float) -> None:
         """Run a broker that crashes repeatedly, until a deadline."""
         loop = asyncio.get_running_loop()
         while loop.time() < until_s:
-            await self.write(node, trouble, self.rng.randint(5, 400), until_s)
+            await self.write(node, failure_rate, self.rng.randint(5, 400), until_s)
             await asyncio.sleep(self.rng.uniform(0, 1))
 
     async def write(
         self,
         node: str,
-        trouble: float,
+        failure_rate: float,
         last_call: int | None,
         until_s: float | None,
         *,
@@ -219,27 +219,29 @@ class TableWorld:
     ) -> None:
         """Run one broker process."""
         self.lives += 1
-        fate = Fate(Random(f"{self.seed}/{node}/{self.lives}/fate"), trouble, last_call)
-        blobs = FaultyBlobs(self.blobs, fate)
-        log = self._log(node, FaultyOrder(self.order, fate), blobs)
+        faults = FaultSchedule(
+            Random(f"{self.seed}/{node}/{self.lives}/fate"), failure_rate, last_call
+        )
+        blobs = FaultyBlobs(self.blobs, faults)
+        log = self._log(node, FaultyOrder(self.order, faults), blobs)
         rng = Random(f"{self.seed}/{node}/{self.lives}/writer")
         writer = Writer(
             log, blobs, self.clock, PlainFormat(blobs.get), lambda _: is_preferred, rng=rng
         )
 
-        async def live() -> None:
+        async def run_process() -> None:
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(until_s), asyncio.TaskGroup() as tasks:
                     tasks.create_task(log.run())
                     tasks.create_task(writer.run())
 
-        life = self._tasks.create_task(live())
-        fate.die = life.cancel
+        process = self._tasks.create_task(run_process())
+        faults.crash = process.cancel
         try:
-            await asyncio.shield(life)
+            await asyncio.shield(process)
         except asyncio.CancelledError:
-            if not life.done():
-                life.cancel()
+            if not process.done():
+                process.cancel()
                 raise
 
     # Producing ----------------------------------------------------------------------------------
@@ -255,42 +257,42 @@ class TableWorld:
             [RecordFields(0, None, v.encode(), ()) for v in values], Compression.NONE
         )
         base = await self.log.append(TopicPartition(TOPIC, partition), data, count)
-        self._note(partition, base, values)
+        self._record_committed(partition, base, values)
 
     def _values(self, count: int) -> list[str]:
         self._number += count
-        return [str(each) for each in range(self._number - count, self._number)]
+        return [str(number) for number in range(self._number - count, self._number)]
 
-    def _note(self, partition: int, base: int, values: list[str]) -> None:
-        for place, value in enumerate(values):
-            self.committed[self.topic_id][partition, base + place] = value
+    def _record_committed(self, partition: int, base: int, values: list[str]) -> None:
+        for delta, value in enumerate(values):
+            self.committed[self.topic_id][partition, base + delta] = value
 
     async def transact(self, *, is_commit: bool) -> None:
-        """Write into all partitions in one transaction, which takes a while."""
+        """Write to all partitions in one slow transaction."""
         coordinator = TransactionCoordinator(self.log, self.clock)
-        held = await coordinator.register("loop", 60_000)
-        claim = InTransaction("loop", held.producer_id, held.epoch, joins=True)
+        producer = await coordinator.register("loop", 60_000)
+        claim = InTransaction("loop", producer.producer_id, producer.epoch, joins=True)
         written: list[tuple[int, int, list[str]]] = []
         for partition in range(PARTITIONS):
             values = self._values(2)
             data = encode_batch(
                 [RecordFields(0, None, value.encode(), ()) for value in values],
                 Compression.NONE,
-                (held.producer_id, held.epoch, 0),
+                (producer.producer_id, producer.epoch, 0),
                 TRANSACTIONAL,
             )
-            stamp = ProducerStamp(held.producer_id, held.epoch, 0)
+            stamp = ProducerStamp(producer.producer_id, producer.epoch, 0)
             name = TopicPartition(TOPIC, partition)
             batch = NewBatch(name, data, 2, stamp, transaction=claim)
             (base,) = await self.log.append_all([batch])
             assert not isinstance(base, TidingsError), base
             written.append((partition, base, values))
             await asyncio.sleep(self.rng.uniform(0, 2))
-        identity = held.producer_id, held.epoch
+        identity = producer.producer_id, producer.epoch
         await coordinator.end("loop", identity, is_commit=is_commit, raises_epoch=True)
         if is_commit:
-            for each in written:
-                self._note(*each)
+            for write in written:
+                self._record_committed(*write)
 
     async def delete_records(self) -> None:
         """Delete old records as retention does, without waiting for the table."""
@@ -299,7 +301,7 @@ class TableWorld:
         self.deleted[self.topic_id][name.partition] = before
         await self.log.delete_records(name, Offset(before))
 
-    async def make_again(self) -> None:
+    async def recreate_topic(self) -> None:
         await self.log.delete_topic(TOPIC)
         await self.create()
 
@@ -314,10 +316,10 @@ class TableWorld:
             elif chance < 0.98:
                 await self.delete_records()
             else:
-                await self.make_again()
+                await self.recreate_topic()
             await asyncio.sleep(self.rng.expovariate(5))
 
-    # Judging ------------------------------------------------------------------------------------
+    # Checks -------------------------------------------------------------------------------------
 
     async def written(self) -> TableDocument:
         """Wait until the table has all records; return its document."""
@@ -338,36 +340,36 @@ class TableWorld:
         for (_, document), end_s in zip(self.states, ends, strict=True):
             snapshots = json.loads(self.blobs.all[document.metadata])
             for name in [name for snapshot in snapshots for name in snapshot]:
-                assert self.blobs.deleted_s.get(name, end_s) >= end_s, f"{name} was needed"
+                assert self.blobs.deleted_s.get(name, end_s) >= end_s, f"{name} was deleted in use"
             assert document.files == len(snapshots[-1])
             rows = [row for name in snapshots[-1] for row in json.loads(self.blobs.all[name])]
-            self._judge_rows(document, rows)
+            self._check_rows(document, rows)
 
-    def _judge_rows(self, document: TableDocument, rows: list[list[object]]) -> None:
-        found = {(partition, offset): value for partition, offset, value in rows}
-        assert len(found) == len(rows), f"rows are twice in {document}"
+    def _check_rows(self, document: TableDocument, rows: list[list[object]]) -> None:
+        actual = {(partition, offset): value for partition, offset, value in rows}
+        assert len(actual) == len(rows), f"duplicate rows in {document}"
         offsets = document.offsets
         expected = {
-            place: value
-            for place, value in self.committed[document.topic_id].items()
-            if place[0] < len(offsets) and place[1] < offsets[place[0]]
+            key: value
+            for key, value in self.committed[document.topic_id].items()
+            if key[0] < len(offsets) and key[1] < offsets[key[0]]
         }
         deleted = self.deleted[document.topic_id]
-        lost = {place: expected[place] for place in expected if place not in found}
+        lost = {key: expected[key] for key in expected if key not in actual}
         assert all(offset < deleted.get(partition, 0) for partition, offset in lost), (
             f"{lost} are missing in {document}"
         )
         # Records deleted before the table existed are not expected.
         before = self._lost_before.setdefault(document.topic_id, len(lost))
         assert len(lost) <= document.missed + before, f"{document} does not count {lost}"
-        assert found == {place: expected[place] for place in expected if place in found}, document
+        assert actual == {key: expected[key] for key in expected if key in actual}, document
 
     def files_left(self) -> list[str]:
-        """Return the names of all files of tables that are stored."""
+        """Return the names of all stored table files."""
         return sorted(name for name in self.blobs.names() if name.startswith(FOLDER))
 
     def files_needed(self) -> list[str]:
-        """Return the names of all files that the newest state of the table needs."""
+        """Return the names of all files that the latest table state references."""
         document = self.states[-1][1]
         snapshots = json.loads(self.blobs.all[document.metadata])
-        return sorted({document.metadata, *(name for each in snapshots for name in each)})
+        return sorted({document.metadata, *(name for snapshot in snapshots for name in snapshot)})

@@ -23,21 +23,23 @@ class Addresses(NamedTuple):
 
 @contextmanager
 def threaded_broker(*users: tuple[str, str], **settings: Any) -> Iterator[Addresses]:
-    """Run a broker that knows these users and passwords, until the block ends."""
-    found: list[Addresses] = []
-    ends: list[Callable[[], None]] = []
+    """Run a broker with these (user, password) pairs until the block ends."""
+    addresses: list[Addresses] = []
+    stop_callbacks: list[Callable[[], None]] = []
     is_ready = threading.Event()
 
     async def serve() -> None:
         login = LoginSettings(first_users=users)
         async with secure_broker(SASL, login=login, **settings) as running:
-            told = [running.told(name) for name in (SASL.value, "")]
-            found.append(Addresses(*(f"{each.host}:{each.port}" for each in told)))
-            is_over = asyncio.Event()
+            listeners = [running.told(name) for name in (SASL.value, "")]
+            addresses.append(
+                Addresses(*(f"{listener.host}:{listener.port}" for listener in listeners))
+            )
+            should_stop = asyncio.Event()
             loop = asyncio.get_running_loop()
-            ends.append(lambda: loop.call_soon_threadsafe(is_over.set))
+            stop_callbacks.append(lambda: loop.call_soon_threadsafe(should_stop.set))
             is_ready.set()
-            await is_over.wait()
+            await should_stop.wait()
 
     def run() -> None:
         try:
@@ -49,9 +51,9 @@ def threaded_broker(*users: tuple[str, str], **settings: Any) -> Iterator[Addres
     thread.start()
     try:
         is_ready.wait()
-        assert found, "the broker did not start"
-        yield found[0]
+        assert addresses, "the broker did not start"
+        yield addresses[0]
     finally:
-        for end in ends:
-            end()
+        for stop in stop_callbacks:
+            stop()
         thread.join()

@@ -30,7 +30,7 @@ def broker_on(log: Any, **settings: Any) -> Broker:
 def request_frame(
     module: str, version: int, values: Mapping[str, Any], client_id: str = "tests"
 ) -> bytes:
-    """Return a request as a client sends it, without its size."""
+    """Encode a request as a client does, without the size prefix."""
     entity = request_class(module, version)
     header = entity.__header_schema__
     out = io.BytesIO()
@@ -47,13 +47,13 @@ def request_frame(
 
 
 def read_response(module: str, version: int, data: bytes) -> Entity:
-    """Return a response as a client reads it; `data` is all of it, size and header included."""
+    """Decode a response as a client does. `data` includes the size prefix and the header."""
     entity = response_class(module, version)
     assert int.from_bytes(data[:4], "big") == len(data) - 4
     header, header_bytes = entity_reader(entity.__header_schema__)(data, 4)
     assert header.correlation_id == CORRELATION_ID
     body, body_bytes = entity_reader(entity)(data, 4 + header_bytes)
-    assert 4 + header_bytes + body_bytes == len(data), "something follows the body"
+    assert 4 + header_bytes + body_bytes == len(data), "trailing bytes after the response body"
     return body
 
 

@@ -1,4 +1,4 @@
-"""The part of `Log` that takes a broker's configs, for the fake logs of tests."""
+"""The config methods of `Log`, as a base class for fake logs."""
 
 from collections.abc import Mapping
 from functools import cached_property

@@ -57,11 +57,12 @@ def frame(module: str, version: int, client_id: str = "tests", **values: Any) ->
 
 
 def asking(client_id: str) -> bytes:
-    """Return a frame for the gate, which stands in for Metadata."""
+    """Return a Metadata request for the gate to handle."""
     return frame("metadata", 1, client_id, topics=[])
 
 
 def answering(client_id: str) -> bytes:
+    """Return the gate's response to the request with this client id."""
     body = client_id.encode()
     return (4 + len(body)).to_bytes(4, "big") + (7).to_bytes(4, "big") + body
 
@@ -81,7 +82,7 @@ async def settle() -> None:
 
 
 class Scene:
-    """A connection, its transport and the broker's other connections."""
+    """A broker with one connection on an in-memory transport."""
 
     def __init__(self, tasks: asyncio.TaskGroup, **settings: Any) -> None:
         self.tasks = tasks
@@ -104,9 +105,11 @@ class Scene:
         await settle()
 
 
-def play(act: Callable[[Scene], Any], **settings: Any) -> Any:
+def play(scenario: Callable[[Scene], Any], **settings: Any) -> Any:
+    """Run a scenario with a new `Scene` on virtual time."""
+
     async def main() -> Any:
         async with asyncio.TaskGroup() as tasks:
-            return await act(Scene(tasks, **settings))
+            return await scenario(Scene(tasks, **settings))
 
     return run(main())

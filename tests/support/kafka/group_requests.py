@@ -24,11 +24,11 @@ SUBSCRIPTION = b"\0\1\0\0\0\1\0\1t"
 
 @dataclass
 class BrokerState(State, TopicsState):
-    """Groups and topics."""
+    """A fake state with both groups and topics."""
 
 
 class TopicsAndGroupsLog(GroupsLog):
-    """A log with the topic `t` of two partitions."""
+    """A fake log with groups and the two-partition topic `t`."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -93,13 +93,13 @@ async def join(broker: Broker, version: int = 9, **values: Any) -> Any:
 
 
 async def become_stable(broker: Broker, instance: str | None = "i1") -> str:
-    """Make a member the only one of the stable group `g`; return its id."""
-    place = await join(broker, group_instance_id=instance)
-    if place.error_code is ErrorCode.member_id_required:
-        place = await join(broker, member_id=place.member_id)
-    answer = await sync(broker, member_id=place.member_id, group_instance_id=instance)
-    assert answer.error_code is ErrorCode.none
-    return str(place.member_id)
+    """Form the stable group `g` with a single member; return the member id."""
+    join_response = await join(broker, group_instance_id=instance)
+    if join_response.error_code is ErrorCode.member_id_required:
+        join_response = await join(broker, member_id=join_response.member_id)
+    response = await sync(broker, member_id=join_response.member_id, group_instance_id=instance)
+    assert response.error_code is ErrorCode.none
+    return str(join_response.member_id)
 
 
 async def sync(broker: Broker, version: int = 5, **values: Any) -> Any:
@@ -139,7 +139,7 @@ async def fetch(broker: Broker, version: int, topics: list[Any] | None) -> Any:
     if version < 8:
         return await call(broker, "offset_fetch", version, group_id="g", topics=topics)
     groups = [{"group_id": "g", "topics": topics}]
-    answer = await call(broker, "offset_fetch", version, groups=groups)
-    (group,) = answer.groups
+    response = await call(broker, "offset_fetch", version, groups=groups)
+    (group,) = response.groups
     assert group.group_id == "g"
     return group

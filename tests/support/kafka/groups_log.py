@@ -41,7 +41,7 @@ class State:
 
 
 class GroupsLog(ConfiguredLog):
-    """The state that outlives a coordinator."""
+    """A fake log whose state survives coordinator restarts."""
 
     is_exclusive = False
 
@@ -50,7 +50,7 @@ class GroupsLog(ConfiguredLog):
         # The latency of a save, and the error that it raises, if any.
         self.save_s = 0.0
         self.failure: TidingsError | None = None
-        # While False, saves wait.
+        # Saves block while this event is clear.
         self.may_save = asyncio.Event()
         self.may_save.set()
         self.save_count = 0
@@ -135,4 +135,4 @@ class GroupsLog(ConfiguredLog):
     def _check(self, group: str, version: int) -> None:
         stored = self.state.groups.get(group)
         if version not in (ANY_VERSION, stored.version if stored else 0):
-            raise Fenced(f"{group} has another version than {version}")
+            raise Fenced(f"{group} is not at version {version}")

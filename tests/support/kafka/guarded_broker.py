@@ -1,4 +1,4 @@
-"""A broker that checks ACLs, and clients of it."""
+"""A broker that enforces ACLs, and two client identities."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -23,12 +23,12 @@ ALICE = Client("127.0.0.1", "User:alice")
 
 @asynccontextmanager
 async def guarded_broker(**settings: object) -> AsyncIterator[Broker]:
-    """Run a broker that denies everything except to `ADMIN`."""
+    """Run a broker without any ACLs, on which only the super user `ADMIN` has access."""
     settings = {"super_users": (ADMIN.principal,), **settings}
     async with lone_broker(**settings) as broker, asyncio.TaskGroup() as tasks:
-        at_work = tasks.create_task(broker.run())
+        broker_task = tasks.create_task(broker.run())
         yield broker
-        at_work.cancel()
+        broker_task.cancel()
 
 
 async def allow(

@@ -26,7 +26,7 @@ def framed(data: bytes) -> bytes:
 
 
 def requests() -> list[bytes]:
-    """Return one request of each version of each API, with nothing in it."""
+    """Return an empty request for each version of each API."""
     return [
         framed(request_frame(api.module, version, {}))
         for api in APIS
@@ -34,7 +34,7 @@ def requests() -> list[bytes]:
     ]
 
 
-class _Errors(logging.Handler):
+class _ErrorCollector(logging.Handler):
     """Collects the internal errors that the broker logs."""
 
     def __init__(self) -> None:
@@ -46,7 +46,7 @@ class _Errors(logging.Handler):
 
 
 class HostileWorld:
-    """One broker, and any number of clients one after the other."""
+    """A broker that serves a sequence of clients, one at a time."""
 
     def __init__(self) -> None:
         self._loop = new_loop()
@@ -76,15 +76,15 @@ class HostileWorld:
         self._loop.cancel_all()
 
     def send(self, chunks: Sequence[bytes]) -> MemoryTransport:
-        """Send data as a new client, wait, and disconnect; return the received bytes.
+        """Connect, send the chunks, wait, and disconnect; return the client's transport.
 
         Fails if the broker logged an internal error, or still holds any of the client's resources.
         """
-        errors = _Errors()
+        errors = _ErrorCollector()
         logger = logging.getLogger("tidings.kafka")
         logger.addHandler(errors)
         try:
-            return self._loop.run_until_complete(self._be_client(chunks))
+            return self._loop.run_until_complete(self._run_client(chunks))
         finally:
             logger.removeHandler(errors)
             for record in errors.records:
@@ -92,7 +92,7 @@ class HostileWorld:
                     record.exc_info[1] if record.exc_info else None
                 )
 
-    async def _be_client(self, chunks: Sequence[bytes]) -> MemoryTransport:
+    async def _run_client(self, chunks: Sequence[bytes]) -> MemoryTransport:
         connection = Connection(self._broker, self._tasks, self._connections)
         transport = MemoryTransport(connection)
         connection.connection_made(transport)
@@ -104,6 +104,6 @@ class HostileWorld:
         await asyncio.sleep(0)
         if self._connections.active_requests():
             await asyncio.sleep(DISCONNECTED_TIMEOUT_S + 2 * SWEEP_INTERVAL_S)
-        room = self._connections.answer_bytes_max * 4
-        assert room == self._broker.settings.memory_bytes_max, "it holds something of nobody"
+        free_bytes = self._connections.answer_bytes_max * 4
+        assert free_bytes == self._broker.settings.memory_bytes_max, "the connection leaked memory"
         return transport

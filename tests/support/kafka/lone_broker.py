@@ -29,7 +29,7 @@ async def lone_broker(
 ) -> AsyncIterator[Broker]:
     """Run a broker on in-memory stores. `known_level` is the other brokers' format level.
 
-    A restart on the same stores needs a different `seed`.
+    To restart on the same stores, pass a different `seed`.
     """
     clock = SimClock(asyncio.get_running_loop().time)
     log = Log(

@@ -1,4 +1,4 @@
-"""Produce requests of many shapes, and a comparison of the compiled codec with the Python one."""
+"""Produce requests for codec tests, and a check that the C and Python codecs agree."""
 
 import uuid
 
@@ -23,7 +23,7 @@ TOPICS = {
     "zstd": {"compression.type": "zstd"},
     "stamped": {"message.timestamp.type": "LogAppendTime"},
 }
-"""The configs of each."""
+"""Topic configs by topic name."""
 
 BATCHES = {
     "plain": batch_of([MadeRecord(5, b"key"), MadeRecord(7, b"key")]),
@@ -53,7 +53,7 @@ def topic_id_of(name):
 
 
 def produce_frame(version, topics, *, topic_id_of=topic_id_of, client_id="tests", **values):
-    """Return a request without its size; `topics` are pairs of a name and (index, batch) pairs."""
+    """Return a request without the size prefix. `topics` has (name, [(index, batch)]) items."""
     topic_data = [
         {
             "name": name,
@@ -102,7 +102,10 @@ PLANS = Plans(
 
 
 def compare(frame):
-    """Check that whatever the fastest codec accepts, Python reads and answers alike; return it."""
+    """Decode a frame with the fast codec, and check that the Python codec agrees with it.
+
+    Returns None if the fast codec declines the frame.
+    """
     request = produce_codec.read(frame, PLANS)
     if request is not None:
         assert request == produce_codec.read_in_python(frame, PLANS)

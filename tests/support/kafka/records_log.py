@@ -33,7 +33,7 @@ def data_of(batch: NewBatch | Append) -> bytes:
 
 
 class RecordsState(dict):
-    """Also its own `partitions`: an empty dictionary whose `get` creates them."""
+    """A fake state. It doubles as its own `partitions` mapping, whose `get` builds them."""
 
     def __init__(self) -> None:
         self.shared = SharedDocuments()
@@ -102,7 +102,7 @@ class RecordsLog(ConfiguredLog):
             self.state.topic_ids[topic_id] = name
 
     def add(self, name: TopicPartition, data: bytes) -> Offset:
-        """Append a batch at once."""
+        """Append a batch synchronously."""
         base = self.state.end_offset(name)
         last = Offset(base + read_header(data).last_offset_delta)
         self.state.batches.setdefault(name, []).append(RecordBatch(base, last, 0, data))
@@ -111,10 +111,10 @@ class RecordsLog(ConfiguredLog):
         return base
 
     def expect_fetch(self, *_fetch: object) -> None:
-        """This log reads nothing ahead."""
+        """Do nothing: this log has no read-ahead."""
 
     def note_refused(self, *_batch: object) -> None:
-        """This log knows no producers."""
+        """Do nothing: this log has no producer state."""
 
     def append_soon(self, batches: Sequence[NewBatch], **_: object) -> asyncio.Future[list[Result]]:
         self.appended.append(batches)
@@ -142,22 +142,22 @@ class RecordsLog(ConfiguredLog):
             raise self.error
         if not self.state.log_start_offset(name) <= offset <= self.state.end_offset(name):
             raise OffsetOutOfRange(f"{offset}")
-        found: list[RecordBatch] = []
+        batches: list[RecordBatch] = []
         for batch in self.state.batches.get(name, []):
             size_bytes_max -= len(batch.data) if batch.last_offset >= offset else 0
-            if found and size_bytes_max < 0:
+            if batches and size_bytes_max < 0:
                 break
-            found += [batch] if batch.last_offset >= offset else []
-        return found
+            batches += [batch] if batch.last_offset >= offset else []
+        return batches
 
     def held(
         self, name: TopicPartition, offset: Offset, size_bytes_max: int
     ) -> list[RecordBatch] | None:
-        """Do what `fetch` does; all records are in memory."""
+        """Run `fetch` synchronously, since all records are in memory."""
         try:
             self.fetch(name, offset, size_bytes_max).send(None)
-        except StopIteration as found:
-            batches: list[RecordBatch] = found.value
+        except StopIteration as stop:
+            batches: list[RecordBatch] = stop.value
             return batches
         except TidingsError:
             self.fetches -= 1

@@ -28,10 +28,10 @@ LOOPS = [None, loop_factory()]
 WAIT_TIMEOUT_S = 60.0
 
 
-async def in_time(scene: Coroutine[Any, Any, None]) -> None:
-    """Run a scenario. On timeout, fail with the place where it was waiting."""
+async def in_time(scenario: Coroutine[Any, Any, None]) -> None:
+    """Run a scenario with a timeout, whose traceback shows where the scenario was waiting."""
     async with asyncio.timeout(WAIT_TIMEOUT_S):
-        await scene
+        await scenario
 
 
 class Authority:
@@ -56,7 +56,7 @@ class Authority:
         return TlsSettings(certificate, None, None, self.certificate, client_auth, rules)
 
     def trusting(self, certificate: Path | None = None) -> ssl.SSLContext:
-        """Return the context of a client, which may have a certificate."""
+        """Return a client SSL context that trusts this CA, with an optional client certificate."""
         context = ssl.create_default_context(cafile=self.certificate)
         if certificate is not None:
             context.load_cert_chain(certificate)
@@ -82,12 +82,12 @@ class Client:
         return read_response(module, version, await self.read())
 
     async def read(self) -> bytes:
-        """Return the next frame, with its size."""
+        """Return the next frame, including its size prefix."""
         size = await self._reader.readexactly(4)
         return size + await self._reader.readexactly(int.from_bytes(size, "big"))
 
     async def is_cut_off(self) -> bool:
-        """Wait until the broker closes the connection."""
+        """Wait for the broker to close the connection; return False if it sends data instead."""
         try:
             return await self._reader.read(1) == b""
         except ConnectionError:
@@ -95,7 +95,7 @@ class Client:
 
 
 class Running(NamedTuple):
-    """A running broker, and the requests that it has received."""
+    """A running broker, and the peer of each request that it has received."""
 
     serving: Serving
     asked: list[Peer]
@@ -110,7 +110,9 @@ class Running(NamedTuple):
 
     def told(self, name: str) -> Any:
         """Return the address of a listener."""
-        return next(each.told for each in self.serving.listening if each.told.name == name)
+        return next(
+            listener.told for listener in self.serving.listening if listener.told.name == name
+        )
 
 
 @asynccontextmanager
@@ -121,24 +123,27 @@ async def secure_broker(
     allows_rounds: bool = False,
     **settings: Any,
 ) -> AsyncIterator[Running]:
-    """Run a broker that has a listener for each protocol, called by it, and an open one.
+    """Run a broker with an unauthenticated listener, and one named after each protocol.
 
-    `own` has settings of single listeners. Requests in rounds do not appear in `asked`.
+    `own` has per-listener settings. Requests that are handled in rounds are not recorded in
+    `asked`.
     """
-    asked: list[Peer] = []
+    request_peers: list[Peer] = []
 
-    async def note(broker: Any, peer: Peer, pending: Pending, size: int) -> Buffers:
-        asked.append(peer)
+    async def record_peer(broker: Any, peer: Peer, pending: Pending, size: int) -> Buffers:
+        request_peers.append(peer)
         return await answer(broker, peer, pending, size)
 
     listeners: Sequence[ListenerSettings] = [
-        ListenerSettings(each.value, "127.0.0.1", 0, protocol=each, **own.get(each, {}))
-        for each in protocols
+        ListenerSettings(protocol.value, "127.0.0.1", 0, protocol=protocol, **own.get(protocol, {}))
+        for protocol in protocols
     ]
-    told = BrokerSettings(port=0, listeners=tuple(listeners), **settings)
-    handler = RequestHandler(note, lambda *_: None, lambda *_: allows_rounds)
-    async with serving(storage or new_memory(), told, open_listeners(told), handler) as at_work:
-        running = Running(at_work, asked, [])
+    broker_settings = BrokerSettings(port=0, listeners=tuple(listeners), **settings)
+    handler = RequestHandler(record_peer, lambda *_: None, lambda *_: allows_rounds)
+    async with serving(
+        storage or new_memory(), broker_settings, open_listeners(broker_settings), handler
+    ) as server:
+        running = Running(server, request_peers, [])
         try:
             yield running
         finally:

@@ -1,8 +1,8 @@
 """Several coordinators of one simulated group, which can disagree about its owner.
 
-Each has its own fold of the journal, which sometimes lags, and its own view of the preferred
-broker, which can be stale briefly or for as long as a process is paused. Consumers use the
-coordinator that some broker named until it redirects them.
+Each coordinator has its own view of the journal and of the preferred broker. Both views lag, either
+briefly or for as long as the process is paused. A consumer asks a random broker for the
+coordinator, and uses that one until it is redirected.
 """
 
 import asyncio
@@ -25,13 +25,13 @@ LAG_S_MAX = 2.0
 SLEEP_S_MAX = 40.0
 """The maximum lag of a partitioned or paused broker."""
 
-SLEEP_SHARE = 0.2
+PAUSE_PROBABILITY = 0.2
 
-SENT_AWAY = (GroupError.NOT_COORDINATOR, GroupError.COORDINATOR_NOT_AVAILABLE)
+REDIRECT_ERRORS = (GroupError.NOT_COORDINATOR, GroupError.COORDINATOR_NOT_AVAILABLE)
 
 
 class Fold:
-    """The journal as one broker knows it: see `GroupLog`."""
+    """One broker's possibly stale view of the journal; implements `GroupLog`."""
 
     def __init__(self, shared: UnsettledLog, rng: random.Random) -> None:
         self._shared = shared
@@ -94,20 +94,20 @@ class Fold:
         self.catch_up()
 
     async def delete_group(self, group: str, *, version: int = ANY_VERSION) -> bool:
-        was_there = await self._shared.delete_group(group, version=version)
+        existed = await self._shared.delete_group(group, version=version)
         self.catch_up()
-        return was_there
+        return existed
 
 
 class Broker:
-    """A broker and its view of who is preferred."""
+    """A broker and its view of the preferred coordinator."""
 
     def __init__(self, world: "Coordinators", number: int) -> None:
         self._rng = random.Random(f"{world.seed}/broker {number}")
         self._number = number
         self._world = world
         self.fold = Fold(world.log, self._rng)
-        # The broker that it believes to be the coordinator.
+        # The broker that this one believes to be the coordinator.
         self.preferred = 0
         self.coordinator = GroupCoordinator(
             self.fold,
@@ -121,56 +121,56 @@ class Broker:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.coordinator.run())
             while True:
-                slept = self._rng.random() < SLEEP_SHARE
-                await asyncio.sleep(self._rng.uniform(0, SLEEP_S_MAX if slept else LAG_S_MAX))
+                is_paused = self._rng.random() < PAUSE_PROBABILITY
+                await asyncio.sleep(self._rng.uniform(0, SLEEP_S_MAX if is_paused else LAG_S_MAX))
                 self.fold.catch_up()
                 if self.preferred != self._world.preferred:
-                    self._world.seen.count("moved late" if slept else "moved")
+                    self._world.seen.count("moved late" if is_paused else "moved")
                     self.preferred = self._world.preferred
                     self.coordinator.refresh_ownership()
 
 
-def _name() -> str:
+def _task_name() -> str:
     task = asyncio.current_task()
     assert task is not None
     return task.get_name()
 
 
 class Coordinators(World):
-    """The brokers, and the one that is actually preferred."""
+    """A simulation with several brokers, of which one is the preferred coordinator."""
 
     def __init__(self, seed: str) -> None:
         super().__init__(seed)
         self.seed = seed
         self.preferred = 0
         self.brokers = [Broker(self, number) for number in range(BROKERS)]
-        self._whims = random.Random(f"{seed}/whims")
+        self._rng = random.Random(f"{seed}/whims")
         # Each consumer's cached coordinator, by task name, kept until a redirect or a timeout.
-        self._asked: dict[str, GroupCoordinator] = {}
+        self._discovered: dict[str, GroupCoordinator] = {}
 
-    def whom_to_ask(self) -> GroupCoordinator:
+    def find_coordinator(self) -> GroupCoordinator:
         """Return the coordinator that this consumer last discovered."""
-        name = _name()
-        if name not in self._asked:
-            told = self._whims.choice(self.brokers)
-            self._asked[name] = self.brokers[told.preferred].coordinator
-        return self._asked[name]
+        name = _task_name()
+        if name not in self._discovered:
+            bootstrap_broker = self._rng.choice(self.brokers)
+            self._discovered[name] = self.brokers[bootstrap_broker.preferred].coordinator
+        return self._discovered[name]
 
     async def call(self, request: Callable[[GroupCoordinator], Awaitable[T]]) -> T:
         try:
-            answer = await super().call(request)
+            response = await super().call(request)
         except LostError:
-            self._asked.pop(_name(), None)
+            self._discovered.pop(_task_name(), None)
             raise
-        if getattr(answer, "error", answer) in SENT_AWAY:
-            self._asked.pop(_name(), None)
-        return answer
+        if getattr(response, "error", response) in REDIRECT_ERRORS:
+            self._discovered.pop(_task_name(), None)
+        return response
 
-    async def run(self, lives: list[float]) -> None:
+    async def run(self, lifetimes_s: list[float]) -> None:
         """Change the preferred broker after each of these intervals."""
         async with asyncio.TaskGroup() as tasks:
             for broker in self.brokers:
                 tasks.create_task(broker.run())
-            for life_s in lives:
-                await asyncio.sleep(life_s)
-                self.preferred = self._whims.randrange(BROKERS)
+            for lifetime_s in lifetimes_s:
+                await asyncio.sleep(lifetime_s)
+                self.preferred = self._rng.randrange(BROKERS)

@@ -38,7 +38,7 @@ T = TypeVar("T")
 
 
 class LostError(Exception):
-    """A request or its answer did not arrive in time."""
+    """A request or its response was lost or timed out."""
 
 
 class UnsettledLog(GroupsLog):
@@ -54,35 +54,39 @@ class UnsettledLog(GroupsLog):
         self, group: str, version: int, document: bytes, *, level: int = FIRST_LEVEL
     ) -> int:
         del level
-        fate = self._rng.randrange(100)
-        if fate < self.failures_percent // 2:
+        roll = self._rng.randrange(100)
+        if roll < self.failures_percent // 2:
             raise Unavailable("a full disk")
         loop = asyncio.get_running_loop()
-        landed: asyncio.Future[bool] = loop.create_future()
-        loop.call_later(self._rng.uniform(0, 0.2), self._land, group, version, document, landed)
-        if fate < self.failures_percent:
+        applied: asyncio.Future[bool] = loop.create_future()
+        loop.call_later(
+            self._rng.uniform(0, 0.2), self._apply_save, group, version, document, applied
+        )
+        if roll < self.failures_percent:
             raise Indeterminate("no answer")
-        if not await landed:
-            raise Fenced("somebody else saved this group")
+        if not await applied:
+            raise Fenced("another coordinator saved this group")
         return version
 
-    def _land(
-        self, group: str, version: int, document: bytes, landed: asyncio.Future[bool]
+    def _apply_save(
+        self, group: str, version: int, document: bytes, applied: asyncio.Future[bool]
     ) -> None:
         stored = self.state.groups.setdefault(group, StoredGroup())
-        fits = version == stored.version + 1
-        if fits:
+        is_next_version = version == stored.version + 1
+        if is_next_version:
             before = decode_group(stored.document) if stored.document else None
             after = decode_group(document)
-            assert before is None or after.generation >= before.generation, "M2: it went back"
+            assert before is None or after.generation >= before.generation, (
+                "M2: the generation decreased"
+            )
             stored.version, stored.document = version, document
-        if not landed.done():
-            landed.set_result(fits)
+        if not applied.done():
+            applied.set_result(is_next_version)
 
 
 @dataclass
-class Seen:
-    """The events that the verdict is based on."""
+class Observations:
+    """The partition owners and event counts of a run."""
 
     owners: dict[tuple[int, TopicPartition], str] = field(default_factory=dict)
     counts: dict[str, int] = field(default_factory=dict)
@@ -90,61 +94,63 @@ class Seen:
     def count(self, event: str) -> None:
         self.counts[event] = self.counts.get(event, 0) + 1
 
-    def owns(self, who: str, generation: int, partitions: list[TopicPartition]) -> None:
+    def record_ownership(
+        self, member: str, generation: int, partitions: list[TopicPartition]
+    ) -> None:
         for name in partitions:
-            owner = self.owners.setdefault((generation, name), who)
-            assert owner == who, f"{owner} and {who} own {name} in generation {generation}"
+            owner = self.owners.setdefault((generation, name), member)
+            assert owner == member, f"{owner} and {member} own {name} in generation {generation}"
 
 
 class World:
-    """One broker's coordinator across restarts."""
+    """A simulation of one coordinator that restarts, with its network and log."""
 
     def __init__(self, seed: str) -> None:
         self.network = random.Random(f"{seed}/network")
         self.log = UnsettledLog(random.Random(f"{seed}/journal"))
-        self.seen = Seen()
+        self.seen = Observations()
         # The percentage of lost responses, and the message latency.
         self.loss_percent = 0
         self.latency_s_max = 0.01
         self._ids = random.Random(f"{seed}/ids")
         self._coordinator: GroupCoordinator | None = None
 
-    async def run(self, lives: list[float]) -> None:
+    async def run(self, lifetimes_s: list[float]) -> None:
         """Restart the coordinator after each of these durations, then leave it running."""
-        for life_s in [*lives, 1e9]:
+        for lifetime_s in [*lifetimes_s, 1e9]:
             clock = SimClock(asyncio.get_running_loop().time)
             self._coordinator = GroupCoordinator(self.log, clock, self._ids)
             try:
-                async with asyncio.timeout(life_s):
+                async with asyncio.timeout(lifetime_s):
                     await self._coordinator.run()
             except TimeoutError:
                 self.seen.count("restart")
             self._coordinator = None
             await asyncio.sleep(self.network.uniform(0, 3))
 
-    def whom_to_ask(self) -> GroupCoordinator | None:
+    def find_coordinator(self) -> GroupCoordinator | None:
         """Return the coordinator, or None while it is down."""
         return self._coordinator
 
     async def call(self, request: Callable[[GroupCoordinator], Awaitable[T]]) -> T:
-        """Ask the coordinator over the network; raise `LostError` if no answer comes."""
+        """Send a request over the network; raise `LostError` if no response arrives."""
         try:
             async with asyncio.timeout(REQUEST_S_MAX):
-                await self._travel()
-                coordinator = self.whom_to_ask()
+                await self._network_delay()
+                coordinator = self.find_coordinator()
                 if coordinator is None:
                     raise LostError
-                answer = await request(coordinator)
-                await self._travel()
+                response = await request(coordinator)
+                await self._network_delay()
         except TimeoutError:
             self.seen.count("time-out")
             raise LostError from None
         if self.network.randrange(100) < self.loss_percent:
             self.seen.count("lost answer")
             raise LostError
-        return answer
+        return response
 
-    async def _travel(self) -> None:
+    async def _network_delay(self) -> None:
         await asyncio.sleep(self.network.uniform(0, self.latency_s_max))
 
     def stored_generation(self) -> int:
@@ -152,7 +158,7 @@ class World:
 
 
 class Consumer:
-    """A consumer as clients are: joins, assigns if it leads, heartbeats, commits."""
+    """A model consumer that joins, assigns partitions as leader, heartbeats and commits."""
 
     def __init__(self, world: World, name: str, instance_id: str | None = None) -> None:
         self.name = name
@@ -160,7 +166,7 @@ class Consumer:
         self._rng = random.Random(f"{world.seen.counts}/{name}")
         self._instance_id = instance_id
         self._member_id = ""
-        # Its generation and partitions; None while it has no assignment.
+        # The generation and the assigned partitions; None without an assignment.
         self.owned: tuple[int, list[TopicPartition]] | None = None
 
     @property
@@ -177,7 +183,7 @@ class Consumer:
             try:
                 error = await self._rejoin()
                 if error is GroupError.NONE:
-                    error = await self._stay()
+                    error = await self._stay_in_group()
             except LostError:
                 error = GroupError.COORDINATOR_NOT_AVAILABLE
             finally:
@@ -191,26 +197,28 @@ class Consumer:
                 await asyncio.sleep(self._rng.uniform(0, 0.3))
 
     async def _rejoin(self) -> GroupError:
-        place = await self._world.call(lambda broker: broker.join(GROUP, self._request(broker)))
-        if place.error is GroupError.MEMBER_ID_REQUIRED:
-            self._member_id = place.member_id
-        if place.error is not GroupError.NONE:
-            return place.error
-        self._member_id = place.member_id
+        join_response = await self._world.call(
+            lambda broker: broker.join(GROUP, self._request(broker))
+        )
+        if join_response.error is GroupError.MEMBER_ID_REQUIRED:
+            self._member_id = join_response.member_id
+        if join_response.error is not GroupError.NONE:
+            return join_response.error
+        self._member_id = join_response.member_id
         sync = SyncRequest(
             claim=self._claim,
-            generation=place.generation,
-            protocol_type=place.protocol_type,
-            protocol=place.protocol,
-            assignments=self._assign(place),
+            generation=join_response.generation,
+            protocol_type=join_response.protocol_type,
+            protocol=join_response.protocol,
+            assignments=self._assign(join_response),
         )
-        answer = await self._world.call(lambda broker: broker.sync(GROUP, sync))
-        if answer.error is GroupError.NONE:
-            partitions = [PARTITIONS[number] for number in answer.assignment]
-            self.owned = place.generation, partitions
-            self._world.seen.owns(self._identity, place.generation, partitions)
+        response = await self._world.call(lambda broker: broker.sync(GROUP, sync))
+        if response.error is GroupError.NONE:
+            partitions = [PARTITIONS[number] for number in response.assignment]
+            self.owned = join_response.generation, partitions
+            self._world.seen.record_ownership(self._identity, join_response.generation, partitions)
             self._world.seen.count("assigned")
-        return answer.error
+        return response.error
 
     def _request(self, broker: GroupCoordinator) -> JoinRequest:
         return JoinRequest(
@@ -223,28 +231,32 @@ class Consumer:
             protocols=(MemberProtocol("any", b""),),
         )
 
-    def _assign(self, place: JoinAnswer) -> tuple[tuple[str, bytes], ...]:
+    def _assign(self, join_response: JoinAnswer) -> tuple[tuple[str, bytes], ...]:
         """Assign the partitions randomly, so that every assignment differs."""
-        if place.leader != self._member_id or place.skip_assignment:
+        if join_response.leader != self._member_id or join_response.skip_assignment:
             return ()
-        dealt: dict[str, list[int]] = {member.member_id: [] for member in place.members}
+        assignments: dict[str, list[int]] = {
+            member.member_id: [] for member in join_response.members
+        }
         for number in range(len(PARTITIONS)):
-            dealt[self._rng.choice(list(dealt))].append(number)
-        return tuple((name, bytes(numbers)) for name, numbers in dealt.items())
+            assignments[self._rng.choice(list(assignments))].append(number)
+        return tuple((name, bytes(numbers)) for name, numbers in assignments.items())
 
-    async def _stay(self) -> GroupError:
-        assert self.owned is not None, "it has a place"
+    async def _stay_in_group(self) -> GroupError:
+        assert self.owned is not None, "the consumer has no assignment"
         generation, partitions = self.owned
         while True:
             await asyncio.sleep(self._rng.uniform(0.5, 1.5) * HEARTBEAT_S)
             try:
-                error = await self._beat(generation, partitions)
+                error = await self._heartbeat_or_commit(generation, partitions)
             except LostError:
                 continue
             if error is not GroupError.NONE:
                 return error
 
-    async def _beat(self, generation: int, partitions: list[TopicPartition]) -> GroupError:
+    async def _heartbeat_or_commit(
+        self, generation: int, partitions: list[TopicPartition]
+    ) -> GroupError:
         if partitions and self._rng.random() < 0.5:
             offsets = {name: Offset(generation) for name in partitions}
             return await self._world.call(lambda broker: self._commit(broker, generation, offsets))

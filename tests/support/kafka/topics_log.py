@@ -29,7 +29,7 @@ class TopicsState:
 
 
 class TopicsLog(ConfiguredLog):
-    """Creates topics, whose ids count up from 1."""
+    """A fake log that can create topics. Topic ids count up from 1."""
 
     inline_bytes_max = 64 * 1024
 

@@ -1,4 +1,4 @@
-"""Planted bugs that show with damaged blobs, permanent outages or short process lifetimes."""
+"""Planted bugs that surface with damaged blobs, permanent outages or short-lived processes."""
 
 from tests.support.mutants.planting import Mutant
 from tidings.simulator.focused_plans import UPKEEP

@@ -1,4 +1,4 @@
-"""Planted bugs that show after an operator's mistake."""
+"""Planted bugs that surface after an operator's mistake."""
 
 from tests.support.mutants.planting import Mutant
 from tidings.simulator.mistake_simulation import MISTAKES

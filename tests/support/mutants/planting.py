@@ -18,10 +18,10 @@ from tests import ROOT
 SOURCE = ROOT / "src"
 
 SEED_CPU_S_MAX = 30.0
-"""Only for a bug that loops without awaiting. The simulator itself ends every other run."""
+"""The CPU limit per seed. It catches bugs that loop without yielding to the simulator."""
 
-BROKEN_PLANT = ("NameError", "ImportError", "SyntaxError")
-"""These errors show that the planted text is out of date, and do not count as a catch."""
+STALE_MUTANT_ERRORS = ("NameError", "ImportError", "SyntaxError")
+"""These errors mean that the mutant is out of date, not that it was caught."""
 
 
 class Mutant(NamedTuple):
@@ -50,11 +50,13 @@ def catch(mutant: Mutant, seeds: range) -> Catch | None:
     """Run the mutant's test, or seeds until the first one fails; return None if nothing fails.
 
     Raises:
-        AssertionError: The failure proves nothing, because it also occurs without the bug.
+        AssertionError: The mutant is out of date, or the failure also occurs without it.
     """
     result = _run_child(mutant, seeds)
     if result is not None:
-        assert not result.message.startswith(BROKEN_PLANT), f"{mutant.what!r}: {result.message}"
+        assert not result.message.startswith(STALE_MUTANT_ERRORS), (
+            f"{mutant.what!r}: {result.message}"
+        )
         control = _run_without_bug(mutant.design, mutant.test, result.seed or 0)
         assert control is None, f"{mutant.design} fails without a planted bug: {control}"
     return result
@@ -83,7 +85,7 @@ def _run_child(mutant: Mutant, seeds: range) -> Catch | None:
 
 
 def _plant(mutant: Mutant) -> None:
-    """Change a module's source as it is imported. All others keep their cached bytecode."""
+    """Patch a module's source at import time. Other modules keep their cached bytecode."""
     path = (SOURCE / "tidings" / mutant.file).resolve()
     text = path.read_text()
     assert text.count(mutant.old) == 1, f"{mutant.file} has changed"
@@ -99,7 +101,7 @@ def _plant(mutant: Mutant) -> None:
 
 
 def _plant_compiled(path: Path, text: str) -> None:
-    """Compile an extension module from other source, and have it imported instead."""
+    """Compile patched C source, and install it in place of the extension module."""
     name = ".".join(path.relative_to(SOURCE.resolve()).with_suffix("").parts)
     with TemporaryDirectory() as folder:
         source, library = Path(folder, path.name), Path(folder, f"{path.stem}.so")

@@ -1,4 +1,4 @@
-"""Planted bugs of transactions."""
+"""Planted bugs in transactions."""
 
 from tests.support.mutants.planting import Mutant
 from tidings.simulator.clients.transaction_churn import TRANSACTIONS as RUNS

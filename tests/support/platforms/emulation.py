@@ -1,4 +1,4 @@
-"""Emulates macOS or Windows on Linux, by hiding from `tidings` what they lack.
+"""Emulates macOS or Windows on Linux, by hiding Linux-only APIs from `tidings`.
 
     PYTHONPATH=tests/support/platforms IMITATED=windows pytest tests/embedded
 
@@ -47,21 +47,21 @@ F_FULLFSYNC = 51
 """Linux rejects this command, as some macOS file systems do."""
 
 
-class Lacking(types.ModuleType):
-    """A module without some of its names."""
+class RestrictedModule(types.ModuleType):
+    """A module proxy that hides some attributes and overrides others."""
 
-    def __init__(self, module: types.ModuleType, lacks: set[str], **more: object) -> None:
+    def __init__(self, module: types.ModuleType, hidden: set[str], **overrides: object) -> None:
         super().__init__(module.__name__)
-        self.__dict__.update(more)
-        self._module, self._lacks = module, lacks
+        self.__dict__.update(overrides)
+        self._module, self._hidden = module, hidden
 
     def __getattr__(self, name: str) -> Any:
-        if name in self._lacks:
+        if name in self._hidden:
             raise AttributeError(f"module {self.__name__!r} has no attribute {name!r}")
         return getattr(self._module, name)
 
 
-def is_asked_by_tidings() -> bool:
+def is_called_from_tidings() -> bool:
     """Whether a call comes from `tidings`, directly or through the standard library."""
     frame = sys._getframe(2)
     for _ in range(6):
@@ -73,13 +73,13 @@ def is_asked_by_tidings() -> bool:
     return False
 
 
-def for_tidings(function: Callable[..., Any], refuse: Callable[..., None]) -> Callable[..., Any]:
-    """Wrap `function` so that `refuse` can reject calls from `tidings`."""
+def with_check(function: Callable[..., Any], refuse: Callable[..., None]) -> Callable[..., Any]:
+    """Wrap `function` so that calls from `tidings` first pass the check `refuse`."""
 
-    def call(*arguments: Any, **named: Any) -> Any:
-        if is_asked_by_tidings():
-            refuse(*arguments, **named)
-        return function(*arguments, **named)
+    def call(*arguments: Any, **keywords: Any) -> Any:
+        if is_called_from_tidings():
+            refuse(*arguments, **keywords)
+        return function(*arguments, **keywords)
 
     return call
 
@@ -87,12 +87,12 @@ def for_tidings(function: Callable[..., Any], refuse: Callable[..., None]) -> Ca
 def is_open(path: str | Path) -> bool:
     """Whether this process has the file open."""
     try:
-        wanted = Path(path).stat()
+        status = Path(path).stat()
     except OSError:
         return False
     for link in Path("/proc/self/fd").iterdir():
         try:
-            if os.path.samestat(link.stat(), wanted):
+            if os.path.samestat(link.stat(), status):
                 return True
         except OSError:
             continue
@@ -101,17 +101,17 @@ def is_open(path: str | Path) -> bool:
 
 def refuse_folder(path: Any, *_: Any, **__: Any) -> None:
     if Path(path).is_dir():
-        raise PermissionError(errno.EACCES, "Windows opens no folders", str(path))
+        raise PermissionError(errno.EACCES, "Windows cannot open a folder", str(path))
 
 
 def refuse_open(path: Any, *_: Any, **__: Any) -> None:
     if is_open(path):
-        raise PermissionError(errno.EACCES, "Windows removes no file that is open", str(path))
+        raise PermissionError(errno.EACCES, "Windows cannot remove an open file", str(path))
 
 
 def refuse_existing(_old: Any, new: Any, **__: Any) -> None:
     if Path(new).exists():
-        raise FileExistsError(errno.EEXIST, "Windows renames nothing to what exists", str(new))
+        raise FileExistsError(errno.EEXIST, "Windows cannot rename over a file", str(new))
 
 
 def refuse_read_only(file: int) -> None:
@@ -123,13 +123,13 @@ def refuse(*_: Any, **__: Any) -> None:
     raise NotImplementedError
 
 
-class LinuxLibrary(ctypes.CDLL):
+class PortableLibrary(ctypes.CDLL):
     """The C library without its Linux-only functions."""
 
-    def __init__(self, name: str | None, *arguments: Any, **named: Any) -> None:
+    def __init__(self, name: str | None, *arguments: Any, **keywords: Any) -> None:
         if name is None and os.environ["IMITATED"] == "windows":
             raise TypeError("argument of type 'NoneType' is not iterable")
-        super().__init__(name, *arguments, **named)
+        super().__init__(name, *arguments, **keywords)
 
     def __getattr__(self, name: str) -> Any:
         if name in {"sync_file_range", "fallocate"}:
@@ -140,11 +140,13 @@ class LinuxLibrary(ctypes.CDLL):
 def imitate(platform: str) -> None:
     """Make modules of `tidings` that are imported afterwards see another platform."""
     missing: set[str] = set()
-    replaced: dict[str, types.ModuleType] = {"ctypes": Lacking(ctypes, set(), CDLL=LinuxLibrary)}
+    replaced: dict[str, types.ModuleType] = {
+        "ctypes": RestrictedModule(ctypes, set(), CDLL=PortableLibrary)
+    }
     if platform == "macos":
-        replaced["os"] = Lacking(os, MACOS_LACKS)
-        replaced["fcntl"] = Lacking(fcntl, set(), F_FULLFSYNC=F_FULLFSYNC)
-        replaced["sys"] = Lacking(sys, set(), platform="darwin")
+        replaced["os"] = RestrictedModule(os, MACOS_LACKS)
+        replaced["fcntl"] = RestrictedModule(fcntl, set(), F_FULLFSYNC=F_FULLFSYNC)
+        replaced["sys"] = RestrictedModule(sys, set(), platform="darwin")
     else:
         assert platform == "windows"
         missing = WINDOWS_LACKS_MODULES
@@ -155,25 +157,25 @@ def imitate(platform: str) -> None:
             "rename": refuse_existing,
             "fsync": refuse_read_only,
         }.items():
-            # In `os` itself, which pathlib uses.
-            setattr(os, name, for_tidings(getattr(os, name), refusal))
-        replaced["os"] = Lacking(os, WINDOWS_LACKS, name="nt", O_BINARY=0)
-        replaced["signal"] = Lacking(signal, WINDOWS_LACKS_SIGNALS)
-        replaced["sys"] = Lacking(sys, set(), platform="win32")
+            # Patch the real `os` module, because pathlib calls it.
+            setattr(os, name, with_check(getattr(os, name), refusal))
+        replaced["os"] = RestrictedModule(os, WINDOWS_LACKS, name="nt", O_BINARY=0)
+        replaced["signal"] = RestrictedModule(signal, WINDOWS_LACKS_SIGNALS)
+        replaced["sys"] = RestrictedModule(sys, set(), platform="win32")
         for name in ("add_signal_handler", "add_reader", "add_writer"):
             setattr(asyncio.SelectorEventLoop, name, refuse)
     real_import = builtins.__import__
 
-    def import_seen_from(name: str, *arguments: Any, **named: Any) -> types.ModuleType:
-        importer = (arguments[0] if arguments else named.get("globals")) or {}
+    def emulated_import(name: str, *arguments: Any, **keywords: Any) -> types.ModuleType:
+        importer = (arguments[0] if arguments else keywords.get("globals")) or {}
         if str(importer.get("__name__", "")).startswith("tidings"):
             if name in missing:
                 raise ModuleNotFoundError(f"No module named {name!r}", name=name)
             if name in replaced:
                 return replaced[name]
-        return real_import(name, *arguments, **named)
+        return real_import(name, *arguments, **keywords)
 
-    builtins.__import__ = import_seen_from
+    builtins.__import__ = emulated_import
 
 
 imitate(os.environ["IMITATED"])

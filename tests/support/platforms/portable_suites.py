@@ -1,4 +1,4 @@
-"""The tests that also run on macOS and Windows, as arguments of pytest in the folder `tests`."""
+"""The tests that also run on macOS and Windows, as pytest arguments relative to `tests`."""
 
 SUITES = {
     "stores": [

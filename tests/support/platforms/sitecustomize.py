@@ -5,7 +5,7 @@ import traceback
 
 if "IMITATED" in os.environ:
     try:
-        import emulation  # noqa: F401 - importing it does it
-    except Exception:  # noqa: BLE001 - Python would go on, and the tests would pass on Linux
+        import emulation  # noqa: F401 - the import installs it
+    except Exception:  # noqa: BLE001 - else the tests would run unemulated
         traceback.print_exc()
         os._exit(3)

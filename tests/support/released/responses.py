@@ -339,7 +339,7 @@ def masked(value, *, is_variable=False):
 
 
 def differences(recorded, actual, path=""):
-    """Yield what `actual` lacks or changes of a recorded value. New fields are allowed."""
+    """Yield each recorded value that `actual` omits or changes. New fields are allowed."""
     if isinstance(recorded, dict) and isinstance(actual, dict):
         for name, item in recorded.items():
             if name in actual:

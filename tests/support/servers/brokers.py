@@ -22,8 +22,8 @@ STOP_TIMEOUT_S = 15.0
 
 HEAP = "-Xmx1g"
 
-_LOOK_AGAIN_S = 0.002
-"""Short, so that start-up can be measured."""
+_POLL_S = 0.002
+"""The polling interval, which is short so that startup time can be measured."""
 
 
 class Broker:
@@ -68,7 +68,7 @@ def kafka(
     is_measured: bool = True,
     version: str | None = None,
 ) -> Iterator[Broker]:
-    """Run a single Apache Kafka node in KRaft mode, on its own folder.
+    """Run a single Apache Kafka node in KRaft mode, with its own data folder.
 
     Args:
         advertise: The advertised HOST:PORT.
@@ -86,23 +86,23 @@ def kafka(
     """
     jars = ["-cp", f"{fetched.kafka_jars(version)}/*"]
     java = fetched.java(heap, *jars, is_measured=is_measured)
-    with tempfile.TemporaryDirectory(prefix="tidings-kafka-") as own:
-        folder = str(kept or own)
+    with tempfile.TemporaryDirectory(prefix="tidings-kafka-") as temporary:
+        folder = str(kept or temporary)
         port = free_port()
         properties = Path(folder) / "server.properties"
-        usual = _kafka_properties(folder, port, advertise or f"127.0.0.1:{port}", more_listeners)
-        lines = [*usual, *settings]
+        defaults = _kafka_properties(folder, port, advertise or f"127.0.0.1:{port}", more_listeners)
+        lines = [*defaults, *settings]
         properties.write_text("\n".join(lines) + "\n")
         identity = ["--cluster-id", "AAAAAAAAAAAAAAAAAAAAAA", "--config", str(properties)]
         identity.append("--ignore-formatted")
-        formatting = [
+        format_command = [
             *fetched.java(*jars),
             "kafka.tools.StorageTool",
             "format",
             *identity,
             *formatted,
         ]
-        subprocess.run(formatting, check=True, capture_output=True, timeout=START_TIMEOUT_S)
+        subprocess.run(format_command, check=True, capture_output=True, timeout=START_TIMEOUT_S)
         with _running([*java, "kafka.Kafka", str(properties)], port, patience_s) as broker:
             yield broker
 
@@ -111,13 +111,13 @@ def _kafka_properties(
     folder: str, port: int, advertise: str, more_listeners: Sequence[str]
 ) -> list[str]:
     controller = free_port()
-    more = "".join(f",{each}" for each in more_listeners)
+    extra = "".join(f",{listener}" for listener in more_listeners)
     return [
         "process.roles=broker,controller",
         "node.id=1",
         f"controller.quorum.voters=1@127.0.0.1:{controller}",
-        f"listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}{more}",
-        f"advertised.listeners=PLAINTEXT://{advertise}{more}",
+        f"listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}{extra}",
+        f"advertised.listeners=PLAINTEXT://{advertise}{extra}",
         "controller.listener.names=CONTROLLER",
         f"log.dirs={folder}/data",
         "offsets.topic.replication.factor=1",
@@ -127,23 +127,23 @@ def _kafka_properties(
         "transaction.state.log.min.isr=1",
         "transaction.state.log.num.partitions=1",
         "group.initial.rebalance.delay.ms=0",
-        # As for Tidings.
+        # Disable retention, as `tidings` above does.
         "log.retention.ms=-1",
     ]
 
 
 @contextlib.contextmanager
 def kfake(folder: str | None = None, *, certificate: Path | None = None) -> Iterator[Broker]:
-    """Run kfake, in memory, or on a folder with a sync for each write.
+    """Run kfake in memory, or in `folder` with a sync after each write.
 
-    With a certificate, which has its key in the same file, it speaks TLS.
+    `certificate` is a file with a certificate and its key, and enables TLS.
 
     Raises:
         Missing: See `fetched.kfake`.
     """
     port = free_port()
-    encrypted = ["-certificate", str(certificate)] if certificate else []
-    command = [str(fetched.kfake()), *encrypted, str(port)]
+    tls_options = ["-certificate", str(certificate)] if certificate else []
+    command = [str(fetched.kfake()), *tls_options, str(port)]
     if folder:
         command.append(folder)
     with _running(command, port) as broker:
@@ -152,16 +152,16 @@ def kfake(folder: str | None = None, *, certificate: Path | None = None) -> Iter
 
 @contextlib.contextmanager
 def tansu() -> Iterator[Broker]:
-    """Run Tansu, in memory.
+    """Run Tansu in memory.
 
     Raises:
         Missing: See `fetched.tansu`.
     """
     port = free_port()
     url = f"tcp://127.0.0.1:{port}"
-    where = ["--listener-url", url, "--advertised-listener-url", url]
+    listeners = ["--listener-url", url, "--advertised-listener-url", url]
     storage = ["--storage-engine", "memory://tansu/"]
-    with _running([str(fetched.tansu()), "broker", *where, *storage], port) as broker:
+    with _running([str(fetched.tansu()), "broker", *listeners, *storage], port) as broker:
         yield broker
 
 
@@ -172,7 +172,7 @@ def _running(
     with tempfile.TemporaryFile() as output:
         started_s = time.perf_counter()
         process = subprocess.Popen(
-            command, stdout=output, stderr=subprocess.STDOUT, env=_as_users()
+            command, stdout=output, stderr=subprocess.STDOUT, env=_environment_with_bytecode_cache()
         )
         try:
             _await_port(process, port, output, patience_s or START_TIMEOUT_S)
@@ -181,14 +181,14 @@ def _running(
             _stop(process, patience_s or STOP_TIMEOUT_S)
 
 
-def _as_users() -> dict[str, str]:
+def _environment_with_bytecode_cache() -> dict[str, str]:
     """Return an environment in which Python caches bytecode, as it does by default.
 
     If a developer has disabled the cache, compiling takes half of every startup.
     """
-    kept = dict(os.environ)
-    kept.pop("PYTHONDONTWRITEBYTECODE", None)
-    return kept
+    environment = dict(os.environ)
+    environment.pop("PYTHONDONTWRITEBYTECODE", None)
+    return environment
 
 
 def _await_port(
@@ -198,12 +198,12 @@ def _await_port(
     while True:
         with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port)):
             return
-        late = time.monotonic() > deadline  # noqa: TID251 -- as above
-        if late or process.poll() is not None:
+        is_late = time.monotonic() > deadline  # noqa: TID251 -- as above
+        if is_late or process.poll() is not None:
             output.seek(0)
-            told = output.read()[-2000:].decode(errors="replace")
-            raise AssertionError(f"{process.args!r} cannot be connected to; it printed:\n{told}")
-        time.sleep(_LOOK_AGAIN_S)
+            tail = output.read()[-2000:].decode(errors="replace")
+            raise AssertionError(f"{process.args!r} is not listening; its output:\n{tail}")
+        time.sleep(_POLL_S)
 
 
 def _stop(process: subprocess.Popen[bytes], patience_s: float) -> None:

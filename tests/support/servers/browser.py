@@ -1,7 +1,7 @@
-"""Drives a Chromium over the DevTools protocol, through a pipe: no driver, no network, no library.
+"""Drives Chromium through the DevTools protocol over a pipe, without a driver or library.
 
-With --remote-debugging-pipe the browser reads commands from file descriptor 3 and writes answers
-and events to 4, as JSON objects with a zero byte after each.
+With --remote-debugging-pipe, the browser reads commands from file descriptor 3 and writes responses
+and events to descriptor 4, as null-terminated JSON objects.
 """
 
 import base64
@@ -16,8 +16,8 @@ from typing import Any, Final
 
 import pytest
 
-NAMES: Final = ("chromium", "chromium-browser", "google-chrome", "chrome")
-ANSWER_BYTES_MAX: Final = 64 * 2**20
+EXECUTABLE_NAMES: Final = ("chromium", "chromium-browser", "google-chrome", "chrome")
+MESSAGE_BYTES_MAX: Final = 64 * 2**20
 
 _LAUNCH: Final = """
 import os, sys
@@ -35,13 +35,13 @@ Message = dict[str, Any]
 def find_browser() -> str:
     """Return the path of a browser; skip the test if there is none.
 
-    Continuous integration (CI=true) must have one: there the test fails.
+    With CI=true, a missing browser fails the test instead.
     """
-    found = next((path for name in NAMES if (path := shutil.which(name))), None)
-    if found is None:
-        missing = "no Chromium is installed: apt-get install chromium"
-        pytest.fail(missing) if os.environ.get("CI") == "true" else pytest.skip(missing)
-    return found
+    executable = next((path for name in EXECUTABLE_NAMES if (path := shutil.which(name))), None)
+    if executable is None:
+        reason = "Chromium is not installed: apt-get install chromium"
+        pytest.fail(reason) if os.environ.get("CI") == "true" else pytest.skip(reason)
+    return executable
 
 
 class PageFailed(Exception):
@@ -115,44 +115,44 @@ class Browser:
         self.visit(path.absolute().as_uri())
 
     def visit(self, url: str) -> None:
-        """Load an address, as `open` does."""
+        """Load a URL, and wait for its load event."""
         self._events.clear()
         self._call("Page.navigate", url=url)
         self._await_event("Page.loadEventFired")
 
     def run(self, expression: str) -> Any:
         """Evaluate a JavaScript expression, awaiting it if it is a promise."""
-        answer = self._call(
+        response = self._call(
             "Runtime.evaluate", expression=expression, awaitPromise=True, returnByValue=True
         )
-        if "exceptionDetails" in answer:
-            raise PageFailed(json.dumps(answer["exceptionDetails"])[:2000])
-        return answer["result"].get("value")
+        if "exceptionDetails" in response:
+            raise PageFailed(json.dumps(response["exceptionDetails"])[:2000])
+        return response["result"].get("value")
 
     def press(self, key: str) -> None:
         """Press a key: a character, or a name such as `Enter`."""
         text = {"Enter": "\r"}.get(key, key if len(key) == 1 else "")
         code = {"Enter": 13, "ArrowDown": 40}.get(key, 0)
-        known = {"key": key, "text": text, "windowsVirtualKeyCode": code}
-        self._call("Input.dispatchKeyEvent", type="keyDown", **known)
-        self._call("Input.dispatchKeyEvent", type="keyUp", **known)
+        key_event = {"key": key, "text": text, "windowsVirtualKeyCode": code}
+        self._call("Input.dispatchKeyEvent", type="keyDown", **key_event)
+        self._call("Input.dispatchKeyEvent", type="keyUp", **key_event)
 
     def complaints(self) -> list[str]:
-        """Return every error and warning of the page since it was opened."""
+        """Return the page's exceptions and log messages since it was opened."""
         self.run("0")  # flush earlier events
-        found = []
+        messages = []
         for event in self._events:
             parameters = event.get("params", {})
             match event["method"]:
                 case "Runtime.exceptionThrown":
-                    found.append(json.dumps(parameters["exceptionDetails"]))
+                    messages.append(json.dumps(parameters["exceptionDetails"]))
                 case "Log.entryAdded":
-                    found.append(parameters["entry"]["text"])
+                    messages.append(parameters["entry"]["text"])
                 case "Runtime.consoleAPICalled":
-                    found.append(json.dumps(parameters["args"]))
+                    messages.append(json.dumps(parameters["args"]))
                 case _:
                     pass
-        return found
+        return messages
 
     def requests(self) -> list[str]:
         """Return the page's network requests, excluding the page itself and its inline data."""
@@ -165,8 +165,8 @@ class Browser:
 
     def screenshot(self, path: Path, *, whole: bool = False) -> None:
         """Save a screenshot as a PNG file."""
-        answer = self._call("Page.captureScreenshot", captureBeyondViewport=whole)
-        path.write_bytes(base64.b64decode(answer["data"]))
+        response = self._call("Page.captureScreenshot", captureBeyondViewport=whole)
+        path.write_bytes(base64.b64decode(response["data"]))
 
     def _call(self, method: str, **parameters: Any) -> Message:
         self._last_id += 1
@@ -175,13 +175,13 @@ class Browser:
             message["sessionId"] = self._session
         os.write(self._out, json.dumps(message).encode() + b"\0")
         while True:
-            answer = self._read()
-            if answer.get("id") == self._last_id:
-                if "error" in answer:
-                    raise PageFailed(f"{method}: {answer['error']}")
-                result: Message = answer["result"]
+            response = self._read()
+            if response.get("id") == self._last_id:
+                if "error" in response:
+                    raise PageFailed(f"{method}: {response['error']}")
+                result: Message = response["result"]
                 return result
-            self._events.append(answer)
+            self._events.append(response)
 
     def _await_event(self, method: str) -> None:
         while not any(event["method"] == method for event in self._events):
@@ -190,8 +190,8 @@ class Browser:
     def _read(self) -> Message:
         while b"\0" not in self._unread:
             data = os.read(self._in, 2**20)
-            if not data or len(self._unread) > ANSWER_BYTES_MAX:
-                raise PageFailed("the browser ended, or said too much")
+            if not data or len(self._unread) > MESSAGE_BYTES_MAX:
+                raise PageFailed("the browser exited, or its message is too large")
             self._unread += data
         line, _, self._unread = self._unread.partition(b"\0")
         message: Message = json.loads(line)

@@ -1,4 +1,4 @@
-"""Pages of the console in a browser."""
+"""Drives the web console's pages in a browser."""
 
 import json
 
@@ -10,45 +10,45 @@ WAIT_TIMEOUT_MS = 20_000
 class Page:
     """A console page, driven like a user with a mouse and a keyboard."""
 
-    def __init__(self, browser: Browser, url: str, **look: object) -> None:
+    def __init__(self, browser: Browser, url: str, **display: object) -> None:
         self.browser = browser
-        browser.look(**look)  # type: ignore[arg-type]
+        browser.look(**display)  # type: ignore[arg-type]
         browser.visit(url)
 
     def sees(self, expression: str) -> object:
-        """Wait until an expression is true, and return it."""
+        """Wait until a JavaScript expression is truthy, and return its value."""
         return self.browser.run(f"""new Promise((resolve, reject) => {{
-          const until = performance.now() + {WAIT_TIMEOUT_MS};
-          const look = () => {{
+          const deadline = performance.now() + {WAIT_TIMEOUT_MS};
+          const poll = () => {{
             const seen = (() => {{ try {{ return {expression}; }} catch {{ return null; }} }})();
             if (seen) resolve(seen);
-            else if (performance.now() > until) reject(new Error(document.body.innerText));
-            else setTimeout(look, 20);
+            else if (performance.now() > deadline) reject(new Error(document.body.innerText));
+            else setTimeout(poll, 20);
           }};
-          look();
+          poll();
         }})""")
 
     def sees_text(self, text: str) -> None:
-        """Wait until a text is visible."""
+        """Wait until `text` is visible."""
         self.sees(f"document.body.innerText.includes({json.dumps(text)})")
 
     def click(self, text: str) -> None:
         """Wait for an element with this text, and click it."""
-        found = f"""[...document.querySelectorAll("button, a, summary")].findLast(
+        element = f"""[...document.querySelectorAll("button, a, summary")].findLast(
             (each) => each.innerText.trim() === {json.dumps(text)} && each.checkVisibility())"""
-        self.sees(f"(({found}).click(), true)")
+        self.sees(f"(({element}).click(), true)")
 
     def click_label(self, text: str) -> None:
         """Click on the field with this label."""
         labels = "[...document.querySelectorAll('label')]"
-        is_it = f"(each) => each.innerText.trim() === {json.dumps(text)}"
-        self.sees(f"({labels}.find({is_it}).click(), true)")
+        has_text = f"(each) => each.innerText.trim() === {json.dumps(text)}"
+        self.sees(f"({labels}.find({has_text}).click(), true)")
 
     def choose(self, label: str, text: str) -> None:
-        """Choose an option of a list."""
-        found = f"document.querySelector('select[aria-label=\\'{label}\\']')"
-        option = f"[...{found}.options].find((each) => each.text === {json.dumps(text)})"
-        change = f"{found}.dispatchEvent(new Event('change'))"
+        """Select the option `text` in the drop-down list with this label."""
+        select = f"document.querySelector('select[aria-label=\\'{label}\\']')"
+        option = f"[...{select}.options].find((each) => each.text === {json.dumps(text)})"
+        change = f"{select}.dispatchEvent(new Event('change'))"
         self.sees(f"(({option}).selected = true, {change}, true)")
 
     def type(self, selector: str, text: str) -> None:

@@ -1,4 +1,4 @@
-"""Consoles to test, and requests to them."""
+"""Runs the web console, and sends HTTP requests to it."""
 
 import http.client
 import json
@@ -33,25 +33,25 @@ class Console:
         body: object = None,
         headers: dict[str, str] | None = None,
     ) -> tuple[int, bytes]:
-        """Return the status and the body of an answer."""
+        """Send a request; return the response's status and body."""
         url = f"{self.url}{quote(path)}?{urlencode(query or {})}"
         data = None if body is None else json.dumps(body).encode()
         headers = (OWN_PAGE if method != "GET" else {}) if headers is None else headers
         request = urllib.request.Request(url, data, headers, method=method)
         try:
-            with urllib.request.urlopen(request, timeout=WAIT_TIMEOUT_S) as answer:
-                return answer.status, answer.read()
+            with urllib.request.urlopen(request, timeout=WAIT_TIMEOUT_S) as response:
+                return response.status, response.read()
         except urllib.error.HTTPError as error:
             with error:
                 return error.code, error.read()
 
     def get(self, path: str, **query: object) -> Any:
         """Send a GET request and return its body."""
-        return self._sound(self.ask(f"/api/{path}", query))
+        return self._checked_json(self.ask(f"/api/{path}", query))
 
     def send(self, method: str, path: str, body: object = None, **query: object) -> Any:
         """Send a request that changes state."""
-        return self._sound(self.ask(f"/api/{path}", query, method=method, body=body))
+        return self._checked_json(self.ask(f"/api/{path}", query, method=method, body=body))
 
     def lines(self, topic: str, **query: object) -> tuple[list[Any], dict[str, Any]]:
         """Return the records of a search, and its final status line."""
@@ -60,15 +60,18 @@ class Console:
         lines = [json.loads(line) for line in body.splitlines()]
         return [line for line in lines if "offset" in line], lines[-1]
 
-    def _sound(self, answer: tuple[int, bytes]) -> Any:
-        status, body = answer
+    def _checked_json(self, response: tuple[int, bytes]) -> Any:
+        status, body = response
         assert status < 300, body
         return json.loads(body)
 
 
 @contextmanager
 def reverse_proxy(url: str, prefix: str, *, strips: bool) -> Iterator[str]:
-    """Serve GET requests for a URL under a prefix, which is removed or else named in a header."""
+    """Proxy GET requests under `prefix` to `url`.
+
+    With `strips`, the prefix is removed from the path. Otherwise it is sent in X-Forwarded-Prefix.
+    """
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:

@@ -29,7 +29,7 @@ from tests.support.servers.ports import free_port
 START_TIMEOUT_S = 180.0
 """The startup timeout, which allows for a busy machine and crash recovery."""
 
-_LOOK_AGAIN_S = 0.01
+_POLL_S = 0.01
 
 _OUTPUT_CHARACTERS_MAX = 4000
 
@@ -51,20 +51,20 @@ class Server:
         """`ready` is the output that signals readiness, and `address` is its HOST:PORT."""
         self.address = address
         self.host = on
-        self._command = [*on.enter, *_become(user), *command]
+        self._command = [*on.enter, *_switch_user(user), *command]
         self._ready = ready.encode()
         self._output = output
         self._environment = {**os.environ, **(environment or {})}
         self._process: subprocess.Popen[bytes] | None = None
 
     def start(self) -> None:
-        """Start it, and wait until it is ready."""
+        """Start the server, and wait until it is ready."""
         self.begin_start()
         self.await_ready()
 
     def begin_start(self) -> None:
-        """Start it without waiting, since members of a cluster wait for each other."""
-        self._printed_before = self._output.seek(0, os.SEEK_END)
+        """Start the server without waiting, since cluster members must start together."""
+        self._output_start = self._output.seek(0, os.SEEK_END)
         self._process = subprocess.Popen(
             self._command,
             stdin=subprocess.DEVNULL,
@@ -75,38 +75,38 @@ class Server:
         )
 
     def await_ready(self) -> None:
-        """Wait until it is ready."""
+        """Wait until the server is ready."""
         assert self._process is not None
         deadline = time.monotonic() + START_TIMEOUT_S  # noqa: TID251 -- a real process
-        while self._ready not in (printed := self._printed()) or not self._listens():
-            late = time.monotonic() > deadline  # noqa: TID251 -- as above
-            if late or self._process.poll() is not None:
-                told = printed[-_OUTPUT_CHARACTERS_MAX:].decode(errors="replace")
-                raise AssertionError(f"{self._command[0]} does not start; it printed:\n{told}")
-            time.sleep(_LOOK_AGAIN_S)
+        while self._ready not in (output := self.read_output()) or not self._is_listening():
+            is_late = time.monotonic() > deadline  # noqa: TID251 -- as above
+            if is_late or self._process.poll() is not None:
+                tail = output[-_OUTPUT_CHARACTERS_MAX:].decode(errors="replace")
+                raise AssertionError(f"{self._command[0]} did not start; its output:\n{tail}")
+            time.sleep(_POLL_S)
 
-    def _listens(self) -> bool:
+    def _is_listening(self) -> bool:
         host, _, port = self.address.rpartition(":")
         with contextlib.suppress(OSError), socket.create_connection((host, int(port))):
             return True
         return False
 
-    def _printed(self) -> bytes:
-        size = os.fstat(self._output.fileno()).st_size - self._printed_before
-        return os.pread(self._output.fileno(), size, self._printed_before)
+    def read_output(self) -> bytes:
+        size = os.fstat(self._output.fileno()).st_size - self._output_start
+        return os.pread(self._output.fileno(), size, self._output_start)
 
     def kill(self) -> None:
         """Kill the server and all its processes at once."""
         if self._process is not None:
             # Pause them first, so that none can fork another.
             self.pause()
-            family = _family(self._process.pid)
+            processes = _process_tree(self._process.pid)
             self._signal(signal.SIGKILL)
             self._process.wait()
             self._process = None
             # Shared resources, such as PostgreSQL's memory, are released only when all have exited.
-            while any(map(_is_alive, family)):
-                time.sleep(_LOOK_AGAIN_S)
+            while any(map(_is_alive, processes)):
+                time.sleep(_POLL_S)
 
     def stop(self) -> None:
         """Stop the server gracefully and wait for it."""
@@ -121,8 +121,8 @@ class Server:
         self._signal(signal.SIGSTOP)
         # Threads on other cores stop slightly later, and a process forked meanwhile needs the
         # signal too.
-        while not all(map(_is_stopped, _family(self._process.pid))):
-            time.sleep(_LOOK_AGAIN_S)
+        while not all(map(_is_stopped, _process_tree(self._process.pid))):
+            time.sleep(_POLL_S)
             self._signal(signal.SIGSTOP)
 
     def resume(self) -> None:
@@ -130,58 +130,58 @@ class Server:
         self._signal(signal.SIGCONT)
 
     def process_ids(self) -> list[int]:
-        """Return its processes; none if it does not run."""
-        return _family(self._process.pid) if self._process else []
+        """Return the ids of the server's processes, or an empty list if it is not running."""
+        return _process_tree(self._process.pid) if self._process else []
 
     def _signal(self, number: signal.Signals) -> None:
         assert self._process is not None
-        for process in _family(self._process.pid):
+        for process in _process_tree(self._process.pid):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(process, number)
 
 
-def _become(user: str | None) -> list[str]:
-    """Return the command prefix that switches to a user inside an entered host."""
+def _switch_user(user: str | None) -> list[str]:
+    """Return the command prefix that switches to `user`, for use after `Host.enter`."""
     return ["setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups"] if user else []
 
 
 def _is_stopped(process: int) -> bool:
     """Whether all threads of a process are stopped."""
-    return all(state in "TtZX" for state in _states(process))
+    return all(state in "TtZX" for state in _thread_states(process))
 
 
 def _is_alive(process: int) -> bool:
-    return any(state not in "ZX" for state in _states(process))
+    return any(state not in "ZX" for state in _thread_states(process))
 
 
-def _states(process: int) -> list[str]:
-    """Return the state of each thread of a process, as Linux names them; none if it is gone."""
-    told = _of_threads(process, "stat")
-    return [state.rpartition(")")[2].split()[0] for state in told]
+def _thread_states(process: int) -> list[str]:
+    """Return the /proc state letter of each thread; an empty list if the process has exited."""
+    stats = _read_thread_files(process, "stat")
+    return [stat.rpartition(")")[2].split()[0] for stat in stats]
 
 
-def _of_threads(process: int, file: str) -> list[str]:
+def _read_thread_files(process: int, file: str) -> list[str]:
     """Read a /proc file for each thread of a process, ignoring threads that have exited."""
-    found: list[str] = []
+    contents: list[str] = []
     with contextlib.suppress(FileNotFoundError, ProcessLookupError):
         for thread in Path(f"/proc/{process}/task").iterdir():
             with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-                found.append((thread / file).read_text())
-    return found
+                contents.append((thread / file).read_text())
+    return contents
 
 
-def _family(process: int) -> list[int]:
+def _process_tree(process: int) -> list[int]:
     """Return a process followed by all its descendants."""
-    found = [process]
-    for parent in found:
-        for children in _of_threads(parent, "children"):
-            found += map(int, children.split())
-    return found
+    processes = [process]
+    for parent in processes:
+        for children in _read_thread_files(parent, "children"):
+            processes += map(int, children.split())
+    return processes
 
 
 def end_children() -> None:
     """Kill all remaining descendants of this process."""
-    for process in _family(os.getpid())[1:]:
+    for process in _process_tree(os.getpid())[1:]:
         with contextlib.suppress(ProcessLookupError):
             os.kill(process, signal.SIGKILL)
     with contextlib.suppress(ChildProcessError):
@@ -213,19 +213,19 @@ POSTGRES_PASSWORD = "not a secret"
 
 @contextlib.contextmanager
 def postgres(*settings: str, on: Host = LOOPBACK) -> Iterator[Server]:
-    """Run PostgreSQL, with a sync for each commit, as its default is.
+    """Run PostgreSQL with its default durability, which syncs each commit.
 
-    Its only database and its role are `tidings`. `settings` are such as `fsync=off`.
+    The role is `tidings`. `settings` are server options, such as `fsync=off`.
 
     Raises:
         Missing: It is not installed.
     """
     programs = _postgres_programs()
-    # It refuses to run as root.
+    # PostgreSQL refuses to run as root.
     user = "postgres" if os.geteuid() == 0 else None
     with _folder(user) as folder, tempfile.TemporaryFile() as output:
         data, port = folder / "data", free_port()
-        _make_cluster(programs, data, user)
+        _initdb(programs, data, user)
         options = [f"listen_addresses={on.address}", f"port={port}", "unix_socket_directories="]
         options += ["shared_buffers=32MB", "restart_after_crash=off", *settings]
         command = [str(programs / "postgres"), "-D", str(data)]
@@ -240,7 +240,7 @@ def postgres(*settings: str, on: Host = LOOPBACK) -> Iterator[Server]:
 
 @contextlib.contextmanager
 def postgres_replica(primary: Server) -> Iterator[Server]:
-    """Run a replica of a PostgreSQL on the loopback; `pg_promote()` makes it a primary."""
+    """Run a streaming replica of a PostgreSQL on loopback. `pg_promote()` promotes it."""
     programs = _postgres_programs()
     user = "postgres" if os.geteuid() == 0 else None
     with _folder(user) as folder, tempfile.TemporaryFile() as output:
@@ -274,24 +274,24 @@ def postgres_url(address: str) -> str:
 
 
 def _postgres_programs() -> Path:
-    found = sorted(
+    servers = sorted(
         Path("/usr/lib/postgresql").glob("*/bin/postgres"),
         key=lambda path: int(path.parts[-3]),
     )
-    if found:
-        return found[-1].parent
+    if servers:
+        return servers[-1].parent
     return Path(fetched.program("postgres")).parent
 
 
-def _make_cluster(programs: Path, data: Path, user: str | None) -> None:
+def _initdb(programs: Path, data: Path, user: str | None) -> None:
     command = [str(programs / "initdb"), "-D", str(data), "-U", "tidings", "--no-sync"]
     command += ["--auth=trust", "--encoding=UTF8", "--no-locale"]
-    done = subprocess.run(
+    process = subprocess.run(
         command, capture_output=True, text=True, check=False, user=user, group=user, cwd="/"
     )
-    if done.returncode:
-        raise Missing(f"PostgreSQL makes no folder:\n{done.stderr}")
-    # By default it accepts only local connections.
+    if process.returncode:
+        raise Missing(f"initdb failed:\n{process.stderr}")
+    # By default PostgreSQL accepts only local connections.
     with (data / "pg_hba.conf").open("a") as access:
         access.write("host all all 0.0.0.0/0 trust\n")
 
@@ -334,7 +334,7 @@ default_pool_size = {size}
 
 @contextlib.contextmanager
 def etcd(*options: str, scheme: str = "http", is_current: bool = False) -> Iterator[Server]:
-    """Run etcd: one member, with a sync for each commit, as its default is.
+    """Run a single etcd member with its default durability, which syncs each commit.
 
     Raises:
         Missing: It is not installed.
@@ -399,9 +399,9 @@ S3_BUCKET = "blobs"
 
 @contextlib.contextmanager
 def s3(*options: str, on: Host = LOOPBACK) -> Iterator[Server]:
-    """Run versitygw: S3 on a folder, with one bucket.
+    """Run the S3 server versitygw on a folder, with one bucket.
 
-    `options` are its global ones, such as `--cert=FILE`.
+    `options` are versitygw's global options, such as `--cert=FILE`.
 
     Raises:
         Missing: See `fetched.versitygw`.
@@ -412,12 +412,12 @@ def s3(*options: str, on: Host = LOOPBACK) -> Iterator[Server]:
         (buckets / S3_BUCKET).mkdir(parents=True)
         sidecar.mkdir()
         address = f"{on.address}:{free_port()}"
-        who = [f"--access={S3_ENVIRONMENT['AWS_ACCESS_KEY_ID']}"]
-        who += [f"--secret={S3_ENVIRONMENT['AWS_SECRET_ACCESS_KEY']}"]
-        # Folders need no extended attributes then.
-        place = ["posix", f"--sidecar={sidecar}", str(buckets)]
+        credentials = [f"--access={S3_ENVIRONMENT['AWS_ACCESS_KEY_ID']}"]
+        credentials += [f"--secret={S3_ENVIRONMENT['AWS_SECRET_ACCESS_KEY']}"]
+        # With a sidecar folder, the file system need not support extended attributes.
+        backend = ["posix", f"--sidecar={sidecar}", str(buckets)]
         command = [str(program), f"--port={address}", "--keep-alive", "--quiet"]
-        command += [*options, *who, *place]
+        command += [*options, *credentials, *backend]
         server = Server(command, address, ready="No IAM service", output=output, on=on)
         with _running(server):
             yield server
@@ -425,7 +425,7 @@ def s3(*options: str, on: Host = LOOPBACK) -> Iterator[Server]:
 
 @contextlib.contextmanager
 def s3_relay(target: Server, conditions: Path) -> Iterator[Server]:
-    """Run `distant_s3` on the host of an S3 server. At first it delays nothing."""
+    """Run `distant_s3` on the host of an S3 server, initially without any delay."""
     distant_s3.set_conditions(conditions)
     on = target.host
     address = f"{on.address}:{free_port()}"
@@ -455,7 +455,7 @@ AZURE_CONTAINER = "blobs"
 
 @contextlib.contextmanager
 def azure() -> Iterator[Server]:
-    """Run Azurite in memory: Azure's blob storage, with one container.
+    """Run the Azure Blob Storage emulator Azurite in memory, with one container.
 
     Raises:
         Missing: See `fetched.azurite`.
@@ -474,7 +474,7 @@ def azure() -> Iterator[Server]:
             environment={"AZURITE_ACCOUNTS": f"{account}:{key}"},
         )
         with _running(server):
-            _make_container(server.address, account, base64.b64decode(key))
+            _create_container(server.address, account, base64.b64decode(key))
             yield server
 
 
@@ -484,21 +484,21 @@ def azure_url(address: str) -> str:
     return f"az://{AZURE_CONTAINER}/some/path?endpoint=http://{address}/{account}"
 
 
-def _make_container(address: str, account: str, key: bytes) -> None:
+def _create_container(address: str, account: str, key: bytes) -> None:
     """Create the container with a signed request, which the blob client cannot send."""
-    place = f"/{account}/{AZURE_CONTAINER}"
+    path = f"/{account}/{AZURE_CONTAINER}"
     headers = {"x-ms-date": email.utils.formatdate(usegmt=True), "x-ms-version": "2021-12-02"}
-    told = "".join(f"{name}:{value}\n" for name, value in headers.items())
+    canonical_headers = "".join(f"{name}:{value}\n" for name, value in headers.items())
     # The string to sign: the method, eleven empty headers, then the remaining headers and the
     # resource.
-    text = "PUT" + 12 * "\n" + f"{told}/{account}{place}\nrestype:container"
+    text = "PUT" + 12 * "\n" + f"{canonical_headers}/{account}{path}\nrestype:container"
     signature = base64.b64encode(hmac.digest(key, text.encode(), "sha256")).decode()
     headers |= {"Authorization": f"SharedKey {account}:{signature}"}
     connection = http.client.HTTPConnection(address, timeout=START_TIMEOUT_S)
     with contextlib.closing(connection):
-        connection.request("PUT", f"{place}?restype=container", headers=headers)
-        answer = connection.getresponse()
-        assert answer.status == http.HTTPStatus.CREATED, answer.read()
+        connection.request("PUT", f"{path}?restype=container", headers=headers)
+        response = connection.getresponse()
+        assert response.status == http.HTTPStatus.CREATED, response.read()
 
 
 def make_certificate(folder: Path) -> tuple[Path, Path]:

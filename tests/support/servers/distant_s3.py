@@ -1,4 +1,4 @@
-"""A relay that makes a local S3 server behave like a distant one: slow, and sometimes silent.
+"""A relay that makes a local S3 server behave like a remote one, with latency and hangs.
 
     python distant_s3.py HOST:PORT TARGET_HOST:TARGET_PORT CONDITIONS_FILE
 
@@ -20,7 +20,7 @@ _CHUNK_BYTES = 1024 * 1024
 
 
 def set_conditions(path: Path, *, latency_s: float = 0.0, hanging_share: float = 0.0) -> None:
-    """From now on, delay every request, and never answer a share of the PUT requests."""
+    """Set the latency of every request, and the fraction of PUT requests that hang."""
     draft = path.with_suffix(".new")
     draft.write_text(json.dumps({"latency_s": latency_s, "hanging_share": hanging_share}))
     draft.replace(path)

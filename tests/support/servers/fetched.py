@@ -17,7 +17,7 @@ from tests import ROOT
 
 HERE = Path(__file__).parent
 CLIENTS = HERE.parent / "clients"
-SQL = ROOT / "tests/data/sql"
+SQL_TESTS = ROOT / "tests/data/sql"
 LAKEHOUSE = ROOT / "tests/programs/lakehouse"
 APPLICATIONS = ROOT / "tests/programs/trouble/applications"
 SOFTWARE = ROOT / "tests/programs/clients/software"
@@ -52,13 +52,13 @@ def program(name: str) -> str:
 
 
 def java(*options: str, is_measured: bool = False) -> list[str]:
-    """Return the start of a command line for a Java program, whose stdout is then its own.
+    """Return the command prefix for a Java program, with JVM logging redirected to stderr.
 
     The JVM's default compilers and collector suit long-running programs, and take 50% more CPU time
-    here. Only a program that `is_measured` keeps them.
+    here. Pass `is_measured` to keep them for benchmarks.
 
     Raises:
-        Missing: There is no Java.
+        Missing: Java is not installed.
     """
     # The JVM logs to stdout by default, for example when it starts at the same time as another.
     log = ["-Xlog:disable", "-Xlog:all=warning:stderr", "-XX:+DisplayVMOutputToStderr"]
@@ -72,7 +72,7 @@ def kafka_jars(version: str | None = None) -> Path:
     The default version is the one in kafka/pom.xml.
 
     Raises:
-        Missing: There is no Java or Maven, or the registry is unreachable.
+        Missing: Java or Maven is not installed, or the registry is unreachable.
     """
     program("java")
     recipe = HERE / "kafka" / "pom.xml"
@@ -84,10 +84,10 @@ def kafka_jars(version: str | None = None) -> Path:
 
 
 def software_jars() -> Path:
-    """Return a folder with Connect, MirrorMaker and Streams, and the program that uses Streams.
+    """Return a folder with Connect, MirrorMaker, Streams and the Streams test program.
 
     Raises:
-        Missing: As for `kafka_jars`, or there is no Java compiler.
+        Missing: As for `kafka_jars`, or the Java compiler is not installed.
     """
     program("java")
     recipe = SOFTWARE / "pom.xml"
@@ -124,7 +124,7 @@ def duckdb_2() -> Path:
     Raises:
         Missing: The registry is unreachable.
     """
-    recipe = SQL / "duckdb_2.txt"
+    recipe = SQL_TESTS / "duckdb_2.txt"
 
     def build(folder: Path) -> None:
         options = ["--quiet", "--no-deps", "--target", str(folder), "--requirement", str(recipe)]
@@ -137,7 +137,7 @@ def spark() -> tuple[Path, Path]:
     """Return a folder with PySpark, and one with its Iceberg jars.
 
     Raises:
-        Missing: There is no Java or Maven, or the registry is unreachable.
+        Missing: Java or Maven is not installed, or the registry is unreachable.
     """
     version, _ = (LAKEHOUSE / "packages.txt").read_text().split()
     recipe = LAKEHOUSE / "pom.xml"
@@ -156,7 +156,7 @@ def trino() -> Path:
     """Return the folder of a Trino server with the Iceberg connector (500 MB).
 
     Raises:
-        Missing: There is no Maven, or the registry is unreachable.
+        Missing: Maven is not installed, or the registry is unreachable.
     """
     _, version = (LAKEHOUSE / "packages.txt").read_text().split()
     number = version.partition("==")[2]
@@ -165,9 +165,9 @@ def trino() -> Path:
         artifact = f"-Dartifact=io.trino:trino-server:{number}:tar.gz"
         goal = ["dependency:copy", artifact, f"-DoutputDirectory={folder}"]
         run([program("mvn"), "--batch-mode", "--quiet", *goal])
-        (packed,) = folder.glob("*.tar.gz")
-        run(["tar", "--extract", "--strip-components=1", "--file", str(packed)], folder=folder)
-        packed.unlink()
+        (archive,) = folder.glob("*.tar.gz")
+        run(["tar", "--extract", "--strip-components=1", "--file", str(archive)], folder=folder)
+        archive.unlink()
         for plugin in (folder / "plugin").iterdir():
             if plugin.name != "iceberg":
                 shutil.rmtree(plugin)
@@ -179,7 +179,7 @@ def java_client() -> Path:
     """Return a folder with the classes of the Java test client.
 
     Raises:
-        Missing: As for `kafka_jars`, or there is no Java compiler.
+        Missing: As for `kafka_jars`, or the Java compiler is not installed.
     """
     jars = kafka_jars()
     sources = sorted((CLIENTS / "java").iterdir())
@@ -214,7 +214,7 @@ def java_classes(source: Path, jars: Path) -> Path:
     """Return a folder with the classes of a source file, compiled against a folder of jars.
 
     Raises:
-        Missing: There is no Java compiler.
+        Missing: The Java compiler is not installed.
     """
 
     def build(folder: Path) -> None:
@@ -262,7 +262,7 @@ def go_client(module: str, version: str, adapter: str, *more_files: str) -> Path
     `adapter` and `more_files` are names of files in tests/support/clients/go, without the suffix.
 
     Raises:
-        Missing: There is no Go, or the registry is unreachable.
+        Missing: Go is not installed, or the registry is unreachable.
     """
     sources = [CLIENTS / "go" / f"{name}.go" for name in ("main", adapter, *more_files)]
     requirements = [f"{module} v{version}", "github.com/xdg-go/scram v1.1.2"]
@@ -285,7 +285,7 @@ def kfake() -> Path:
     """Return the kfake server.
 
     Raises:
-        Missing: There is no Go, or the registry is unreachable.
+        Missing: Go is not installed, or the registry is unreachable.
     """
     return _go_program("kfake", HERE / "kfake")
 
@@ -294,7 +294,7 @@ def load_generator() -> Path:
     """Return the load generator of the benchmarks.
 
     Raises:
-        Missing: There is no Go.
+        Missing: Go is not installed.
     """
     return _go_program("load", ROOT / "benchmarks" / "broker" / "load")
 
@@ -319,7 +319,7 @@ def franz_go_copier() -> Path:
     """Return the franz-go program that copies a topic in transactions.
 
     Raises:
-        Missing: There is no Go, or the registry is unreachable.
+        Missing: Go is not installed, or the registry is unreachable.
     """
     return _go_program("franz-go-copier", CLIENTS / "franz_go_copier")
 
@@ -328,7 +328,7 @@ def go_applications() -> Path:
     """Return the program with the Go applications for the trouble tests.
 
     Raises:
-        Missing: There is no Go, or the registry is unreachable.
+        Missing: Go is not installed, or the registry is unreachable.
     """
     return _go_program("go-applications", APPLICATIONS / "go")
 
@@ -337,7 +337,7 @@ def current_etcd() -> Path:
     """Return an etcd server that is newer than Debian's. The build takes minutes.
 
     Raises:
-        Missing: There is no Go, or the registry is unreachable.
+        Missing: Go is not installed, or the registry is unreachable.
     """
     return _go_program("etcd", HERE / "etcd")
 
@@ -346,7 +346,7 @@ def versitygw() -> Path:
     """Return the S3 server versitygw. The build takes minutes.
 
     Raises:
-        Missing: There is no Go, or the registry is unreachable.
+        Missing: Go is not installed, or the registry is unreachable.
     """
     source = HERE / "versitygw"
 
@@ -361,17 +361,17 @@ def azurite() -> Path:
     """Return the script of Azurite, the Azure Blob Storage emulator (350 MB).
 
     Raises:
-        Missing: There is no Node.js or npm, or the registry is unreachable.
+        Missing: Node.js or npm is not installed, or the registry is unreachable.
     """
     package = _npm_packages("azurite", HERE / "azurite") / "node_modules" / "azurite"
     return package / "dist" / "src" / "blob" / "main.js"
 
 
 def biome() -> Path:
-    """Return Biome, which lints and formats JavaScript. It takes 90 MB.
+    """Return the JavaScript linter and formatter Biome (90 MB).
 
     Raises:
-        Missing: There is no Node.js or npm, or the registry is unreachable.
+        Missing: Node.js or npm is not installed, or the registry is unreachable.
     """
     return _npm_packages("biome", HERE / "biome") / "node_modules" / ".bin" / "biome"
 
@@ -387,7 +387,7 @@ def kafkajs_client(version: str) -> Path:
     """Return the script of the KafkaJS client program, installed with this release.
 
     Raises:
-        Missing: There is no Node.js or npm, or the registry is unreachable.
+        Missing: Node.js or npm is not installed, or the registry is unreachable.
     """
     folder = _npm_packages(f"kafkajs-client-{version}", CLIENTS / "kafkajs", f"kafkajs@{version}")
     return folder / "client.js"
@@ -397,7 +397,7 @@ def javascript_applications() -> Path:
     """Return the script with the KafkaJS applications for the trouble tests.
 
     Raises:
-        Missing: There is no Node.js or npm, or the registry is unreachable.
+        Missing: Node.js or npm is not installed, or the registry is unreachable.
     """
     return _npm_program("javascript-applications", APPLICATIONS / "javascript")
 
@@ -406,7 +406,7 @@ def registry_go_client() -> Path:
     """Return the program that tests a schema registry with franz-go.
 
     Raises:
-        Missing: There is no Go, or the registry is unreachable.
+        Missing: Go is not installed, or the registry is unreachable.
     """
     return _go_program("registry-go-client", CLIENTS / "registry_go")
 
@@ -415,7 +415,7 @@ def registry_npm_client() -> Path:
     """Return the script that tests a schema registry with clients from npm.
 
     Raises:
-        Missing: There is no Node.js or npm, or the registry is unreachable.
+        Missing: Node.js or npm is not installed, or the registry is unreachable.
     """
     return _npm_program("registry-npm-client", CLIENTS / "registry_npm")
 
@@ -424,7 +424,7 @@ def conda_programs(name: str, version: str = "") -> Path:
     """Return the `bin` folder of a package from conda-forge.
 
     Raises:
-        Missing: There is no micromamba, or the registry is unreachable.
+        Missing: micromamba is not installed, or the registry is unreachable.
     """
 
     def build(folder: Path) -> None:
@@ -438,7 +438,7 @@ def testcontainers_programs() -> dict[str, list[str]]:
     """Return the commands that start a broker with each library's Kafka module.
 
     Raises:
-        Missing: There is no Go, Java or Node.js, or a registry is unreachable.
+        Missing: Go, Java or Node.js is not installed, or a registry is unreachable.
     """
     java_source = TESTCONTAINERS / "java"
 
@@ -462,7 +462,7 @@ def testcontainers_programs() -> dict[str, list[str]]:
         "java": java("-cp", f"{jars}:{jars}/*", "Client"),
         "python": ["env", f"PYTHONPATH={packages}", sys.executable, f"{TESTCONTAINERS}/client.py"],
     }
-    # Version 12 needs Node.js 22, and waits for the broker in another way than version 11.
+    # Version 12 needs Node.js 22, and waits for the broker differently from version 11.
     is_recent = subprocess.check_output([program("node"), "--version"], text=True) >= "v22"
     node = "node" if is_recent else str(conda_programs("nodejs", ">=22") / "node")
     for version in ("11.14.0", "12.2.0"):
@@ -491,7 +491,7 @@ def _npm_packages(name: str, source: Path, *overrides: str) -> Path:
 
 
 def kept(name: str, recipe: Sequence[Path | str], build: Callable[[Path], None]) -> Path:
-    """Return the cached folder for these input files and strings; `build` fills a new one."""
+    """Return the cache folder for these input files and strings, calling `build` on a miss."""
     inputs = (part.encode() if isinstance(part, str) else part.read_bytes() for part in recipe)
     digest = hashlib.sha256(b"".join(inputs)).hexdigest()[:12]
     folder = cache_folder() / f"{name}-{digest}"

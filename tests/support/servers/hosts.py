@@ -1,8 +1,8 @@
 """Simulates several hosts with network namespaces, and links between them that can be cut.
 
-A program that needs a network runs under `alone`, which isolates it. The kernel then removes its
-processes and hosts when it exits for any reason. Inside, `Network` creates hosts on one bridge, to
-which the program is also connected.
+Wrap a program with `alone` to run it in private namespaces. The kernel removes its processes and
+hosts when it exits for any reason. Inside, `Network` creates hosts on one bridge, to which the
+program is also connected.
 
 A link is cut by giving the sender a wrong hardware address for the receiver. Packets are then
 dropped silently, and connections stay open.
@@ -19,7 +19,7 @@ HOSTS_MAX = 200
 START_TIMEOUT_S = 10.0
 
 _PREFIX = "10.77.0"
-_NOBODY = "02:00:00:00:00:ff"
+_UNUSED_MAC = "02:00:00:00:00:ff"
 
 
 class Host(NamedTuple):
@@ -32,34 +32,34 @@ class Host(NamedTuple):
 
 
 LOOPBACK = Host("127.0.0.1")
-"""The program's own host, without any network."""
+"""The local host, which needs no `Network`."""
 
 
 def alone(command: Sequence[str]) -> list[str]:
     """Wrap `command` in namespaces in which it can create a `Network`.
 
-    It cannot see outside processes. Its children are killed when it exits, and it is killed with
-    the wrapper.
+    The command cannot see outside processes. Its children are killed when it exits, and it is
+    killed with the wrapper.
     """
     # Unprivileged users need a user namespace, if the kernel allows one.
     as_root = [] if os.geteuid() == 0 else ["--map-root-user"]
-    spaces = ["--net", "--mount-proc", "--pid", "--fork", "--kill-child=KILL"]
-    return ["unshare", *as_root, *spaces, *command]
+    namespaces = ["--net", "--mount-proc", "--pid", "--fork", "--kill-child=KILL"]
+    return ["unshare", *as_root, *namespaces, *command]
 
 
 def why_not() -> str | None:
-    """Return why networks cannot be made here, or None if they can."""
+    """Return the reason why network namespaces are unavailable, or None if they work."""
     try:
         # Try everything that `Network` needs: a mount, a bridge and another namespace.
-        attempt = "mount -t tmpfs none /run && ip link add try type bridge && ip netns add try"
+        probe = "mount -t tmpfs none /run && ip link add try type bridge && ip netns add try"
         subprocess.run(
-            alone(["sh", "-c", attempt]), check=True, capture_output=True, timeout=START_TIMEOUT_S
+            alone(["sh", "-c", probe]), check=True, capture_output=True, timeout=START_TIMEOUT_S
         )
     except FileNotFoundError as error:
-        return f"there is no program {error.filename}, which Debian has in util-linux"
+        return f"{error.filename} is not installed; Debian has it in util-linux"
     except subprocess.SubprocessError as error:
-        told = (getattr(error, "stderr", None) or b"").decode(errors="replace").strip()
-        return f"network namespaces cannot be made: {told or error}"
+        stderr = (getattr(error, "stderr", None) or b"").decode(errors="replace").strip()
+        return f"cannot create network namespaces: {stderr or error}"
     return None
 
 
@@ -67,7 +67,7 @@ class Network:
     """Hosts on one bridge. The program must have been started with `alone`."""
 
     def __init__(self) -> None:
-        """Make a network of one host, `here`."""
+        """Create a network whose only host is `here`."""
         if any(name != "lo" for _, name in socket.if_nameindex()):
             raise AssertionError("this is a real network: start the program with `alone`")
         # Namespace names are files in /run, so a private mount hides them from other processes.
@@ -76,55 +76,55 @@ class Network:
         self.here = Host(f"{_PREFIX}.1")
         _run("ip", "link", "set", "lo", "up")
         _run("ip", "link", "add", "bridge", "type", "bridge")
-        _run("ip", "link", "set", "bridge", "address", _hardware(self.here))
+        _run("ip", "link", "set", "bridge", "address", _mac_address(self.here))
         _run("ip", "address", "add", f"{self.here.address}/24", "dev", "bridge")
         _run("ip", "link", "set", "bridge", "up")
-        self._introduce(self.here, ["ip"], "bridge")
+        self._register(self.here, ["ip"], "bridge")
 
     def add(self, name: str) -> Host:
-        """Make a host that is connected to all others; `name` has up to 15 characters."""
+        """Create a host that is connected to all others. `name` has at most 15 characters."""
         number = len(self._interfaces) + 1
         assert number <= HOSTS_MAX
         host = Host(f"{_PREFIX}.{number}", ("nsenter", f"--net=/run/netns/{name}"))
         ip = ["ip", "-n", name]
         _run("ip", "netns", "add", name)
-        peer = ["peer", "name", "wire", "address", _hardware(host), "netns", name]
+        peer = ["peer", "name", "wire", "address", _mac_address(host), "netns", name]
         _run("ip", "link", "add", name, "type", "veth", *peer)
         _run("ip", "link", "set", name, "master", "bridge", "up")
         _run(*ip, "link", "set", "lo", "up")
         _run(*ip, "address", "add", f"{host.address}/24", "dev", "wire")
         _run(*ip, "link", "set", "wire", "up")
-        self._introduce(host, ip, "wire")
+        self._register(host, ip, "wire")
         return host
 
     def cut(self, sender: Host, receiver: Host) -> None:
         """Drop packets from `sender` to `receiver`. The reverse direction is unaffected."""
-        self._tell(sender, receiver, _NOBODY)
+        self._set_neighbor(sender, receiver, _UNUSED_MAC)
 
     def mend(self, sender: Host, receiver: Host) -> None:
         """Restore the link from `sender` to `receiver`."""
-        self._tell(sender, receiver, _hardware(receiver))
+        self._set_neighbor(sender, receiver, _mac_address(receiver))
 
-    def _introduce(self, host: Host, ip: list[str], interface: str) -> None:
-        """Let a new host and all others know each other's hardware address."""
+    def _register(self, host: Host, ip: list[str], interface: str) -> None:
+        """Add static neighbor entries between a new host and all others."""
         self._interfaces[host] = ip, interface
         for other in self._interfaces:
             if other != host:
                 self.mend(host, other)
                 self.mend(other, host)
 
-    def _tell(self, sender: Host, receiver: Host, hardware: str) -> None:
+    def _set_neighbor(self, sender: Host, receiver: Host, mac_address: str) -> None:
         ip, interface = self._interfaces[sender]
-        neighbour = [receiver.address, "lladdr", hardware, "dev", interface, "nud", "permanent"]
+        neighbour = [receiver.address, "lladdr", mac_address, "dev", interface, "nud", "permanent"]
         _run(*ip, "neighbour", "replace", *neighbour)
 
 
-def _hardware(host: Host) -> str:
+def _mac_address(host: Host) -> str:
     """Return a host's hardware address. The bridge needs a fixed one, or it adopts a port's."""
     return f"02:00:00:00:00:{int(host.address.rpartition('.')[2]):02x}"
 
 
 def _run(*command: str) -> None:
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    if done.returncode:
-        raise AssertionError(f"{' '.join(command)}: {done.stderr.strip()}")
+    process = subprocess.run(command, capture_output=True, text=True, check=False)
+    if process.returncode:
+        raise AssertionError(f"{' '.join(command)}: {process.stderr.strip()}")

@@ -15,7 +15,7 @@ _PORT = 5000
 WAIT_TIMEOUT_S = 5.0
 """The timeout after which a link counts as cut."""
 
-_ECHO = """
+_ECHO_SERVER = """
 import socket
 with socket.create_server(("0.0.0.0", 5000)) as server:
     print("ready", flush=True)
@@ -25,7 +25,7 @@ with socket.create_server(("0.0.0.0", 5000)) as server:
         connections[-1].sendall(connections[-1].recv(100))
 """
 
-_ASK = """
+_ECHO_CLIENT = """
 import socket, sys
 with socket.create_connection((sys.argv[1], 5000), timeout=float(sys.argv[2])) as connection:
     connection.sendall(b"x")
@@ -33,39 +33,46 @@ with socket.create_connection((sys.argv[1], 5000), timeout=float(sys.argv[2])) a
 """
 
 
-def echo(host: Host) -> None:
+def start_echo_server(host: Host) -> None:
     """Run an echo server on a host."""
     server = subprocess.Popen(
-        [*host.enter, sys.executable, "-c", _ECHO], stdout=subprocess.PIPE, text=True
+        [*host.enter, sys.executable, "-c", _ECHO_SERVER], stdout=subprocess.PIPE, text=True
     )
     assert server.stdout is not None
     assert server.stdout.readline() == "ready\n"
 
 
 def reaches(sender: Host, receiver: Host) -> bool:
-    """Return whether one host gets an answer from another."""
-    command = [*sender.enter, sys.executable, "-c", _ASK, receiver.address, str(WAIT_TIMEOUT_S)]
+    """Whether `sender` gets an echo from `receiver`."""
+    command = [
+        *sender.enter,
+        sys.executable,
+        "-c",
+        _ECHO_CLIENT,
+        receiver.address,
+        str(WAIT_TIMEOUT_S),
+    ]
     return subprocess.run(command, capture_output=True, check=False).returncode == 0
 
 
-def show_ways() -> None:
+def show_connectivity() -> None:
     """Print the connectivity before, during and after a one-way cut."""
     network = Network()
     hosts = {"here": network.here, "one": network.add("one"), "two": network.add("two")}
     for host in hosts.values():
-        echo(host)
+        start_echo_server(host)
 
     def show(situation: str) -> None:
         pairs = list(permutations(hosts, 2))
         with ThreadPoolExecutor() as threads:
             # Probe concurrently, so that the timeouts of cut links overlap.
-            arrived = threads.map(lambda pair: reaches(*(hosts[name] for name in pair)), pairs)
-            ways = [
+            results = threads.map(lambda pair: reaches(*(hosts[name] for name in pair)), pairs)
+            open_links = [
                 f"{one}-{other}"
-                for (one, other), is_open in zip(pairs, arrived, strict=True)
+                for (one, other), is_open in zip(pairs, results, strict=True)
                 if is_open
             ]
-        print(situation, *ways)  # noqa: T201 -- what the test reads
+        print(situation, *open_links)  # noqa: T201 -- the test parses this
 
     show("whole")
     network.cut(hosts["one"], hosts["two"])
@@ -74,42 +81,42 @@ def show_ways() -> None:
     show("mended")
 
 
-def show_that_a_cut_is_silent() -> None:
+def show_silent_cut() -> None:
     """Print the behavior of an open connection whose link is cut and then restored."""
     network = Network()
-    far = network.add("far")
-    echo(far)
-    with socket.create_connection((far.address, _PORT), timeout=20.0) as connection:
+    remote = network.add("far")
+    start_echo_server(remote)
+    with socket.create_connection((remote.address, _PORT), timeout=20.0) as connection:
         connection.settimeout(0.5)
-        network.cut(far, network.here)
+        network.cut(remote, network.here)
         connection.sendall(b"x")
         try:
             connection.recv(1)
         except TimeoutError:
             print("silence")  # noqa: T201
-        network.mend(far, network.here)
+        network.mend(remote, network.here)
         connection.settimeout(20.0)
         print(connection.recv(1).decode())  # noqa: T201
 
 
-def show_what_is_left(note: str) -> None:
+def exit_without_cleanup(lock_path: str) -> None:
     """Start a long-running process on another host, and exit without stopping it."""
-    far = Network().add("far")
+    remote = Network().add("far")
     # The process holds the lock for as long as it lives.
-    subprocess.Popen([*far.enter, "flock", note, "sleep", "600"], start_new_session=True)
-    while subprocess.run(["flock", "--nonblock", note, "true"], check=False).returncode == 0:
+    subprocess.Popen([*remote.enter, "flock", lock_path, "sleep", "600"], start_new_session=True)
+    while subprocess.run(["flock", "--nonblock", lock_path, "true"], check=False).returncode == 0:
         pass
-    Path(f"{note}.hosts").write_text(" ".join(os.listdir("/run/netns")))  # noqa: PTH208
+    Path(f"{lock_path}.hosts").write_text(" ".join(os.listdir("/run/netns")))  # noqa: PTH208
     os._exit(0)
 
 
 if __name__ == "__main__":
     match sys.argv[1:]:
         case ["ways"]:
-            show_ways()
+            show_connectivity()
         case ["silence"]:
-            show_that_a_cut_is_silent()
-        case ["left", note]:
-            show_what_is_left(note)
+            show_silent_cut()
+        case ["left", lock_file]:
+            exit_without_cleanup(lock_file)
         case unknown:
-            sys.exit(f"nothing shows {unknown}")
+            sys.exit(f"unknown arguments: {unknown}")

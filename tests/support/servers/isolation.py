@@ -26,16 +26,16 @@ P = ParamSpec("P")
 _SKIPPED = 77
 _CLOUD_VARIABLES = ("AWS_", "AZURE_", "GOOGLE_")
 
-_why_not = functools.cache(why_not)
+_unavailable_reason = functools.cache(why_not)
 
 
 def isolated(function: Callable[P, None]) -> Callable[P, None]:
-    """Decorate a module-level function whose arguments can be pickled."""
+    """Run a module-level function in isolation. Its arguments must be picklable."""
 
     @functools.wraps(function)
     def run(*arguments: P.args, **keywords: P.kwargs) -> None:
         with needed():
-            if reason := _why_not():
+            if reason := _unavailable_reason():
                 raise Missing(reason)
         call = function.__module__, function.__name__, pickle.dumps((arguments, keywords))
         variables = {k: v for k, v in os.environ.items() if not k.startswith(_CLOUD_VARIABLES)}

@@ -1,4 +1,4 @@
-"""Starts brokers of a cluster as processes that can be killed, paused and started again."""
+"""Creates cluster brokers as processes that can be killed, paused and restarted."""
 
 import contextlib
 import sys
@@ -18,7 +18,7 @@ def member(stack: contextlib.ExitStack, options: Sequence[str]) -> Server:
         options: The options of `tidings serve`, except for the port.
     """
     port = free_port()
-    output = stack.enter_context(tempfile.TemporaryFile())  # noqa: SIM115 -- the stack is one
+    output = stack.enter_context(tempfile.TemporaryFile())  # noqa: SIM115 -- the stack closes it
     broker = Server(
         [sys.executable, "-m", "tidings", "serve", "--port", str(port), *options],
         f"127.0.0.1:{port}",

@@ -51,7 +51,7 @@ class ObservedBroker:
             if has_exited:
                 break
             threading.Event().wait(POLL_S)
-        raise AssertionError(f"waited in vain for {description}:\n{self.output}")
+        raise AssertionError(f"gave up waiting for {description}:\n{self.output}")
 
     def get(self, path: str) -> str:
         """Return a page from the metrics port."""

@@ -26,7 +26,7 @@ def needed() -> Iterator[None]:
 
 @contextlib.contextmanager
 def obtained(start: Callable[[], AbstractContextManager[T]]) -> Iterator[T]:
-    """Run a server until the block ends; see `needed`."""
+    """Run a server until the block ends, or skip the test as `needed` does."""
     with ExitStack() as stack:
         with needed():
             server = stack.enter_context(start())

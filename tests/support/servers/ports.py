@@ -11,7 +11,7 @@ _PORTS = range(20_000, 32_000)
 def free_port() -> int:
     """Return a loopback port that no other test process has chosen.
 
-    A server whose port is taken may report that it is ready before it exits.
+    The port is reserved because a server may report readiness even if its port is in use.
     """
     if sys.platform != "linux":
         with socket.create_server(("127.0.0.1", 0)) as probe:

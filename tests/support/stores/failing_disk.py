@@ -5,20 +5,20 @@ from contextlib import contextmanager
 
 import apsw
 
-# ruff: noqa: N802 - SQLite's names, by which apsw calls these methods
+# ruff: noqa: N802 - apsw requires SQLite's method names
 
 NAME = "failing disk"
 
 
 class FailingDisk(apsw.VFS):
-    """Set `mood` at any time to choose the failure."""
+    """A VFS whose failure mode can be changed at any time through `mood`."""
 
     def __init__(self) -> None:
         super().__init__(NAME, "")
         # "full" and "broken" fail writes, "sync" fails syncs, and "memory" fails writes to the main
         # file. An empty string fails nothing.
         self.mood = ""
-        # What the next reads raise.
+        # The errors that the next reads raise.
         self.read_errors: list[apsw.Error] = []
 
     def xOpen(self, name: str | apsw.URIFilename | None, flags: list[int]) -> "FailingFile":

@@ -1,4 +1,4 @@
-"""Runs `tidings` on a disk where a sync on the loop's thread hangs once a given file exists."""
+"""Runs `tidings` on a disk whose main-thread syncs hang once a trigger file exists."""
 
 import runpy
 import sys
@@ -9,7 +9,7 @@ import apsw
 
 from tidings.stores import direct_writes
 
-# ruff: noqa: N802 - SQLite's names, by which apsw calls these methods
+# ruff: noqa: N802 - apsw requires SQLite's method names
 
 TRIGGER = Path(sys.argv.pop(1))
 BASE = apsw.vfs_names()[0]
@@ -31,7 +31,7 @@ disk = HangingDisk("hanging disk", BASE, makedefault=True)
 
 
 def timed(self, write):
-    """Count every write as fast, whatever the load, and start the short timeouts with the hang."""
+    """Treat every write as fast regardless of load, and shorten the timeouts once triggered."""
     self._probation = 0
     if TRIGGER.exists():
         direct_writes.WATCHDOG_INTERVAL_S = 0.01

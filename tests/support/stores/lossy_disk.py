@@ -1,6 +1,6 @@
 """A disk with a write cache, whose unsynced data can be lost in a power failure.
 
-Each instance serves one process. `end_life` determines what the next process finds.
+Each instance serves one process. `end_life` produces the files that the next process sees.
 """
 
 import random
@@ -11,7 +11,7 @@ from pathlib import Path
 
 import apsw
 
-# ruff: noqa: N802 - SQLite's names, by which apsw calls these methods
+# ruff: noqa: N802 - apsw requires SQLite's method names
 
 NAME = "lossy disk"
 
@@ -23,14 +23,14 @@ Write = tuple[int, bytes | None]
 
 
 class LossyDisk(apsw.VFS):
-    """One folder has the cached view, and another the state that survives a power loss."""
+    """A VFS with two folders: `cached` for the page cache, and `durable` for durable data."""
 
-    def __init__(self, seen: Path, kept: Path) -> None:
+    def __init__(self, cached: Path, durable: Path) -> None:
         super().__init__(NAME, "")
-        self.seen, self.kept = seen, kept
-        # What was written to each file since it was last synced.
+        self.seen, self.kept = cached, durable
+        # The writes to each file since its last sync.
         self.unsynced: dict[str, list[Write]] = {}
-        # Called before each "write" and "sync", and when it is "synced"; may raise.
+        # Called with "write" before a write, and "sync" and "synced" around a sync; may raise.
         self.tell: Callable[[str], None] = lambda _: None
 
     def xOpen(self, name: str | apsw.URIFilename | None, flags: list[int]) -> "LossyFile":
@@ -41,18 +41,20 @@ class LossyDisk(apsw.VFS):
         self.unsynced.pop(Path(filename).name, None)
         (self.kept / Path(filename).name).unlink(missing_ok=True)
 
-    def end_life(self, next_seen: Path, next_kept: Path, rng: random.Random | None) -> None:
+    def end_life(self, next_cached: Path, next_durable: Path, rng: random.Random | None) -> None:
         """Simulate a kill, or with `rng` a power loss.
 
         Any subset of the unsynced sectors may have reached the disk.
         """
         if rng is not None:
             for name, writes in self.unsynced.items():
-                apply(self.kept / name, [each for write in writes for each in torn(write, rng)])
-        shutil.copytree(self.kept, next_kept)
-        shutil.copytree(self.seen if rng is None else self.kept, next_seen)
+                apply_writes(
+                    self.kept / name, [part for write in writes for part in torn_write(write, rng)]
+                )
+        shutil.copytree(self.kept, next_durable)
+        shutil.copytree(self.seen if rng is None else self.kept, next_cached)
         # SQLite recreates this file after every crash.
-        for shared in next_seen.glob("*-shm"):
+        for shared in next_cached.glob("*-shm"):
             shared.unlink()
 
 
@@ -65,27 +67,27 @@ class LossyFile(apsw.VFSFile):
         assert name is not None
         self._name = Path(name if isinstance(name, str) else name.filename()).name
 
-    def _note(self, write: Write) -> None:
+    def _record_write(self, write: Write) -> None:
         self._disk.unsynced.setdefault(self._name, []).append(write)
 
     def xWrite(self, data: bytes, offset: int) -> None:
         self._disk.tell("write")
         super().xWrite(data, offset)
-        self._note((offset, bytes(data)))
+        self._record_write((offset, bytes(data)))
 
     def xTruncate(self, newsize: int) -> None:
         super().xTruncate(newsize)
-        self._note((newsize, None))
+        self._record_write((newsize, None))
 
     def xSync(self, _flags: int) -> None:
         # Linux marks the pages as clean even if the sync fails.
         writes = self._disk.unsynced.pop(self._name, [])
         self._disk.tell("sync")
-        apply(self._disk.kept / self._name, writes)
+        apply_writes(self._disk.kept / self._name, writes)
         self._disk.tell("synced")
 
 
-def torn(write: Write, rng: random.Random) -> list[Write]:
+def torn_write(write: Write, rng: random.Random) -> list[Write]:
     """Return the part of a write that reached the disk: usually all, else none or a prefix."""
     offset, data = write
     if rng.random() < 0.7:
@@ -95,7 +97,7 @@ def torn(write: Write, rng: random.Random) -> list[Write]:
     return [(offset, data[: rng.randrange(len(data) + 1) // SECTOR_BYTES * SECTOR_BYTES])]
 
 
-def apply(path: Path, writes: list[Write]) -> None:
+def apply_writes(path: Path, writes: list[Write]) -> None:
     path.touch()
     with path.open("r+b") as file:
         for offset, data in writes:
@@ -107,9 +109,9 @@ def apply(path: Path, writes: list[Write]) -> None:
 
 
 @contextmanager
-def lossy_disk(seen: Path, kept: Path) -> Iterator[LossyDisk]:
+def lossy_disk(cached: Path, durable: Path) -> Iterator[LossyDisk]:
     """Register the VFS as `NAME` until the block ends."""
-    disk = LossyDisk(seen, kept)
+    disk = LossyDisk(cached, durable)
     try:
         yield disk
     finally:

@@ -19,13 +19,13 @@ class MemoryNetwork:
     def __init__(self, seed: int, *, loss: float = 0, doubling: float = 0) -> None:
         self._rng = Random(f"{seed}/network")
         self._loss = loss
-        self._doubling = doubling
+        self._duplication = doubling
         self.nodes: dict[str, PeersNode] = {}
 
     def send(self, source: str, target: str, message: bytes) -> None:
         if self._rng.random() < self._loss:
             return
-        for _ in range(1 + (self._rng.random() < self._doubling)):
+        for _ in range(1 + (self._rng.random() < self._duplication)):
             delay_s = self._rng.uniform(0, LATENCY_S_MAX)
             loop = asyncio.get_running_loop()
             loop.call_later(delay_s, self.arrive, source, target, message)
@@ -60,9 +60,9 @@ def networks(
 ) -> Make[PeersNode]:
     @asynccontextmanager
     async def make(count: int) -> AsyncIterator[Sequence[PeersNode]]:
-        made = network()
+        instance = network()
         names = [f"n{number}" for number in range(count)]
-        yield [made.join(peers(made, name, list(names))) for name in names]
+        yield [instance.join(peers(instance, name, list(names))) for name in names]
 
     return make
 
@@ -84,7 +84,7 @@ def caught_by(check: str) -> Callable[[B], B]:
 
 
 @caught_by("nodes_know_each_other")
-class ListsOnlyTheOthers(MemoryNetwork):
+class OmitsOwnNodeId(MemoryNetwork):
     def join(self, peers: Peers) -> PeersNode:
         peers.node_ids.remove(peers.node_id)
         return super().join(peers)
@@ -97,7 +97,7 @@ class SendsText(MemoryNetwork):
 
 
 @caught_by("messages_arrive_as_they_were_sent")
-class NamesTheReceiverAsTheSender(MemoryNetwork):
+class ReportsWrongSender(MemoryNetwork):
     def arrive(self, source: str, target: str, message: bytes) -> None:
         super().arrive(target if source == "n2" else source, target, message)
 
@@ -110,13 +110,13 @@ class DeliversToAll(MemoryNetwork):
 
 
 @caught_by("largest_message_is_whole_or_lost")
-class CutsMessages(MemoryNetwork):
+class TruncatesMessages(MemoryNetwork):
     def send(self, source: str, target: str, message: bytes) -> None:
         super().send(source, target, message[:1_000_000])
 
 
 @caught_by("message_to_nobody_is_lost")
-class RaisesForUnknownNames(MemoryNetwork):
+class RaisesForUnknownNodes(MemoryNetwork):
     def send(self, source: str, target: str, message: bytes) -> None:
         if target not in ("n0", "n1", "n2"):
             raise KeyError(target)
@@ -124,7 +124,7 @@ class RaisesForUnknownNames(MemoryNetwork):
 
 
 @caught_by("message_to_a_node_that_is_away_is_lost")
-class RaisesForNodesThatAreAway(MemoryNetwork):
+class RaisesForStoppedNodes(MemoryNetwork):
     def send(self, source: str, target: str, message: bytes) -> None:
         if target in ("n0", "n1", "n2") and target not in self.nodes:
             raise ConnectionRefusedError(target)
@@ -132,14 +132,14 @@ class RaisesForNodesThatAreAway(MemoryNetwork):
 
 
 @caught_by("everything_arrives")
-class LosesTheEmptyMessage(MemoryNetwork):
+class DropsEmptyMessages(MemoryNetwork):
     def send(self, source: str, target: str, message: bytes) -> None:
         if message:
             super().send(source, target, message)
 
 
 @caught_by("everything_arrives")
-class RefusesLargeMessages(MemoryNetwork):
+class DropsLargeMessages(MemoryNetwork):
     def send(self, source: str, target: str, message: bytes) -> None:
         if len(message) < 1_000_000:
             super().send(source, target, message)

@@ -38,23 +38,26 @@ def caught_by(check: str) -> Callable[[B], B]:
 @caught_by("blob_that_was_never_put_is_missing")
 class FindsByPrefix(Planted):
     async def get(self, name: str) -> bytes | None:
-        return next((data for held, data in self._blobs.items() if held.startswith(name)), None)
+        return next(
+            (data for stored_name, data in self._blobs.items() if stored_name.startswith(name)),
+            None,
+        )
 
 
 @caught_by("blob_that_was_never_put_is_missing")
-class GivesNoBytesForAMiss(Planted):
+class ReturnsEmptyBytesForMissingBlob(Planted):
     async def get(self, name: str) -> bytes | None:
         return self._blobs.get(name, b"")
 
 
 @caught_by("blob_is_found_by_its_writer")
-class SaysStoredBeforeItIs(Planted):
+class AcknowledgesPutEarly(Planted):
     async def put(self, name: str, data: bytes) -> None:
         asyncio.get_running_loop().call_soon(self._blobs.__setitem__, name, data)
 
 
 @caught_by("blob_is_found_by_its_writer")
-class RemembersMisses(Planted):
+class CachesMisses(Planted):
     def __init__(self) -> None:
         super().__init__()
         self._missing: dict[str, None] = {}
@@ -73,14 +76,14 @@ class OverwritesWithoutTruncating(Planted):
 
 
 @caught_by("blob_is_found_by_every_other_client")
-class OnlyItsWriterKnows(Planted):
+class IsolatesClients(Planted):
     @classmethod
     def clients(cls, count: int, _seed: int) -> Sequence[BlobStore]:
         return [cls() for _ in range(count)]
 
 
-class LooksOnlyOnce(MaelstromBlobStore):
-    """Trusts a miss in seq-kv."""
+class TrustsStaleMiss(MaelstromBlobStore):
+    """Treats a miss in seq-kv as final, although the read may be stale."""
 
     async def get(self, name: str) -> bytes | None:
         text = await self._kv.read(self._blob_key(name))
@@ -93,11 +96,13 @@ class LooksOnlyOnce(MaelstromBlobStore):
         return [cls(SlowCaller(wire, name), "journal", name, Random(name)) for name in names]
 
 
-BUGS.append(("blob_is_found_by_every_other_client", LooksOnlyOnce.__name__, LooksOnlyOnce.clients))
+BUGS.append(
+    ("blob_is_found_by_every_other_client", TrustsStaleMiss.__name__, TrustsStaleMiss.clients)
+)
 
 
 @caught_by("blob_that_is_put_again_stays")
-class AppendsWhatIsPutAgain(Planted):
+class AppendsOnSecondPut(Planted):
     async def put(self, name: str, data: bytes) -> None:
         self._blobs[name] = self._blobs.get(name, b"") + data
 
@@ -109,13 +114,13 @@ class CutsBlobs(Planted):
 
 
 @caught_by("blobs_of_every_size_come_back_byte_for_byte")
-class TakesNoBytesForAMiss(Planted):
+class TreatsEmptyBlobAsMissing(Planted):
     async def get(self, name: str) -> bytes | None:
         return self._blobs.get(name) or None
 
 
 @caught_by("blobs_of_every_size_come_back_byte_for_byte")
-class StripsSpace(Planted):
+class StripsTrailingWhitespace(Planted):
     async def put(self, name: str, data: bytes) -> None:
         await super().put(name, data.rstrip())
 
@@ -130,7 +135,7 @@ class NormalizesNames(Planted):
 
 
 @caught_by("blob_that_is_deleted_while_it_is_read_is_whole_or_missing")
-class WipesWhatIsRead(Planted):
+class ReadsInTwoSteps(Planted):
     async def get(self, name: str) -> bytes | None:
         half = len(self._blobs.get(name, b"")) // 2
         begin = await self.get_range(name, 0, half)
@@ -140,21 +145,21 @@ class WipesWhatIsRead(Planted):
 
 
 @caught_by("ranges_are_slices_of_the_blob")
-class TakesSizeForEnd(Planted):
+class TreatsSizeAsEnd(Planted):
     async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
         data = self._blobs.get(name)
         return None if data is None else data[position:size_bytes]
 
 
 @caught_by("ranges_are_slices_of_the_blob")
-class FillsRangesUp(Planted):
+class PadsRanges(Planted):
     async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
         data = await super().get_range(name, position, size_bytes)
         return None if data is None else data.ljust(min(size_bytes, 100), b"\0")
 
 
 @caught_by("range_of_a_missing_blob_is_missing")
-class GivesAnEmptyRangeForAMiss(Planted):
+class ReturnsEmptyRangeForMissingBlob(Planted):
     async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
         return self._blobs.get(name, b"")[position : position + size_bytes]
 
@@ -168,31 +173,35 @@ class DeletesNothing(Planted):
 @caught_by("blob_that_is_deleted_stays_gone")
 class DeletesByPrefix(Planted):
     async def delete(self, name: str) -> None:
-        self._blobs = {held: data for held, data in self._blobs.items() if held[:6] != name[:6]}
+        self._blobs = {
+            stored_name: data
+            for stored_name, data in self._blobs.items()
+            if stored_name[:6] != name[:6]
+        }
 
 
 @caught_by("blob_that_is_deleted_stays_gone")
-class DeletesThoughItCannot(Planted):
+class DeletesDespiteCanDeleteFalse(Planted):
     can_delete = False
 
 
 @caught_by("blob_that_is_deleted_stays_gone")
-class KeepsRangesOfTheDeleted(Planted):
+class ServesRangesOfDeletedBlobs(Planted):
     def __init__(self) -> None:
         super().__init__()
-        self._kept: dict[str, bytes] = {}
+        self._undeleted: dict[str, bytes] = {}
 
     async def put(self, name: str, data: bytes) -> None:
         await super().put(name, data)
-        self._kept[name] = data
+        self._undeleted[name] = data
 
     async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
-        data = self._kept.get(name)
+        data = self._undeleted.get(name)
         return None if data is None else data[position : position + size_bytes]
 
 
 @caught_by("blob_may_be_deleted_twice_or_never_have_been")
-class DeletesOnlyWhatIsThere(Planted):
+class FailsToDeleteMissingBlob(Planted):
     async def delete(self, name: str) -> None:
         del self._blobs[name]
 
@@ -226,7 +235,7 @@ class PutsInTwoSteps(Planted):
 
 
 @caught_by("puts_and_gets_that_race_are_linearizable")
-class RangesOfWhatWasThereOnce(Planted):
+class ServesStaleRanges(Planted):
     def __init__(self) -> None:
         super().__init__()
         self._old: dict[str, bytes] = {}
@@ -247,7 +256,7 @@ class WritesInTwoSteps(Planted):
 
 
 @caught_by("puts_and_gets_that_race_are_linearizable")
-class TakesAwayWhatIsPutAgain(Planted):
+class DeletesBeforeSecondPut(Planted):
     async def put(self, name: str, data: bytes) -> None:
         self._blobs.pop(name, None)
         await asyncio.sleep(0.003)

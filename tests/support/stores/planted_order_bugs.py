@@ -37,7 +37,7 @@ def caught_by(check: str) -> Callable[[B], B]:
     return register
 
 
-async def a_moment() -> None:
+async def short_delay() -> None:
     await asyncio.sleep(0.003)
 
 
@@ -45,7 +45,7 @@ async def a_moment() -> None:
 
 
 @caught_by("new_store_is_empty")
-class ForgetsWhichJournal(Planted):
+class MixesJournals(Planted):
     def __init__(self) -> None:
         super().__init__()
         self._slots[Slot(0)] = b"from another journal"
@@ -53,7 +53,7 @@ class ForgetsWhichJournal(Planted):
 
 
 @caught_by("append_after_another_entry_is_refused")
-class LooksNotAtTheSlotBefore(Planted):
+class IgnoresPreviousSlot(Planted):
     async def append_after(self, slot: Slot, entry: bytes, before: bytes) -> AppendOutcome:
         del before
         return await self.append(slot, entry)
@@ -66,28 +66,28 @@ class LoadsTwice(Planted):
 
 
 @caught_by("loaded_slots_follow_or_begin_anew")
-class LoadsOverAnything(Planted):
+class OverwritesOnLoad(Planted):
     async def load(self, start: Slot, entries: Sequence[bytes]) -> None:
         await super().load(start, entries)
         self._slots.update(zip(map(Slot, range(start, self._end)), entries, strict=False))
 
 
 @caught_by("loaded_slots_follow_or_begin_anew")
-class SkipsLoadThatOverlaps(Planted):
+class SkipsOverlappingLoad(Planted):
     async def load(self, start: Slot, entries: Sequence[bytes]) -> None:
         if start >= self._end:
             await super().load(start, entries)
 
 
 @caught_by("exclusive_store_has_one_client")
-class TakesItselfForAlone(Planted):
+class FalselyClaimsExclusivity(Planted):
     @classmethod
     def clients(cls, count: int, _seed: int) -> Sequence[OrderStore]:
         return [cls(is_exclusive=True) for _ in range(count)]
 
 
 @caught_by("append_fills_an_empty_slot")
-class SaysAppendedBeforeItIs(Planted):
+class AcknowledgesAppendEarly(Planted):
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         if slot == self._end:
             append = MemoryOrderStore.append
@@ -105,9 +105,9 @@ def run_now(call: Coroutine[Any, Any, object]) -> None:
 @caught_by("append_fills_an_empty_slot")
 class ReadsFromALaggingReplica(Planted):
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
-        found = await super().read(start, count_max)
-        at_end = not isinstance(found, Trimmed) and start + len(found) == self._end
-        return found[:-1] if at_end and isinstance(found, list) else found
+        entries = await super().read(start, count_max)
+        at_end = not isinstance(entries, Trimmed) and start + len(entries) == self._end
+        return entries[:-1] if at_end and isinstance(entries, list) else entries
 
 
 @caught_by("append_to_a_filled_slot_changes_nothing")
@@ -120,14 +120,14 @@ class Overwrites(Planted):
 
 
 @caught_by("append_to_a_filled_slot_changes_nothing")
-class SaysAppendedWhenOccupied(Planted):
+class ReportsOccupiedAsAppended(Planted):
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         outcome = await super().append(slot, entry)
         return Appended() if isinstance(outcome, Occupied) else outcome
 
 
 @caught_by("append_to_a_filled_slot_changes_nothing")
-class TellsTheWrongEntry(Planted):
+class ReturnsWrongOccupyingEntry(Planted):
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         outcome = await super().append(slot, entry)
         return Occupied(entry) if isinstance(outcome, Occupied) else outcome
@@ -153,16 +153,20 @@ class OrdersSlotsAsText(Planted):
 
 
 @caught_by("entries_come_back_byte_for_byte")
-class KeepsText(Planted):
+class DecodesEntriesAsText(Planted):
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         return await super().append(slot, entry.decode(errors="replace").encode())
 
 
 @caught_by("entries_come_back_byte_for_byte")
-class TakesAnEmptyEntryForAnEmptySlot(Planted):
+class TreatsEmptyEntryAsEmptySlot(Planted):
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
-        found = await super().read(start, count_max)
-        return found[: found.index(b"")] if isinstance(found, list) and b"" in found else found
+        entries = await super().read(start, count_max)
+        return (
+            entries[: entries.index(b"")]
+            if isinstance(entries, list) and b"" in entries
+            else entries
+        )
 
 
 @caught_by("largest_entry_fits")
@@ -174,7 +178,7 @@ class RefusesTheLargestEntry(Planted):
 
 
 @caught_by("largest_entry_fits")
-class CutsEntries(Planted):
+class TruncatesEntries(Planted):
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         return await super().append(slot, entry[:65_535])
 
@@ -195,7 +199,7 @@ class FillsTheNextSlotInstead(Planted):
 
 
 @caught_by("append_that_arrives_late_changes_nothing")
-class TakesItsOwnRepeatForNews(Planted):
+class AppendsRetryTwice(Planted):
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         if self._slots.get(slot) == entry:
             return await super().append(self._end, entry)
@@ -206,7 +210,7 @@ class TakesItsOwnRepeatForNews(Planted):
 
 
 @caught_by("trim_lets_go_or_does_nothing")
-class ForgetsTrimming(Planted):
+class IgnoresTrim(Planted):
     async def trim(self, below: Slot) -> None:
         del below
 
@@ -218,15 +222,15 @@ class TrimsOneTooMany(Planted):
 
 
 @caught_by("trim_lets_go_or_does_nothing")
-class TrimsThoughItCannot(Planted):
+class TrimsDespiteCanTrimFalse(Planted):
     can_trim = False
 
 
 @caught_by("trim_lets_go_or_does_nothing")
 class ReadsTrimmedAsEmpty(Planted):
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
-        found = await super().read(start, count_max)
-        return [] if isinstance(found, Trimmed) else found
+        entries = await super().read(start, count_max)
+        return [] if isinstance(entries, Trimmed) else entries
 
 
 @caught_by("trimmed_slot_is_never_filled_again")
@@ -247,14 +251,14 @@ class MovesTheBoundaryBack(Planted):
 
 
 @caught_by("cell_is_set_only_from_what_it_holds")
-class SwapsWhateverItHolds(Planted):
+class SwapsUnconditionally(Planted):
     async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
         del old
         return await super().swap_cell(name, self._cells.get(name), new)
 
 
 @caught_by("cell_is_set_only_from_what_it_holds")
-class SetsFromNeverSetTwice(Planted):
+class SwapsFromUnsetTwice(Planted):
     """Lets a swap from the unset state succeed twice."""
 
     async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
@@ -262,7 +266,7 @@ class SetsFromNeverSetTwice(Planted):
 
 
 @caught_by("cell_is_set_only_from_what_it_holds")
-class TakesNoBytesForNeverSet(Planted):
+class TreatsEmptyCellAsUnset(Planted):
     async def read_cell(self, name: str) -> bytes | None:
         return self._cells.get(name) or None
 
@@ -280,19 +284,19 @@ class IgnoresCase(Planted):
 
 
 @caught_by("appends_that_race_are_linearizable")
-class LooksBeforeItFills(Planted):
+class AppendsNonAtomically(Planted):
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         if slot < self._end:
             return await super().append(slot, entry)
-        await a_moment()
+        await short_delay()
         self._slots[slot] = entry
         self._end = Slot(max(self._end, slot + 1))
         return Appended()
 
 
 @caught_by("appends_that_race_are_linearizable")
-class AnswersReadsFromTheCache(Planted):
-    """Passes all examples. Only a read that overlaps an append reveals the bug."""
+class ServesStaleReads(Planted):
+    """Passes the sequential checks. Only a read that overlaps an append reveals the bug."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -300,7 +304,7 @@ class AnswersReadsFromTheCache(Planted):
 
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         self._cached.clear()
-        await a_moment()
+        await short_delay()
         return await super().append(slot, entry)
 
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
@@ -309,25 +313,25 @@ class AnswersReadsFromTheCache(Planted):
         return self._cached[start, count_max]
 
 
-class StepsOverEmptySlots(MaelstromOrderStore):
+class SkipsEmptySlots(MaelstromOrderStore):
     """Reads slots concurrently, and joins the results without checking for gaps."""
 
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
-        found: list[list[bytes]] = [[] for _ in range(count_max)]
+        entries: list[list[bytes]] = [[] for _ in range(count_max)]
 
-        async def read_one(place: int) -> None:
-            one = await super(StepsOverEmptySlots, self).read(Slot(start + place), 1)
-            assert isinstance(one, list)
-            found[place] = one
+        async def read_one(index: int) -> None:
+            slot_entries = await super(SkipsEmptySlots, self).read(Slot(start + index), 1)
+            assert isinstance(slot_entries, list)
+            entries[index] = slot_entries
 
         try:
             async with asyncio.TaskGroup() as tasks:
-                for place in range(count_max):
-                    tasks.create_task(read_one(place))
+                for index in range(count_max):
+                    tasks.create_task(read_one(index))
         except ExceptionGroup as errors:
-            # Not `except*`, which would put this one into a group as well.
+            # `except*` would wrap the new exception in a group.
             raise Unavailable(str(errors)) from errors
-        return [entry for one in found for entry in one]
+        return [entry for slot_entries in entries for entry in slot_entries]
 
     @classmethod
     def clients(cls, count: int, seed: int) -> Sequence[OrderStore]:
@@ -338,18 +342,18 @@ class StepsOverEmptySlots(MaelstromOrderStore):
 BUGS.append(
     (
         "appends_that_race_are_linearizable",
-        StepsOverEmptySlots.__name__,
-        StepsOverEmptySlots.clients,
+        SkipsEmptySlots.__name__,
+        SkipsEmptySlots.clients,
     )
 )
 
 
 @caught_by("trims_that_race_are_linearizable")
-class LooksAtTheBoundaryTooEarly(Planted):
+class ChecksTrimBoundaryTooEarly(Planted):
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         if slot < self._trimmed:
             return Trimmed()
-        await a_moment()
+        await short_delay()
         if slot in self._slots:
             return Occupied()
         self._slots[slot] = entry
@@ -362,7 +366,7 @@ class LosesCellUpdates(Planted):
     async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
         if self._cells.get(name) != old:
             return False
-        await a_moment()
+        await short_delay()
         self._cells[name] = new
         return True
 
@@ -374,6 +378,6 @@ class SwapsTwice(Planted):
     async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
         is_set = await super().swap_cell(name, old, new)
         if is_set:
-            again = self._cells.__setitem__
-            asyncio.get_running_loop().call_later(0.02, again, name, new)
+            set_cell = self._cells.__setitem__
+            asyncio.get_running_loop().call_later(0.02, set_cell, name, new)
         return is_set

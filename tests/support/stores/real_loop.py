@@ -1,4 +1,4 @@
-"""Stores that use threads, in a real event loop."""
+"""Runs the thread-based stores on a real event loop."""
 
 import asyncio
 from collections.abc import AsyncIterator, Coroutine, Sequence
@@ -19,17 +19,17 @@ WAIT_TIMEOUT_S = 60
 def run_real(main: Coroutine[Any, Any, None]) -> None:
     """Run a coroutine on the loop that production uses."""
 
-    async def bounded() -> None:
+    async def with_timeout() -> None:
         async with asyncio.timeout(WAIT_TIMEOUT_S):
             await main
 
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
-        runner.run(bounded())
+        runner.run(with_timeout())
 
 
 @asynccontextmanager
 async def opened(path: Path) -> AsyncIterator[SqliteOrderStore]:
-    """Open an order store, and close it again."""
+    """Open an SQLite order store until the block ends."""
     store = SqliteOrderStore(path)
     try:
         yield store
@@ -39,7 +39,7 @@ async def opened(path: Path) -> AsyncIterator[SqliteOrderStore]:
 
 @asynccontextmanager
 async def sqlite_order(count: int) -> AsyncIterator[Sequence[OrderStore]]:
-    """Yield a list that repeats the single client of a new store."""
+    """Yield `count` references to one new SQLite order store."""
     with TemporaryDirectory() as folder:
         async with opened(Path(folder) / "journal.sqlite") as store:
             yield [store] * count
@@ -47,7 +47,7 @@ async def sqlite_order(count: int) -> AsyncIterator[Sequence[OrderStore]]:
 
 @asynccontextmanager
 async def opened_blobs(folder: Path, packed: str | None = None) -> AsyncIterator[FileBlobStore]:
-    """Open a blob store, and close it again."""
+    """Open a file blob store until the block ends."""
     store = FileBlobStore(folder, packed)
     try:
         yield store
@@ -57,7 +57,7 @@ async def opened_blobs(folder: Path, packed: str | None = None) -> AsyncIterator
 
 @asynccontextmanager
 async def file_blobs(count: int) -> AsyncIterator[Sequence[BlobStore]]:
-    """Yield a list that repeats the single client of a new store."""
+    """Yield `count` references to one new file blob store."""
     with TemporaryDirectory() as folder:
         async with opened_blobs(Path(folder)) as store:
             yield [store] * count
@@ -65,7 +65,7 @@ async def file_blobs(count: int) -> AsyncIterator[Sequence[BlobStore]]:
 
 @asynccontextmanager
 async def packed_blobs(count: int) -> AsyncIterator[Sequence[BlobStore]]:
-    """Yield a list that repeats the single client of a new store that packs every blob."""
+    """Yield `count` references to one new file blob store that packs every blob."""
     with TemporaryDirectory() as folder:
         async with opened_blobs(Path(folder), "") as store:
             yield [store] * count

@@ -86,7 +86,7 @@ def postgres_order(address: str, timeout_s: float = PATIENT_S) -> Make[OrderStor
     @asynccontextmanager
     async def make(client_count: int) -> AsyncIterator[Sequence[OrderStore]]:
         async with postgres_stores(address, client_count, timeout_s=timeout_s) as stores:
-            yield [each.order for each in stores]
+            yield [client.order for client in stores]
 
     return make
 
@@ -97,7 +97,7 @@ def postgres_blobs(address: str, timeout_s: float = PATIENT_S) -> Make[BlobStore
     @asynccontextmanager
     async def make(client_count: int) -> AsyncIterator[Sequence[BlobStore]]:
         async with postgres_stores(address, client_count, timeout_s=timeout_s) as stores:
-            yield [each.blobs for each in stores]
+            yield [client.blobs for client in stores]
 
     return make
 
@@ -157,7 +157,7 @@ async def settled(store: OrderStore, slot: Slot, entry: bytes) -> AppendOutcome:
 
 
 async def with_retries(call: Callable[[], Awaitable[T]]) -> T:
-    """Repeat a call until the store answers, however short its deadline is."""
+    """Retry a call for as long as it raises `Unavailable`."""
     while True:
         try:
             return await call()
@@ -167,15 +167,15 @@ async def with_retries(call: Callable[[], Awaitable[T]]) -> T:
 
 
 async def answered(store: OrderStore, slot: int) -> AppendOutcome:
-    """Repeat an append through any outage until its outcome is known."""
+    """Append the slot's number, retrying through outages until the outcome is known."""
     return await with_retries(lambda: settled(store, Slot(slot), b"%d" % slot))
 
 
 async def fill_first(store: OrderStore) -> None:
-    """Fill slot 0 with `0`, through a store whose deadline may be too short for a busy machine."""
+    """Fill slot 0 with `0`, with retries in case the store's deadline is very short."""
     assert await answered(store, 0) in (Appended(), Occupied(), Occupied(b"0"))
 
 
 async def read(store: OrderStore) -> list[bytes] | Trimmed:
-    """Read all slots, as soon as the store answers."""
+    """Read the first 100 slots, retrying until the store is available."""
     return await with_retries(lambda: store.read(Slot(0), 100))

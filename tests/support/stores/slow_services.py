@@ -1,4 +1,4 @@
-"""Maelstrom's services behind a network that delays and can lose messages."""
+"""Maelstrom's services behind a network whose delays can exceed the caller's timeout."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
@@ -42,19 +42,21 @@ class SlowWire:
     async def call(self, client: str, service: str, body: Body, timeout_s: float) -> Body:
         """Return the reply. The request is still delivered if its caller times out."""
         loop = asyncio.get_running_loop()
-        answer: asyncio.Future[Body] = loop.create_future()
+        reply_future: asyncio.Future[Body] = loop.create_future()
 
-        def arrive() -> None:
-            loop.call_later(self._delay_s(), tell, self._services[service].handle(client, body))
+        def deliver_request() -> None:
+            loop.call_later(
+                self._delay_s(), deliver_reply, self._services[service].handle(client, body)
+            )
 
-        def tell(reply: Body) -> None:
-            if not answer.done():
-                answer.set_result(reply)
+        def deliver_reply(reply: Body) -> None:
+            if not reply_future.done():
+                reply_future.set_result(reply)
 
-        loop.call_later(self._delay_s(), arrive)
+        loop.call_later(self._delay_s(), deliver_request)
         try:
             async with asyncio.timeout(timeout_s):
-                reply = await answer
+                reply = await reply_future
         except TimeoutError:
             raise Indeterminate(f"{service} did not answer") from None
         if reply["type"] == "error":
@@ -63,7 +65,7 @@ class SlowWire:
 
 
 class SlowCaller:
-    """One node's end of the wire."""
+    """One node's connection to the services."""
 
     def __init__(self, wire: SlowWire, client: str) -> None:
         self._wire = wire

@@ -1,4 +1,4 @@
-"""A small S3 server in this process: objects in memory, and no request that deletes several."""
+"""A minimal in-process S3 server. It stores objects in memory, and lacks DeleteObjects."""
 
 import re
 import threading
@@ -20,7 +20,7 @@ class SmallS3(ThreadingHTTPServer):
         self.requests: list[tuple[str, str]] = []
         # If set, the status and body of every response, as from an intercepting proxy.
         self.in_the_way: tuple[int, bytes] | None = None
-        # The status and the body with which each of these HTTP methods is refused.
+        # The status and body of an error response, by HTTP method.
         self.refusals: dict[str, tuple[int, bytes]] = {}
         # The HTTP methods that get no response.
         self.ignored: set[str] = set()
@@ -34,7 +34,7 @@ class SmallS3(ThreadingHTTPServer):
 
 
 def error_response(code: str, message: str = "") -> bytes:
-    """Return the body of one of S3's errors."""
+    """Return the body of an S3 error response."""
     return f"<Error><Code>{code}</Code><Message>{message}</Message></Error>".encode()
 
 
@@ -59,7 +59,7 @@ class _Handler(BaseHTTPRequestHandler):
     def log_message(self, *_: object) -> None:
         """Print nothing."""
 
-    def _answer(self, status: int, body: bytes = b"", **headers: str) -> None:
+    def _respond(self, status: int, body: bytes = b"", **headers: str) -> None:
         self.send_response(status)
         for name, value in headers.items():
             self.send_header(name.replace("_", "-"), value)
@@ -77,28 +77,28 @@ class _Handler(BaseHTTPRequestHandler):
         if self.command in self.server.ignored:
             return
         if refusal := self.server.in_the_way or self.server.refusals.get(self.command):
-            self._answer(*refusal)
+            self._respond(*refusal)
         elif self.command == "POST":
-            self._answer(501, b"<Error><Code>NotImplemented</Code></Error>")
+            self._respond(501, b"<Error><Code>NotImplemented</Code></Error>")
         elif self.command == "PUT":
             objects[path] = (body, self.headers.get("x-amz-meta-crc32") or "")
-            self._answer(200, ETag='"x"')
+            self._respond(200, ETag='"x"')
         elif self.command == "DELETE":
             objects.pop(path, None)
-            self._answer(204)
+            self._respond(204)
         elif "list-type=2" in self.path:
-            self._answer(200, self._list(path))
+            self._respond(200, self._list(path))
         elif path not in objects:
-            self._answer(404, self._MISSING)
+            self._respond(404, self._MISSING)
         else:
-            self._give(*objects[path])
+            self._send_object(*objects[path])
 
     do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = _handle  # noqa: N815 -- called by these names
 
     def _list(self, bucket: str) -> bytes:
         """Return the bucket's objects with the requested prefix."""
-        asked = parse_qs(urlsplit(self.path).query)
-        start = f"{bucket.rstrip('/')}/{asked.get('prefix', [''])[0]}"
+        query = parse_qs(urlsplit(self.path).query)
+        start = f"{bucket.rstrip('/')}/{query.get('prefix', [''])[0]}"
         rows = [
             f"<Contents><Key>{path.partition('/')[2].partition('/')[2]}</Key><Size>{len(data)}</Size>"
             "<LastModified>2026-01-01T00:00:00.000Z</LastModified></Contents>"
@@ -107,16 +107,16 @@ class _Handler(BaseHTTPRequestHandler):
         ]
         return f"<ListBucketResult>{''.join(rows)}</ListBucketResult>".encode()
 
-    def _give(self, data: bytes, crc: str) -> None:
-        about = {"ETag": '"x"', "Last_Modified": "Thu, 01 Jan 2026 00:00:00 GMT"}
-        about["x_amz_meta_crc32"] = crc
-        wanted = re.fullmatch(r"bytes=(\d+)-(\d+)", self.headers.get("Range") or "")
-        if wanted is None:
-            self._answer(200, data, **about)
+    def _send_object(self, data: bytes, crc: str) -> None:
+        headers = {"ETag": '"x"', "Last_Modified": "Thu, 01 Jan 2026 00:00:00 GMT"}
+        headers["x_amz_meta_crc32"] = crc
+        byte_range = re.fullmatch(r"bytes=(\d+)-(\d+)", self.headers.get("Range") or "")
+        if byte_range is None:
+            self._respond(200, data, **headers)
             return
-        first, last = int(wanted[1]), min(int(wanted[2]), len(data) - 1)
+        first, last = int(byte_range[1]), min(int(byte_range[2]), len(data) - 1)
         if first >= len(data):
-            self._answer(416, b"<Error><Code>InvalidRange</Code></Error>")
+            self._respond(416, b"<Error><Code>InvalidRange</Code></Error>")
             return
-        place = f"bytes {first}-{last}/{len(data)}"
-        self._answer(206, data[first : last + 1], Content_Range=place, **about)
+        content_range = f"bytes {first}-{last}/{len(data)}"
+        self._respond(206, data[first : last + 1], Content_Range=content_range, **headers)

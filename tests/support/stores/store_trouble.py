@@ -1,6 +1,6 @@
 """Kills, restarts, pauses and resumes a server while clients use it.
 
-Faults follow the clients' progress instead of time: one starts after a number of calls, and ends
+Faults are driven by client progress, not by time. Each starts after a number of calls, and ends
 after a number of failed calls.
 """
 
@@ -19,25 +19,25 @@ T = TypeVar("T")
 
 FAULTS = ("kill", "pause", "kill", "pause")
 CALLS_BETWEEN_FAULTS = 40
-FAILURES_OF_A_FAULT = 3
-"""The number of calls that fail or hang before the server returns."""
+FAILURES_PER_FAULT = 3
+"""The number of failed calls after which a fault ends."""
 
 TIMEOUT_S = 0.3
 """The store deadline under faults, which is short so that pauses cost little time."""
 
 
-class Trouble:
-    """The faults of one server."""
+class FaultInjector:
+    """Injects faults into one server."""
 
     def __init__(self, server: databases.Server) -> None:
         self._server = server
         self._calls = 0
         self._failures = 0
         # The failure count at which the current fault ends.
-        self._enough = 0
+        self._failure_target = 0
         self._wakeup = asyncio.Condition()
-        self._calm = asyncio.Event()
-        self._calm.set()
+        self._is_healthy = asyncio.Event()
+        self._is_healthy.set()
         self._is_stopped = False
         self.faults: list[str] = []
 
@@ -45,21 +45,21 @@ class Trouble:
         """Inject faults until stopped. The server is running when this returns."""
         for fault in FAULTS:
             next_fault = self._calls + CALLS_BETWEEN_FAULTS
-            await self._until(lambda: self._calls >= next_fault)  # noqa: B023 -- awaited here
+            await self._wait_until(lambda: self._calls >= next_fault)  # noqa: B023 -- awaited here
             if self._is_stopped:
                 return
-            self._calm.clear()
-            self._enough = self._failures + FAILURES_OF_A_FAULT
+            self._is_healthy.clear()
+            self._failure_target = self._failures + FAILURES_PER_FAULT
             end = self._begin(fault)
-            await self._until(lambda: self._failures >= self._enough)
+            await self._wait_until(lambda: self._failures >= self._failure_target)
             await asyncio.get_running_loop().run_in_executor(None, end)
             self.faults.append(fault)
-            self._calm.set()
+            self._is_healthy.set()
 
     async def stop(self) -> None:
         """Make `run` return."""
         self._is_stopped = True
-        await self._note()
+        await self._count()
 
     def _begin(self, fault: str) -> Callable[[], None]:
         """Start a fault; return the blocking function that ends it."""
@@ -69,28 +69,28 @@ class Trouble:
         self._server.pause()
         return self._server.resume
 
-    async def _until(self, condition: Callable[[], bool]) -> None:
+    async def _wait_until(self, condition: Callable[[], bool]) -> None:
         async with self._wakeup:
             await self._wakeup.wait_for(lambda: self._is_stopped or condition())
 
     async def call(self, call: Callable[[], Awaitable[T]]) -> T:
         """Make a client call. A failed call returns only after the fault has ended."""
-        await self._note(calls=1)
+        await self._count(calls=1)
         try:
-            answer = await call()
+            result = await call()
         except (Unavailable, Indeterminate):
-            await self._wait()
+            await self._wait_after_failure()
             raise
-        if isinstance(answer, Unsettled):
-            await self._wait()
-        return answer
+        if isinstance(result, Unsettled):
+            await self._wait_after_failure()
+        return result
 
-    async def _wait(self) -> None:
-        await self._note(failures=1)
-        if self._failures >= self._enough:
-            await self._calm.wait()
+    async def _wait_after_failure(self) -> None:
+        await self._count(failures=1)
+        if self._failures >= self._failure_target:
+            await self._is_healthy.wait()
 
-    async def _note(self, calls: int = 0, failures: int = 0) -> None:
+    async def _count(self, calls: int = 0, failures: int = 0) -> None:
         async with self._wakeup:
             self._calls += calls
             self._failures += failures
@@ -100,79 +100,79 @@ class Trouble:
 class TroubledOrderStore:
     """An order store client whose server is under faults."""
 
-    def __init__(self, inner: OrderStore, trouble: Trouble) -> None:
+    def __init__(self, inner: OrderStore, injector: FaultInjector) -> None:
         self.entry_bytes_max = inner.entry_bytes_max
         self.inline_bytes_max = inner.inline_bytes_max
         self.can_trim = inner.can_trim
         self.is_exclusive = inner.is_exclusive
         self._inner = inner
-        self._trouble = trouble
+        self._injector = injector
 
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
-        """See `OrderStore`; what was refused definitely is tried again."""
+        """See `OrderStore`. Retries after a definite failure."""
         while True:
             try:
-                return await self._trouble.call(lambda: self._inner.append(slot, entry))
+                return await self._injector.call(lambda: self._inner.append(slot, entry))
             except Unavailable:
                 continue
 
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
         """See `OrderStore`."""
-        return await self._trouble.call(lambda: self._inner.read(start, count_max))
+        return await self._injector.call(lambda: self._inner.read(start, count_max))
 
     async def trim(self, below: Slot) -> None:
         """See `OrderStore`."""
-        await self._trouble.call(lambda: self._inner.trim(below))
+        await self._injector.call(lambda: self._inner.trim(below))
 
     async def read_cell(self, name: str) -> bytes | None:
         """See `OrderStore`."""
-        return await self._trouble.call(lambda: self._inner.read_cell(name))
+        return await self._injector.call(lambda: self._inner.read_cell(name))
 
     async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
         """See `OrderStore`."""
-        return await self._trouble.call(lambda: self._inner.swap_cell(name, old, new))
+        return await self._injector.call(lambda: self._inner.swap_cell(name, old, new))
 
 
 class TroubledBlobStore:
     """A blob store client whose server is under faults."""
 
-    def __init__(self, inner: BlobStore, trouble: Trouble) -> None:
+    def __init__(self, inner: BlobStore, injector: FaultInjector) -> None:
         self.can_delete = inner.can_delete
         self._inner = inner
-        self._trouble = trouble
+        self._injector = injector
 
     async def put(self, name: str, data: bytes) -> None:
         """See `BlobStore`."""
-        await self._trouble.call(lambda: self._inner.put(name, data))
+        await self._injector.call(lambda: self._inner.put(name, data))
 
     async def get(self, name: str) -> bytes | None:
         """See `BlobStore`."""
-        return await self._trouble.call(lambda: self._inner.get(name))
+        return await self._injector.call(lambda: self._inner.get(name))
 
     async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
         """See `BlobStore`."""
-        return await self._trouble.call(lambda: self._inner.get_range(name, position, size_bytes))
+        return await self._injector.call(lambda: self._inner.get_range(name, position, size_bytes))
 
     async def delete(self, name: str) -> None:
         """See `BlobStore`."""
-        await self._trouble.call(lambda: self._inner.delete(name))
+        await self._injector.call(lambda: self._inner.delete(name))
 
 
 def in_trouble(
-    make: Make[T], wrap: Callable[[T, Trouble], T], server: databases.Server
+    make: Make[T], wrap: Callable[[T, FaultInjector], T], server: databases.Server
 ) -> tuple[Make[T], list[str]]:
     """Return a factory of store clients under faults, and the list of faults that occur."""
     faults: list[str] = []
 
     @asynccontextmanager
-    async def troubled(client_count: int) -> AsyncIterator[Sequence[T]]:
-        trouble = Trouble(server)
-        trouble.faults = faults
+    async def make_faulty(client_count: int) -> AsyncIterator[Sequence[T]]:
+        injector = FaultInjector(server)
+        injector.faults = faults
         async with make(client_count) as clients, asyncio.TaskGroup() as tasks:
-            tasks.create_task(trouble.run())
+            tasks.create_task(injector.run())
             try:
-                yield [wrap(client, trouble) for client in clients]
+                yield [wrap(client, injector) for client in clients]
             finally:
-                await trouble.stop()
+                await injector.stop()
 
-    return troubled, faults
+    return make_faulty, faults

@@ -32,8 +32,8 @@ def name_of(slot: int) -> str:
     return f"blob/{slot}" if slot % 3 == 0 else f"data/n/{slot}"
 
 
-def say(*words: object) -> None:
-    print(*words, flush=True)  # noqa: T201 - this is what the process is for
+def report(*words: object) -> None:
+    print(*words, flush=True)  # noqa: T201 - the test reads this output
 
 
 async def fill(folder: Folder) -> None:
@@ -41,27 +41,27 @@ async def fill(folder: Folder) -> None:
     while True:
         await folder.blobs.put(name_of(slot), blob_of(slot))
         assert await folder.order.append(Slot(slot), entry_of(slot)) == Appended()
-        say("appended", slot)
+        report("appended", slot)
         slot += 1
         below = slot - WINDOW_SLOTS
         if below > 0 and slot % 10 == 0:
             await folder.order.trim(Slot(below))
-            say("trimmed", below)
+            report("trimmed", below)
             for old in range(max(0, below - 10), below):
                 await folder.blobs.delete(name_of(old))
-                say("deleted", old)
+                report("deleted", old)
 
 
 async def find_end(folder: Folder) -> int:
     slot = 0
-    while (found := await folder.order.read(Slot(slot), 64)) != []:
-        slot += 1 if isinstance(found, Trimmed) else len(found)
+    while (entries := await folder.order.read(Slot(slot), 64)) != []:
+        slot += 1 if isinstance(entries, Trimmed) else len(entries)
     return slot
 
 
 async def main() -> None:
     async with open_folder(Path(sys.argv[1]), Random(1)) as folder:
-        say("open")
+        report("open")
         await fill(folder)
 
 

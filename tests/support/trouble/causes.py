@@ -1,4 +1,4 @@
-"""Causes each kind of trouble on Apache Kafka, through the network or Kafka itself.
+"""Reproduces each kind of trouble on Apache Kafka, through the network or Kafka's admin APIs.
 
 A `Proxy` in front of each node interferes with one request, or reconfigures Kafka while the request
 is in flight.
@@ -18,21 +18,25 @@ from tidings.protocol.wire.codec import PRODUCE_KEY, decode
 from tidings.protocol.wire.schema import Entity
 
 HIT = 2
-"""The index of the affected request within its API, which is neither the first nor the last."""
+"""Which request of the API is affected. It is neither the first nor the last one."""
 
 CONFIG_PAUSE_S = 1.0
-"""How long Kafka may take until a changed config applies."""
+"""The time that Kafka may need to apply a config change."""
 
-LOOK_S = 0.05
+POLL_S = 0.05
 MOVE_TIMEOUT_MS = 30_000
-TOPIC, ALTERED = 2, 0
+TOPIC_RESOURCE, SET_CONFIG = 2, 0
 
 
 class Cause:
-    """An interference with one request to Kafka or its response."""
+    """A fault in one request to Kafka.
+
+    `cuts` closes the connection before the request is forwarded, and `loses` before the response
+    is.
+    """
 
     position = 0
-    """The equivalent position for Tidings, which counts records, if it differs from `hit`."""
+    """The equivalent position in Tidings, which counts records; 0 if it equals `hit`."""
 
     def __init__(
         self, module: str, hit: int = HIT, *, cuts: bool = False, loses: bool = False
@@ -55,7 +59,7 @@ class Slow(Cause):
 
 
 class Restarts(Cause):
-    """The node has written records, and all clients lose their connections to it."""
+    """Closes all client connections to the node after it has written the records."""
 
     async def after(self, node: "Proxy") -> None:
         node.cut_all()
@@ -75,7 +79,7 @@ class AbortsBefore(Cause):
 
 
 class MovesLeader(Cause):
-    """The other node takes over a partition, and with that of `__consumer_offsets` the group."""
+    """Moves a partition to the other node. For `__consumer_offsets` this moves the group."""
 
     def __init__(self, module: str, topic: str, hit: int = HIT) -> None:
         super().__init__(module, hit)
@@ -85,18 +89,18 @@ class MovesLeader(Cause):
         del frame
         partition = {"partition_index": 0, "replicas": [node.other_id]}
         topics = [{"name": self._topic, "partitions": [partition]}]
-        moving = {"timeout": MOVE_TIMEOUT_MS, "topics": topics}
-        assert not (await node.ask("alter_partition_reassignments", 0, moving)).error_code
-        about = {"topics": [{"name": self._topic}], "allow_auto_topic_creation": False}
+        reassignment = {"timeout": MOVE_TIMEOUT_MS, "topics": topics}
+        assert not (await node.ask("alter_partition_reassignments", 0, reassignment)).error_code
+        query = {"topics": [{"name": self._topic}], "allow_auto_topic_creation": False}
         while True:
-            (topic,) = (await node.ask("metadata", 4, about)).topics
-            if [each.leader_id for each in topic.partitions] == [node.other_id]:
+            (topic,) = (await node.ask("metadata", 4, query)).topics
+            if [state.leader_id for state in topic.partitions] == [node.other_id]:
                 return
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
 
 
 class RemovesMember(Cause):
-    """The group goes on without the member that commits."""
+    """Removes the committing member from its group."""
 
     async def before(self, frame: bytes, node: "Proxy") -> None:
         version = struct.unpack_from(">h", frame, 2)[0]
@@ -106,7 +110,7 @@ class RemovesMember(Cause):
 
 
 class JoinCut(Cause):
-    """The first request of a new member only asks for a member id."""
+    """Cuts the second JoinGroup, because the first only obtains a member id."""
 
     position = 1
 
@@ -115,24 +119,28 @@ class JoinCut(Cause):
 
 
 class LosesReplica(Cause):
-    """Raises the topic's minimum replica count until a write has been rejected."""
+    """Raises `min.insync.replicas` for one write, so that Kafka rejects it."""
 
     async def before(self, frame: bytes, node: "Proxy") -> None:
         del frame
-        await self._want(2, node)
+        await self._set_min_isr(2, node)
 
     async def after(self, node: "Proxy") -> None:
-        await self._want(1, node)
+        await self._set_min_isr(1, node)
 
-    async def _want(self, replicas: int, node: "Proxy") -> None:
+    async def _set_min_isr(self, replicas: int, node: "Proxy") -> None:
         config = {
             "name": "min.insync.replicas",
-            "config_operation": ALTERED,
+            "config_operation": SET_CONFIG,
             "value": str(replicas),
         }
-        resource = {"resource_type": TOPIC, "resource_name": "invoices", "configs": [config]}
-        wanted = {"resources": [resource], "validate_only": False}
-        await node.ask("incremental_alter_configs", 1, wanted)
+        resource = {
+            "resource_type": TOPIC_RESOURCE,
+            "resource_name": "invoices",
+            "configs": [config],
+        }
+        request = {"resources": [resource], "validate_only": False}
+        await node.ask("incremental_alter_configs", 1, request)
         await asyncio.sleep(CONFIG_PAUSE_S)
 
 
@@ -153,7 +161,7 @@ CAUSES: dict[str, Callable[[], Cause]] = {
     "unconfirmed commit": lambda: Cause("offset_commit", 1, loses=True),
     "moved coordinator": lambda: MovesLeader("offset_commit", "__consumer_offsets", 1),
 }
-"""The kinds after which an application is compared. `scenarios` has more."""
+"""The kinds that are compared by their effect on an application; see also `scenarios`."""
 
 
 class Stage:
@@ -168,7 +176,7 @@ class Stage:
         self._cause, self.hits, self._count = cause, 0, 0
 
     def cause_for(self, frame: bytes) -> Cause | None:
-        """Return what happens to a request, if anything."""
+        """Return the cause to apply to a request, if any."""
         self._observe(frame)
         api = API_OF_KEY.get(int.from_bytes(frame[:2], "big"))
         if self._cause is None or api is None or api.module != self._cause.module:
@@ -184,23 +192,23 @@ class Proxy:
     """Relays requests and responses for one of the two Kafka nodes."""
 
     def __init__(self, node_id: int, port: int, server: str, stage: Stage) -> None:
-        """`port` is where clients connect, `server` where the node listens."""
+        """Clients connect to `port`; `server` is the address of the Kafka node."""
         self.address = f"127.0.0.1:{port}"
         self.other_id = 3 - node_id
         self.server = server
-        host, _, behind = server.partition(":")
-        self._server = host, int(behind)
+        host, _, server_port = server.partition(":")
+        self._server = host, int(server_port)
         self._stage = stage
         self._clients: dict[asyncio.StreamWriter, None] = {}
 
     async def ask(self, module: str, version: int, values: dict[str, object]) -> Entity:
-        """Send a request of its own, and return the answer."""
+        """Send a request directly to the node, and return the response."""
         reader, writer = await asyncio.open_connection(*self._server)
         frame = request_frame(module, version, values)
         writer.write(_sized(frame))
-        answer = await _read(reader)
+        response = await _read(reader)
         writer.close()
-        return read_response(module, version, _sized(answer))
+        return read_response(module, version, _sized(response))
 
     def cut_all(self) -> None:
         """Close all client connections."""
@@ -208,8 +216,8 @@ class Proxy:
             writer.close()
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Serve a client until it leaves, or is cut off."""
-        behind, ahead = await asyncio.open_connection(*self._server)
+        """Relay a client's requests until it disconnects or is cut off."""
+        server_reader, server_writer = await asyncio.open_connection(*self._server)
         self._clients[writer] = None
         with suppress(EOFError, OSError, asyncio.CancelledError):
             while True:
@@ -219,18 +227,18 @@ class Proxy:
                     await cause.before(frame, self)
                     if cause.cuts:
                         break
-                ahead.write(_sized(frame))
+                server_writer.write(_sized(frame))
                 if _has_no_response(frame):
                     continue
-                answer = await _read(behind)
+                response = await _read(server_reader)
                 if cause is not None:
                     await cause.after(self)
                     if cause.loses:
                         break
-                writer.write(_sized(answer))
+                writer.write(_sized(response))
         del self._clients[writer]
         writer.close()
-        ahead.close()
+        server_writer.close()
 
 
 def _has_no_response(frame: bytes) -> bool:

@@ -1,4 +1,4 @@
-"""A correct application: copies `orders` to `invoices`, each record at least once."""
+"""A correct application that copies `orders` to `invoices` with at-least-once delivery."""
 
 import asyncio
 from collections.abc import Sequence
@@ -15,7 +15,7 @@ ORDERS = [b"%d" % number for number in range(6)]
 
 
 async def copy(servers: str, count: int = len(ORDERS), **producer: object) -> None:
-    """Copy until so many different records are copied and committed."""
+    """Copy records until `count` distinct ones have been copied and committed."""
     async with (
         asyncio.timeout(TIMEOUT_S),
         aiokafka.AIOKafkaProducer(bootstrap_servers=servers, **producer) as writer,
@@ -50,7 +50,7 @@ async def write(writer: aiokafka.AIOKafkaProducer, values: Sequence[bytes]) -> N
 
 
 def run(kafka: RunningBroker, plan: Plan, **producer: object) -> list[TroubleEvent]:
-    """Copy the orders with the trouble of a plan; return what happened."""
+    """Copy the orders under a trouble plan; return the injected events."""
     kafka.begin_trouble(plan)
     kafka.reset()
     kafka.create_topic("orders")

@@ -1,4 +1,4 @@
-"""Makes chosen kinds of trouble happen at a chosen position, whatever the seed."""
+"""Forces chosen kinds of trouble at a chosen position, regardless of the seed."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -10,7 +10,7 @@ from tidings.testing.trouble.moments import At
 
 
 def kind_named(name: str, variant: str | None = None, at: At | None = None) -> Kind:
-    """Return the first variant that matches."""
+    """Return the first kind with this name and, if given, this variant and moment."""
     return next(
         kind
         for kind in KINDS
@@ -20,7 +20,7 @@ def kind_named(name: str, variant: str | None = None, at: At | None = None) -> K
 
 @contextmanager
 def forced(*kinds: Kind, position: int = 1) -> Iterator[None]:
-    """Within the block, runs that start have one of these kinds once for each subject."""
+    """Make runs that start in the block inject one of these kinds once for each subject."""
     with (
         patch.object(injector, "KINDS", kinds),
         patch.object(schedule, "RATES", dict.fromkeys(At, schedule.Rate(1.0))),

@@ -8,7 +8,7 @@ SOURCE, SINK = "orders", "invoices"
 
 
 class History:
-    """A history in progress. Offsets count up by topic and partition."""
+    """A history under construction. Offsets count up per partition."""
 
     def __init__(self) -> None:
         self.events: list[Event] = []
@@ -27,11 +27,11 @@ class History:
         partition: int = 0,
         transaction: str = "",
     ) -> "History":
-        """Produce JSON objects, or ids of orders, each in a request."""
+        """Produce each value in its own request. A value is a JSON object or an order id."""
         for value in values:
             offset = self._ends.get((topic, partition), 0)
             self._ends[topic, partition] = offset + 1
-            told = value if isinstance(value, dict) else {"order_id": value}
+            document = value if isinstance(value, dict) else {"order_id": value}
             self.add(
                 What.PRODUCED,
                 topic=topic,
@@ -40,20 +40,20 @@ class History:
                 last=offset,
                 transaction=transaction,
                 producer=7 if transaction else -1,
-                records=(Content(key=key, value=json.dumps(told)),),
+                records=(Content(key=key, value=json.dumps(document)),),
             )
         return self
 
     def ask(self, *values: object, **fields: object) -> "History":
-        """Write inputs."""
+        """Produce to the source topic."""
         return self.write(SOURCE, *values, **fields)  # type: ignore[arg-type]
 
     def answer(self, *values: object, **fields: object) -> "History":
-        """Write outputs."""
+        """Produce to the sink topic."""
         return self.write(SINK, *values, **fields)  # type: ignore[arg-type]
 
     def fetch(self, first: int, last: int) -> "History":
-        """Receive inputs."""
+        """Fetch a range of offsets from the source topic."""
         return self.add(What.FETCHED, topic=SOURCE, first=first, last=last)
 
     def commit(self, offset: int, partition: int = 0, **fields: object) -> "History":

@@ -1,6 +1,6 @@
-"""Kinds of trouble that need a scenario of their own to be compared with Apache Kafka.
+"""Compares Tidings with Apache Kafka for the kinds of trouble that need their own scenario.
 
-Each has one function for Tidings and one for Kafka, which must return the same result.
+Each scenario has one function for Tidings and one for Kafka, which must return the same result.
 """
 
 import asyncio
@@ -156,16 +156,16 @@ async def while_loading(cluster: KafkaCluster, retry: Callable[[str], object]) -
         return await in_thread(retry, new.server)
 
 
-# Second member: the application's rebalance callbacks are those that a real second consumer causes.
+# Second member: the simulated member causes the same rebalance callbacks as a real one.
 
 
 def _rebalance_callbacks(address: str, settings: dict[str, object], *, is_real: bool) -> object:
-    """Return the callbacks, each with its number of partitions, until both are back."""
+    """Return each callback and its partition count, until the consumer regains both."""
     settings = {"bootstrap.servers": address, "auto.offset.reset": "earliest", **settings}
     consumer, second = Consumer(settings), Consumer(settings)
     callbacks: list[str] = []
 
-    def note(name: str) -> Callable[..., None]:
+    def recorder(name: str) -> Callable[..., None]:
         return lambda _, names: callbacks.extend([f"{name} {len(names)}"] if names else [])
 
     def poll_until(partition_count: int, *consumers: Consumer) -> None:
@@ -175,7 +175,7 @@ def _rebalance_callbacks(address: str, settings: dict[str, object], *, is_real: 
             for member in consumers:
                 member.poll(0.02)
 
-    listeners = {f"on_{name}": note(name) for name in ("assign", "revoke", "lost")}
+    listeners = {f"on_{name}": recorder(name) for name in ("assign", "revoke", "lost")}
     consumer.subscribe(["pairs"], **listeners)
     consumer.commit(consumer.poll(TIMEOUT_S), asynchronous=False)
     if is_real:

@@ -1,4 +1,4 @@
-"""Kinds of trouble that are compared with Apache Kafka by their responses, field by field."""
+"""Compares the responses of Tidings and Apache Kafka under trouble, field by field."""
 
 import asyncio
 import time
@@ -42,7 +42,7 @@ _topic_numbers = count()
 
 @contextmanager
 def _with_trouble(kafka: RunningBroker, name: str, *variant: Any, position=1) -> Iterator[str]:
-    """Start a run with one kind of trouble; provide the address."""
+    """Start a run with one kind of trouble; yield the broker's address."""
     with forced(kind_named(name, *variant), position=position):
         kafka.begin_trouble(Plan(1))
         kafka.reset()
@@ -308,7 +308,7 @@ def _write_aborted(address: str) -> object:
 
 
 def _compact(address: str, *batches: Callable[[], bytes]) -> object:
-    """Write batches, and return what is left of them once the key `old` has been compacted."""
+    """Write batches, and return their layout after compaction has removed the key `old`."""
     leader, topic = _new_topic(address, **COMPACTED)
     for batch in (*batches, lambda: _batch([b"old"]), lambda: _batch([b"active segment"])):
         assert produce(leader, topic, batch()) == {0: 0}

@@ -1,4 +1,4 @@
-"""A node of the design that the argument names. It dies if it imports anything after `init_ok`."""
+"""Runs the design named in the first argument, and exits if it imports anything after `init_ok`."""
 
 import os
 import sys
@@ -7,8 +7,8 @@ from typing import NoReturn
 from tidings.challenge.node import launch, stdio
 
 
-class Refusal:
-    """Exits the process on any import."""
+class ImportBlocker:
+    """A meta path finder that exits the process on any import."""
 
     def find_spec(self, name: str, path: object, target: object = None) -> NoReturn:
         del path, target
@@ -21,7 +21,7 @@ class Output(stdio.Output):
     def write(self, line: bytes, until_s: float) -> None:
         super().write(line, until_s)
         if b'"init_ok"' in line:
-            sys.meta_path.insert(0, Refusal())
+            sys.meta_path.insert(0, ImportBlocker())
 
 
 stdio.Output = Output  # type: ignore[misc]

@@ -13,17 +13,17 @@ REPLIES: dict[str, dict[str, Any]] = {
 }
 
 delayed: list[dict[str, Any]] = []
-is_late = False
+has_delayed = False
 for line in sys.stdin:
     message = json.loads(line)
     request = message["body"]
     reply = {**REPLIES[request["type"]], "in_reply_to": request["msg_id"]}
-    answer = {"src": message["dest"], "dest": message["src"], "body": reply}
-    if request["type"] != "init" and not is_late:
-        is_late = True
-        delayed.append(answer)
+    envelope = {"src": message["dest"], "dest": message["src"], "body": reply}
+    if request["type"] != "init" and not has_delayed:
+        has_delayed = True
+        delayed.append(envelope)
         continue
-    for each in (*delayed, answer):
-        sys.stdout.write(json.dumps(each) + "\n")
+    for outgoing in (*delayed, envelope):
+        sys.stdout.write(json.dumps(outgoing) + "\n")
     delayed.clear()
     sys.stdout.flush()

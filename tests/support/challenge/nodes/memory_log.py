@@ -27,7 +27,7 @@ def send(body: Body) -> Body:
 
 def poll(body: Body) -> Body:
     messages = {
-        key: [kept for kept in logs.get(key, [])[offset:] if kept]
+        key: [record for record in logs.get(key, [])[offset:] if record]
         for key, offset in body["offsets"].items()
     }
     return {"type": "poll_ok", "msgs": messages}
@@ -40,8 +40,8 @@ def commit_offsets(body: Body) -> Body:
 
 
 def list_committed_offsets(body: Body) -> Body:
-    known = {key: committed[key] for key in body["keys"] if key in committed}
-    return {"type": "list_committed_offsets_ok", "offsets": known}
+    offsets = {key: committed[key] for key in body["keys"] if key in committed}
+    return {"type": "list_committed_offsets_ok", "offsets": offsets}
 
 
 def init(_: Body) -> Body:
@@ -60,6 +60,6 @@ for line in sys.stdin:
     message = json.loads(line)
     request = message["body"]
     reply = {**HANDLERS[request["type"]](request), "in_reply_to": request["msg_id"]}
-    answer = {"src": message["dest"], "dest": message["src"], "body": reply}
-    sys.stdout.write(json.dumps(answer) + "\n")
+    envelope = {"src": message["dest"], "dest": message["src"], "body": reply}
+    sys.stdout.write(json.dumps(envelope) + "\n")
     sys.stdout.flush()
