@@ -36,8 +36,8 @@ class Client:
     """A client's position in each assigned key, and its pending operation."""
 
     positions: dict[str, int] = field(default_factory=dict)
-    doing: tuple[str, Json, Json] | None = None
-    """The operation's kind and its value when invoked and when complete."""
+    pending: tuple[str, Json, Json] | None = None
+    """The pending operation's kind, invocation value and completion value."""
 
 
 @dataclass
@@ -47,21 +47,23 @@ class Workload:
     rng: random.Random
     shape: str
     logs: dict[str, list[int]] = field(default_factory=dict)
-    live: list[str] = field(default_factory=list)
+    live_keys: list[str] = field(default_factory=list)
     clients: list[Client] = field(default_factory=lambda: [Client() for _ in range(CLIENTS)])
     events: list[Event] = field(default_factory=list)
 
     def run(self, operations: int) -> list[Event]:
         """Return a history of about this many operations, final reads included."""
-        self.live = [self._new_key() for _ in range(1 if self.shape == "hot-key" else LIVE_KEYS)]
+        self.live_keys = [
+            self._new_key() for _ in range(1 if self.shape == "hot-key" else LIVE_KEYS)
+        ]
         while len(self.events) < 2 * operations:
             process = self.rng.randrange(CLIENTS)
-            if self.clients[process].doing is None:
+            if self.clients[process].pending is None:
                 self._invoke(process, *self._choose(self.clients[process]))
             else:
                 self._complete(process)
         for process in range(CLIENTS):
-            if self.clients[process].doing is not None:
+            if self.clients[process].pending is not None:
                 self._complete(process)
         for _ in range(CLIENTS):
             self._read_everything()
@@ -70,8 +72,8 @@ class Workload:
     def _choose(self, client: Client) -> tuple[str, Json, Json]:
         """Apply a random operation; return its kind, invocation value and completion value."""
         if not client.positions or self.rng.random() < 1 / 64:
-            client.positions = {key: client.positions.get(key, 0) for key in self.live}
-            return "assign", list(self.live), list(self.live)
+            client.positions = {key: client.positions.get(key, 0) for key in self.live_keys}
+            return "assign", list(self.live_keys), list(self.live_keys)
         if self.shape == "txn" and self.rng.random() < 1 / 2:
             invoked, completed = self._poll(client)
             sent, acknowledged = self._send()
@@ -81,13 +83,13 @@ class Workload:
         return "poll", *self._poll(client)
 
     def _send(self) -> tuple[list[Json], list[Json]]:
-        place = self.rng.randrange(len(self.live))
-        key = self.live[place]
+        index = self.rng.randrange(len(self.live_keys))
+        key = self.live_keys[index]
         log = self.logs[key]
         offset, message = len(log), len(log) + 1
         log.append(message)
         if message == MESSAGES_PER_KEY and self.shape != "hot-key":
-            self.live[place] = self._new_key()
+            self.live_keys[index] = self._new_key()
         return [["send", key, message]], [["send", key, [offset, message]]]
 
     def _poll(self, client: Client) -> tuple[list[Json], list[Json]]:
@@ -106,12 +108,12 @@ class Workload:
         self.clients.append(client)
         self._invoke(process, "assign", list(self.logs), list(self.logs))
         self._complete(process)
-        more: Json = True
-        while more:
+        has_more: Json = True
+        while has_more:
             invoked, completed = self._poll(client)
             self._invoke(process, "poll", invoked, completed)
             self._complete(process)
-            more = completed[0][1]
+            has_more = completed[0][1]
 
     def _new_key(self) -> str:
         key = str(len(self.logs))
@@ -119,14 +121,14 @@ class Workload:
         return key
 
     def _invoke(self, process: int, f: str, value: Json, completed: Json) -> None:
-        self.clients[process].doing = (f, value, completed)
+        self.clients[process].pending = (f, value, completed)
         self._record("invoke", process, f, value)
 
     def _complete(self, process: int) -> None:
-        doing = self.clients[process].doing
-        assert doing is not None, "only a busy client completes"
-        self.clients[process].doing = None
-        self._record("ok", process, doing[0], doing[2])
+        pending = self.clients[process].pending
+        assert pending is not None, "the client has no pending operation"
+        self.clients[process].pending = None
+        self._record("ok", process, pending[0], pending[2])
 
     def _record(self, kind: str, process: int, f: str, value: Json) -> None:
         self.events.append(

@@ -31,11 +31,11 @@ TOPIC = "state"
 SEGMENT_BYTES = 16 * 1024 * 1024
 """Kafka compacts only closed segments, whose default size is 1 GiB."""
 
-QUIET_S = 40.0
+STABLE_S = 40.0
 """Both brokers check for compaction work every 15 seconds."""
 
 WAIT_TIMEOUT_S = 300.0
-END_REACHED = KafkaError._PARTITION_EOF  # noqa: SLF001 -- so the client calls it
+PARTITION_EOF = KafkaError._PARTITION_EOF  # noqa: SLF001 -- no public name
 MB = 1e6
 
 Start = Callable[[Path], AbstractContextManager[brokers.Broker]]
@@ -78,12 +78,12 @@ def produce(address: str, updates: int, keys: int, policy: str) -> float:
     producer = Producer({"bootstrap.servers": address, "linger.ms": 5})
     rng = Random(1)
     values = [rng.randbytes(100) for _ in range(997)]
-    names = [b"%08d" % key for key in range(keys)]
+    encoded_keys = [b"%08d" % key for key in range(keys)]
     started = time.perf_counter()
     for number in range(updates):
         while True:
             try:
-                producer.produce(TOPIC, values[number % 997], names[number * 7919 % keys])
+                producer.produce(TOPIC, values[number % 997], encoded_keys[number * 7919 % keys])
                 break
             except BufferError:
                 producer.poll(0.01)
@@ -93,39 +93,39 @@ def produce(address: str, updates: int, keys: int, policy: str) -> float:
 
 def settled_mb(folder: Path) -> float:
     """Wait until the size of a folder is stable, and return it."""
-    size, since = size_mb(folder), time.perf_counter()
-    while time.perf_counter() - since < QUIET_S:
+    size, stable_since = size_mb(folder), time.perf_counter()
+    while time.perf_counter() - stable_since < STABLE_S:
         time.sleep(1)
-        now = size_mb(folder)
-        if abs(now - size) > 0.01 * size:
-            size, since = now, time.perf_counter()
+        current = size_mb(folder)
+        if abs(current - size) > 0.01 * size:
+            size, stable_since = current, time.perf_counter()
     return size_mb(folder)
 
 
 def read(address: str) -> tuple[float, int]:
     """Read the topic from its beginning; return the seconds and the number of records."""
-    settings = {"bootstrap.servers": address, "group.id": "g", "enable.partition.eof": True}
+    config = {"bootstrap.servers": address, "group.id": "g", "enable.partition.eof": True}
     started = time.perf_counter()
-    consumer = Consumer(settings)
+    consumer = Consumer(config)
     consumer.assign([TopicPartition(TOPIC, 0, 0)])
     count = 0
     while (message := consumer.poll(WAIT_TIMEOUT_S)) is not None:
         if message.error() is not None:
             break
         count += 1
-    assert message is not None, "the end was not reached"
-    assert message.error().code() == END_REACHED, message.error()
-    took = time.perf_counter() - started
+    assert message is not None, "the consumer did not reach the end of the partition"
+    assert message.error().code() == PARTITION_EOF, message.error()
+    elapsed_s = time.perf_counter() - started
     consumer.close()
-    return took, count
+    return elapsed_s, count
 
 
 def measure(name: str, updates: int, keys: int, folder: Path) -> None:
     """Print the figures of one broker."""
     start, policy = BROKERS[name]
     with start(folder) as broker:
-        took = produce(broker.address, updates, keys, policy)
-        print(f"{name:8} produced {updates / took:,.0f} records/s,", flush=True, end=" ")
+        elapsed_s = produce(broker.address, updates, keys, policy)
+        print(f"{name:8} produced {updates / elapsed_s:,.0f} records/s,", flush=True, end=" ")
         disk_mb = settled_mb(folder)
         cpu_s = processes.cpu_s(broker.process.pid)
     with start(folder) as broker:

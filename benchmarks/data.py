@@ -2,7 +2,7 @@
 
     python benchmarks/data.py [--rows N] [--note-bytes N] [--no-queries]
 
-The figures are those of the whole command, without the broker.
+The results cover the whole command, and exclude the broker.
 """
 
 import argparse
@@ -30,8 +30,8 @@ def write_orders(file: Path, rows: int, note_bytes: int) -> None:
     """Write a CSV file in which a tenth of the rows have a quoted cell."""
     rng = Random(0)
     notes = ["".join(rng.choices("abcdefgh ", k=note_bytes)) for _ in range(1000)]
-    with file.open("w", newline="") as text:
-        writer = csv.writer(text)
+    with file.open("w", newline="") as output:
+        writer = csv.writer(output)
         writer.writerow(["id", "customer", "status", "total", "city", "note"])
         for number in range(rows):
             status = rng.choice(["new", "paid", "sent"])
@@ -42,8 +42,8 @@ def write_orders(file: Path, rows: int, note_bytes: int) -> None:
 
 def measure(label: str, *arguments: str) -> None:
     """Run a command, and print its cost."""
-    quiet = subprocess.DEVNULL
-    with subprocess.Popen([*TIDINGS, *arguments], stdout=quiet, stderr=quiet) as command:
+    devnull = subprocess.DEVNULL
+    with subprocess.Popen([*TIDINGS, *arguments], stdout=devnull, stderr=devnull) as command:
         _, status, usage = os.wait4(command.pid, 0)
     if status:
         sys.exit(f"{label} failed")
@@ -72,8 +72,8 @@ def main() -> None:
                 measure(load, "produce", "plain", f"--file={file}", address)
                 if not options.no_queries:
                     measure("create", "topics", "create", "orders", "--partitions=3", address)
-                    keyed = ["--key=customer", "--compression=lz4", f"--file={file}", address]
-                    measure(f"{load} with keys and lz4", "produce", "orders", *keyed)
+                    key_options = ["--key=customer", "--compression=lz4", f"--file={file}", address]
+                    measure(f"{load} with keys and lz4", "produce", "orders", *key_options)
                     for query in QUERIES:
                         measure(query, "sql", query, "--json", address)
             finally:

@@ -2,10 +2,10 @@
 
     python benchmarks/designs.py [--rounds 3] [--time-limit 20]
 
-Each round runs all cases on real node processes, and the table shows the medians. `wanted` and
-`reached` are operations per second. `messages` are server messages per operation. Latencies are
-those of successful sends. `available` is the lowest success ratio of any kind of operation. Each
-round prints the load average, because a busy machine makes every result worse.
+Each round runs all cases on real node processes, and the table shows the medians. `ops/s` is the
+achieved operation rate, and `messages` counts server messages per operation. Latencies are those of
+successful sends. `available` is the lowest success ratio of any kind of operation. Each round
+prints the load average, because a busy machine makes every result worse.
 """
 
 import argparse
@@ -26,11 +26,11 @@ NODE = ("-m", "tidings", "maelstrom", "--design")
 DESIGNS = ("journal", "gossip", "local-index", "offset-list", "naive")
 RUN_TIMEOUT_S = 300
 
-TWO = "--node-count 2 --concurrency 2n --rate 1000"
-FIVE = "--node-count 5 --concurrency 4n --rate 1000"
-FAR = "--node-count 5 --concurrency 20n --rate 1000 --latency 100"
+TWO_NODES = "--node-count 2 --concurrency 2n --rate 1000"
+FIVE_NODES = "--node-count 5 --concurrency 4n --rate 1000"
+HIGH_LATENCY = "--node-count 5 --concurrency 20n --rate 1000 --latency 100"
 IDLE = "--node-count 5 --concurrency 1n --rate 0.02"
-CUT = "--node-count 5 --concurrency 4n --rate 1000 --latency 10 --nemesis partition"
+PARTITIONED = "--node-count 5 --concurrency 4n --rate 1000 --latency 10 --nemesis partition"
 
 
 class Case(NamedTuple):
@@ -46,9 +46,9 @@ class Run(NamedTuple):
     """The figures of one run."""
 
     verdict: str
-    reached: float
+    operations_per_s: float
     messages: float
-    messages_a_second: float
+    messages_per_s: float
     """Server messages per second and node."""
     p50_ms: float
     p99_ms: float
@@ -58,11 +58,11 @@ class Run(NamedTuple):
 def cases() -> Iterator[Case]:
     """Return all cases."""
     for design in DESIGNS:
-        yield Case(f"{design}, 2 nodes", (*NODE, design), TWO)
+        yield Case(f"{design}, 2 nodes", (*NODE, design), TWO_NODES)
     for design in DESIGNS:
-        yield Case(f"{design}, 5 nodes", (*NODE, design), FIVE)
-    yield Case("journal, 5 nodes, 100 ms", (*NODE, "journal"), FAR)
-    yield Case("journal, 5 nodes, 10 ms, partitions", (*NODE, "journal"), CUT)
+        yield Case(f"{design}, 5 nodes", (*NODE, design), FIVE_NODES)
+    yield Case("journal, 5 nodes, 100 ms", (*NODE, "journal"), HIGH_LATENCY)
+    yield Case("journal, 5 nodes, 10 ms, partitions", (*NODE, "journal"), PARTITIONED)
     yield Case("journal, 5 idle nodes", (*NODE, "journal"), IDLE)
 
 
@@ -72,11 +72,11 @@ def measure(case: Case, time_limit_s: float) -> Run:
         command = [sys.executable, "-m", "tidings", "challenge", "--store", store, "--seed", "1"]
         command += ["--time-limit", str(time_limit_s), "--bin", sys.executable]
         command += ["--recovery-time", "3", *case.conditions.split(), "--", *case.node]
-        ended = subprocess.run(
+        result = subprocess.run(
             command, capture_output=True, text=True, check=False, timeout=RUN_TIMEOUT_S
         )
-        if ended.returncode not in {0, 1}:
-            raise SystemExit(f"{case.name} could not run:\n{ended.stdout}{ended.stderr}")
+        if result.returncode not in {0, 1}:
+            raise SystemExit(f"{case.name} could not run:\n{result.stdout}{result.stderr}")
         return figures(msgspec.json.decode((Path(store) / "results.json").read_bytes()))
 
 
@@ -85,18 +85,22 @@ def figures(results: Json) -> Run:
     kinds = results["figures"]["kinds"]
     duration_s = results["main_phase_s"]
     send = kinds.get("send", {}).get("latencies_ms", {})
-    asked = {kind: kinds[kind] for kind in ("send", "poll") if kind in kinds}
+    tallies = {kind: kinds[kind] for kind in ("send", "poll") if kind in kinds}
     return Run(
         verdict="valid" if results["valid"] else ", ".join(results["verdict"]["bad"]),
-        reached=results["main_phase_operations"] / duration_s,
+        operations_per_s=results["main_phase_operations"] / duration_s,
         messages=results["messages"]["per_operation"],
-        messages_a_second=results["messages"]["servers"]
+        messages_per_s=results["messages"]["servers"]
         / duration_s
         / results["settings"]["node_count"],
         p50_ms=send.get("p50", 0.0),
         p99_ms=send.get("p99", 0.0),
         available=min(
-            (k["ok"] / max(1, k["ok"] + k["fail"] + k["info"]) for k in asked.values()), default=1.0
+            (
+                tally["ok"] / max(1, tally["ok"] + tally["fail"] + tally["info"])
+                for tally in tallies.values()
+            ),
+            default=1.0,
         ),
     )
 
@@ -111,8 +115,8 @@ def median(runs: Sequence[Run]) -> Run:
 def row(case: Case, run: Run) -> str:
     """Return one line of the table, as Markdown."""
     return (
-        f"| {case.name} | {run.verdict} | {run.reached:,.0f} | {run.messages:.2f} | "
-        f"{run.messages_a_second:,.1f} | {run.p50_ms:.1f} | {run.p99_ms:.1f} | "
+        f"| {case.name} | {run.verdict} | {run.operations_per_s:,.0f} | {run.messages:.2f} | "
+        f"{run.messages_per_s:,.1f} | {run.p50_ms:.1f} | {run.p99_ms:.1f} | "
         f"{run.available:.4f} |"
     )
 
@@ -124,22 +128,22 @@ def main() -> None:
     )
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--time-limit", type=float, default=20.0)
-    parser.add_argument("--only", default="", help="cases whose names contain this")
+    parser.add_argument("--only", default="", help="run only cases whose name contains this text")
     arguments = parser.parse_args()
-    chosen = [case for case in cases() if arguments.only in case.name]
-    runs: dict[Case, list[Run]] = {case: [] for case in chosen}
+    selected = [case for case in cases() if arguments.only in case.name]
+    runs: dict[Case, list[Run]] = {case: [] for case in selected}
     for number in range(arguments.rounds):
         print(f"round {number + 1}, load average {os.getloadavg()[0]:.1f}", flush=True)
-        for case in chosen:
+        for case in selected:
             runs[case].append(measure(case, arguments.time_limit))
             print(row(case, runs[case][-1]), flush=True)
     print(
-        "\n| case | verdict | reached | messages | a second and node | p50 ms | p99 ms "
+        "\n| case | verdict | ops/s | messages | messages/s per node | p50 ms | p99 ms "
         "| available |"
     )
     print("|---|---|---|---|---|---|---|---|")
-    for case, found in runs.items():
-        print(row(case, median(found)))
+    for case, case_runs in runs.items():
+        print(row(case, median(case_runs)))
 
 
 if __name__ == "__main__":

@@ -23,7 +23,7 @@ RECORD = bytes(100)
 PARTITIONS = 20
 
 
-def make_log() -> Log:
+def create_log() -> Log:
     """Return a log with the settings of a single broker."""
     store = MemoryOrderStore(is_exclusive=True)
     return Log(
@@ -46,16 +46,16 @@ async def client(log: Log, number: int, appends: int) -> None:
 
 async def measure(concurrency: int, appends: int) -> tuple[float, float]:
     """Return the CPU and wall-clock seconds of the appends."""
-    log = make_log()
-    async with asyncio.TaskGroup() as node:
-        running = node.create_task(log.run())
+    log = create_log()
+    async with asyncio.TaskGroup() as tasks:
+        log_task = tasks.create_task(log.run())
         await log.create_topic("t", PARTITIONS)
         cpu_s, wall_s = time.process_time(), time.perf_counter()
         async with asyncio.TaskGroup() as clients:
             for number in range(concurrency):
                 clients.create_task(client(log, number, appends // concurrency))
         cpu_s, wall_s = time.process_time() - cpu_s, time.perf_counter() - wall_s
-        running.cancel()
+        log_task.cancel()
     return cpu_s, wall_s
 
 

@@ -71,14 +71,14 @@ def measure(journal: Sequence[bytes], *, is_compiled: bool) -> tuple[float, floa
 
 
 def main() -> None:
-    """Print a line for each size of entries."""
-    print("batches in an entry   decode, µs each   apply, µs each   the same without a compiler")
+    """Print a line for each entry size."""
+    print("batches in an entry   decode, µs each   apply, µs each   apply without compiled code")
     for size in (5, 20, 100):
         journal = list(entries(size))
         figures = [
-            min(each) * 1e6 / BATCHES
+            min(samples) * 1e6 / BATCHES
             for is_compiled in (True, False)
-            for each in zip(
+            for samples in zip(
                 *(measure(journal, is_compiled=is_compiled) for _ in range(ROUNDS)), strict=True
             )
         ]

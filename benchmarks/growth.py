@@ -35,7 +35,7 @@ from tidings.stores.folder import open_folder
 from tidings.topics.compaction_keys import KeyedBatches
 from tidings.types import TopicPartition
 
-SHARES = (0.1, 0.5, 1.0)
+FRACTIONS = (0.1, 0.5, 1.0)
 """The fractions of the run at which measurements are taken."""
 
 RETENTION_INTERVAL_S = 2.0
@@ -50,7 +50,7 @@ Figures = dict[str, float]
 
 
 @asynccontextmanager
-async def opened(folder: Path) -> AsyncIterator[Log]:
+async def open_log(folder: Path) -> AsyncIterator[Log]:
     """Open and recover a log on a data folder, as a broker does."""
     settings = replace(ENGINE, retention_interval_s=RETENTION_INTERVAL_S)
     async with open_folder(folder, random.Random()) as stores, asyncio.TaskGroup() as tasks:
@@ -63,14 +63,14 @@ async def opened(folder: Path) -> AsyncIterator[Log]:
             settings=settings,
             batch_format=KeyedBatches(),
         )
-        running = tasks.create_task(log.run())
+        log_task = tasks.create_task(log.run())
         await log.journal.recovered.wait()
         yield log
-        running.cancel()
+        log_task.cancel()
 
 
 async def write(options: argparse.Namespace) -> Figures:
-    """Append this part's batches; return the process's statistics."""
+    """Append the batches from `--first` to `--end`; return the process's statistics."""
     value = random.Random(options.bytes).randbytes(options.bytes)
     numbers = iter(range(options.first, options.end))
 
@@ -79,17 +79,17 @@ async def write(options: argparse.Namespace) -> Figures:
             (outcome,) = await log.append_all([NewBatch(partition_of(number, options), value)])
             assert not isinstance(outcome, TidingsError), outcome
 
-    async with opened(options.data) as log:
+    async with open_log(options.data) as log:
         if options.first == 0:
             await create_topics(log, options)
         started, cpu_s = time.perf_counter(), time.process_time()
         async with asyncio.TaskGroup() as clients:
             for _ in range(options.in_flight):
                 clients.create_task(client(log))
-        taken, cpu_s = time.perf_counter() - started, time.process_time() - cpu_s
+        elapsed_s, cpu_s = time.perf_counter() - started, time.process_time() - cpu_s
         await asyncio.sleep(SETTLE_S)
         return {
-            "appends_per_s": (options.end - options.first) / taken,
+            "appends_per_s": (options.end - options.first) / elapsed_s,
             "cpu_us": cpu_s / (options.end - options.first) * 1e6,
             "resident_mib": resident_mib(),
             "peak_mib": resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024,
@@ -115,14 +115,14 @@ async def create_topics(log: Log, options: argparse.Namespace) -> None:
 
 
 def retained_bytes(state: State) -> int:
-    """Return the record bytes that may be read."""
+    """Return the total size of the readable records."""
     return sum(partition.size_bytes for partition in state.partitions.values())
 
 
 async def restart(options: argparse.Namespace) -> Figures:
     """Open the folder and read the oldest batch of every partition."""
     started, cpu_s = time.perf_counter(), time.process_time()
-    async with opened(options.data) as log:
+    async with open_log(options.data) as log:
         figures: Figures = {
             "restart_s": time.perf_counter() - started,
             "restart_cpu_s": time.process_time() - cpu_s,
@@ -132,7 +132,7 @@ async def restart(options: argparse.Namespace) -> Figures:
         for name in list(log.state.partitions):
             start = log.state.log_start_offset(name)
             (batch, *_) = await log.fetch(name, start, size_bytes_max=1)
-            assert batch.base_offset <= start <= batch.last_offset, f"{name} does not begin"
+            assert batch.base_offset <= start <= batch.last_offset, f"{name}: wrong first batch"
         return figures
 
 
@@ -160,14 +160,14 @@ COLUMNS = {
     "retained MiB": "{retained_mib:,.0f}",
     "disk MiB: journal": "{journal:,.0f}",
     "blobs": "{blobs:,.0f}",
-    "pages live of all": "{live_pages:,.0f} of {pages:,.0f}",
+    "live pages": "{live_pages:,.0f} of {pages:,.0f}",
     "index entries": "{index_entries:,.0f}",
     "resident MiB": "{resident_mib:,.0f}",
     "peak": "{peak_mib:,.0f}",
     "restart s": "{restart_s:.2f}",
     "CPU s": "{restart_cpu_s:.2f}",
     "MiB": "{restart_mib:,.0f}",
-    "its index entries": "{restart_index_entries:,.0f}",
+    "index entries after restart": "{restart_index_entries:,.0f}",
 }
 
 
@@ -176,36 +176,40 @@ def rows(options: argparse.Namespace) -> Iterator[str]:
     yield f"| {' | '.join(COLUMNS)} |"
     yield f"|{'---|' * len(COLUMNS)}"
     first = 0
-    for share in SHARES:
-        end = int(options.batches * share)
+    for fraction in FRACTIONS:
+        end = int(options.batches * fraction)
         figures: Figures = {"batches": end}
-        figures |= in_process(options, "write", first, end)
+        figures |= run_in_child(options, "write", first, end)
         figures |= disk_mib(options.data)
-        figures |= in_process(options, "restart")
+        figures |= run_in_child(options, "restart")
         yield f"| {' | '.join(cell.format(**figures) for cell in COLUMNS.values())} |"
         first = end
 
 
-def in_process(options: argparse.Namespace, part: str, first: int = 0, end: int = 0) -> Figures:
-    """Run one part in a child process, and return its results."""
-    passed = ("data", "in_flight", "partitions", "bytes", "retention_bytes", "kept_every")
-    words = [f"--{name.replace('_', '-')}={getattr(options, name)}" for name in passed]
+def run_in_child(options: argparse.Namespace, part: str, first: int = 0, end: int = 0) -> Figures:
+    """Run `write` or `restart` in a child process, and return its results."""
+    forwarded = ("data", "in_flight", "partitions", "bytes", "retention_bytes", "kept_every")
+    flags = [f"--{name.replace('_', '-')}={getattr(options, name)}" for name in forwarded]
     command = [sys.executable, __file__, f"--part={part}", f"--first={first}", f"--end={end}"]
-    done = subprocess.run([*command, *words], stdout=subprocess.PIPE, text=True, check=True)
-    told: Figures = json.loads(done.stdout)
-    return told
+    result = subprocess.run([*command, *flags], stdout=subprocess.PIPE, text=True, check=True)
+    figures: Figures = json.loads(result.stdout)
+    return figures
 
 
-def arguments() -> argparse.Namespace:
+def parse_arguments() -> argparse.Namespace:
     """Parse the command line."""
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--batches", type=int, default=200_000, help="appends in all")
-    parser.add_argument("--in-flight", type=int, default=200, help="appends at a time")
-    parser.add_argument("--partitions", type=int, default=10, help="of each of the two topics")
-    parser.add_argument("--bytes", type=int, default=100, help="of each batch")
-    parser.add_argument("--retention-bytes", type=int, default=MIB, help="of a partition of short")
-    parser.add_argument("--kept-every", type=int, default=100, help="of so many, one is kept")
-    parser.add_argument("--data", type=Path, help="a new folder; one that is removed if not given")
+    parser.add_argument("--batches", type=int, default=200_000, help="total number of appends")
+    parser.add_argument("--in-flight", type=int, default=200, help="concurrent appends")
+    parser.add_argument("--partitions", type=int, default=10, help="partitions per topic")
+    parser.add_argument("--bytes", type=int, default=100, help="size of each batch")
+    parser.add_argument(
+        "--retention-bytes", type=int, default=MIB, help="retention.bytes of `short`"
+    )
+    parser.add_argument(
+        "--kept-every", type=int, default=100, help="retain one in this many batches"
+    )
+    parser.add_argument("--data", type=Path, help="a new data folder (default: a temporary one)")
     parser.add_argument("--part", choices=("write", "restart"), help=argparse.SUPPRESS)
     parser.add_argument("--first", type=int, default=0, help=argparse.SUPPRESS)
     parser.add_argument("--end", type=int, default=0, help=argparse.SUPPRESS)
@@ -214,13 +218,13 @@ def arguments() -> argparse.Namespace:
 
 def main() -> None:
     """Run the whole benchmark, or one part of it."""
-    options = arguments()
+    options = parse_arguments()
     if options.part:
         work = write if options.part == "write" else restart
         print(json.dumps(asyncio.run(work(options))))
         return
-    with TemporaryDirectory(prefix="growth-", dir=".") as own:
-        options.data = options.data or Path(own) / "data"
+    with TemporaryDirectory(prefix="growth-", dir=".") as temporary:
+        options.data = options.data or Path(temporary) / "data"
         for line in rows(options):
             print(line, flush=True)
 

@@ -64,7 +64,7 @@ def runs(designs: list[str]) -> Iterator[Run]:
             yield Run(design, latency_ms, distribution, nemesis)
 
 
-def carry_out(run: Run, time_limit_s: float) -> tuple[Run, str, bool]:
+def execute(run: Run, time_limit_s: float) -> tuple[Run, str, bool]:
     """Execute a run; return its summary line and whether it was valid."""
     with tempfile.TemporaryDirectory() as store:
         outcome = subprocess.run(
@@ -75,16 +75,16 @@ def carry_out(run: Run, time_limit_s: float) -> tuple[Run, str, bool]:
             timeout=RUN_TIMEOUT_S,
         )
         if outcome.returncode not in (0, 1):
-            told = (outcome.stderr or outcome.stdout).strip()
-            return run, f"could not run: {told[-1000:]}", False
+            output = (outcome.stderr or outcome.stdout).strip()
+            return run, f"could not run: {output[-1000:]}", False
         results = msgspec.json.decode((Path(store) / "results.json").read_bytes())
     verdict = results["verdict"]
     tallies = [tally for kind, tally in verdict["tallies"].items() if kind != "crash"]
     ok = sum(tally["ok"] for tally in tallies)
-    every = sum(sum(tally.values()) for tally in tallies)
-    share = f"{ok:6,} of {every:6,} ok ({100 * ok / every:6.2f} %)" if every else "nothing was done"
-    found = "valid" if verdict["valid"] else "INVALID " + ", ".join(verdict["bad"])
-    return run, f"{share}  {found}", bool(verdict["valid"])
+    total = sum(sum(tally.values()) for tally in tallies)
+    summary = f"{ok:6,} of {total:6,} ok ({100 * ok / total:6.2f} %)" if total else "no operations"
+    validity = "valid" if verdict["valid"] else "INVALID " + ", ".join(verdict["bad"])
+    return run, f"{summary}  {validity}", bool(verdict["valid"])
 
 
 def main() -> int:
@@ -94,12 +94,12 @@ def main() -> int:
     )
     parser.add_argument("--designs", default=",".join(CORRECT))
     parser.add_argument("--time-limit", type=float, default=20)
-    parser.add_argument("--at-once", type=int, default=2, help="runs side by side")
+    parser.add_argument("--at-once", type=int, default=2, help="number of parallel runs")
     arguments = parser.parse_args()
-    chosen = list(runs(arguments.designs.split(",")))
+    selected = list(runs(arguments.designs.split(",")))
     all_valid = True
     with ThreadPoolExecutor(arguments.at_once) as pool:
-        outcomes = pool.map(lambda run: carry_out(run, arguments.time_limit), chosen)
+        outcomes = pool.map(lambda run: execute(run, arguments.time_limit), selected)
         for run, text, valid in outcomes:
             all_valid = all_valid and valid
             name = f"{run.design:12} {run.latency_ms:4} ms {run.distribution:12} {run.nemesis:21}"

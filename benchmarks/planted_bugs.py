@@ -1,10 +1,10 @@
-"""Checks that every planted bug of `tests/simulator` is caught, and shows by which seed.
+"""Checks that every planted bug of `tests/simulator` is caught, and shows the seed that catches it.
 
-Arguments select the bugs whose description or kind of run contains one of them:
+Each argument selects the bugs whose description or simulation name contains it:
 
     python benchmarks/planted_bugs.py rewritten delivery
 
-Each catch is saved at once. `--resume` skips the bugs that were caught in an unchanged source file.
+Results are saved immediately. `--resume` skips bugs already caught, unless their file has changed.
 """
 
 import argparse
@@ -37,7 +37,7 @@ class Catches:
         self._saved = {key: Catch(*fields) for key, fields in map(json.loads, lines)}
 
     def try_bug(self, mutant: Mutant, seeds: range) -> Catch | str:
-        """Return how a bug is caught, from the file if possible, or why it is not."""
+        """Return the catch for a bug, using a saved one if possible, or the reason it escaped."""
         source = (SOURCE / "tidings" / mutant.file).read_text()
         key = hashlib.sha256(json.dumps([mutant, source]).encode()).hexdigest()
         if key in self._saved:
@@ -45,16 +45,16 @@ class Catches:
         try:
             result = catch(mutant, seeds)
         except AssertionError as error:
-            return f"cannot be judged: {error}"
+            return f"inconclusive: {error}"
         if result is None:
-            return "nothing fails"
+            return "no check failed"
         with self._path.open("a") as file:
             file.write(f"{json.dumps([key, result])}\n")
         return result
 
 
 def describe(mutant: Mutant, result: Catch | str) -> str:
-    """Return what caught a bug, and the last line of the failure."""
+    """Format a bug with the test or seed that caught it, and the last line of the failure."""
     if isinstance(result, str):
         return f"{'ESCAPED':22} {mutant.what}\n{'':22} {result}"
     catcher = "test" if result.seed is None else f"{mutant.design} seed {result.seed}"

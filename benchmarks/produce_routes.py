@@ -1,4 +1,4 @@
-"""Broker CPU time per record, for librdkafka's Produce requests that cannot join a round.
+"""Measures broker CPU time per record for Produce requests that bypass the batched fast path.
 
     python -m benchmarks.produce_routes
 
@@ -27,7 +27,7 @@ TIMEOUT_S = 120.0
 
 
 def idle_cpu_s(process_id: int) -> float:
-    """Return a process's CPU time once it has stopped rising: acks=0 has no responses to await."""
+    """Return a process's CPU time once it is idle, since acks=0 has no responses to wait for."""
     before_s = -1.0
     while (cpu_s := processes.cpu_s(process_id)) > before_s:
         before_s = cpu_s

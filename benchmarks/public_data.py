@@ -2,8 +2,8 @@
 
     python benchmarks/public_data.py FILE...
 
-A file has a JSON array of records, GeoJSON features, or the examples of @octokit/webhooks-examples.
-The table is converted as one commit.
+Each file contains a JSON array of records, GeoJSON features, or the examples of
+@octokit/webhooks-examples. All records of a file are converted as one table commit.
 """
 
 import json
@@ -29,7 +29,7 @@ def load(file: Path) -> pa.RecordBatch:
 
 
 def rows_with_raw(records: pa.RecordBatch, target: Target) -> int:
-    """Convert records, and return how many do not fit."""
+    """Convert records, and return how many do not fit the inferred column types."""
     converter = Converter(Schemas(Catalog), target)
     converter.learn([records])
     converter.until_stable(lambda: list(converter.convert(records)))

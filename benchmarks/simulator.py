@@ -25,13 +25,15 @@ LAYERS = ("simulator", "testing", "workbench", "checker", "maelstrom", "stores",
 
 def plan(seed: int) -> Plan:
     """Return the plan of a seed, with all faults enabled."""
-    drawn = draw_plan("journal", seed)
+    random_plan = draw_plan("journal", seed)
     return replace(
-        drawn,
+        random_plan,
         node_count=3,
         client_count=10,
-        chances={name: drawn.chances.get(name, CHANCE) for name in CHANCES},
-        intervals_s={name: drawn.intervals_s.get(name, TROUBLE_INTERVAL_S) for name in TROUBLES},
+        chances={name: random_plan.chances.get(name, CHANCE) for name in CHANCES},
+        intervals_s={
+            name: random_plan.intervals_s.get(name, TROUBLE_INTERVAL_S) for name in TROUBLES
+        },
     )
 
 
@@ -63,8 +65,8 @@ def profile() -> Counter[str]:
         if file != "~":
             seconds[layer_of(file)] += own_s
             continue
-        for (caller, _, _), called in callers.items():
-            seconds[layer_of(caller)] += called[2]
+        for (caller, _, _), call_stats in callers.items():
+            seconds[layer_of(caller)] += call_stats[2]
     return seconds
 
 
@@ -72,8 +74,8 @@ def main() -> None:
     """Measure, then profile."""
     started_s = time.process_time()
     count = run(SEEDS)
-    took_s = time.process_time() - started_s
-    print(f"{len(SEEDS)} runs, {count} client operations, {count / took_s:.0f} a second of CPU")
+    cpu_s = time.process_time() - started_s
+    print(f"{len(SEEDS)} runs, {count} client operations, {count / cpu_s:.0f} per CPU second")
     seconds = profile()
     for layer, spent_s in seconds.most_common():
         print(f"{100 * spent_s / seconds.total():5.1f} %  {layer}")

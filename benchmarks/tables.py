@@ -30,7 +30,7 @@ WAIT_TIMEOUT_S = 600.0
 
 TICK_S = 1 / os.sysconf("SC_CLK_TCK")
 
-ENABLED = {"table.enable": "true", "table.interval": "1s"}
+TABLE_CONFIGS = {"table.enable": "true", "table.interval": "1s"}
 
 
 class Broker:
@@ -60,54 +60,54 @@ class Broker:
         """Return the CPU time that the broker has used."""
         return _cpu_s(self._process.pid)
 
-    def writer(self) -> int:
-        """Wait for the table writer process, and return it."""
-        number = self._process.pid
-        children = Path(f"/proc/{number}/task/{number}/children")
-        for _ in _patience():
+    def writer_pid(self) -> int:
+        """Wait for the table writer process, and return its process id."""
+        pid = self._process.pid
+        children = Path(f"/proc/{pid}/task/{pid}/children")
+        for _ in _poll_until_timeout():
             for child in children.read_text().split():
                 if b"iceberg.worker" in Path(f"/proc/{child}/cmdline").read_bytes():
                     return int(child)
-        raise AssertionError("no process writes tables")
+        raise AssertionError("the table writer did not start")
 
     def writer_cpu_s(self) -> float:
         """Return the CPU time that the table writer has used."""
-        return _cpu_s(self.writer())
+        return _cpu_s(self.writer_pid())
 
-    def run_on(self, core: int, writer_core: int) -> None:
+    def pin_to_cores(self, core: int, writer_core: int) -> None:
         """Pin the broker and the table writer to the given cores."""
-        for process, wanted in ((self._process.pid, core), (self.writer(), writer_core)):
+        for process, target_core in ((self._process.pid, core), (self.writer_pid(), writer_core)):
             for thread in Path(f"/proc/{process}/task").iterdir():
-                os.sched_setaffinity(int(thread.name), {wanted})
+                os.sched_setaffinity(int(thread.name), {target_core})
 
     def create(self, topic: str, configs: Mapping[str, str]) -> None:
         """Create a topic."""
-        new = NewTopic(topic, PARTITIONS, 1, config=dict(configs))
-        self.client.create_topics([new])[topic].result()
+        new_topic = NewTopic(topic, PARTITIONS, 1, config=dict(configs))
+        self.client.create_topics([new_topic])[topic].result()
 
     def enable(self, topic: str) -> None:
         """Enable the table of a topic."""
         entries = [
             ConfigEntry(name, value, incremental_operation=AlterConfigOpType.SET)
-            for name, value in ENABLED.items()
+            for name, value in TABLE_CONFIGS.items()
         ]
         resource = ConfigResource(ConfigResource.Type.TOPIC, topic, incremental_configs=entries)
         self.client.incremental_alter_configs([resource])[resource].result()
 
     def wait_for_rows(self, topic: str, count: int) -> None:
         """Wait until the table has all records of a topic."""
-        for _ in _patience():
+        for _ in _poll_until_timeout():
             try:
-                with urlopen(f"{self.catalog}/v1/namespaces/topics/tables/{topic}") as answer:  # noqa: S310
-                    snapshots = json.load(answer)["metadata"]["snapshots"]
+                with urlopen(f"{self.catalog}/v1/namespaces/topics/tables/{topic}") as response:  # noqa: S310
+                    snapshots = json.load(response)["metadata"]["snapshots"]
             except HTTPError:
                 continue
             if int(snapshots[-1]["summary"]["total-records"]) >= count:
                 return
-        raise AssertionError(f"the table {topic} has not got its records")
+        raise AssertionError(f"the table {topic} did not receive all records")
 
 
-def _patience() -> Iterator[None]:
+def _poll_until_timeout() -> Iterator[None]:
     end_s = time.perf_counter() + WAIT_TIMEOUT_S
     while time.perf_counter() < end_s:
         yield
@@ -136,20 +136,20 @@ def values(count: int) -> list[bytes]:
 
 def produce(address: str, topic: str, records: list[bytes]) -> float:
     """Produce records; return the acknowledged records per second."""
-    settings = {"bootstrap.servers": address, "linger.ms": 20, "compression.type": "lz4"}
-    producer = Producer({**settings, "queue.buffering.max.messages": 1_000_000})
-    began_s = time.perf_counter()
-    for place, record in enumerate(records):
+    config = {"bootstrap.servers": address, "linger.ms": 20, "compression.type": "lz4"}
+    producer = Producer({**config, "queue.buffering.max.messages": 1_000_000})
+    started_s = time.perf_counter()
+    for index, record in enumerate(records):
         while True:
             try:
                 producer.produce(topic, record)
                 break
             except BufferError:
                 producer.poll(0.1)
-        if place % 10_000 == 0:
+        if index % 10_000 == 0:
             producer.poll(0)
-    assert producer.flush(WAIT_TIMEOUT_S) == 0, "records are lost"
-    return len(records) / (time.perf_counter() - began_s)
+    assert producer.flush(WAIT_TIMEOUT_S) == 0, "not all records were acknowledged"
+    return len(records) / (time.perf_counter() - started_s)
 
 
 def main() -> None:
@@ -157,8 +157,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("--records", type=int, default=1_000_000)
     parser.add_argument("--rounds", type=int, default=5)
-    wanted = parser.parse_args()
-    records = values(wanted.records)
+    options = parser.parse_args()
+    records = values(options.records)
     with tempfile.TemporaryDirectory() as folder, Broker(folder) as broker:
         broker.create("first", {})
         produce(broker.address, "first", records)
@@ -166,30 +166,30 @@ def main() -> None:
         broker.enable("first")
         broker.wait_for_rows("first", len(records))
         per_s = len(records) / broker.writer_cpu_s()
-        print(f"records into a table, per CPU second of the process that writes it: {per_s:,.0f}")
+        print(f"records per CPU second of the table writer: {per_s:,.0f}")
         used_s = (broker.cpu_s() - before_s) * 1e6 / len(records)
-        print(f"CPU seconds of the broker beside it, per million records: {used_s:.2f}")
-        if not wanted.rounds:
+        print(f"broker CPU seconds per million records: {used_s:.2f}")
+        if not options.rounds:
             return
         broker.create("plain", {})
-        broker.create("table", ENABLED)
+        broker.create("table", TABLE_CONFIGS)
         os.sched_setaffinity(0, {0})
         rows = 0
         for writer_core, situation in ((1, "another core is free"), (0, "no core is free")):
-            shares = []
-            for each in range(wanted.rounds):
-                broker.run_on(0, writer_core)
-                found = {}
-                for topic in ("plain", "table") if each % 2 else ("table", "plain"):
-                    found[topic] = produce(broker.address, topic, records)
+            ratios = []
+            for round_number in range(options.rounds):
+                broker.pin_to_cores(0, writer_core)
+                rates = {}
+                for topic in ("plain", "table") if round_number % 2 else ("table", "plain"):
+                    rates[topic] = produce(broker.address, topic, records)
                     if topic == "table":
                         # Let the writer catch up, so that it does not slow down the other topic.
                         rows += len(records)
                         broker.wait_for_rows(topic, rows)
-                shares.append(found["table"] / found["plain"])
-                told = ", ".join(f"{topic} {found[topic]:,.0f}" for topic in ("plain", "table"))
-                print(f"  records a second: {told}")
-            print(f"{situation}: with a table {median(shares):.0%} of the throughput")
+                ratios.append(rates["table"] / rates["plain"])
+                summary = ", ".join(f"{topic} {rates[topic]:,.0f}" for topic in ("plain", "table"))
+                print(f"  records/s: {summary}")
+            print(f"{situation}: throughput with a table is {median(ratios):.0%} of that without")
 
 
 if __name__ == "__main__":

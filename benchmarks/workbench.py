@@ -30,17 +30,19 @@ KINDS = ("send", "poll")
 
 def commands(folder: Path) -> dict[str, tuple[str, ...]]:
     """Return the commands of the stub nodes that are available on this machine."""
-    found: dict[str, tuple[str, ...]] = {"Python": (sys.executable, str(NODES / "answer_only.py"))}
+    by_language: dict[str, tuple[str, ...]] = {
+        "Python": (sys.executable, str(NODES / "answer_only.py"))
+    }
     compiler = shutil.which("cc")
     if compiler is not None:
         binary = folder / "answer_only"
         source = NODES / "answer_only.c"
         subprocess.run([compiler, "-O2", "-o", str(binary), str(source)], check=True)
-        found = {"C": (str(binary),), **found}
-    return found
+        by_language = {"C": (str(binary),), **by_language}
+    return by_language
 
 
-def processor_s() -> float:
+def cpu_s() -> float:
     """Return the CPU time of this process."""
     used = resource.getrusage(resource.RUSAGE_SELF)
     return used.ru_utime + used.ru_stime
@@ -67,16 +69,16 @@ def measure_run(command: tuple[str, ...], rate: float, time_limit_s: float) -> s
         )
 
         async def main() -> str:
-            before_s = processor_s()
+            before_s = cpu_s()
             display = PlainDisplay(ignore, ignore)
             outcome = await run(settings, display=display, interrupt=asyncio.Event())
             if outcome.failure is not None:
                 return outcome.failure
-            used_s = processor_s() - before_s
-            reached = outcome.main_phase_operations / outcome.main_phase_s
+            used_s = cpu_s() - before_s
+            achieved = outcome.main_phase_operations / outcome.main_phase_s
             send = measure(outcome.history).kinds["send"].latencies_ms
             return (
-                f"{reached:9,.0f}/s {send['p50']:7.2f} ms {send['p99']:7.2f} ms "
+                f"{achieved:9,.0f}/s {send['p50']:7.2f} ms {send['p99']:7.2f} ms "
                 f"{used_s / outcome.main_phase_s:7.0%} "
                 f"{1e6 * used_s / outcome.main_phase_operations:6.0f} us"
             )
@@ -93,7 +95,7 @@ def main() -> None:
     parser.add_argument("--rates", default="1000,4000")
     parser.add_argument("--time-limit", type=float, default=5.0)
     arguments = parser.parse_args()
-    print(f"{'5 nodes':8} {'wanted':>8} {'reached':>11} {'p50':>10} {'p99':>10} busy    each")
+    print(f"{'5 nodes':8} {'target':>8} {'achieved':>11} {'p50':>10} {'p99':>10} busy    each")
     with tempfile.TemporaryDirectory() as folder:
         for name, command in commands(Path(folder)).items():
             for rate in map(float, arguments.rates.split(",")):

@@ -4,16 +4,20 @@ import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-/** ADDRESS TOPIC COUNT: sends keyed records of 1 KiB with default settings; prints the seconds. */
+/**
+ * Produces keyed 1 KiB records with the default configs, and prints the elapsed seconds.
+ *
+ * <p>Arguments: ADDRESS TOPIC COUNT
+ */
 public class DefaultProducer {
     public static void main(String[] arguments) throws Exception {
-        Properties settings = new Properties();
-        settings.put("bootstrap.servers", arguments[0]);
+        Properties configs = new Properties();
+        configs.put("bootstrap.servers", arguments[0]);
         String topic = arguments[1];
         int count = Integer.parseInt(arguments[2]);
         AtomicReference<Exception> failure = new AtomicReference<>();
-        ByteArraySerializer bytes = new ByteArraySerializer();
-        try (KafkaProducer<byte[], byte[]> producer = new KafkaProducer<>(settings, bytes, bytes)) {
+        ByteArraySerializer serializer = new ByteArraySerializer();
+        try (KafkaProducer<byte[], byte[]> producer = new KafkaProducer<>(configs, serializer, serializer)) {
             byte[] value = new byte[1024];
             producer.send(new ProducerRecord<>(topic, value)).get();
             long started = System.nanoTime();

@@ -10,7 +10,11 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** ADDRESS RECORDS TOPIC...: runs a typical test on each topic; prints the seconds of each step. */
+/**
+ * Runs a typical test on each topic, and prints the duration of each step in seconds.
+ *
+ * <p>Arguments: ADDRESS RECORDS TOPIC...
+ */
 public class TypicalTest {
     public static void main(String[] arguments) throws Exception {
         for (String topic : List.of(arguments).subList(2, arguments.length)) {
@@ -19,24 +23,24 @@ public class TypicalTest {
     }
 
     static void run(String address, int count, String topic) throws Exception {
-        Map<String, Object> settings = Map.of("bootstrap.servers", address);
+        Map<String, Object> configs = Map.of("bootstrap.servers", address);
         long started = System.nanoTime();
-        try (Admin admin = Admin.create(settings)) {
-            NewTopic wanted = new NewTopic(topic, Optional.of(1), Optional.empty());
-            admin.createTopics(List.of(wanted)).all().get();
+        try (Admin admin = Admin.create(configs)) {
+            NewTopic newTopic = new NewTopic(topic, Optional.of(1), Optional.empty());
+            admin.createTopics(List.of(newTopic)).all().get();
         }
         started = lap(started);
         StringSerializer serializer = new StringSerializer();
-        try (var producer = new KafkaProducer<>(settings, serializer, serializer)) {
+        try (var producer = new KafkaProducer<>(configs, serializer, serializer)) {
             for (int number = 0; number < count; number++) {
                 producer.send(new ProducerRecord<>(topic, "value"));
             }
         }
         started = lap(started);
-        Map<String, Object> member =
+        Map<String, Object> consumerConfigs =
             Map.of("bootstrap.servers", address, "group.id", topic, "auto.offset.reset", "earliest");
         StringDeserializer deserializer = new StringDeserializer();
-        try (var consumer = new KafkaConsumer<>(member, deserializer, deserializer)) {
+        try (var consumer = new KafkaConsumer<>(consumerConfigs, deserializer, deserializer)) {
             consumer.subscribe(List.of(topic));
             for (int received = 0; received < count; ) {
                 received += consumer.poll(Duration.ofMillis(100)).count();

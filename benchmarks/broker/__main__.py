@@ -1,9 +1,9 @@
-"""Measures Tidings beside other brokers: `.venv/bin/python benchmarks/broker --help`."""
+"""Benchmarks Tidings against other brokers: `.venv/bin/python benchmarks/broker --help`."""
 
 import sys
 from pathlib import Path
 
-# The tests have the code that installs and starts other brokers.
+# The code that installs and starts the other brokers is in tests/support.
 sys.path.insert(0, str(Path(__file__).parents[2]))
 
 from run import main

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import clients
-from clients import WAIT_TIMEOUT_S, Failed
+from clients import WAIT_TIMEOUT_S, MeasurementError
 from confluent_kafka import Consumer, KafkaError, TopicPartition
 
 from tests.support.servers import fetched
@@ -17,17 +17,17 @@ def commit_each(address: str, topic: str, count: int) -> float:
     """Commit asynchronously after each record; return the seconds until all are acknowledged."""
     outcomes: list[KafkaError | None] = []
 
-    def note(error: KafkaError | None, partitions: list[TopicPartition]) -> None:
+    def on_commit(error: KafkaError | None, partitions: list[TopicPartition]) -> None:
         outcomes.append(error or partitions[0].error)
 
     consumer = Consumer(
         {
-            **clients.reaching(address),
+            **clients.client_config(address),
             "group.id": topic,
             "auto.offset.reset": "earliest",
             "enable.auto.commit": False,
             "enable.metrics.push": False,
-            "on_commit": note,
+            "on_commit": on_commit,
         }
     )
     consumer.subscribe([topic])
@@ -38,7 +38,7 @@ def commit_each(address: str, topic: str, count: int) -> float:
             message = consumer.poll(0.001)
             if message is not None:
                 if message.error():
-                    raise Failed(str(message.error()))
+                    raise MeasurementError(str(message.error()))
                 started = started or time.perf_counter()
                 consumer.commit(message, asynchronous=True)
         ended = time.perf_counter()
@@ -46,43 +46,45 @@ def commit_each(address: str, topic: str, count: int) -> float:
         consumer.close()
     failures = [error for error in outcomes if error]
     if started is None or failures or len(outcomes) < count:
-        raise Failed(f"{len(outcomes)} of {count} commits were answered, with {failures[:1]}")
+        raise MeasurementError(
+            f"{len(outcomes)} of {count} commits completed; errors: {failures[:1]}"
+        )
     return ended - started
 
 
 def produce_with_java(address: str, topic: str, count: int) -> float:
-    """Send records of 1 KiB with a Java producer that has its default settings; return seconds."""
+    """Send records of 1 KiB with a default Java producer; return the elapsed seconds."""
     return float(run_java("DefaultProducer", address, topic, str(count)).splitlines()[-1])
 
 
 def run_java(program: str, *arguments: str) -> str:
-    """Run a Java program of this folder with Kafka's clients, and return its output."""
-    if clients.AUTHORITY in os.environ:
+    """Run a Java program from this folder with the Kafka client jars, and return its output."""
+    if clients.CA_VARIABLE in os.environ:
         raise fetched.Missing("the Java clients of this benchmark do not use TLS")
     jars = fetched.kafka_jars()
     classes = fetched.java_classes(Path(__file__).with_name(f"{program}.java"), jars)
     command = fetched.java("-cp", f"{classes}{os.pathsep}{jars}/*", is_measured=True)
     command += [program, *arguments]
-    done = subprocess.run(
+    result = subprocess.run(
         command, capture_output=True, text=True, timeout=WAIT_TIMEOUT_S, check=False
     )
-    if done.returncode:
-        raise Failed(done.stderr.partition("Exception in thread")[2] or done.stderr)
-    return done.stdout
+    if result.returncode:
+        raise MeasurementError(result.stderr.partition("Exception in thread")[2] or result.stderr)
+    return result.stdout
 
 
 def fan_out(address: str, topic: str, consumer_count: int, count: int) -> list[float]:
     """Send records one at a time to consumers that wait at the end of one partition.
 
-    Return the delivery time of each record to the last consumer, in seconds.
+    Return for each record the seconds until the last consumer received it.
     """
     with ExitStack() as stack:
         consumers = [
-            stack.enter_context(clients.assigned_consumer(address, topic, 1, clients.OLDEST))
+            stack.enter_context(clients.assigned_consumer(address, topic, 1, clients.FIRST_OFFSET))
             for _ in range(consumer_count)
         ]
         producer = clients.new_producer(address, linger_ms=0)
-        taken = []
+        latencies_s = []
         for _ in range(count + 1):
             started = time.perf_counter()
             producer.produce(topic, bytes(100))
@@ -90,7 +92,9 @@ def fan_out(address: str, topic: str, consumer_count: int, count: int) -> list[f
             for consumer in consumers:
                 message = consumer.poll(WAIT_TIMEOUT_S)
                 if message is None or message.error():
-                    raise Failed(f"a consumer missed a record: {message and message.error()}")
-            taken.append(time.perf_counter() - started)
+                    raise MeasurementError(
+                        f"a consumer missed a record: {message and message.error()}"
+                    )
+            latencies_s.append(time.perf_counter() - started)
     # The first sample includes the time to connect.
-    return taken[1:]
+    return latencies_s[1:]

@@ -24,84 +24,82 @@ from confluent_kafka.admin import (
 from confluent_kafka.cimpl import NewTopic
 
 WAIT_TIMEOUT_S = 120.0
-"""The timeout of one step."""
+"""The timeout for each blocking client call."""
 
 POLL_MESSAGES = 10_000
 # Start at offset 0, because librdkafka waits half a second to look up the earliest offset.
-OLDEST, NEWEST = 0, -1
-TIMED_BYTES = 100
+FIRST_OFFSET, END_OFFSET = 0, -1
+TIMESTAMPED_VALUE_BYTES = 100
 
-OTHER_RULES = 1000
+UNRELATED_ACLS = 1000
 """The number of ACLs that do not apply to the benchmark."""
 
 
-AUTHORITY = "AUTHORITY"
+CA_VARIABLE = "AUTHORITY"
 """The environment variable with the path of the CA certificate, if the brokers use TLS.
 
 Child processes inherit it.
 """
 
 
-def reaching(address: str) -> dict[str, Any]:
+def client_config(address: str) -> dict[str, Any]:
     """Return the client configuration for a broker."""
-    settings = {"bootstrap.servers": address}
-    if AUTHORITY in os.environ:
-        settings |= {"security.protocol": "SSL", "ssl.ca.location": os.environ[AUTHORITY]}
-    return settings
+    config = {"bootstrap.servers": address}
+    if CA_VARIABLE in os.environ:
+        config |= {"security.protocol": "SSL", "ssl.ca.location": os.environ[CA_VARIABLE]}
+    return config
 
 
-class Failed(Exception):
+class MeasurementError(Exception):
     """A request to a broker failed."""
 
 
 def create_topic(address: str, topic: str, partitions: int) -> None:
     """Create a topic, and wait until it appears in the metadata."""
-    admin = AdminClient(reaching(address))
-    (created,) = admin.create_topics([NewTopic(topic, partitions, 1)]).values()
-    created.result(WAIT_TIMEOUT_S)
+    admin = AdminClient(client_config(address))
+    (future,) = admin.create_topics([NewTopic(topic, partitions, 1)]).values()
+    future.result(WAIT_TIMEOUT_S)
     deadline = time.perf_counter() + WAIT_TIMEOUT_S
     while time.perf_counter() < deadline:
-        known = admin.list_topics(timeout=WAIT_TIMEOUT_S).topics.get(topic)
-        if known is not None and len(known.partitions) == partitions:
+        metadata = admin.list_topics(timeout=WAIT_TIMEOUT_S).topics.get(topic)
+        if metadata is not None and len(metadata.partitions) == partitions:
             return
-    raise Failed(f"the topic {topic} did not come into being")
+    raise MeasurementError(f"the topic {topic} did not appear in the metadata")
 
 
-def add_rules(address: str) -> None:
+def create_acls(address: str) -> None:
     """Allow all clients to use the benchmark's topics and all groups, and add unrelated ACLs.
 
     Afterwards, a client needs an ACL to use a topic or a group.
     """
 
-    def rule(
-        resource: ResourceType, name: str, user: str, *, is_prefix: bool = False
-    ) -> AclBinding:
+    def acl(resource: ResourceType, name: str, user: str, *, is_prefix: bool = False) -> AclBinding:
         pattern = ResourcePatternType.PREFIXED if is_prefix else ResourcePatternType.LITERAL
         allowed = AclOperation.ALL, AclPermissionType.ALLOW
         return AclBinding(resource, name, pattern, f"User:{user}", "*", *allowed)
 
-    rules = [
-        rule(ResourceType.TOPIC, "benchmark", "*", is_prefix=True),
-        rule(ResourceType.TOPIC, "first", "*"),
-        rule(ResourceType.GROUP, "*", "*"),
-        rule(ResourceType.TRANSACTIONAL_ID, "*", "*"),
+    acls = [
+        acl(ResourceType.TOPIC, "benchmark", "*", is_prefix=True),
+        acl(ResourceType.TOPIC, "first", "*"),
+        acl(ResourceType.GROUP, "*", "*"),
+        acl(ResourceType.TRANSACTIONAL_ID, "*", "*"),
     ]
-    rules += [
-        rule(ResourceType.TOPIC, f"of-others-{number}", f"other-{number % 50}")
-        for number in range(OTHER_RULES)
+    acls += [
+        acl(ResourceType.TOPIC, f"of-others-{number}", f"other-{number % 50}")
+        for number in range(UNRELATED_ACLS)
     ]
-    admin = AdminClient(reaching(address))
-    for added in admin.create_acls(rules).values():
-        added.result(WAIT_TIMEOUT_S)
+    admin = AdminClient(client_config(address))
+    for future in admin.create_acls(acls).values():
+        future.result(WAIT_TIMEOUT_S)
 
 
-def touch(address: str, topic: str, partitions: int) -> None:
+def warm_up_partitions(address: str, topic: str, partitions: int) -> None:
     """Produce one record to each partition, since new Kafka partitions take a moment to start."""
     producer = new_producer(address)
     for partition in range(partitions):
         producer.produce(topic, b"first", partition=partition)
     if producer.flush(WAIT_TIMEOUT_S):
-        raise Failed(f"not every partition of {topic} took a record")
+        raise MeasurementError(f"not every partition of {topic} acknowledged a record")
 
 
 def produce(
@@ -119,17 +117,19 @@ def produce(
                 break
             except BufferError:
                 producer.poll(0.01)
-    left = producer.flush(WAIT_TIMEOUT_S)
-    taken = time.perf_counter() - started
-    if left or failures:
-        raise Failed(f"{left} records were not acknowledged, {len(failures)} failed {failures[:1]}")
-    return taken
+    unacknowledged = producer.flush(WAIT_TIMEOUT_S)
+    elapsed_s = time.perf_counter() - started
+    if unacknowledged or failures:
+        raise MeasurementError(
+            f"{unacknowledged} records were not acknowledged, {len(failures)} failed {failures[:1]}"
+        )
+    return elapsed_s
 
 
 def new_producer(address: str, *, is_idempotent: bool = False, linger_ms: float = 5) -> Producer:
-    """Return a producer whose `poll` and `flush` raise `Failed` if a record fails."""
-    settings = {
-        **reaching(address),
+    """Return a producer whose `poll` and `flush` raise `MeasurementError` if a record fails."""
+    config = {
+        **client_config(address),
         "acks": "all",
         "enable.idempotence": is_idempotent,
         "linger.ms": linger_ms,
@@ -139,11 +139,11 @@ def new_producer(address: str, *, is_idempotent: bool = False, linger_ms: float 
         "delivery.report.only.error": True,
         "on_delivery": _raise_failure,
     }
-    return Producer(settings)
+    return Producer(config)
 
 
 def _raise_failure(error: KafkaError | None, _message: Message) -> None:
-    raise Failed(f"a record failed: {error}")
+    raise MeasurementError(f"a record failed: {error}")
 
 
 @contextlib.contextmanager
@@ -151,7 +151,7 @@ def assigned_consumer(address: str, topic: str, partitions: int, start: int) -> 
     """Yield a consumer that is assigned all partitions of a topic, starting at an offset."""
     consumer = Consumer(
         {
-            **reaching(address),
+            **client_config(address),
             "group.id": "benchmark",
             "enable.auto.commit": False,
             "enable.metrics.push": False,
@@ -167,50 +167,50 @@ def assigned_consumer(address: str, topic: str, partitions: int, start: int) -> 
         consumer.close()
 
 
-def _take(consumer: Consumer, deadline: float, wanted: int = POLL_MESSAGES) -> Sequence[Message]:
+def _poll(consumer: Consumer, deadline: float, count_max: int = POLL_MESSAGES) -> Sequence[Message]:
     """Poll for up to 0.1 s; return early when enough records have arrived."""
-    messages: list[Message] = consumer.consume(min(wanted, POLL_MESSAGES), timeout=0.1)
+    messages: list[Message] = consumer.consume(min(count_max, POLL_MESSAGES), timeout=0.1)
     if time.perf_counter() > deadline:
-        raise Failed(f"not all records came within {WAIT_TIMEOUT_S:g} s")
+        raise MeasurementError(f"not all records arrived within {WAIT_TIMEOUT_S:g} s")
     return [message for message in messages if _is_record(message)]
 
 
 def _is_record(message: Message) -> bool:
     error = message.error()
-    if error is not None and error.code() != KafkaError._PARTITION_EOF:  # noqa: SLF001 -- its name
-        raise Failed(str(error))
+    if error is not None and error.code() != KafkaError._PARTITION_EOF:  # noqa: SLF001 -- no public name
+        raise MeasurementError(str(error))
     return error is None
 
 
 def consume(address: str, topic: str, count: int, partitions: int) -> float:
     """Read `count` records from the beginning of a topic; return the elapsed seconds."""
     started = time.perf_counter()
-    with assigned_consumer(address, topic, partitions, OLDEST) as consumer:
-        _take_all(consumer, count)
+    with assigned_consumer(address, topic, partitions, FIRST_OFFSET) as consumer:
+        _consume_records(consumer, count)
     return time.perf_counter() - started
 
 
-def _take_all(consumer: Consumer, count: int) -> None:
+def _consume_records(consumer: Consumer, count: int) -> None:
     deadline = time.perf_counter() + WAIT_TIMEOUT_S
     while count > 0:
-        count -= len(_take(consumer, deadline, count))
+        count -= len(_poll(consumer, deadline, count))
 
 
 def consume_tail(address: str, topic: str, count: int, size: int, partitions: int) -> float:
     """Consume records while another process produces them; return the elapsed seconds."""
-    spawning = multiprocessing.get_context("spawn")
-    ready = spawning.Barrier(2)
-    other = spawning.Process(target=_produce_when_ready, args=(ready, address, topic, count, size))
-    with assigned_consumer(address, topic, partitions, NEWEST) as consumer:
-        other.start()
+    context = multiprocessing.get_context("spawn")
+    ready = context.Barrier(2)
+    process = context.Process(target=_produce_when_ready, args=(ready, address, topic, count, size))
+    with assigned_consumer(address, topic, partitions, END_OFFSET) as consumer:
+        process.start()
         # The first record proves that the consumer has reached the end of the partition.
-        _stand_at_tail(consumer, address, topic)
+        _reach_log_end(consumer, address, topic)
         ready.wait(WAIT_TIMEOUT_S)
         started = time.perf_counter()
-        _take_all(consumer, count)
-        taken = time.perf_counter() - started
-    other.join(WAIT_TIMEOUT_S)
-    return taken
+        _consume_records(consumer, count)
+        elapsed_s = time.perf_counter() - started
+    process.join(WAIT_TIMEOUT_S)
+    return elapsed_s
 
 
 def _produce_when_ready(ready: Barrier, address: str, topic: str, count: int, size: int) -> None:
@@ -218,33 +218,33 @@ def _produce_when_ready(ready: Barrier, address: str, topic: str, count: int, si
     produce(address, topic, count, size)
 
 
-def _stand_at_tail(consumer: Consumer, address: str, topic: str) -> None:
+def _reach_log_end(consumer: Consumer, address: str, topic: str) -> None:
     """Produce records until the consumer receives one, then drain the partition."""
     producer = new_producer(address, linger_ms=0)
     deadline = time.perf_counter() + WAIT_TIMEOUT_S
-    sent = taken = 0
-    while taken == 0:
+    sent = received = 0
+    while received == 0:
         producer.produce(topic, b"first")
         producer.flush(WAIT_TIMEOUT_S)
         sent += 1
-        taken += len(_take(consumer, deadline))
-    quiet_s = time.perf_counter() + 2
-    while taken < sent and time.perf_counter() < quiet_s:
-        taken += len(_take(consumer, deadline))
+        received += len(_poll(consumer, deadline))
+    drain_deadline = time.perf_counter() + 2
+    while received < sent and time.perf_counter() < drain_deadline:
+        received += len(_poll(consumer, deadline))
 
 
-def one_by_one(address: str, topic: str, count: int, size: int = 100) -> list[float]:
+def produce_synchronously(address: str, topic: str, count: int, size: int = 100) -> list[float]:
     """Produce records synchronously; return the latency of each, in seconds."""
     producer = new_producer(address, linger_ms=0)
     value = random.Random(size).randbytes(size)
-    taken = []
+    latencies_s = []
     for _ in range(count):
         started = time.perf_counter()
         producer.produce(topic, value)
         if producer.flush(WAIT_TIMEOUT_S):
-            raise Failed("a record was not acknowledged")
-        taken.append(time.perf_counter() - started)
-    return taken[count // 10 :]
+            raise MeasurementError("a record was not acknowledged")
+        latencies_s.append(time.perf_counter() - started)
+    return latencies_s[count // 10 :]
 
 
 def end_to_end(
@@ -253,82 +253,86 @@ def end_to_end(
     """Produce at a fixed rate while consuming; return the end-to-end latencies in seconds."""
     producer = new_producer(address, linger_ms=0)
     count = int(rate * seconds)
-    producing = partial(_produce_times, producer, topic, rate, count)
-    return read_times(address, topic, partitions, count=count, seconds=seconds, producing=producing)
+    produce_records = partial(_produce_timestamps, producer, topic, rate, count)
+    return consume_latencies(
+        address, topic, partitions, count=count, seconds=seconds, produce_records=produce_records
+    )
 
 
-def read_times(
+def consume_latencies(
     address: str,
     topic: str,
     partitions: int,
     *,
     count: int,
     seconds: float,
-    producing: Callable[[], object],
+    produce_records: Callable[[], object],
     clock_ns: Callable[[], int] = time.perf_counter_ns,
 ) -> list[float]:
-    """Consume the records that `producing` writes; return the end-to-end latencies in seconds.
+    """Consume while `produce_records` runs; return the end-to-end latencies in seconds.
 
     Expect `count` records within the given time. Each value starts with a `clock_ns` timestamp.
     """
-    with assigned_consumer(address, topic, partitions, NEWEST) as consumer:
-        _stand_at_tail(consumer, address, topic)
-        thread = Thread(target=producing)
+    with assigned_consumer(address, topic, partitions, END_OFFSET) as consumer:
+        _reach_log_end(consumer, address, topic)
+        thread = Thread(target=produce_records)
         thread.start()
-        taken: list[float] = []
+        latencies_s: list[float] = []
         deadline = time.perf_counter() + seconds + WAIT_TIMEOUT_S
-        while len(taken) < count:
+        while len(latencies_s) < count:
             message = consumer.poll(1)
             now = clock_ns()
             if message is not None and _is_record(message):
                 value = message.value() or b""
-                if len(value) == TIMED_BYTES:
-                    taken.append((now - int.from_bytes(value[:8], "big")) / 1e9)
+                if len(value) == TIMESTAMPED_VALUE_BYTES:
+                    latencies_s.append((now - int.from_bytes(value[:8], "big")) / 1e9)
             if time.perf_counter() > deadline:
-                raise Failed(f"{count - len(taken)} of {count} records did not come")
+                raise MeasurementError(
+                    f"{count - len(latencies_s)} of {count} records did not arrive"
+                )
         thread.join()
-    return taken[count // 10 :]
+    return latencies_s[count // 10 :]
 
 
-def _produce_times(producer: Producer, topic: str, rate: float, count: int) -> None:
-    """Produce records whose values start with their scheduled send time."""
+def _produce_timestamps(producer: Producer, topic: str, rate: float, count: int) -> None:
+    """Produce records whose values start with their send time."""
     started = time.perf_counter()
     for number in range(count):
         due = started + number / rate
         time.sleep(max(0.0, due - time.perf_counter()))
         now = time.perf_counter_ns()
-        producer.produce(topic, now.to_bytes(8, "big").ljust(TIMED_BYTES, b"\0"))
+        producer.produce(topic, now.to_bytes(8, "big").ljust(TIMESTAMPED_VALUE_BYTES, b"\0"))
         producer.poll(0)
     producer.flush(WAIT_TIMEOUT_S)
 
 
 @contextlib.contextmanager
-def laggard(address: str, topic: str, partitions: int) -> Iterator[None]:
+def lagging_consumer(address: str, topic: str, partitions: int) -> Iterator[None]:
     """Run a process that repeatedly reads a topic from the beginning."""
-    other = multiprocessing.get_context("spawn").Process(
-        target=_read_over_and_over, args=(address, topic, partitions), daemon=True
+    process = multiprocessing.get_context("spawn").Process(
+        target=_read_repeatedly, args=(address, topic, partitions), daemon=True
     )
-    other.start()
+    process.start()
     try:
         yield
     finally:
-        other.kill()
-        other.join()
+        process.kill()
+        process.join()
 
 
-def _read_over_and_over(address: str, topic: str, partitions: int) -> None:
+def _read_repeatedly(address: str, topic: str, partitions: int) -> None:
     for _ in itertools.count():
-        with assigned_consumer(address, topic, partitions, OLDEST) as consumer:
-            idle = 0
-            while idle < 5:
-                idle = 0 if _take(consumer, float("inf")) else idle + 1
+        with assigned_consumer(address, topic, partitions, FIRST_OFFSET) as consumer:
+            empty_polls = 0
+            while empty_polls < 5:
+                empty_polls = 0 if _poll(consumer, float("inf")) else empty_polls + 1
 
 
 def read_in_group(address: str, topic: str) -> None:
     """Join a group, and read one record from the beginning."""
     consumer = Consumer(
         {
-            **reaching(address),
+            **client_config(address),
             "group.id": f"benchmark {topic}",
             "auto.offset.reset": "earliest",
             "enable.metrics.push": False,
@@ -339,7 +343,6 @@ def read_in_group(address: str, topic: str) -> None:
     while time.perf_counter() < deadline:
         message = consumer.poll(0.1)
         if message is not None and _is_record(message):
-            # The consumer stays open: leaving the group is not measured, and the broker stops
-            # anyway.
+            # Leaving the group is not measured, so the consumer is not closed.
             return
-    raise Failed(f"a group read nothing within {WAIT_TIMEOUT_S:g} s")
+    raise MeasurementError(f"the group received no record within {WAIT_TIMEOUT_S:g} s")

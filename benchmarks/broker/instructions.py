@@ -1,7 +1,7 @@
-"""Counts a broker's instructions per request with callgrind. A busy machine hardly changes them.
+"""Counts a broker's instructions per request with callgrind, which other load hardly affects.
 
-The broker has a data folder and serves metrics. It is stopped while a group of requests is sent, so
-that it finds all of them in one turn of its event loop.
+The broker has a data folder and serves metrics. It is suspended while a burst of requests is sent,
+so that it reads all of them in one iteration of its event loop.
 """
 
 import itertools
@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any, BinaryIO, NamedTuple
 from uuid import UUID
 
-from clients import Failed
+from clients import MeasurementError
 from measures import Figures
 
 from tests.support.servers import brokers
@@ -47,11 +47,11 @@ class Request(NamedTuple):
     values: Mapping[str, Any]
 
 
-Groups = Generator[Sequence[Request], Sequence[Entity], None]
-"""Yields groups of requests to send at once, and receives the responses to each group."""
+Bursts = Generator[Sequence[Request], Sequence[Entity], None]
+"""Yields bursts of requests to send at once, and receives the responses to each burst."""
 
-Workload = Callable[[UUID], Groups]
-"""A function of the topic id."""
+Workload = Callable[[UUID], Bursts]
+"""Creates the request generator for a topic id."""
 
 
 def produces(connections: int, partitions: int) -> Workload:
@@ -87,7 +87,7 @@ def commits(count: int) -> Workload:
     )
 
 
-def classic_heartbeats(_topic_id: UUID) -> Groups:
+def classic_heartbeats(_topic_id: UUID) -> Bursts:
     """The heartbeats of a classic group's only member."""
     timeouts = {"session_timeout": 600_000, "rebalance_timeout": 600_000}
     protocols = {"protocol_type": "counted", "protocols": [{"name": "any", "metadata": b""}]}
@@ -99,7 +99,7 @@ def classic_heartbeats(_topic_id: UUID) -> Groups:
         yield [Request(0, "heartbeat", 4, member)]
 
 
-def consumer_heartbeats(_topic_id: UUID) -> Groups:
+def consumer_heartbeats(_topic_id: UUID) -> Bursts:
     """The heartbeats of a consumer group's only member (KIP-848)."""
     member = {"group_id": "consumer", "member_id": "counted"}
     join = {"rebalance_timeout": 600_000, "subscribed_topic_names": [TOPIC], "topic_partitions": []}
@@ -110,7 +110,7 @@ def consumer_heartbeats(_topic_id: UUID) -> Groups:
         yield [Request(0, "consumer_group_heartbeat", 1, values)]
 
 
-def transactions(_topic_id: UUID) -> Groups:
+def transactions(_topic_id: UUID) -> Bursts:
     """Transactions of one record: AddPartitionsToTxn, Produce and EndTxn, one after the other."""
     name = {"transactional_id": "counted"}
     (producer,) = yield [
@@ -162,18 +162,18 @@ def fetches(count: int) -> Workload:
 
 WORKLOADS: dict[str, tuple[Workload, int]] = {
     "one Produce": (produces(1, 1), 200),
-    "Produce, 50 at once": (produces(CONNECTIONS, 1), 60),
+    "Produce, 50 connections at once": (produces(CONNECTIONS, 1), 60),
     "Produce to 20 partitions": (produces(1, PARTITIONS), 50),
     "one Fetch and one Produce": (fetches(1), 100),
     "49 identical Fetches and one Produce": (fetches(CONNECTIONS - 1), 20),
     "one OffsetCommit": (commits(1), 100),
-    "OffsetCommit, 16 at once": (commits(16), 20),
-    "OffsetCommit, 200 at once": (commits(200), 5),
+    "OffsetCommit, 16 at once on one connection": (commits(16), 20),
+    "OffsetCommit, 200 at once on one connection": (commits(200), 5),
     "Heartbeat": (classic_heartbeats, 100),
     "ConsumerGroupHeartbeat": (consumer_heartbeats, 100),
-    "the three requests of a transaction": (transactions, 150),
+    "the average request of a transaction": (transactions, 150),
 }
-"""Each workload and the number of request groups to count, after a warm-up of the same length.
+"""Each workload and the number of bursts to count, after a warm-up of the same length.
 
 The numbers are large enough that the broker's periodic tasks add little to a request.
 """
@@ -189,19 +189,21 @@ def measure(folder: Path) -> Figures:
             streams.append(stack.enter_context(stack.enter_context(connection).makefile("rwb")))
         topic = {"name": TOPIC, "num_partitions": PARTITIONS + 2, "replication_factor": 1}
         values = {"topics": [{**topic, "assignments": [], "configs": []}], "timeout": 600_000}
-        (created,) = _exchange(process_id, streams, [Request(0, "create_topics", 7, values)])
-        _control(process_id, "--instr=on")
-        for name, (workload, groups) in WORKLOADS.items():
+        (created,) = _send_burst(process_id, streams, [Request(0, "create_topics", 7, values)])
+        _callgrind_control(process_id, "--instr=on")
+        for name, (workload, burst_count) in WORKLOADS.items():
             count = 0
             sender = workload(created.topics[0].topic_id)
             requests = next(sender)
-            for number in range(2 * groups):
-                if number == groups:
-                    _control(process_id, "--zero")
+            for number in range(2 * burst_count):
+                if number == burst_count:
+                    _callgrind_control(process_id, "--zero")
                     count = 0
                 count += len(requests)
-                requests = sender.send(_exchange(process_id, streams, requests))
-            figures[f"{name}, thousand instructions"] = _dump(process_id, folder) / count / 1000
+                requests = sender.send(_send_burst(process_id, streams, requests))
+            figures[f"{name}, thousand instructions"] = (
+                _dump_instruction_count(process_id, folder) / count / 1000
+            )
     return figures
 
 
@@ -223,19 +225,19 @@ def _broker(folder: Path) -> Iterator[tuple[int, int]]:
         try:
             assert process.stdout is not None
             if not process.stdout.readline():
-                raise Failed("the broker did not start under callgrind")
+                raise MeasurementError("the broker did not start under callgrind")
             yield process.pid, port
         finally:
             process.kill()
 
 
-def _exchange(
+def _send_burst(
     process_id: int, streams: Sequence[BinaryIO], requests: Sequence[Request]
 ) -> list[Entity]:
     """Send requests at once, and return their responses.
 
     Raises:
-        Failed: A response has an error.
+        MeasurementError: A response has an error.
     """
     os.kill(process_id, signal.SIGSTOP)
     for connection, module, version, values in requests:
@@ -251,18 +253,18 @@ def _exchange(
         data = streams[connection].read(int.from_bytes(streams[connection].read(4)))
         response = reader_of(response_class(module, version))(Cursor(data, 5))
         if set(re.findall(r"error_code=(-?\d+)", repr(response))) != {"0"}:
-            raise Failed(repr(response))
+            raise MeasurementError(repr(response))
         responses.append(response)
     return responses
 
 
-def _control(process_id: int, option: str) -> None:
+def _callgrind_control(process_id: int, option: str) -> None:
     command = ["callgrind_control", option, str(process_id)]
     subprocess.run(command, check=True, capture_output=True, timeout=WAIT_TIMEOUT_S)
 
 
-def _dump(process_id: int, folder: Path) -> int:
+def _dump_instruction_count(process_id: int, folder: Path) -> int:
     """Return the instructions since the counters were zeroed."""
-    _control(process_id, "--dump")
+    _callgrind_control(process_id, "--dump")
     newest = max(folder.glob("counts.*"), key=lambda path: int(path.suffix[1:]))
     return int(re.findall(r"^totals: (\d+)", newest.read_text(), re.MULTILINE)[0])

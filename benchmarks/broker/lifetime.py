@@ -12,19 +12,19 @@ from servers import Peer
 
 from tests.support.servers import fetched
 
-QUIET_S = 2.0
+IDLE_S = 2.0
 """The idle time before memory is measured."""
 
 
 def measure(peer: Peer, folder: Path | None) -> Figures:
     """Start a broker on an empty folder, consume a record in a group, let it idle, and stop it."""
     topic = "first"
-    with TemporaryDirectory(dir=folder) as own, peer.start(Path(own)) as broker:
-        acknowledge_one(broker.address, topic)
+    with TemporaryDirectory(dir=folder) as data_folder, peer.start(Path(data_folder)) as broker:
+        produce_one(broker.address, topic)
         acknowledged_s = time.perf_counter() - broker.started_s
         clients.read_in_group(broker.address, topic)
         read_s = time.perf_counter() - broker.started_s
-        time.sleep(QUIET_S)
+        time.sleep(IDLE_S)
         resident_mb = processes.resident_mb(broker.process.pid)
         stopped = time.perf_counter()
         broker.process.terminate()
@@ -37,7 +37,7 @@ def measure(peer: Peer, folder: Path | None) -> Figures:
         }
 
 
-def acknowledge_one(address: str, topic: str) -> None:
+def produce_one(address: str, topic: str) -> None:
     """Produce one record with minimal client overhead."""
     command = [str(fetched.load_generator()), "-address", address, "-topic", topic, "-first"]
     subprocess.run(command, check=True, timeout=clients.WAIT_TIMEOUT_S)

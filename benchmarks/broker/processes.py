@@ -19,7 +19,7 @@ def resident_mb(process_id: int) -> float:
     return _memory_mb(process_id, "VmRSS:")
 
 
-def most_resident_mb(process_id: int) -> float:
+def peak_resident_mb(process_id: int) -> float:
     """Return the peak resident memory of a process in megabytes."""
     return _memory_mb(process_id, "VmHWM:")
 
@@ -28,7 +28,7 @@ def _memory_mb(process_id: int, field: str) -> float:
     for line in Path(f"/proc/{process_id}/status").read_text().splitlines():
         if line.startswith(field):
             return int(line.split()[1]) / _KIB_PER_MB
-    raise AssertionError("a process that runs has resident memory")
+    raise AssertionError("/proc reports no memory use: the process has exited")
 
 
 def idle_s() -> float:

@@ -13,7 +13,7 @@ READ_BYTES = 256 * 1024
 
 @contextmanager
 def delayed(address: str, round_trip_s: float) -> Iterator[str]:
-    """Run a relay to a loopback address in a process of its own; yield the relay's address."""
+    """Run a relay to a loopback address in a child process; yield the relay's address."""
     # Imported here, because the relay's process cannot import the tests.
     from tests.support.servers.databases import Server  # noqa: PLC0415
     from tests.support.servers.ports import free_port  # noqa: PLC0415

@@ -1,7 +1,7 @@
 """Benchmarks Tidings against other brokers: `.venv/bin/python benchmarks/broker --quick`.
 
 Each scenario runs on each broker in turn, for several rounds, and the table shows the medians. All
-brokers stay up with their default settings, and are idle unless they are being measured. The first
+brokers stay up with their default settings, and are idle while another is measured. The first
 run needs Java, Maven and Go, and caches its downloads; see `tests/support/servers/fetched.py`.
 """
 
@@ -15,14 +15,14 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-import earlier
 import instructions
 import lifetime
+import old_versions
 import processes
-from clients import Failed
+from clients import MeasurementError
 from confluent_kafka import KafkaException
-from measures import LIMITS, QUICK, SCENARIOS, Figures, Load, Running, warm_up
-from servers import ON_REQUEST, OURS, PEERS, SECURED, Peer, at_commit
+from measures import LIMITS, QUICK, SCENARIOS, Figures, Load, RunningBroker, warm_up
+from servers import OPTIONAL_PEERS, PEERS, SECURED, TIDINGS, Peer, at_commit
 from table import Table
 
 from tests.support.servers import fetched
@@ -33,10 +33,10 @@ LIMIT = "limit"
 LIFETIME = "lifetime"
 
 INSTRUCTIONS = "instructions"
-"""Runs only on request, because it needs valgrind; and only on Tidings."""
+"""This scenario needs valgrind, so it is not run by default. It measures only Tidings."""
 
 FAILURES = (
-    Failed,
+    MeasurementError,
     fetched.Missing,
     KafkaException,
     OSError,
@@ -49,34 +49,34 @@ FAILURES = (
 class Benchmark:
     """Runs the measurements and collects their results."""
 
-    def __init__(self, peers: Sequence[Peer], load: Load, wanted: argparse.Namespace) -> None:
-        """Store the brokers' data in `wanted.folder`, and the results in `wanted.markdown`."""
-        self.table = Table([*(peer.name for peer in peers), LIMIT], OURS)
+    def __init__(self, peers: Sequence[Peer], load: Load, options: argparse.Namespace) -> None:
+        """Store the brokers' data in `options.folder`, and the results in `options.markdown`."""
+        self.table = Table([*(peer.name for peer in peers), LIMIT], TIDINGS)
         self.load_averages: list[float] = []
         self._peers = peers
         self._load = load
-        self._rounds: int = wanted.rounds
-        self._folder: Path | None = wanted.folder
-        self._markdown: Path | None = wanted.markdown
+        self._rounds: int = options.rounds
+        self._folder: Path | None = options.folder
+        self._markdown: Path | None = options.markdown
         # The generator's upper bound is measured only without TLS.
-        self._limits = {} if wanted.secured else LIMITS
+        self._limits = {} if options.secured else LIMITS
 
     def measure_lifetimes(self) -> None:
         """Measure the startup and shutdown of every broker."""
-        for peer in self._each_round(LIFETIME):
-            with self._noting(peer.name, LIFETIME):
+        for peer in self._peers_by_round(LIFETIME):
+            with self._recording_failure(peer.name, LIFETIME):
                 self.table.add(peer.name, lifetime.measure(peer, self._folder))
 
     def count_instructions(self) -> None:
-        """Count the instructions of requests in each version of Tidings, once."""
+        """Count the instructions per request, once for each version of Tidings."""
         for peer in self._peers:
-            if peer.is_ours:
+            if peer.is_tidings:
                 with (
-                    self._noting(peer.name, INSTRUCTIONS),
-                    TemporaryDirectory(dir=self._folder) as own,
-                    earlier.importing_from(peer.package),
+                    self._recording_failure(peer.name, INSTRUCTIONS),
+                    TemporaryDirectory(dir=self._folder) as data_folder,
+                    old_versions.importing_from_path(peer.package),
                 ):
-                    self.table.add(peer.name, instructions.measure(Path(own)))
+                    self.table.add(peer.name, instructions.measure(Path(data_folder)))
         self.load_averages.append(processes.load_average())
 
     def measure_under_load(self, names: Sequence[str]) -> None:
@@ -84,26 +84,28 @@ class Benchmark:
         with contextlib.ExitStack() as stack:
             running = {}
             for peer in self._peers:
-                with self._noting(peer.name, "start"):
-                    own = Path(stack.enter_context(TemporaryDirectory(dir=self._folder)))
-                    running[peer.name] = Running.of(stack.enter_context(peer.start(own)))
+                with self._recording_failure(peer.name, "start"):
+                    data_folder = Path(stack.enter_context(TemporaryDirectory(dir=self._folder)))
+                    running[peer.name] = RunningBroker.of(
+                        stack.enter_context(peer.start(data_folder))
+                    )
                     warm_up(running[peer.name], self._load)
             for name in names:
                 self._run(name, running)
             for peer_name, broker in running.items():
                 self.table.add(peer_name, memory_figures(broker.process_id))
 
-    def _run(self, name: str, running: dict[str, Running]) -> None:
-        for peer in self._each_round(name):
+    def _run(self, name: str, running: dict[str, RunningBroker]) -> None:
+        for peer in self._peers_by_round(name):
             if peer.name in running:
-                with self._noting(peer.name, name):
+                with self._recording_failure(peer.name, name):
                     figures = SCENARIOS[name](running[peer.name], self._load)
                     self.table.add(peer.name, figures)
             if peer is self._peers[-1] and name in self._limits:
-                with TemporaryDirectory(dir=self._folder) as own:
-                    self.table.add(LIMIT, self._limits[name](self._load, Path(own)))
+                with TemporaryDirectory(dir=self._folder) as data_folder:
+                    self.table.add(LIMIT, self._limits[name](self._load, Path(data_folder)))
 
-    def _each_round(self, name: str) -> Iterator[Peer]:
+    def _peers_by_round(self, name: str) -> Iterator[Peer]:
         for number in range(self._rounds):
             yield from self._peers
             average = processes.load_average()
@@ -114,12 +116,14 @@ class Benchmark:
 
     def page(self) -> str:
         """Return the results so far as Markdown."""
-        loaded = f"{min(self.load_averages):.1f} to {max(self.load_averages):.1f}"
-        about = f"{self._rounds} rounds, {self._load}, load average {loaded}. {_python()}."
-        return f"{about}\n\n{self.table.markdown()}"
+        load_range = f"{min(self.load_averages):.1f} to {max(self.load_averages):.1f}"
+        conditions = (
+            f"{self._rounds} rounds, {self._load}, load average {load_range}. {_describe_python()}."
+        )
+        return f"{conditions}\n\n{self.table.markdown()}"
 
     @contextlib.contextmanager
-    def _noting(self, column: str, scenario: str) -> Iterator[None]:
+    def _recording_failure(self, column: str, scenario: str) -> Iterator[None]:
         try:
             yield
         except FAILURES as error:
@@ -127,7 +131,7 @@ class Benchmark:
             self.table.add_failure(column, scenario, str(error))
 
 
-def _python() -> str:
+def _describe_python() -> str:
     """Describe the Python build. An optimized build executes 15 % fewer instructions."""
     is_optimized = "--enable-optimizations" in (sysconfig.get_config_var("CONFIG_ARGS") or "")
     build = "with" if is_optimized else "without"
@@ -137,55 +141,57 @@ def _python() -> str:
 def memory_figures(process_id: int) -> Figures:
     """Return a broker's memory use after the load, and its peak."""
     return {
-        "resident memory after all this, MB": processes.resident_mb(process_id),
-        "most resident memory under load, MB": processes.most_resident_mb(process_id),
+        "resident memory after all scenarios, MB": processes.resident_mb(process_id),
+        "most resident memory under load, MB": processes.peak_resident_mb(process_id),
     }
 
 
 def main() -> None:
     """Run the measurements that the command line selects."""
-    wanted = _arguments()
-    with TemporaryDirectory(dir=wanted.folder) as folder:
-        known = SECURED[wanted.secured](Path(folder)) if wanted.secured else (*PEERS, *ON_REQUEST)
-        peers = [peer for peer in known if peer.name in wanted.peers]
-        peers += [at_commit(known[0], commit) for commit in wanted.commits]
-        _measure(peers, wanted)
+    options = _parse_arguments()
+    with TemporaryDirectory(dir=options.folder) as folder:
+        available = (
+            SECURED[options.secured](Path(folder)) if options.secured else (*PEERS, *OPTIONAL_PEERS)
+        )
+        peers = [peer for peer in available if peer.name in options.peers]
+        peers += [at_commit(available[0], commit) for commit in options.commits]
+        _measure(peers, options)
 
 
-def _measure(peers: Sequence[Peer], wanted: argparse.Namespace) -> None:
-    benchmark = Benchmark(peers, QUICK if wanted.quick else Load(), wanted)
-    if INSTRUCTIONS in wanted.scenarios:
+def _measure(peers: Sequence[Peer], options: argparse.Namespace) -> None:
+    benchmark = Benchmark(peers, QUICK if options.quick else Load(), options)
+    if INSTRUCTIONS in options.scenarios:
         benchmark.count_instructions()
-    if wanted.scenarios != [INSTRUCTIONS]:
-        # It is built on first use, which must not count as the start of a broker.
+    if options.scenarios != [INSTRUCTIONS]:
+        # Build the load generator now, so that the build does not count as broker startup time.
         fetched.load_generator()
-    if LIFETIME in wanted.scenarios:
+    if LIFETIME in options.scenarios:
         benchmark.measure_lifetimes()
-    names = [name for name in SCENARIOS if name in wanted.scenarios]
+    names = [name for name in SCENARIOS if name in options.scenarios]
     if names:
         benchmark.measure_under_load(names)
     print(f"\n{benchmark.page()}")
-    if wanted.markdown:
-        wanted.markdown.write_text(benchmark.page())
-    if benchmark.table.has_failed(OURS):
+    if options.markdown:
+        options.markdown.write_text(benchmark.page())
+    if benchmark.table.has_failed(TIDINGS):
         sys.exit("A scenario failed on Tidings.")
 
 
-def _arguments() -> argparse.Namespace:
+def _parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="benchmarks/broker", description=__doc__)
     names = [peer.name for peer in PEERS]
     scenarios = [LIFETIME, *SCENARIOS]
-    parser.add_argument("--quick", action="store_true", help="little load: to try it out")
+    parser.add_argument("--quick", action="store_true", help="use a small load, for a trial run")
     parser.add_argument("--rounds", type=int, default=3)
-    choices = [*names, *(peer.name for peer in ON_REQUEST)]
+    choices = [*names, *(peer.name for peer in OPTIONAL_PEERS)]
     parser.add_argument("--peers", nargs="+", choices=choices, default=names)
-    parser.add_argument("--commits", nargs="+", default=[], help="earlier commits as more peers")
+    parser.add_argument("--commits", nargs="+", default=[], help="also measure these commits")
     parser.add_argument(
         "--scenarios", nargs="+", choices=[*scenarios, INSTRUCTIONS], default=scenarios
     )
-    parser.add_argument("--secured", choices=SECURED, help="with TLS, or with ACLs")
-    parser.add_argument("--folder", type=Path, help="where the brokers keep what they keep")
-    parser.add_argument("--markdown", type=Path, help="where the table is written to")
+    parser.add_argument("--secured", choices=SECURED, help="enable TLS or ACLs")
+    parser.add_argument("--folder", type=Path, help="parent folder for the brokers' data")
+    parser.add_argument("--markdown", type=Path, help="write the results to this file")
     return parser.parse_args()
 
 

@@ -7,18 +7,18 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import clients
-import earlier
+import old_versions
 import relay
 
 from tests.support.servers import brokers, databases
 from tidings.clock import SystemClock
 from tidings.testing.authority import Authority
 
-OURS = "Tidings"
+TIDINGS = "Tidings"
 
 HOST = "127.0.0.1"
 
-FLUSHED = "log.flush.interval.messages=1"
+FLUSH_EVERY_RECORD = "log.flush.interval.messages=1"
 
 ROUND_TRIP_S = 0.005
 
@@ -31,12 +31,12 @@ class Peer:
     start: Callable[[Path], AbstractContextManager[brokers.Broker]]
     """Starts the broker with the given data folder."""
     package: Path | None = None
-    """For Tidings at an earlier commit: where it is installed."""
+    """The installation folder, if this is Tidings at an earlier commit."""
 
     @property
-    def is_ours(self) -> bool:
-        """Whether it is some version of Tidings."""
-        return self.name == OURS or self.package is not None
+    def is_tidings(self) -> bool:
+        """Whether this peer is a version of Tidings."""
+        return self.name == TIDINGS or self.package is not None
 
 
 def tidings_on(folder: Path, *options: str) -> AbstractContextManager[brokers.Broker]:
@@ -57,25 +57,25 @@ def tidings_on_postgres(_folder: Path) -> Iterator[brokers.Broker]:
             yield broker
 
 
-def at_commit(ours: Peer, commit: str) -> Peer:
+def at_commit(current: Peer, commit: str) -> Peer:
     """Return Tidings as it was at a commit, started with the same options."""
-    package = earlier.installed(commit)
+    package = old_versions.install(commit)
 
     @contextmanager
     def start(folder: Path) -> Iterator[brokers.Broker]:
         with ExitStack() as stack:
-            with earlier.importing_from(package):
-                broker = stack.enter_context(ours.start(folder))
+            with old_versions.importing_from_path(package):
+                broker = stack.enter_context(current.start(folder))
             yield broker
 
     return Peer(commit, start, package)
 
 
 PEERS = (
-    Peer(OURS, tidings_on),
+    Peer(TIDINGS, tidings_on),
     Peer("Tidings --memory", lambda _: brokers.tidings()),
     Peer("Kafka", lambda _: brokers.kafka()),
-    Peer("Kafka, flush", lambda _: brokers.kafka(settings=[FLUSHED])),
+    Peer("Kafka, flush", lambda _: brokers.kafka(settings=[FLUSH_EVERY_RECORD])),
     Peer("kfake", lambda _: brokers.kfake()),
     Peer("kfake -sync", lambda folder: brokers.kfake(str(folder))),
     Peer("Tansu", lambda _: brokers.tansu()),
@@ -85,7 +85,7 @@ PEERS = (
 Tansu keeps everything in memory, because its prebuilt binary lacks SQLite.
 """
 
-ON_REQUEST = (Peer("PostgreSQL, 5 ms", tidings_on_postgres),)
+OPTIONAL_PEERS = (Peer("PostgreSQL, 5 ms", tidings_on_postgres),)
 """Peers that are measured only if `--peers` names them."""
 
 
@@ -95,14 +95,19 @@ def with_tls(folder: Path) -> Sequence[Peer]:
     The certificates are written to the folder.
     """
     authority = Authority(folder, SystemClock())
-    own = authority.issue("broker", [HOST])
-    os.environ[clients.AUTHORITY] = str(authority.certificate)
+    keystore = authority.issue("broker", [HOST])
+    os.environ[clients.CA_VARIABLE] = str(authority.certificate)
 
     @contextmanager
     def tidings(data: Path) -> Iterator[brokers.Broker]:
         port = brokers.free_port()
-        listening = ["--listen", f"SSL://{HOST}:{port}", "--ssl-keystore-location", str(own)]
-        with tidings_on(data, *listening) as broker:
+        listener_options = [
+            "--listen",
+            f"SSL://{HOST}:{port}",
+            "--ssl-keystore-location",
+            str(keystore),
+        ]
+        with tidings_on(data, *listener_options) as broker:
             yield brokers.Broker(f"{HOST}:{port}", broker.process, broker.started_s)
 
     @contextmanager
@@ -112,18 +117,18 @@ def with_tls(folder: Path) -> Sequence[Peer]:
         lines = [
             f"listener.security.protocol.map={protocols}",
             "ssl.keystore.type=PEM",
-            f"ssl.keystore.location={own}",
+            f"ssl.keystore.location={keystore}",
             *settings,
         ]
         with brokers.kafka(settings=lines, more_listeners=[f"SSL://{HOST}:{port}"]) as broker:
             yield brokers.Broker(f"{HOST}:{port}", broker.process, broker.started_s)
 
     return (
-        Peer(OURS, tidings),
+        Peer(TIDINGS, tidings),
         Peer("Kafka", lambda _: kafka()),
-        Peer("Kafka, flush", lambda _: kafka(FLUSHED)),
-        Peer("kfake", lambda _: brokers.kfake(certificate=own)),
-        Peer("kfake -sync", lambda data: brokers.kfake(str(data), certificate=own)),
+        Peer("Kafka, flush", lambda _: kafka(FLUSH_EVERY_RECORD)),
+        Peer("kfake", lambda _: brokers.kfake(certificate=keystore)),
+        Peer("kfake -sync", lambda data: brokers.kfake(str(data), certificate=keystore)),
     )
 
 
@@ -131,21 +136,28 @@ def with_acls(_folder: Path) -> Sequence[Peer]:
     """Return the peers with ACL authorization enabled."""
 
     @contextmanager
-    def ruled(starting: AbstractContextManager[brokers.Broker]) -> Iterator[brokers.Broker]:
-        with starting as broker:
-            clients.add_rules(broker.address)
+    def with_created_acls(
+        broker_context: AbstractContextManager[brokers.Broker],
+    ) -> Iterator[brokers.Broker]:
+        with broker_context as broker:
+            clients.create_acls(broker.address)
             yield broker
 
     # Otherwise no client could create the first ACL.
-    ours = "--allow-everyone-if-no-acl-found"
-    theirs = [
+    tidings_option = "--allow-everyone-if-no-acl-found"
+    kafka_settings = [
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "allow.everyone.if.no.acl.found=true",
     ]
     return (
-        Peer(OURS, lambda data: ruled(tidings_on(data, ours))),
-        Peer("Kafka", lambda _: ruled(brokers.kafka(settings=theirs))),
-        Peer("Kafka, flush", lambda _: ruled(brokers.kafka(settings=[*theirs, FLUSHED]))),
+        Peer(TIDINGS, lambda data: with_created_acls(tidings_on(data, tidings_option))),
+        Peer("Kafka", lambda _: with_created_acls(brokers.kafka(settings=kafka_settings))),
+        Peer(
+            "Kafka, flush",
+            lambda _: with_created_acls(
+                brokers.kafka(settings=[*kafka_settings, FLUSH_EVERY_RECORD])
+            ),
+        ),
     )
 
 

@@ -31,7 +31,7 @@ class Table:
         return any(failure.startswith(f"{column}, ") for failure in self._failures)
 
     def median(self, name: str, column: str) -> float | None:
-        """Return the median of a figure over the rounds; None if there is none."""
+        """Return the median of a metric over all rounds, or None if it was not measured."""
         return self.medians(column).get(name)
 
     def medians(self, column: str) -> dict[str, float]:
@@ -54,14 +54,14 @@ class Table:
             *(self._line(name, by_column) for name, by_column in self._figures.items()),
         ]
         if self._failures:
-            lines += ["", "What failed:", "", *(f"- {failure}" for failure in self._failures)]
+            lines += ["", "Failures:", "", *(f"- {failure}" for failure in self._failures)]
         return "\n".join(lines) + "\n"
 
-    def _line(self, name: str, by_column: dict[str, list[float]]) -> str:
-        reference = by_column.get(self._reference)
+    def _line(self, name: str, values_by_column: dict[str, list[float]]) -> str:
+        reference = values_by_column.get(self._reference)
         divisor = median(reference) if reference else None
         cells = [
-            _cell(by_column.get(column), None if column == self._reference else divisor)
+            _cell(values_by_column.get(column), None if column == self._reference else divisor)
             for column in self._columns
         ]
         return f"| {name} | {' | '.join(cells)} |"
@@ -70,6 +70,6 @@ class Table:
 def _cell(figures: list[float] | None, divisor: float | None) -> str:
     if not figures:
         return "-"
-    middle = median(figures)
-    shown = f"{middle:,.0f}" if middle >= 100 else f"{middle:.3g}"
-    return f"{shown} ({middle / divisor:.2g}x)" if divisor else shown
+    value = median(figures)
+    text = f"{value:,.0f}" if value >= 100 else f"{value:.3g}"
+    return f"{text} ({value / divisor:.2g}x)" if divisor else text

@@ -14,9 +14,9 @@ from tidings.client.metrics_client import read_page
 
 WAIT_TIMEOUT_S = 60.0
 
-_LOOK_AGAIN_S = 0.02
+_POLL_INTERVAL_S = 0.02
 
-_numbers = itertools.count()
+_topic_numbers = itertools.count()
 
 
 class Brokers:
@@ -32,68 +32,68 @@ class Brokers:
         order, blobs = urls
         self._options = ["--order", order, "--blobs", blobs, "--retention-ms", "-1", *options]
         self._stack = stack
-        self._metrics: dict[Server, str] = {}
+        self._metrics_urls: dict[Server, str] = {}
 
     @property
     def servers(self) -> list[Server]:
         """The running brokers."""
-        return list(self._metrics)
+        return list(self._metrics_urls)
 
     @property
     def address(self) -> str:
         """The comma-separated bootstrap servers."""
-        return ",".join(server.address for server in self._metrics)
+        return ",".join(server.address for server in self._metrics_urls)
 
-    def grow(self) -> Server:
+    def add_broker(self) -> Server:
         """Start another broker, and wait until all brokers list it."""
         port = free_port()
         options = [*self._options, "--metrics-port", str(port)]
         broker = members.member(self._stack, options)
         broker.start()
-        self._metrics[broker] = f"http://127.0.0.1:{port}/metrics"
-        self._await_each_other()
+        self._metrics_urls[broker] = f"http://127.0.0.1:{port}/metrics"
+        self._await_discovery()
         return broker
 
-    def _await_each_other(self) -> None:
+    def _await_discovery(self) -> None:
         deadline = time.perf_counter() + WAIT_TIMEOUT_S
-        while not all(self._knows_all(page) for page in self._metrics.values()):
+        while not all(self._lists_all_brokers(url) for url in self._metrics_urls.values()):
             if time.perf_counter() > deadline:
-                raise clients.Failed("the brokers do not find each other")
-            time.sleep(_LOOK_AGAIN_S)
+                raise clients.MeasurementError("the brokers did not discover each other")
+            time.sleep(_POLL_INTERVAL_S)
 
-    def _knows_all(self, page: str) -> bool:
-        (known,) = read_page(page)["tidings_cluster_brokers"]
-        return known.value == len(self._metrics)
+    def _lists_all_brokers(self, url: str) -> bool:
+        (broker_count,) = read_page(url)["tidings_cluster_brokers"]
+        return broker_count.value == len(self._metrics_urls)
 
     def kill(self, broker: Server) -> None:
         """Kill one broker."""
-        del self._metrics[broker]
+        del self._metrics_urls[broker]
         broker.kill()
 
     def stop(self) -> None:
         """Stop all brokers and wait for them to exit."""
-        for broker in list(self._metrics):
-            del self._metrics[broker]
+        for broker in list(self._metrics_urls):
+            del self._metrics_urls[broker]
             broker.stop()
 
-    def published(self, broker: Server) -> float:
+    def published_entries(self, broker: Server) -> float:
         """Return how many entries a broker has published."""
-        samples = read_page(self._metrics[broker]).get("tidings_publishes_total", [])
-        return sum(each.value for each in samples if each.labels["outcome"] == "appended")
+        samples = read_page(self._metrics_urls[broker]).get("tidings_publishes_total", [])
+        return sum(sample.value for sample in samples if sample.labels["outcome"] == "appended")
 
     def store_counters(self) -> dict[tuple[str, str, str], float]:
         """Return store metrics by measure (`calls`, `seconds` or `bytes`), store and call."""
         counters: dict[tuple[str, str, str], float] = {}
-        for page in map(read_page, self._metrics.values()):
-            for what, series in _SERIES.items():
+        for page in map(read_page, self._metrics_urls.values()):
+            for measure, series in _SERIES.items():
                 for sample in page.get(series, []):
-                    key = (what, sample.labels["store"], sample.labels["call"])
+                    key = (measure, sample.labels["store"], sample.labels["call"])
                     counters[key] = counters.get(key, 0.0) + sample.value
         return counters
 
     def new_topic(self, partitions: int) -> str:
         """Create a topic with a unique name."""
-        topic = f"benchmark-{next(_numbers)}"
+        topic = f"benchmark-{next(_topic_numbers)}"
         clients.create_topic(self.address, topic, partitions)
         return topic
 
@@ -113,8 +113,8 @@ def brokers_on(
 ) -> Iterator[Brokers]:
     """Start a cluster, and stop all of its brokers on exit."""
     with contextlib.ExitStack() as stack:
-        found = Brokers(stack, urls, options)
+        brokers = Brokers(stack, urls, options)
         for _ in range(count):
-            found.grow()
-        yield found
-        found.stop()
+            brokers.add_broker()
+        yield brokers
+        brokers.stop()

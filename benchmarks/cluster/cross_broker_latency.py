@@ -21,44 +21,48 @@ RATE = 25.0
 
 
 def measure(brokers: Brokers, load: Load, title: str, *, has_gossip: bool) -> Figures:
-    """Read from a leader that does not publish, while producing to another broker."""
+    """Consume from a partition leader that is not the publisher, and produce to another broker."""
     while True:
         topic = brokers.new_topic(1)
-        clients.touch(brokers.address, topic, 1)
+        clients.warm_up_partitions(brokers.address, topic, 1)
         leader = leaders(brokers, topic)[0]
-        before = {server: brokers.published(server) for server in brokers.servers}
-        clients.one_by_one(brokers.address, topic, 10)
-        publisher = max(before, key=lambda server: brokers.published(server) - before[server])
+        before = {server: brokers.published_entries(server) for server in brokers.servers}
+        clients.produce_synchronously(brokers.address, topic, 10)
+        publisher = max(
+            before, key=lambda server: brokers.published_entries(server) - before[server]
+        )
         if leader != publisher.address or not has_gossip:
             break
-    other = next(server.address for server in brokers.servers if server.address != leader)
-    acknowledged: dict[str, float] = {}
+    producer_address = next(
+        server.address for server in brokers.servers if server.address != leader
+    )
+    generator_output: dict[str, float] = {}
 
-    def producing() -> None:
-        acknowledged.update(
-            measures.generate(
-                other,
+    def produce_records() -> None:
+        generator_output.update(
+            measures.generate_load(
+                producer_address,
                 topic,
                 connections=CONNECTIONS,
                 seconds=load.seconds,
                 rate=RATE,
                 partitions=1,
-                is_stamped=True,
+                has_timestamps=True,
             )
         )
 
-    taken = clients.read_times(
+    latencies_s = clients.consume_latencies(
         leader,
         topic,
         1,
         count=int(CONNECTIONS * RATE * load.seconds),
         seconds=load.seconds,
-        producing=producing,
+        produce_records=produce_records,
         clock_ns=time.time_ns,
     )
-    figures = latencies(title, taken)
+    figures = latencies(title, latencies_s)
     if has_gossip:
-        figures[f"{title}, acknowledged, p50 ms"] = acknowledged["p50_ms"]
+        figures[f"{title}, acknowledged, p50 ms"] = generator_output["p50_ms"]
     return figures
 
 
@@ -66,6 +70,6 @@ def leaders(brokers: Brokers, topic: str) -> list[str]:
     """Return the address of each partition's leader, according to the metadata."""
     admin = AdminClient({"bootstrap.servers": brokers.address})
     metadata = admin.list_topics(topic, timeout=clients.WAIT_TIMEOUT_S)
-    addresses = {each.id: f"{each.host}:{each.port}" for each in metadata.brokers.values()}
+    addresses = {broker.id: f"{broker.host}:{broker.port}" for broker in metadata.brokers.values()}
     partitions = metadata.topics[topic].partitions
     return [addresses[partitions[number].leader] for number in range(len(partitions))]

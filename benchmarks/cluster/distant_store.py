@@ -1,4 +1,4 @@
-"""A broker whose S3 server takes 100 ms for each request, as a real object store does."""
+"""Measures a broker whose S3 requests take 100 ms, like those to a real object store."""
 
 import time
 from collections.abc import Mapping
@@ -18,7 +18,7 @@ from tests.support.servers.distant_s3 import set_conditions
 LATENCY_S = 0.1
 HANGING_SHARE = 0.03
 INTERVAL_S = 0.02
-"""Between two records of a producer."""
+"""The interval between the records of each producer."""
 
 SMALL, LARGE = 100, 100_000
 """The record sizes in bytes. Only large records need a blob."""
@@ -28,80 +28,82 @@ BULK_PARTITIONS = 6
 
 
 def measure(urls: tuple[str, str], conditions: Path, load: Load) -> Figures:
-    """Return latencies and rates with and without the latency. `urls` lead through the relay."""
+    """Return latencies and rates with and without the S3 delay. `urls` point to the relay."""
     figures: Figures = {}
     topics = {}
     with brokers_on(urls, 1) as brokers:
         set_conditions(conditions, latency_s=LATENCY_S)
         alone = _latencies_s(brokers, [SMALL], load.seconds)
-        puts_before = _puts(brokers)
-        beside = _latencies_s(brokers, [SMALL, LARGE], load.seconds)
-        puts = _puts(brokers) - puts_before
+        puts_before = _put_count(brokers)
+        mixed = _latencies_s(brokers, [SMALL, LARGE], load.seconds)
+        puts = _put_count(brokers) - puts_before
         set_conditions(conditions, latency_s=LATENCY_S, hanging_share=HANGING_SHARE)
         hanging = _latencies_s(brokers, [SMALL, LARGE], 2 * load.seconds)
         figures |= {
             "S3 of 100 ms: small record alone, p50 ms": 1e3 * median(alone[SMALL]),
-            "S3 of 100 ms: small record beside large ones, p50 ms": 1e3 * median(beside[SMALL]),
-            "S3 of 100 ms: large record, p50 ms": 1e3 * median(beside[LARGE]),
-            "S3 of 100 ms: PUTs per large record": puts / len(beside[LARGE]),
+            "S3 of 100 ms: small record beside large ones, p50 ms": 1e3 * median(mixed[SMALL]),
+            "S3 of 100 ms: large record, p50 ms": 1e3 * median(mixed[LARGE]),
+            "S3 of 100 ms: PUTs per large record": puts / len(mixed[LARGE]),
             "3 % of PUTs hang: small record, maximum ms": 1e3 * max(hanging[SMALL]),
             "3 % of PUTs hang: large record, maximum ms": 1e3 * max(hanging[LARGE]),
         }
         for latency_s in (0.0, LATENCY_S):
             set_conditions(conditions, latency_s=latency_s)
             topic = topics[latency_s] = brokers.new_topic(BULK_PARTITIONS)
-            taken_s = clients.produce(brokers.address, topic, load.bulk, BULK_RECORD_BYTES)
-            figures[f"S3 of {latency_s * 1e3:g} ms: bulk produce, MB/s"] = _rate(load, taken_s)
+            elapsed_s = clients.produce(brokers.address, topic, load.bulk, BULK_RECORD_BYTES)
+            figures[f"S3 of {latency_s * 1e3:g} ms: bulk produce, MB/s"] = _mb_per_s(
+                load, elapsed_s
+            )
         set_conditions(conditions)
     # A new broker has nothing in its caches.
     with brokers_on(urls, 1) as brokers:
         for latency_s, topic in topics.items():
             set_conditions(conditions, latency_s=latency_s)
-            taken_s = clients.consume(brokers.address, topic, load.bulk, BULK_PARTITIONS)
-            figures[f"S3 of {latency_s * 1e3:g} ms: catching up, MB/s"] = _rate(load, taken_s)
+            elapsed_s = clients.consume(brokers.address, topic, load.bulk, BULK_PARTITIONS)
+            figures[f"S3 of {latency_s * 1e3:g} ms: catching up, MB/s"] = _mb_per_s(load, elapsed_s)
         set_conditions(conditions)
     return figures
 
 
-def _rate(load: Load, taken_s: float) -> float:
-    return load.bulk * BULK_RECORD_BYTES / taken_s / 1e6
+def _mb_per_s(load: Load, elapsed_s: float) -> float:
+    return load.bulk * BULK_RECORD_BYTES / elapsed_s / 1e6
 
 
-def _puts(brokers: Brokers) -> float:
+def _put_count(brokers: Brokers) -> float:
     return brokers.store_counters().get(("calls", "blob", "put"), 0.0)
 
 
 def _latencies_s(brokers: Brokers, sizes: list[int], seconds: float) -> Mapping[int, list[float]]:
     """Run a producer for each record size, and return the time until each acknowledgement."""
-    taken_s: dict[int, list[float]] = {size: [] for size in sizes}
+    latencies_s: dict[int, list[float]] = {size: [] for size in sizes}
     topic = brokers.new_topic(1)
-    is_over = Event()
+    stopped = Event()
 
-    def note(error: KafkaError | None, record: Message) -> None:
+    def on_delivery(error: KafkaError | None, record: Message) -> None:
         if error is None:
-            taken_s[len(record)].append(record.latency() or 0.0)
+            latencies_s[len(record)].append(record.latency() or 0.0)
 
-    def report(producer: Producer) -> None:
-        while not is_over.is_set():
+    def poll_callbacks(producer: Producer) -> None:
+        while not stopped.is_set():
             producer.poll(0.1)
 
-    settings = {**clients.reaching(brokers.address), "linger.ms": 0}
-    producers = {Random(size).randbytes(size): Producer(settings) for size in sizes}
+    config = {**clients.client_config(brokers.address), "linger.ms": 0}
+    producers = {Random(size).randbytes(size): Producer(config) for size in sizes}
     for value, producer in producers.items():
         producer.produce(topic, value)
         producer.flush(clients.WAIT_TIMEOUT_S)
-    threads = [Thread(target=report, args=(producer,)) for producer in producers.values()]
+    threads = [Thread(target=poll_callbacks, args=(producer,)) for producer in producers.values()]
     for thread in threads:
         thread.start()
     count = int(seconds / INTERVAL_S)
     for _ in range(count):
         for value, producer in producers.items():
-            producer.produce(topic, value, on_delivery=note)
+            producer.produce(topic, value, on_delivery=on_delivery)
         time.sleep(INTERVAL_S)
-    is_over.set()
+    stopped.set()
     for thread, producer in zip(threads, producers.values(), strict=True):
         thread.join()
         producer.flush(clients.WAIT_TIMEOUT_S)
-    if any(len(times_s) != count for times_s in taken_s.values()):
-        raise clients.Failed("a record was not acknowledged")
-    return taken_s
+    if any(len(times_s) != count for times_s in latencies_s.values()):
+        raise clients.MeasurementError("a record was not acknowledged")
+    return latencies_s

@@ -9,7 +9,7 @@ import clients
 from confluent_kafka import KafkaError, Message, Producer
 from measures import Figures
 
-from cluster.batches import batch_of
+from cluster.batches import single_record_batch
 from cluster.brokers import Brokers
 from cluster.cross_broker_latency import leaders
 from tests.support.servers.databases import Server
@@ -20,9 +20,9 @@ PARTITIONS = 12
 INTERVAL_S = 0.005
 """The interval between records of the continuous producer."""
 
-WARM_S = 1.0
+WARM_UP_S = 1.0
 
-PRODUCE_MS = 30_000
+PRODUCE_TIMEOUT_MS = 30_000
 
 
 def measure(brokers: Brokers, kills: int) -> Figures:
@@ -32,51 +32,49 @@ def measure(brokers: Brokers, kills: int) -> Figures:
         direct, client = _kill_once(brokers)
         direct_s.append(direct)
         client_s.append(client)
-        brokers.grow()
+        brokers.add_broker()
     return {
-        "kill -9 to an acknowledgement of another broker, s": median(direct_s),
-        "kill -9 to one of librdkafka's next records for a partition that it led, s": median(
-            client_s
-        ),
+        "kill -9 until another broker acknowledges a record, s": median(direct_s),
+        "kill -9 until librdkafka finds the partition's new leader, s": median(client_s),
     }
 
 
 def _kill_once(brokers: Brokers) -> tuple[float, float]:
-    victim = max(brokers.servers, key=brokers.published)
+    victim = max(brokers.servers, key=brokers.published_entries)
     topic = brokers.new_topic(PARTITIONS)
-    clients.touch(brokers.address, topic, PARTITIONS)
-    led = leaders(brokers, topic).index(victim.address)
-    other = next(server for server in brokers.servers if server is not victim)
-    client = _Client(brokers.address, topic, led)
+    clients.warm_up_partitions(brokers.address, topic, PARTITIONS)
+    victim_partition = leaders(brokers, topic).index(victim.address)
+    survivor = next(server for server in brokers.servers if server is not victim)
+    client = _Client(brokers.address, topic, victim_partition)
     client.start()
     try:
-        time.sleep(WARM_S)
-        direct_s = asyncio.run(_produce_after_kill(brokers, victim, other, topic, client))
+        time.sleep(WARM_UP_S)
+        direct_s = asyncio.run(_produce_after_kill(brokers, victim, survivor, topic, client))
         return direct_s, client.await_acknowledged_s()
     finally:
-        client.end()
+        client.stop()
 
 
 async def _produce_after_kill(
-    brokers: Brokers, victim: Server, other: Server, topic: str, client: "_Client"
+    brokers: Brokers, victim: Server, survivor: Server, topic: str, client: "_Client"
 ) -> float:
     """Kill a broker; return the seconds until another one acknowledges a record."""
-    host, _, port = other.address.rpartition(":")
+    host, _, port = survivor.address.rpartition(":")
     async with await connect(host, int(port)) as connection:
-        batch = batch_of(100)
+        batch = single_record_batch(100)
         client.killed_s = time.perf_counter()
         brokers.kill(victim)
         started = time.perf_counter()
-        answer = await connection.ask(
+        response = await connection.ask(
             "produce",
             acks=-1,
-            timeout=PRODUCE_MS,
+            timeout=PRODUCE_TIMEOUT_MS,
             topic_data=[{"name": topic, "partition_data": [{"index": 0, "records": batch}]}],
         )
-        taken = time.perf_counter() - started
-    if code := answer.responses[0].partition_responses[0].error_code:
-        raise clients.Failed(f"the other broker refused a record: error code {code}")
-    return taken
+        elapsed_s = time.perf_counter() - started
+    if code := response.responses[0].partition_responses[0].error_code:
+        raise clients.MeasurementError(f"the surviving broker rejected a record: error code {code}")
+    return elapsed_s
 
 
 class _Client(threading.Thread):
@@ -88,7 +86,7 @@ class _Client(threading.Thread):
         self._producer = Producer({"bootstrap.servers": address, "log_level": 0})
         self._topic = topic
         self._partition = partition
-        self._is_over = threading.Event()
+        self._is_stopped = threading.Event()
         self._is_acknowledged = threading.Event()
         self._acknowledged_s = 0.0
         # The time at which the broker was killed; infinity until then.
@@ -96,28 +94,30 @@ class _Client(threading.Thread):
 
     def run(self) -> None:
         """Produce until stopped."""
-        while not self._is_over.is_set():
+        while not self._is_stopped.is_set():
             self._produce(time.perf_counter())
             self._producer.poll(INTERVAL_S)
 
     def _produce(self, produced_s: float) -> None:
-        def delivered(error: KafkaError | None, _: Message) -> None:
+        def on_delivery(error: KafkaError | None, _: Message) -> None:
             if error is None and produced_s > self.killed_s and not self._is_acknowledged.is_set():
                 self._acknowledged_s = time.perf_counter() - self.killed_s
                 self._is_acknowledged.set()
 
         self._producer.produce(
-            self._topic, bytes(100), partition=self._partition, on_delivery=delivered
+            self._topic, bytes(100), partition=self._partition, on_delivery=on_delivery
         )
 
     def await_acknowledged_s(self) -> float:
         """Return the time from the kill to the first acknowledged record produced after it."""
         if not self._is_acknowledged.wait(clients.WAIT_TIMEOUT_S):
-            raise clients.Failed("a client did not get on after a broker was killed")
+            raise clients.MeasurementError(
+                "the producer did not recover after the broker was killed"
+            )
         return self._acknowledged_s
 
-    def end(self) -> None:
+    def stop(self) -> None:
         """Stop, and wait for in-flight records."""
-        self._is_over.set()
+        self._is_stopped.set()
         self.join()
         self._producer.flush(clients.WAIT_TIMEOUT_S)

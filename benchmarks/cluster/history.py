@@ -12,7 +12,7 @@ import lifetime
 import processes
 from measures import Figures
 
-from cluster.batches import batch_of
+from cluster.batches import single_record_batch
 from tests.support.servers import members
 from tidings.clock import SystemClock
 from tidings.deployment.shared import open_shared
@@ -24,10 +24,10 @@ from tidings.types import TopicPartition
 TOPIC = "old"
 PARTITIONS = 10
 
-TOGETHER = 500
+BATCHES_PER_APPEND = 500
 """Batches per append call. They remain separate batches in the journal."""
 
-AT_A_TIME = 8
+CONCURRENCY = 8
 
 STARTS = 3
 
@@ -36,13 +36,13 @@ SETTLE_S = 1.0
 
 
 def measure(urls: tuple[str, str], batches: tuple[int, ...]) -> Figures:
-    """Let the journal grow to each of these sizes, and start brokers on it."""
+    """Grow the journal to each size in `batches`, and measure broker startup at that size."""
     figures: Figures = {}
     first = 0
     for count in batches:
-        asyncio.run(_grow(urls, first, count))
+        asyncio.run(_grow_journal(urls, first, count))
         first = count
-        starts = [_start(urls) for _ in range(STARTS)]
+        starts = [_measure_start(urls) for _ in range(STARTS)]
         for name in starts[0]:
             figures[f"start after {count:,} batches, {name}"] = median(
                 start[name] for start in starts
@@ -51,7 +51,7 @@ def measure(urls: tuple[str, str], batches: tuple[int, ...]) -> Figures:
 
 
 @asynccontextmanager
-async def _log(urls: tuple[str, str]) -> AsyncIterator[Log]:
+async def _open_log(urls: tuple[str, str]) -> AsyncIterator[Log]:
     """Open and recover the log as a single broker would."""
     async with open_shared(*urls) as storage, asyncio.TaskGroup() as tasks:
         log = Log(
@@ -62,50 +62,50 @@ async def _log(urls: tuple[str, str]) -> AsyncIterator[Log]:
             rng=SystemRandom(),
             settings=storage.engine,
         )
-        running = tasks.create_task(log.run())
+        log_task = tasks.create_task(log.run())
         await log.journal.recovered.wait()
         yield log
         await asyncio.sleep(SETTLE_S)
-        running.cancel()
+        log_task.cancel()
 
 
-async def _grow(urls: tuple[str, str], first: int, end: int) -> None:
+async def _grow_journal(urls: tuple[str, str], first: int, end: int) -> None:
     """Append through the engine, which is faster than any client."""
-    data = batch_of(100)
-    starts = iter(range(first, end, TOGETHER))
+    data = single_record_batch(100)
+    starts = iter(range(first, end, BATCHES_PER_APPEND))
 
-    async def work(log: Log) -> None:
+    async def append_batches(log: Log) -> None:
         for start in starts:
-            numbers = range(start, min(start + TOGETHER, end))
+            numbers = range(start, min(start + BATCHES_PER_APPEND, end))
             batches = [
                 NewBatch(TopicPartition(TOPIC, number % PARTITIONS), data) for number in numbers
             ]
             for outcome in await log.append_all(batches):
                 assert not isinstance(outcome, TidingsError), outcome
 
-    async with _log(urls) as log:
+    async with _open_log(urls) as log:
         if first == 0:
             await log.create_topic(TOPIC, PARTITIONS)
         async with asyncio.TaskGroup() as workers:
-            for _ in range(AT_A_TIME):
-                workers.create_task(work(log))
+            for _ in range(CONCURRENCY):
+                workers.create_task(append_batches(log))
 
 
-def _start(urls: tuple[str, str]) -> Figures:
+def _measure_start(urls: tuple[str, str]) -> Figures:
     """Start a broker, and produce one record to the existing topic."""
     order, blobs = urls
     with contextlib.ExitStack() as stack:
         broker = members.member(stack, ["--order", order, "--blobs", blobs, "--retention-ms", "-1"])
         started = time.perf_counter()
         broker.begin_start()
-        lifetime.acknowledge_one(broker.address, TOPIC)
-        taken = time.perf_counter() - started
+        lifetime.produce_one(broker.address, TOPIC)
+        elapsed_s = time.perf_counter() - started
         broker.await_ready()
         process, *_ = broker.process_ids()
         figures = {
-            "s until it acknowledges a record": taken,
-            "its CPU s until then": processes.cpu_s(process),
-            "its memory, MB": processes.resident_mb(process),
+            "s until the first acknowledgement": elapsed_s,
+            "CPU s": processes.cpu_s(process),
+            "memory, MB": processes.resident_mb(process),
         }
         broker.stop()
         return figures

@@ -8,7 +8,7 @@ from measures import Figures, latencies
 
 from cluster import store_baselines
 from cluster.brokers import Brokers
-from cluster.load_monitor import PARTITIONS, watch
+from cluster.load_monitor import PARTITIONS, monitor_load
 from cluster.stacks import Stack
 
 CONNECTIONS = 200
@@ -31,7 +31,7 @@ class Load:
     singles: int = 400
     """Batches that are produced synchronously. Large batches use a quarter of this number."""
     kills: int = 3
-    """How often a broker is killed in a round."""
+    """The number of broker kills per round."""
     histories: tuple[int, ...] = (1_000, 100_000, 1_000_000)
     """The journal sizes, in batches, at which startup is measured."""
 
@@ -47,28 +47,28 @@ QUICK = Load(
 )
 
 TINY = Load(bulk=500, seconds=0.3, small=500, medium=500, singles=20, kills=1, histories=(1_000,))
-"""A smoke test."""
+"""The sizes for the smoke test."""
 
 
 @dataclass(frozen=True, slots=True)
-class Measured:
-    """The figures of one cluster, for three tables."""
+class Results:
+    """The results for one cluster size. Each field fills one table."""
 
-    reached: Figures
+    performance: Figures
     """Throughput and latencies."""
     cores: Figures
     """CPU use by component at full load."""
-    asked: Figures
+    store_requests: Figures
     """Store requests per 1,000 batches at full load."""
 
 
-def measure(stack: Stack, brokers: Brokers, load: Load) -> Measured:
-    """Produce to all brokers: at the limit, at a steady rate, one by one, and with librdkafka."""
+def measure(stack: Stack, brokers: Brokers, load: Load) -> Results:
+    """Produce to all brokers: at full load, at a steady rate, synchronously, and in bulk."""
     topic = brokers.new_topic(PARTITIONS)
     address = brokers.address
-    clients.touch(address, topic, PARTITIONS)
-    full = watch(stack, brokers, topic, connections=CONNECTIONS, seconds=load.seconds)
-    steady = measures.generate(
+    clients.warm_up_partitions(address, topic, PARTITIONS)
+    full_load = monitor_load(stack, brokers, topic, connections=CONNECTIONS, seconds=load.seconds)
+    steady = measures.generate_load(
         address,
         topic,
         connections=STEADY_CONNECTIONS,
@@ -76,14 +76,16 @@ def measure(stack: Stack, brokers: Brokers, load: Load) -> Measured:
         rate=STEADY_RATE,
         partitions=PARTITIONS,
     )
-    single_s = clients.one_by_one(address, topic, load.singles)
-    large_s = clients.one_by_one(address, topic, load.singles // 4, store_baselines.LARGE_BYTES)
+    single_s = clients.produce_synchronously(address, topic, load.singles)
+    large_s = clients.produce_synchronously(
+        address, topic, load.singles // 4, store_baselines.LARGE_BYTES
+    )
     small_s = clients.produce(address, topic, load.small, 100)
     medium_s = clients.produce(address, topic, load.medium, 1024)
-    reached = {
-        f"{CONNECTIONS} connections, batches/s of 100 B": full.told["requests_per_s"],
-        f"{CONNECTIONS} connections, p50 ms": full.told["p50_ms"],
-        f"{CONNECTIONS} connections, p99 ms": full.told["p99_ms"],
+    performance = {
+        f"{CONNECTIONS} connections, batches/s of 100 B": full_load.output["requests_per_s"],
+        f"{CONNECTIONS} connections, p50 ms": full_load.output["p50_ms"],
+        f"{CONNECTIONS} connections, p99 ms": full_load.output["p99_ms"],
         "200 batches/s of 100 B, p50 ms": steady["p50_ms"],
         "200 batches/s of 100 B, p99 ms": steady["p99_ms"],
         **latencies(store_baselines.SINGLE, single_s),
@@ -91,4 +93,4 @@ def measure(stack: Stack, brokers: Brokers, load: Load) -> Measured:
         "librdkafka 100 B, records/s": load.small / small_s,
         "librdkafka 1 KiB, MB/s": load.medium * 1024 / medium_s / 1e6,
     }
-    return Measured(reached, full.cores, full.asked)
+    return Results(performance, full_load.cores, full_load.store_requests)

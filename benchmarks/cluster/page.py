@@ -7,32 +7,30 @@ from collections.abc import Iterator, Mapping
 from table import Table
 
 from cluster import loads
-from cluster.load_monitor import CORES, saturated
+from cluster.load_monitor import CORES, describe_bottleneck
 
 FLOOR = "floor"
-NONE = ""
+NO_REFERENCE = ""
 """The reference column of a table without ratios."""
 
 COLUMNS = ("1 broker", "2 brokers", "3 brokers")
-ONE, _, ALL = COLUMNS
+ONE_BROKER, _, THREE_BROKERS = COLUMNS
 
-ABOUT = """
-- *Floor*: the same write, made without us: etcd sets a new key, PostgreSQL inserts a row, with 170
-  bytes; 100 KiB are put to the S3 server, and then a key is set. It is on disk when it is answered,
-  as what we acknowledge is.
-- *200 connections* have each one request in flight, with one batch of one record. *librdkafka* is
-  one producer with linger.ms=5.
-- *Cores of nobody* were idle; *others* is what else ran on the machine. With an append on its way
-  nearly all the time, the order store is the limit; with no idle cores left, who uses most is.
-- *For 1,000 batches*: what brokers count themselves (beats not included), and what etcd, the S3
-  server and PostgreSQL count of all they were asked.
-- *Publishes, receives, folds*: what an entry of the journal and each batch in it cost a broker, by
-  what the broker does with them. *With a core each* is what follows for brokers that clients use
-  alike.
-- *S3 of 100 ms*: a relay delays every request to the S3 server. Two producers send 50 records a
-  second each to one partition, of 100 B and of 100 kB.
-- *kill -9*: of the broker that publishes for all. Another broker is sent a record at once;
-  librdkafka has to find out by itself who leads the partition now.
+LEGEND = """
+- *Floor* is the same durable write without Tidings: a new key in etcd or a new row in PostgreSQL,
+  with 170 bytes. For 100 KiB, an S3 PUT or a second row comes first.
+- *200 connections* each have one request in flight, with a single record. *librdkafka* is one
+  producer with linger.ms=5.
+- *CPU cores: others* is the use of unrelated processes. The order store is the bottleneck if an
+  append is in flight almost continuously; otherwise the CPU is, if no cores are idle.
+- *Per 1,000 batches* shows the store calls that the brokers count, without their heartbeats, and
+  all requests that etcd, the S3 server and PostgreSQL report.
+- *Publishes*, *receives* and *folds* show the CPU cost of a journal entry and of each batch in it,
+  by the broker's role. *With a core each* is the predicted throughput under evenly spread load.
+- *S3 of 100 ms*: a relay delays every S3 request. Two producers each send 50 records per second to
+  one partition, one with 100 B records and one with 100 kB records.
+- *kill -9* kills the publishing broker. One record is sent directly to another broker, while
+  librdkafka has to discover the partition's new leader.
 """
 
 
@@ -40,33 +38,37 @@ class Tables:
     """The results for one combination of stores."""
 
     def __init__(self) -> None:
-        self.reached = Table([*COLUMNS, FLOOR], FLOOR)
-        self.cores = Table(COLUMNS, NONE)
-        self.asked = Table(COLUMNS, NONE)
+        self.performance = Table([*COLUMNS, FLOOR], FLOOR)
+        self.cores = Table(COLUMNS, NO_REFERENCE)
+        self.store_requests = Table(COLUMNS, NO_REFERENCE)
 
-    def add(self, column: str, measured: loads.Measured) -> None:
+    def add(self, column: str, results: loads.Results) -> None:
         """Record the results for one cluster size."""
-        self.reached.add(column, measured.reached)
-        self.cores.add(column, measured.cores)
-        self.asked.add(column, measured.asked)
+        self.performance.add(column, results.performance)
+        self.cores.add(column, results.cores)
+        self.store_requests.add(column, results.store_requests)
 
     def markdown(self) -> str:
         """Render all tables with their captions."""
         parts = [
-            _shown("In brackets, divided by the floor.", self.reached),
-            _shown(f"Cores in use with {loads.CONNECTIONS} connections at work.", self.cores),
-            *self._limits(),
-            _shown("The same load, for 1,000 batches.", self.asked),
+            _with_caption(
+                "Throughput and latency. Ratios to the floor are in parentheses.", self.performance
+            ),
+            _with_caption(f"Cores in use with {loads.CONNECTIONS} busy connections.", self.cores),
+            *self._bottlenecks(),
+            _with_caption(
+                "Store requests per 1,000 batches under the same load.", self.store_requests
+            ),
         ]
         return "\n".join(part for part in parts if part)
 
-    def _limits(self) -> Iterator[str]:
+    def _bottlenecks(self) -> Iterator[str]:
         for column in COLUMNS:
             if cores := self.cores.medians(column):
-                yield f"Saturated with {column}: {saturated(cores)}.\n"
+                yield f"Bottleneck with {column}: {describe_bottleneck(cores)}.\n"
 
 
-def _shown(title: str, table: Table) -> str:
+def _with_caption(title: str, table: Table) -> str:
     """Render a table with its caption, or nothing if it is empty."""
     return f"{title}\n\n{table.markdown()}" if table else ""
 
@@ -75,10 +77,10 @@ def page(conditions: str, tables: Mapping[str, Tables]) -> str:
     """Render the page from tables that are keyed by store name."""
     command = shlex.join(["python", "benchmarks/cluster", *sys.argv[1:]])
     parts = [
-        "# Figures of a cluster",
+        "# Cluster benchmark results",
         f"```sh\n{command}\n```",
-        f"wrote this page: {conditions}, {CORES} cores for clients, brokers and stores.",
-        ABOUT,
-        *(f"## On {name}\n\n{found.markdown()}" for name, found in tables.items()),
+        f"Conditions: {conditions}, {CORES} cores for clients, brokers and stores.",
+        LEGEND,
+        *(f"## On {name}\n\n{store_tables.markdown()}" for name, store_tables in tables.items()),
     ]
     return "\n\n".join(part.strip() for part in parts) + "\n"

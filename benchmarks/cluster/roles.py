@@ -33,15 +33,15 @@ ENTRIES_PER_S = 150
 The time between entries consists of the publisher's pause, one append and the broker's other work.
 """
 
-PREDICTED = (1, 2, 3, 5, 10, 20)
+PREDICTED_SIZES = (1, 2, 3, 5, 10, 20)
 """The cluster sizes to predict."""
 
-MICRO = 1e6
+US_PER_S = 1e6
 
 
 @dataclass(frozen=True, slots=True)
 class Cost:
-    """CPU seconds of one broker."""
+    """The CPU time that one broker spends, in seconds."""
 
     entry: float
     """The fixed cost of an entry."""
@@ -53,7 +53,7 @@ class Cost:
 class Costs:
     """The cost of entries and batches, by the broker's role."""
 
-    does_both: Cost
+    receives_and_publishes: Cost
     """This broker receives and publishes the batches."""
     publishes: Cost
     """Another broker receives the batches, and this one publishes them."""
@@ -61,20 +61,20 @@ class Costs:
     """This broker receives the batches and forwards them to the publisher."""
     folds: Cost
     """This broker only folds the batches."""
-    message: float
-    """Additional seconds of the publisher for each further broker with batches in an entry."""
+    extra_broker: float
+    """The publisher's cost for each additional broker that contributes batches to an entry."""
 
     def publisher(self, size: int) -> Cost:
         """Return the publisher's costs when clients are spread evenly over the brokers."""
         if size == 1:
-            return self.does_both
+            return self.receives_and_publishes
         return Cost(
-            self.publishes.entry + (size - 2) * self.message,
-            (self.does_both.batch + (size - 1) * self.publishes.batch) / size,
+            self.publishes.entry + (size - 2) * self.extra_broker,
+            (self.receives_and_publishes.batch + (size - 1) * self.publishes.batch) / size,
         )
 
     def other(self, size: int) -> Cost:
-        """Return the costs of each other broker."""
+        """Return the costs of a broker that is not the publisher."""
         batch = (self.receives.batch + (size - 1) * self.folds.batch) / size
         return Cost(self.receives.entry, batch)
 
@@ -85,8 +85,8 @@ class Costs:
 
 
 @dataclass(frozen=True, slots=True)
-class Used:
-    """The resources that a load used."""
+class Usage:
+    """The work done during one run of the load generator."""
 
     entries: float
     batches: float
@@ -96,78 +96,85 @@ class Used:
 
 def measure(brokers: Brokers, seconds: float) -> Figures:
     """Return the costs of three brokers in microseconds, and the predicted throughput."""
-    loads = _Loads(brokers, seconds)
-    publisher = loads.find_publisher()
+    runner = _LoadRunner(brokers, seconds)
+    publisher = runner.find_publisher()
     one, other = (server for server in brokers.servers if server is not publisher)
-    own, first, second, both = map(loads.few_and_many, ([publisher], [one], [other], [one, other]))
-    publishes = _fit(publisher, [*first, *second])
+    on_publisher, on_one, on_other, on_both = map(
+        runner.produce_light_and_heavy, ([publisher], [one], [other], [one, other])
+    )
+    publishes = _fit(publisher, [*on_one, *on_other])
     costs = Costs(
-        does_both=_fit(publisher, own),
+        receives_and_publishes=_fit(publisher, on_publisher),
         publishes=publishes,
-        receives=_mean([_fit(one, first), _fit(other, second)]),
-        folds=_mean([_fit(one, [*second, *own]), _fit(other, [*first, *own])]),
-        message=mean(
-            used.cpu_s[publisher] / used.entries
+        receives=_mean([_fit(one, on_one), _fit(other, on_other)]),
+        folds=_mean([_fit(one, [*on_other, *on_publisher]), _fit(other, [*on_one, *on_publisher])]),
+        extra_broker=mean(
+            usage.cpu_s[publisher] / usage.entries
             - publishes.entry
-            - publishes.batch * used.batches / used.entries
-            for used in both
+            - publishes.batch * usage.batches / usage.entries
+            for usage in on_both
         ),
     )
-    together = loads.produce(brokers.servers, MANY)
+    full_load = runner.produce(brokers.servers, MANY)
     size = len(brokers.servers)
     expected = [costs.publisher(size), *[costs.other(size)] * (size - 1)]
     expected_s = sum(
-        cost.entry * together.entries + cost.batch * together.batches for cost in expected
+        cost.entry * full_load.entries + cost.batch * full_load.batches for cost in expected
     )
     return {
-        **_told("publishes what it received", costs.does_both),
-        **_told("publishes for another broker", costs.publishes),
-        **_told("receives", costs.receives),
-        **_told("folds", costs.folds),
-        "each further broker in an entry, CPU µs of the publisher": MICRO * costs.message,
-        "load on all brokers, CPU µs of all for a batch": MICRO
-        * sum(together.cpu_s.values())
-        / together.batches,
-        "the same, predicted": MICRO * expected_s / together.batches,
+        **_cost_figures("receives and publishes", costs.receives_and_publishes),
+        **_cost_figures("publishes for another broker", costs.publishes),
+        **_cost_figures("receives", costs.receives),
+        **_cost_figures("folds", costs.folds),
+        "each additional broker in an entry, publisher CPU µs": US_PER_S * costs.extra_broker,
+        "load on all brokers, total CPU µs per batch": US_PER_S
+        * sum(full_load.cpu_s.values())
+        / full_load.batches,
+        "load on all brokers, predicted CPU µs per batch": US_PER_S
+        * expected_s
+        / full_load.batches,
         **{
             f"{count} brokers with a core each, batches/s": costs.capacity(count)
-            for count in PREDICTED
+            for count in PREDICTED_SIZES
         },
     }
 
 
-class _Loads:
+class _LoadRunner:
     """Produces to a subset of the brokers while monitoring all of them."""
 
     def __init__(self, brokers: Brokers, seconds: float) -> None:
         self._brokers = brokers
         self._seconds = seconds
         self._topic = brokers.new_topic(PARTITIONS)
-        clients.touch(brokers.address, self._topic, PARTITIONS)
+        clients.warm_up_partitions(brokers.address, self._topic, PARTITIONS)
         before = self._cpu_s()
         time.sleep(seconds)
-        # How much of a core each broker uses without clients.
-        self._idle = {server: (s - before[server]) / seconds for server, s in self._cpu_s().items()}
+        # The fraction of a core that each broker uses when idle.
+        self._idle = {
+            server: (total_s - before[server]) / seconds
+            for server, total_s in self._cpu_s().items()
+        }
 
     def _cpu_s(self) -> dict[Server, float]:
         return {server: cpu_s([server]) for server in self._brokers.servers}
 
     def _published(self) -> dict[Server, float]:
-        return {server: self._brokers.published(server) for server in self._brokers.servers}
+        return {server: self._brokers.published_entries(server) for server in self._brokers.servers}
 
     def find_publisher(self) -> Server:
-        """Return the broker that publishes for all."""
+        """Return the broker that publishes the entries."""
         before = self._published()
         self.produce(self._brokers.servers, FEW)
         after = self._published()
         return max(before, key=lambda server: after[server] - before[server])
 
-    def few_and_many(self, receivers: Sequence[Server]) -> list[Used]:
+    def produce_light_and_heavy(self, receivers: Sequence[Server]) -> list[Usage]:
         return [self.produce(receivers, connections) for connections in CONNECTIONS]
 
-    def produce(self, receivers: Sequence[Server], connections: int) -> Used:
-        used_s, published = self._cpu_s(), sum(self._published().values())
-        told = measures.generate(
+    def produce(self, receivers: Sequence[Server], connections: int) -> Usage:
+        used_s, published_entries = self._cpu_s(), sum(self._published().values())
+        output = measures.generate_load(
             ",".join(server.address for server in receivers),
             self._topic,
             connections=connections,
@@ -175,22 +182,22 @@ class _Loads:
             rate=RATE,
             partitions=PARTITIONS,
         )
-        seconds = told["seconds"]
-        return Used(
-            sum(self._published().values()) - published,
-            told["requests_per_s"] * seconds,
+        seconds = output["seconds"]
+        return Usage(
+            sum(self._published().values()) - published_entries,
+            output["requests_per_s"] * seconds,
             {
-                server: s - used_s[server] - self._idle[server] * seconds
-                for server, s in self._cpu_s().items()
+                server: total_s - used_s[server] - self._idle[server] * seconds
+                for server, total_s in self._cpu_s().items()
             },
         )
 
 
-def _fit(server: Server, loads: Sequence[Used]) -> Cost:
+def _fit(server: Server, loads: Sequence[Usage]) -> Cost:
     """Fit the cost per entry and per batch to a broker's measured CPU time."""
     batch, entry = linear_regression(
-        [used.batches / used.entries for used in loads],
-        [used.cpu_s[server] / used.entries for used in loads],
+        [usage.batches / usage.entries for usage in loads],
+        [usage.cpu_s[server] / usage.entries for usage in loads],
     )
     return Cost(entry, batch)
 
@@ -199,8 +206,8 @@ def _mean(costs: Sequence[Cost]) -> Cost:
     return Cost(mean(cost.entry for cost in costs), mean(cost.batch for cost in costs))
 
 
-def _told(what: str, cost: Cost) -> Figures:
+def _cost_figures(role: str, cost: Cost) -> Figures:
     return {
-        f"{what}: an entry, CPU µs": MICRO * cost.entry,
-        f"{what}: each batch in it, CPU µs": MICRO * cost.batch,
+        f"{role}: CPU µs per entry": US_PER_S * cost.entry,
+        f"{role}: CPU µs per batch": US_PER_S * cost.batch,
     }

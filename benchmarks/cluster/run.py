@@ -17,7 +17,7 @@ from tempfile import TemporaryDirectory
 
 import asyncpg
 import processes
-from clients import Failed
+from clients import MeasurementError
 from confluent_kafka import KafkaException
 from table import Table
 
@@ -32,12 +32,12 @@ from cluster import (
 )
 from cluster.brokers import brokers_on
 from cluster.loads import QUICK, TINY, Load
-from cluster.page import ALL, COLUMNS, FLOOR, ONE, Tables, page
+from cluster.page import COLUMNS, FLOOR, ONE_BROKER, THREE_BROKERS, Tables, page
 from cluster.stacks import S3, STACKS, Stack
 from tests.support.servers import databases
 from tidings.errors import TidingsError
 
-LOAD, APART, DISTANT, FAILOVER, HISTORY, ROLES = SCENARIOS = (
+LOAD, CROSS_BROKER, DISTANT, FAILOVER, HISTORY, ROLES = SCENARIOS = (
     "load",
     "apart",
     "distant",
@@ -48,7 +48,7 @@ LOAD, APART, DISTANT, FAILOVER, HISTORY, ROLES = SCENARIOS = (
 """The parts of the benchmark. All of them run by default."""
 
 FAILURES = (
-    Failed,
+    MeasurementError,
     TidingsError,
     KafkaException,
     asyncpg.PostgresError,
@@ -63,36 +63,38 @@ FAILURES = (
 class Benchmark:
     """Runs the measurements and collects their results."""
 
-    def __init__(self, stacks: Sequence[Stack], load: Load, wanted: argparse.Namespace) -> None:
+    def __init__(self, stacks: Sequence[Stack], load: Load, options: argparse.Namespace) -> None:
         self._stacks = stacks
         self._load = load
-        self._rounds: int = wanted.rounds
-        self._scenarios: Sequence[str] = wanted.scenarios
-        self._markdown: Path | None = wanted.markdown
+        self._rounds: int = options.rounds
+        self._scenarios: Sequence[str] = options.scenarios
+        self._markdown: Path | None = options.markdown
         self._tables = {stack.name: Tables() for stack in stacks}
         self._load_averages: list[float] = []
-        self._names = (f"place{number}" for number in range(10**6))
+        self._namespace_names = (f"cluster{number}" for number in range(10**6))
 
     def run(self) -> None:
         """Run the selected measurements."""
-        each_round = {
-            LOAD: self._load_sizes,
-            APART: self._read_apart,
-            DISTANT: self._use_distant_s3,
-            FAILOVER: self._kill,
-            ROLES: self._tell_roles_apart,
+        round_scenarios = {
+            LOAD: self._measure_load,
+            CROSS_BROKER: self._measure_cross_broker_latency,
+            DISTANT: self._measure_distant_s3,
+            FAILOVER: self._measure_failover,
+            ROLES: self._measure_roles,
         }
         for number in range(self._rounds):
             for stack in self._stacks:
-                for name, measure in each_round.items():
-                    self._try(name, measure, stack)
-                self._note_round(f"{stack.name}: round {number + 1} of {self._rounds}")
+                for name, measure in round_scenarios.items():
+                    self._run_scenario(name, measure, stack)
+                self._report_progress(f"{stack.name}: round {number + 1} of {self._rounds}")
         for stack in self._stacks:
-            self._try(HISTORY, self._start_late, stack)
-            self._note_round(f"{stack.name}: histories")
+            self._run_scenario(HISTORY, self._measure_startup, stack)
+            self._report_progress(f"{stack.name}: histories")
 
-    def _try(self, name: str, measure: Callable[[Stack, Table], None], stack: Stack) -> None:
-        table = self._tables[stack.name].reached
+    def _run_scenario(
+        self, name: str, measure: Callable[[Stack, Table], None], stack: Stack
+    ) -> None:
+        table = self._tables[stack.name].performance
         if name not in self._scenarios:
             return
         try:
@@ -101,51 +103,50 @@ class Benchmark:
             print(f"{stack.name}, {name}: {error!r}", flush=True)
             table.add_failure(stack.name, name, repr(error))
 
-    def _load_sizes(self, stack: Stack, table: Table) -> None:
-        urls = self._new_place(stack)
+    def _measure_load(self, stack: Stack, table: Table) -> None:
+        urls = self._new_namespace(stack)
         with brokers_on(urls) as brokers:
             for column in COLUMNS:
-                # Measure the floor in every round, because the load on the disk and the machine
-                # varies.
+                # The load on the machine varies, so measure the floor for each cluster size.
                 table.add(FLOOR, store_baselines.measure(stack, urls, self._load.singles // 2))
-                brokers.grow()
-                measured = loads.measure(stack, brokers, self._load)
-                self._tables[stack.name].add(column, measured)
+                brokers.add_broker()
+                results = loads.measure(stack, brokers, self._load)
+                self._tables[stack.name].add(column, results)
 
-    def _read_apart(self, stack: Stack, table: Table) -> None:
-        ways = {"with gossip": (), "without gossip": cross_broker_latency.WITHOUT_GOSSIP}
-        for name, options in ways.items():
+    def _measure_cross_broker_latency(self, stack: Stack, table: Table) -> None:
+        variants = {"with gossip": (), "without gossip": cross_broker_latency.WITHOUT_GOSSIP}
+        for name, broker_options in variants.items():
             title = f"from one broker to a consumer of another at 500/s, {name}"
-            with brokers_on(self._new_place(stack), len(COLUMNS), options) as brokers:
+            with brokers_on(self._new_namespace(stack), len(COLUMNS), broker_options) as brokers:
                 figures = cross_broker_latency.measure(
-                    brokers, self._load, title, has_gossip=not options
+                    brokers, self._load, title, has_gossip=not broker_options
                 )
-                table.add(ALL, figures)
+                table.add(THREE_BROKERS, figures)
 
-    def _use_distant_s3(self, stack: Stack, table: Table) -> None:
+    def _measure_distant_s3(self, stack: Stack, table: Table) -> None:
         for s3 in stack.servers.get(S3, ()):
-            order, blobs = self._new_place(stack)
+            order, blobs = self._new_namespace(stack)
             with TemporaryDirectory() as folder:
                 conditions = Path(folder, "conditions")
                 with databases.s3_relay(s3, conditions) as relay:
                     urls = order, blobs.replace(s3.address, relay.address)
-                    table.add(ONE, distant_store.measure(urls, conditions, self._load))
+                    table.add(ONE_BROKER, distant_store.measure(urls, conditions, self._load))
 
-    def _kill(self, stack: Stack, table: Table) -> None:
-        with brokers_on(self._new_place(stack), len(COLUMNS)) as brokers:
-            table.add(ALL, failover.measure(brokers, self._load.kills))
+    def _measure_failover(self, stack: Stack, table: Table) -> None:
+        with brokers_on(self._new_namespace(stack), len(COLUMNS)) as brokers:
+            table.add(THREE_BROKERS, failover.measure(brokers, self._load.kills))
 
-    def _tell_roles_apart(self, stack: Stack, table: Table) -> None:
-        with brokers_on(self._new_place(stack), len(COLUMNS)) as brokers:
-            table.add(ALL, roles.measure(brokers, self._load.seconds))
+    def _measure_roles(self, stack: Stack, table: Table) -> None:
+        with brokers_on(self._new_namespace(stack), len(COLUMNS)) as brokers:
+            table.add(THREE_BROKERS, roles.measure(brokers, self._load.seconds))
 
-    def _start_late(self, stack: Stack, table: Table) -> None:
-        table.add(ONE, history.measure(self._new_place(stack), self._load.histories))
+    def _measure_startup(self, stack: Stack, table: Table) -> None:
+        table.add(ONE_BROKER, history.measure(self._new_namespace(stack), self._load.histories))
 
-    def _new_place(self, stack: Stack) -> tuple[str, str]:
-        return stack.new_place(next(self._names))
+    def _new_namespace(self, stack: Stack) -> tuple[str, str]:
+        return stack.new_namespace(next(self._namespace_names))
 
-    def _note_round(self, text: str) -> None:
+    def _report_progress(self, text: str) -> None:
         average = processes.load_average()
         self._load_averages.append(average)
         print(f"{text}, load {average:.1f}", flush=True)
@@ -154,41 +155,41 @@ class Benchmark:
 
     def page(self) -> str:
         """Return the results so far as a Markdown page."""
-        loaded = f"{min(self._load_averages):.1f} to {max(self._load_averages):.1f}"
+        load_range = f"{min(self._load_averages):.1f} to {max(self._load_averages):.1f}"
         rounds = "1 round" if self._rounds == 1 else f"{self._rounds} rounds"
-        return page(f"{rounds}, {self._load}, load average {loaded}", self._tables)
+        return page(f"{rounds}, {self._load}, load average {load_range}", self._tables)
 
 
 def main() -> None:
     """Run the measurements that the command line selects."""
-    wanted = _arguments()
+    options = _parse_arguments()
     # On SIGTERM, stop all child processes too.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("ended by SIGTERM"))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated by SIGTERM"))
     # The S3 credentials of the brokers and of this program.
     os.environ.update(databases.S3_ENVIRONMENT)
     try:
         with contextlib.ExitStack() as stack:
-            stacks = [stack.enter_context(STACKS[name]()) for name in wanted.stores]
-            load = TINY if wanted.tiny else QUICK if wanted.quick else Load()
-            benchmark = Benchmark(stacks, load, wanted)
+            stacks = [stack.enter_context(STACKS[name]()) for name in options.stores]
+            load = TINY if options.tiny else QUICK if options.quick else Load()
+            benchmark = Benchmark(stacks, load, options)
             benchmark.run()
     except SystemExit:
         # The signal may have arrived while a process was starting, before it was registered.
         databases.end_children()
         raise
     print(f"\n{benchmark.page()}")
-    if wanted.markdown:
-        wanted.markdown.write_text(benchmark.page())
+    if options.markdown:
+        options.markdown.write_text(benchmark.page())
 
 
-def _arguments() -> argparse.Namespace:
+def _parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="benchmarks/cluster", description=__doc__)
-    parser.add_argument("--quick", action="store_true", help="little load: to try it out")
+    parser.add_argument("--quick", action="store_true", help="use a small load, for a trial run")
     parser.add_argument("--tiny", action="store_true", help=argparse.SUPPRESS)
-    parser.add_argument("--rounds", type=int, help="3; with --quick 1")
+    parser.add_argument("--rounds", type=int, help="default: 3, or 1 with --quick")
     parser.add_argument("--stores", nargs="+", choices=tuple(STACKS), default=tuple(STACKS))
     parser.add_argument("--scenarios", nargs="+", choices=SCENARIOS, default=SCENARIOS)
-    parser.add_argument("--markdown", type=Path, help="where the tables are written to")
-    wanted = parser.parse_args()
-    wanted.rounds = wanted.rounds or (1 if wanted.quick or wanted.tiny else 3)
-    return wanted
+    parser.add_argument("--markdown", type=Path, help="write the results to this file")
+    options = parser.parse_args()
+    options.rounds = options.rounds or (1 if options.quick or options.tiny else 3)
+    return options

@@ -25,7 +25,7 @@ _S3_OPERATION = re.compile(r" s3_(\w+) ")
 
 _ETCD_METHODS = ("Txn", "Range", "Put", "DeleteRange")
 
-COMPACTING = ("--auto-compaction-mode=periodic", "--auto-compaction-retention=1m")
+ETCD_COMPACTION_OPTIONS = ("--auto-compaction-mode=periodic", "--auto-compaction-retention=1m")
 """The etcd options that docs/cluster.md recommends."""
 
 
@@ -44,7 +44,7 @@ class Stack:
         """The role of the order store's servers."""
         return POSTGRES if POSTGRES in self.servers else ETCD
 
-    def new_place(self, name: str) -> tuple[str, str]:
+    def new_namespace(self, name: str) -> tuple[str, str]:
         """Create a namespace for a cluster; return the URLs of its order store and blob store.
 
         `name` may contain only lowercase letters and digits.
@@ -53,8 +53,8 @@ class Stack:
             (server,) = self.servers[POSTGRES]
             url = databases.postgres_url(server.address)
             asyncio.run(_create_database(url, name))
-            own = url.replace("/postgres?", f"/{name}?")
-            return own, own
+            database_url = url.replace("/postgres?", f"/{name}?")
+            return database_url, database_url
         (s3,) = self.servers[S3]
         members = ",".join(server.address for server in self.servers[ETCD])
         blobs = databases.s3_url(s3.address).replace("/some/path?", f"/{name}?")
@@ -74,7 +74,7 @@ class Stack:
         )
         if self.s3_log is not None and self.s3_log.exists():
             for operation in _S3_OPERATION.findall(self.s3_log.read_text()):
-                _add(counters, f"{S3} says, {operation}", 1)
+                _add(counters, f"{S3} reports: {operation}", 1)
         return counters
 
 
@@ -84,9 +84,9 @@ def _etcd_counters(pages: Iterable[Page]) -> Counters:
         for sample in page.get("grpc_server_handled_total", []):
             method = sample.labels["grpc_method"]
             if method in _ETCD_METHODS:
-                _add(counters, f"{ETCD} says, {method}", sample.value)
+                _add(counters, f"{ETCD} reports: {method}", sample.value)
         for sample in page.get("etcd_disk_wal_write_bytes_total", []):
-            _add(counters, f"{ETCD} says, kB written to all logs", sample.value / 1e3)
+            _add(counters, f"{ETCD} reports: kB written to all WALs", sample.value / 1e3)
     return counters
 
 
@@ -99,12 +99,12 @@ async def _postgres_counters(url: str) -> Counters:
     try:
         # Read-only transactions have no id, and PostgreSQL reports their count with a delay.
         commits = await connection.fetchval("SELECT txid_snapshot_xmax(txid_current_snapshot())")
-        log = await connection.fetchval("SELECT pg_current_wal_lsn() - '0/0'::pg_lsn")
+        wal_bytes = await connection.fetchval("SELECT pg_current_wal_lsn() - '0/0'::pg_lsn")
     finally:
         await connection.close()
     return {
-        f"{POSTGRES} says, transactions that write": float(commits),
-        f"{POSTGRES} says, kB written to its log": float(log) / 1e3,
+        f"{POSTGRES} reports: write transactions": float(commits),
+        f"{POSTGRES} reports: kB written to the WAL": float(wal_bytes) / 1e3,
     }
 
 
@@ -117,13 +117,13 @@ async def _create_database(url: str, name: str) -> None:
 
 
 def cpu_s(servers: Sequence[Server]) -> float:
-    """Return the CPU seconds that servers have used, without processes that have ended."""
-    used = 0.0
+    """Return the CPU seconds that servers have used, excluding exited processes."""
+    total_s = 0.0
     for server in servers:
         for process in server.process_ids():
             with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-                used += processes.cpu_s(process)
-    return used
+                total_s += processes.cpu_s(process)
+    return total_s
 
 
 @contextlib.contextmanager
@@ -136,7 +136,7 @@ def etcd_and_s3() -> Iterator[Stack]:
     with TemporaryDirectory() as folder:
         log = Path(folder) / "requests"
         with (
-            databases.etcd_cluster(3, *COMPACTING) as members,
+            databases.etcd_cluster(3, *ETCD_COMPACTION_OPTIONS) as members,
             databases.s3(f"--access-log={log}") as s3,
         ):
             yield Stack("etcd and S3", {ETCD: members, S3: [s3]}, log)

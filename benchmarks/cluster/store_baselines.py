@@ -27,13 +27,13 @@ LARGE_BYTES = 100 * 1024
 
 TIMEOUT_S = 10.0
 
-AT_A_TIME = 64
+CONCURRENCY = 64
 
 SINGLE = "one batch of 100 B at a time"
 LARGE = "one batch of 100 KiB at a time"
-MANY = f"order writes/s, {AT_A_TIME} at a time"
+CONCURRENT = f"order writes/s, {CONCURRENCY} at a time"
 
-_numbers = itertools.count()
+_key_numbers = itertools.count()
 
 Write = Callable[[bytes], Awaitable[object]]
 """Stores bytes under a new name; returns when they are on disk."""
@@ -52,24 +52,26 @@ async def _measure(stack: Stack, urls: tuple[str, str], count: int) -> Figures:
         async with _postgres(order) as write:
             # A large batch takes two rows: one with its bytes, and one that refers to them.
             large_s = [
-                one + other
-                for one, other in zip(
-                    await _one_by_one(write, large, count // 4),
-                    await _one_by_one(write, small, count // 4),
+                blob_s + entry_s
+                for blob_s, entry_s in zip(
+                    await _write_sequentially(write, large, count // 4),
+                    await _write_sequentially(write, small, count // 4),
                     strict=True,
                 )
             ]
-            return _figures(await _one_by_one(write, small, count), large_s) | {
-                MANY: await _many(write, small, count * 8)
+            return _figures(await _write_sequentially(write, small, count), large_s) | {
+                CONCURRENT: await _write_concurrently(write, small, count * 8)
             }
     async with _etcd(order) as write, _s3(blobs) as write_blob:
-        small_s = await _one_by_one(write, small, count)
-        puts_s = await _one_by_one(write_blob, large, count // 4)
-        both_s = [one + other for one, other in zip(puts_s, small_s, strict=False)]
-        return _figures(small_s, both_s) | {
-            MANY: await _many(write, small, count * 8),
+        small_s = await _write_sequentially(write, small, count)
+        puts_s = await _write_sequentially(write_blob, large, count // 4)
+        total_s = [blob_s + entry_s for blob_s, entry_s in zip(puts_s, small_s, strict=False)]
+        return _figures(small_s, total_s) | {
+            CONCURRENT: await _write_concurrently(write, small, count * 8),
             **latencies("S3 put of 100 KiB", puts_s),
-            **latencies("S3 put of 170 B", await _one_by_one(write_blob, small, count // 4)),
+            **latencies(
+                "S3 put of 170 B", await _write_sequentially(write_blob, small, count // 4)
+            ),
         }
 
 
@@ -77,26 +79,26 @@ def _figures(small_s: list[float], large_s: list[float]) -> Figures:
     return latencies(SINGLE, small_s) | latencies(LARGE, large_s)
 
 
-async def _one_by_one(write: Write, data: bytes, count: int) -> list[float]:
-    taken = []
+async def _write_sequentially(write: Write, data: bytes, count: int) -> list[float]:
+    latencies_s = []
     for _ in range(count):
         started = time.perf_counter()
         await write(data)
-        taken.append(time.perf_counter() - started)
-    return taken
+        latencies_s.append(time.perf_counter() - started)
+    return latencies_s
 
 
-async def _many(write: Write, data: bytes, count: int) -> float:
+async def _write_concurrently(write: Write, data: bytes, count: int) -> float:
     """Return the rate of concurrent writes per second."""
-    left = iter(range(count))
+    remaining = iter(range(count))
 
     async def work() -> None:
-        for _ in left:
+        for _ in remaining:
             await write(data)
 
     started = time.perf_counter()
     async with asyncio.TaskGroup() as workers:
-        for _ in range(AT_A_TIME):
+        for _ in range(CONCURRENCY):
             workers.create_task(work())
     return count / (time.perf_counter() - started)
 
@@ -106,7 +108,7 @@ async def _etcd(url: str) -> AsyncIterator[Write]:
     client = EtcdClient(EtcdAddress.parse(url), timeout_s=TIMEOUT_S)
 
     def write(data: bytes) -> Awaitable[bytes]:
-        key = f"floor/{next(_numbers)}".encode()
+        key = f"floor/{next(_key_numbers)}".encode()
         return client.call(TXN, transaction([], [put(key, data)]))
 
     try:
@@ -118,15 +120,15 @@ async def _etcd(url: str) -> AsyncIterator[Write]:
 @asynccontextmanager
 async def _s3(url: str) -> AsyncIterator[Write]:
     async with open_s3(url, "floor") as store:
-        yield lambda data: store.put(str(next(_numbers)), data)
+        yield lambda data: store.put(str(next(_key_numbers)), data)
 
 
 @asynccontextmanager
 async def _postgres(url: str) -> AsyncIterator[Write]:
-    async with asyncpg.create_pool(url, min_size=AT_A_TIME, max_size=AT_A_TIME) as pool:
+    async with asyncpg.create_pool(url, min_size=CONCURRENCY, max_size=CONCURRENCY) as pool:
         await pool.execute("CREATE TABLE IF NOT EXISTS floor (id bigint PRIMARY KEY, data bytea)")
 
         async def write(data: bytes) -> None:
-            await pool.execute("INSERT INTO floor VALUES ($1, $2)", next(_numbers), data)
+            await pool.execute("INSERT INTO floor VALUES ($1, $2)", next(_key_numbers), data)
 
         yield write

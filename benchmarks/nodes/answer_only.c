@@ -1,15 +1,15 @@
-/* A node that does nothing but answer, and costs next to nothing: it measures the workbench.
+/* A stub node that only responds, for measuring the overhead of the workbench.
  *
- * It reads Maelstrom's messages as the workbench writes them: src, dest and body in this order, keys
- * without spaces, msg_id last in the body. */
+ * It relies on the workbench's message layout: src, dest and body in that order, no spaces around
+ * keys, and msg_id last in the body. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-static const char *reply_to(const char *line, long number, char *room, size_t size) {
+static const char *reply_to(const char *line, long number, char *buffer, size_t size) {
   if (strstr(line, "\"type\":\"send\"")) {
-    snprintf(room, size, "\"type\":\"send_ok\",\"offset\":%ld", number);
-    return room;
+    snprintf(buffer, size, "\"type\":\"send_ok\",\"offset\":%ld", number);
+    return buffer;
   }
   if (strstr(line, "\"type\":\"poll\"")) return "\"type\":\"poll_ok\",\"msgs\":{}";
   if (strstr(line, "\"type\":\"list_committed_offsets\""))
@@ -18,7 +18,7 @@ static const char *reply_to(const char *line, long number, char *room, size_t si
   return "\"type\":\"init_ok\"";
 }
 
-/* Copy the string value of a field that stands before the body. */
+/* Copy the string value of a field that precedes the body. */
 static void copy_name(const char *line, const char *field, char *name) {
   const char *begin = strstr(line, field) + strlen(field);
   size_t length = strcspn(begin, "\"");
@@ -28,7 +28,7 @@ static void copy_name(const char *line, const char *field, char *name) {
 }
 
 int main(void) {
-  char *line = NULL, room[64], src[32], dest[32];
+  char *line = NULL, buffer[64], src[32], dest[32];
   size_t capacity = 0;
   setvbuf(stdout, NULL, _IOLBF, 1 << 16);
   for (long number = 0; getline(&line, &capacity, stdin) > 0; number++) {
@@ -37,7 +37,7 @@ int main(void) {
     copy_name(line, "\"src\":\"", src);
     copy_name(line, "\"dest\":\"", dest);
     printf("{\"src\":\"%s\",\"dest\":\"%s\",\"body\":{%s,\"in_reply_to\":%ld}}\n", dest, src,
-           reply_to(line, number, room, sizeof room), atol(id + 9));
+           reply_to(line, number, buffer, sizeof buffer), atol(id + 9));
   }
   return 0;
 }

@@ -17,6 +17,6 @@ for number, line in enumerate(sys.stdin):
     request = message["body"]
     body = REPLIES.get(request["type"], {"type": "send_ok", "offset": number})
     reply = {**body, "in_reply_to": request["msg_id"]}
-    answer = {"src": message["dest"], "dest": message["src"], "body": reply}
-    sys.stdout.write(json.dumps(answer) + "\n")
+    response = {"src": message["dest"], "dest": message["src"], "body": reply}
+    sys.stdout.write(json.dumps(response) + "\n")
     sys.stdout.flush()

@@ -27,14 +27,14 @@ import many_connections
 import many_groups
 import many_topics
 import simulated_year
-from costs import Bench, Report, Start
+from costs import BrokerRunner, Report, Start
 from sizes import SMALL, Sizes
 
 from tests.support.servers import brokers
 from tidings.client.errors import BrokerRefused
 from tidings.errors import TidingsError
 
-PARTS: dict[str, Callable[[Bench, Sizes], None]] = {
+PARTS: dict[str, Callable[[BrokerRunner, Sizes], None]] = {
     "topics": many_topics.run,
     "groups": many_groups.run,
     "connections": many_connections.run,
@@ -45,49 +45,49 @@ PARTS: dict[str, Callable[[Bench, Sizes], None]] = {
 WAIT_TIMEOUT_S = 600.0
 """The timeout for startup and shutdown. A killed broker must first recover its files."""
 
-LOOK_MS = 1000
+CHECK_INTERVAL_MS = 1000
 """The retention and compaction check interval of both brokers. The defaults are minutes."""
 
-CAREFUL = [
-    f"log.retention.check.interval.ms={LOOK_MS}",
-    f"log.cleaner.backoff.ms={LOOK_MS}",
+KAFKA_SETTINGS = [
+    f"log.retention.check.interval.ms={CHECK_INTERVAL_MS}",
+    f"log.cleaner.backoff.ms={CHECK_INTERVAL_MS}",
     "log.segment.delete.delay.ms=1000",
-    # Kafka's default, which costs a small broker seconds at its first group.
+    # Restore Kafka's default, which the test helper lowers to speed up the first group.
     "offsets.topic.num.partitions=50",
 ]
 HEAP = "-Xmx4g"
 
 
 def _tidings(folder: Path) -> AbstractContextManager[brokers.Broker]:
-    looks = [
+    intervals = [
         "--retention-check-interval-ms",
-        str(LOOK_MS),
+        str(CHECK_INTERVAL_MS),
         "--compaction-interval-ms",
-        str(LOOK_MS),
+        str(CHECK_INTERVAL_MS),
     ]
-    return brokers.tidings("--data", str(folder / "data"), *looks, patience_s=WAIT_TIMEOUT_S)
+    return brokers.tidings("--data", str(folder / "data"), *intervals, patience_s=WAIT_TIMEOUT_S)
 
 
 BROKERS: dict[str, Start] = {
     "tidings": _tidings,
     "kafka": lambda folder: brokers.kafka(
-        kept=folder, settings=CAREFUL, heap=HEAP, patience_s=WAIT_TIMEOUT_S
+        kept=folder, settings=KAFKA_SETTINGS, heap=HEAP, patience_s=WAIT_TIMEOUT_S
     ),
 }
 
 
 def main() -> None:
     """Run the selected parts on each broker in turn."""
-    options = _arguments()
+    options = _parse_arguments()
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
-    given = {name: getattr(options, name) for name in asdict(SMALL)}
+    overrides = {name: getattr(options, name) for name in asdict(SMALL)}
     sizes = replace(
         SMALL if options.quick else Sizes(),
-        **{name: value for name, value in given.items() if value is not None},
+        **{name: value for name, value in overrides.items() if value is not None},
     )
     # Clean up if `timeout` ends the run.
-    signal.signal(signal.SIGTERM, lambda _number, _frame: sys.exit("ended"))
+    signal.signal(signal.SIGTERM, lambda _number, _frame: sys.exit("terminated by SIGTERM"))
     report = Report(options.brokers)
     try:
         for part in options.parts:
@@ -97,24 +97,24 @@ def main() -> None:
         print(f"\n{report.markdown()}")
 
 
-def run(part: str, name: str, sizes: Sizes, report: Report, where: Path | None) -> None:
+def run(part: str, name: str, sizes: Sizes, report: Report, parent_folder: Path | None) -> None:
     """Run one part on a broker, and remove its data."""
-    begun_s = time.perf_counter()
-    with TemporaryDirectory(prefix="tidings-scale-", dir=where) as folder:
+    started_s = time.perf_counter()
+    with TemporaryDirectory(prefix="tidings-scale-", dir=parent_folder) as folder:
         try:
-            PARTS[part](Bench(name, BROKERS[name], report, Path(folder)), sizes)
+            PARTS[part](BrokerRunner(name, BROKERS[name], report, Path(folder)), sizes)
         except* (TidingsError, BrokerRefused, OSError, AssertionError) as errors:
-            report.add(f"{part}: failed", name, " ".join(str(first_of(errors)).split()))
-    print(f"{name}: {part} took {time.perf_counter() - begun_s:,.0f} s", flush=True)
+            report.add(f"{part}: failed", name, " ".join(str(first_leaf(errors)).split()))
+    print(f"{name}: {part} took {time.perf_counter() - started_s:,.0f} s", flush=True)
 
 
-def first_of(errors: BaseExceptionGroup) -> BaseException:
+def first_leaf(errors: BaseExceptionGroup) -> BaseException:
     """Return the first leaf exception."""
     first = errors.exceptions[0]
-    return first_of(first) if isinstance(first, BaseExceptionGroup) else first
+    return first_leaf(first) if isinstance(first, BaseExceptionGroup) else first
 
 
-def _arguments() -> argparse.Namespace:
+def _parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="benchmarks/scale",
         description=__doc__,
@@ -122,11 +122,13 @@ def _arguments() -> argparse.Namespace:
     )
     parser.add_argument("--parts", nargs="+", choices=PARTS, default=list(PARTS))
     parser.add_argument("--brokers", nargs="+", choices=BROKERS, default=list(BROKERS))
-    parser.add_argument("--quick", action="store_true", help="small sizes: to try it in a minute")
-    parser.add_argument("--folder", type=Path, help="where the brokers keep what they keep")
-    usual = asdict(Sizes())
-    for name, size in usual.items():
-        parser.add_argument(f"--{name}", type=type(size), help=f"{size:,} if not given")
+    parser.add_argument(
+        "--quick", action="store_true", help="use small sizes, for a one-minute run"
+    )
+    parser.add_argument("--folder", type=Path, help="parent folder for the brokers' data")
+    defaults = asdict(Sizes())
+    for name, size in defaults.items():
+        parser.add_argument(f"--{name}", type=type(size), help=f"default: {size:,}")
     return parser.parse_args()
 
 

@@ -20,9 +20,9 @@ TIMEOUT_MS = int(1000 * WAIT_TIMEOUT_S)
 EARLIEST, LATEST = -2, -1
 """The special timestamps with which `offsets_at` returns the ends of a partition."""
 
-LOOK_AGAIN_S = 0.05
+POLL_INTERVAL_S = 0.05
 
-_NOT_YET = (
+_RETRIABLE_ERRORS = (
     ErrorCode.unknown_topic_or_partition,
     ErrorCode.not_leader_or_follower,
     ErrorCode.leader_not_available,
@@ -49,7 +49,7 @@ class Target:
 
 @contextlib.asynccontextmanager
 async def connected(target: Target) -> AsyncIterator[Connection]:
-    """Connect to a broker until the block ends."""
+    """Yield a connection to a broker, and close it on exit."""
     connection = await connect(target.host, target.port)
     try:
         yield connection
@@ -65,7 +65,7 @@ async def create_topics(
 ) -> None:
     """Create topics with one request."""
     settings = [{"name": name, "value": value} for name, value in (configs or {}).items()]
-    wanted = [
+    topics = [
         {
             "name": name,
             "num_partitions": partitions,
@@ -75,8 +75,8 @@ async def create_topics(
         }
         for name in names
     ]
-    answer = await connection.ask("create_topics", topics=wanted, timeout=TIMEOUT_MS)
-    for topic in answer.topics:
+    response = await connection.ask("create_topics", topics=topics, timeout=TIMEOUT_MS)
+    for topic in response.topics:
         check(topic.name, topic.error_code, topic.error_message)
 
 
@@ -94,30 +94,32 @@ async def create_topic(
         try:
             await offsets_at(connection, name, range(partitions), LATEST)
         except BrokerRefused as error:
-            if error.code not in _NOT_YET:
+            if error.code not in _RETRIABLE_ERRORS:
                 raise
-            await asyncio.sleep(LOOK_AGAIN_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
         else:
             return
 
 
 async def count_topics(connection: Connection) -> int:
     """Request the metadata of all topics, and return their number."""
-    answer = await connection.ask("metadata", topics=None)
-    return len(answer.topics)
+    response = await connection.ask("metadata", topics=None)
+    return len(response.topics)
 
 
 async def produce(connection: Connection, batches: Mapping[str, Mapping[int, bytes]]) -> None:
-    """Send a record batch to each of some partitions, and wait until all are acknowledged."""
-    wanted = [
+    """Send batches, keyed by topic and partition, and wait until all are acknowledged."""
+    topics = [
         {
             "name": topic,
-            "partition_data": [{"index": index, "records": data} for index, data in parts.items()],
+            "partition_data": [
+                {"index": index, "records": data} for index, data in by_partition.items()
+            ],
         }
-        for topic, parts in batches.items()
+        for topic, by_partition in batches.items()
     ]
-    answer = await connection.ask("produce", acks=-1, timeout=TIMEOUT_MS, topic_data=wanted)
-    for topic in answer.responses:
+    response = await connection.ask("produce", acks=-1, timeout=TIMEOUT_MS, topic_data=topics)
+    for topic in response.responses:
         for partition in topic.partition_responses:
             check(topic.name, partition.error_code)
 
@@ -126,30 +128,30 @@ async def offsets_at(
     connection: Connection, topic: str, partitions: Sequence[int], time_ms: int
 ) -> list[int]:
     """Return the first offset at or after a timestamp for each partition, or -1."""
-    wanted = [{"partition_index": index, "timestamp": time_ms} for index in partitions]
-    answer = await connection.ask("list_offsets", topics=[{"name": topic, "partitions": wanted}])
-    (found,) = answer.topics
-    for partition in found.partitions:
+    queries = [{"partition_index": index, "timestamp": time_ms} for index in partitions]
+    response = await connection.ask("list_offsets", topics=[{"name": topic, "partitions": queries}])
+    (result,) = response.topics
+    for partition in result.partitions:
         check(topic, partition.error_code)
-    return [partition.offset for partition in found.partitions]
+    return [partition.offset for partition in result.partitions]
 
 
 async def fetch(connection: Connection, topic: str, partition: int, offset: int) -> bytes:
-    """Return the record batches from an offset on; there must be one."""
-    place = {
+    """Fetch the record batches that start at an existing offset."""
+    fetch_partition = {
         "partition": partition,
         "fetch_offset": offset,
         "partition_max_bytes": FETCH_BYTES_MAX,
     }
-    answer = await connection.ask(
+    response = await connection.ask(
         "fetch",
         max_wait_ms=TIMEOUT_MS,
         min_bytes=1,
-        topics=[{"topic": topic, "partitions": [place]}],
+        topics=[{"topic": topic, "partitions": [fetch_partition]}],
     )
-    (found,) = answer.responses[0].partitions
-    check(topic, found.error_code)
-    return bytes(found.records)
+    (result,) = response.responses[0].partitions
+    check(topic, result.error_code)
+    return bytes(result.records)
 
 
 async def await_coordinators(target: Target, groups: Sequence[str]) -> None:
@@ -158,7 +160,7 @@ async def await_coordinators(target: Target, groups: Sequence[str]) -> None:
         for group in groups:
             while True:
                 await connection.ask("find_coordinator", key=group, key_type=0)
-                answer = await connection.ask("offset_fetch", group_id=group, topics=[])
-                if answer.error_code == ErrorCode.none:
+                response = await connection.ask("offset_fetch", group_id=group, topics=[])
+                if response.error_code == ErrorCode.none:
                     break
-                await asyncio.sleep(LOOK_AGAIN_S)
+                await asyncio.sleep(POLL_INTERVAL_S)

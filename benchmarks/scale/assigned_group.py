@@ -4,8 +4,8 @@ import asyncio
 import contextlib
 from collections.abc import Sequence
 
-from admin_requests import LOOK_AGAIN_S, TIMEOUT_MS, await_coordinators, connected, create_topic
-from costs import Measured
+from admin_requests import POLL_INTERVAL_S, TIMEOUT_MS, await_coordinators, connected, create_topic
+from costs import MeasuredBroker
 
 from tidings.client.connection import Connection
 from tidings.client.errors import check
@@ -13,11 +13,11 @@ from tidings.client.errors import check
 TOPIC = "assigned"
 GROUP = "assigned"
 
-HEARTBEAT_S = 0.5
+HEARTBEAT_INTERVAL_S = 0.5
 
 
 class _Member:
-    """A member, which sends only heartbeats."""
+    """A group member that only sends heartbeats."""
 
     def __init__(self, connection: Connection, member_id: str) -> None:
         self._connection = connection
@@ -26,13 +26,13 @@ class _Member:
         self.has_partition = False
         """Whether the member has acknowledged its assignment."""
 
-    async def live(self) -> None:
+    async def run(self) -> None:
         """Join the group and accept the broker's assignments."""
         owned: list[object] = []
         confirmed: list[object] | None = None
         while True:
             is_new, has_changed = self.epoch == 0, owned is not confirmed
-            answer = await self._connection.ask(
+            response = await self._connection.ask(
                 "consumer_group_heartbeat",
                 group_id=GROUP,
                 member_id=self._member_id,
@@ -41,20 +41,20 @@ class _Member:
                 subscribed_topic_names=[TOPIC] if is_new else None,
                 topic_partitions=owned if has_changed else None,
             )
-            check("heartbeat", answer.error_code, answer.error_message)
-            self.epoch, confirmed = answer.member_epoch, owned
-            if answer.assignment is None:
+            check("heartbeat", response.error_code, response.error_message)
+            self.epoch, confirmed = response.member_epoch, owned
+            if response.assignment is None:
                 self.has_partition = bool(owned)
-                await asyncio.sleep(HEARTBEAT_S)
+                await asyncio.sleep(HEARTBEAT_INTERVAL_S)
                 continue
             self.has_partition = False
             owned = [
                 {"topic_id": topic.topic_id, "partitions": list(topic.partitions)}
-                for topic in answer.assignment.topic_partitions
+                for topic in response.assignment.topic_partitions
             ]
 
 
-async def join(broker: Measured, count: int) -> None:
+async def join(broker: MeasuredBroker, count: int) -> None:
     """Start many members, and wait until each has a partition."""
     async with connected(broker.target) as connection:
         await create_topic(connection, TOPIC, count)
@@ -65,15 +65,15 @@ async def join(broker: Measured, count: int) -> None:
             for n in range(count)
         ]
         with broker.step(f"{count:,} members join a group whose broker assigns"):
-            lives = [tasks.create_task(member.live()) for member in members]
-            await _settled(members)
-        for life in lives:
-            life.cancel()
+            member_tasks = [tasks.create_task(member.run()) for member in members]
+            await _await_stable(members)
+        for task in member_tasks:
+            task.cancel()
 
 
-async def _settled(members: Sequence[_Member]) -> None:
+async def _await_stable(members: Sequence[_Member]) -> None:
     while True:
         epochs = {member.epoch for member in members}
         if len(epochs) == 1 and all(member.has_partition for member in members):
             return
-        await asyncio.sleep(LOOK_AGAIN_S)
+        await asyncio.sleep(POLL_INTERVAL_S)

@@ -8,7 +8,7 @@ from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
 
 RECORD_BYTES = 1024
-"""The value size in a large batch. One eighth of each value is incompressible."""
+"""The value size in a large batch. One twelfth of each value is incompressible."""
 
 RECORDS = 960
 """Records per large batch, for a total of almost 1 MB."""
@@ -22,11 +22,12 @@ _TIMES_POSITION = 27
 
 
 def large_batch() -> bytes:
-    """Return a batch that takes about a tenth of its records' size."""
+    """Return a batch that is compressed to about a tenth of its size."""
     rng = Random(1)
-    rest = bytes(RECORD_BYTES - RECORD_BYTES // 12)
+    padding = bytes(RECORD_BYTES - RECORD_BYTES // 12)
     records = [
-        RecordFields(0, None, rng.randbytes(RECORD_BYTES // 12) + rest, ()) for _ in range(RECORDS)
+        RecordFields(0, None, rng.randbytes(RECORD_BYTES // 12) + padding, ())
+        for _ in range(RECORDS)
     ]
     return encode_batch(records, Compression.ZSTD)
 
@@ -36,9 +37,9 @@ def small_batch(key: bytes | None = None) -> bytes:
     return encode_batch([RecordFields(0, key, bytes(100), ())], Compression.NONE)
 
 
-def at(batch: bytes, time_ms: int) -> bytes:
+def with_timestamp(batch: bytes, time_ms: int) -> bytes:
     """Return a copy of a batch with a new timestamp."""
-    changed = bytearray(batch)
-    _TIMES.pack_into(changed, _TIMES_POSITION, time_ms, time_ms)
-    _CRC.pack_into(changed, _CRC_POSITION, crc32c(memoryview(changed)[_COVERED_POSITION:]))
-    return bytes(changed)
+    copy = bytearray(batch)
+    _TIMES.pack_into(copy, _TIMES_POSITION, time_ms, time_ms)
+    _CRC.pack_into(copy, _CRC_POSITION, crc32c(memoryview(copy)[_COVERED_POSITION:]))
+    return bytes(copy)

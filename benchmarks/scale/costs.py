@@ -12,17 +12,17 @@ from pathlib import Path
 
 import processes
 from admin_requests import Target, connected, create_topic, produce
-from batches import at, small_batch
+from batches import small_batch, with_timestamp
 
 from tests.support.servers.brokers import Broker
 from tidings.client.errors import BrokerRefused
 from tidings.clock import SystemClock
 from tidings.errors import TidingsError
 
-PROBED = "probe"
+PROBE_TOPIC = "probe"
 """The topic of the probe client."""
 
-PROBE_EVERY_S = 0.01
+PROBE_INTERVAL_S = 0.01
 
 Start = Callable[[Path], AbstractContextManager[Broker]]
 
@@ -31,24 +31,24 @@ Start = Callable[[Path], AbstractContextManager[Broker]]
 class Cost:
     """The cost of one step."""
 
-    took_s: float
+    elapsed_s: float
     cpu_s: float
     """The broker's CPU time."""
     memory_mb: float
     """The broker's memory after the step."""
-    waited_ms: float | None
+    probe_latency_ms: float | None
     """The probe client's highest latency, if it was running."""
 
     def cells(self) -> list[str]:
         """Return the table cells."""
-        waited = "" if self.waited_ms is None else _shown(self.waited_ms)
-        return [_shown(self.took_s), _shown(self.cpu_s), f"{self.memory_mb:,.0f}", waited]
+        latency = "" if self.probe_latency_ms is None else _format(self.probe_latency_ms)
+        return [_format(self.elapsed_s), _format(self.cpu_s), f"{self.memory_mb:,.0f}", latency]
 
 
 HEADINGS = ("s", "CPU s", "MB", "others wait, ms")
 
 
-def _shown(figure: float) -> str:
+def _format(figure: float) -> str:
     return f"{figure:,.0f}" if figure >= 100 else f"{figure:.2g}"
 
 
@@ -62,7 +62,7 @@ class Report:
     def add(self, step: str, broker: str, cost: Cost | str) -> None:
         """Record a step's cost or a note."""
         self._costs.setdefault(step, {})[broker] = cost
-        told = (
+        text = (
             cost
             if isinstance(cost, str)
             else ", ".join(
@@ -71,7 +71,7 @@ class Report:
                 if cell
             )
         )
-        print(f"{broker}: {step}: {told}", flush=True)
+        print(f"{broker}: {step}: {text}", flush=True)
 
     def markdown(self) -> str:
         """Return a table with a line for each step."""
@@ -81,13 +81,13 @@ class Report:
             cells: list[str] = []
             for name in self._brokers:
                 cost = costs.get(name, "")
-                none = [""] * (len(HEADINGS) - 1)
-                cells += [cost, *none] if isinstance(cost, str) else cost.cells()
+                blanks = [""] * (len(HEADINGS) - 1)
+                cells += [cost, *blanks] if isinstance(cost, str) else cost.cells()
             lines.append(f"| {step} | {' | '.join(cells)} |")
         return "\n".join(lines)
 
 
-class Measured:
+class MeasuredBroker:
     """A running broker whose steps are measured."""
 
     def __init__(self, name: str, report: Report, broker: Broker) -> None:
@@ -95,41 +95,41 @@ class Measured:
         self._name = name
         self._report = report
         self._process_id = broker.process.pid
-        self._bystander: Bystander | None = None
+        self._probe: Probe | None = None
 
     @contextlib.contextmanager
-    def beside_another_client(self) -> Iterator[None]:
+    def with_probe(self) -> Iterator[None]:
         """Run the probe client, which sends records sequentially, until the block ends."""
-        with bystander(self.target) as other:
-            self._bystander = other
+        with start_probe(self.target) as probe:
+            self._probe = probe
             yield
-        self._bystander = None
+        self._probe = None
 
     @contextlib.contextmanager
     def step(self, title: str) -> Iterator[None]:
         """Measure a step."""
-        if self._bystander:
-            self._bystander.slowest_s()
-        cpu_s, begun_s = processes.cpu_s(self._process_id), time.perf_counter()
+        if self._probe:
+            self._probe.max_latency_s()
+        cpu_s, started_s = processes.cpu_s(self._process_id), time.perf_counter()
         yield
-        self._tell(title, time.perf_counter() - begun_s, cpu_s)
+        self._record(title, time.perf_counter() - started_s, cpu_s)
 
-    def tell_start(self, title: str, begun_s: float) -> None:
+    def record_startup(self, title: str, started_s: float) -> None:
         """Record the cost of startup."""
-        self._tell(title, time.perf_counter() - begun_s, 0)
+        self._record(title, time.perf_counter() - started_s, 0)
 
-    def _tell(self, title: str, took_s: float, cpu_before_s: float) -> None:
+    def _record(self, title: str, elapsed_s: float, cpu_before_s: float) -> None:
         cost = Cost(
-            took_s=took_s,
+            elapsed_s=elapsed_s,
             cpu_s=processes.cpu_s(self._process_id) - cpu_before_s,
             memory_mb=processes.resident_mb(self._process_id),
-            waited_ms=1000 * self._bystander.slowest_s() if self._bystander else None,
+            probe_latency_ms=1000 * self._probe.max_latency_s() if self._probe else None,
         )
         self._report.add(title, self._name, cost)
 
 
-class Bench:
-    """A broker and its folder, which can be restarted several times."""
+class BrokerRunner:
+    """Starts and restarts a broker on one data folder."""
 
     def __init__(self, name: str, start: Start, report: Report, folder: Path) -> None:
         self.name = name
@@ -138,22 +138,24 @@ class Bench:
         self._report = report
 
     @contextlib.contextmanager
-    def running(self) -> Iterator[Measured]:
+    def running(self) -> Iterator[MeasuredBroker]:
         """Run the broker with a probe client."""
         with self._start(self.folder) as broker:
-            measured = Measured(self.name, self._report, broker)
-            asyncio.run(_create_probed(measured.target))
-            with measured.beside_another_client():
+            measured = MeasuredBroker(self.name, self._report, broker)
+            asyncio.run(_create_probe_topic(measured.target))
+            with measured.with_probe():
                 yield measured
 
-    def start_again(self, title: str, ask: Callable[[Target], Awaitable[object]]) -> None:
+    def measure_restart(
+        self, title: str, first_request: Callable[[Target], Awaitable[object]]
+    ) -> None:
         """Measure a restart on the existing data, up to the first response."""
         with self._start(self.folder) as broker:
-            measured = Measured(self.name, self._report, broker)
-            asyncio.run(_ask(ask, measured.target))
-            measured.tell_start(title, broker.started_s)
+            measured = MeasuredBroker(self.name, self._report, broker)
+            asyncio.run(_send_first_request(first_request, measured.target))
+            measured.record_startup(title, broker.started_s)
 
-    def tell(self, title: str, text: str) -> None:
+    def add_note(self, title: str, text: str) -> None:
         """Add a note to the report."""
         self._report.add(title, self.name, text)
 
@@ -167,62 +169,64 @@ class Bench:
         return blocks * 512 / 1e6
 
 
-async def _ask(ask: Callable[[Target], Awaitable[object]], target: Target) -> None:
-    await ask(target)
+async def _send_first_request(
+    first_request: Callable[[Target], Awaitable[object]], target: Target
+) -> None:
+    await first_request(target)
 
 
-async def _create_probed(target: Target) -> None:
+async def _create_probe_topic(target: Target) -> None:
     async with connected(target) as connection:
-        await create_topic(connection, PROBED, 1)
+        await create_topic(connection, PROBE_TOPIC, 1)
 
 
-class Bystander:
+class Probe:
     """The probe client, which runs in a separate process."""
 
     def __init__(self, pipe: Pipe) -> None:
         self._pipe = pipe
 
-    def slowest_s(self) -> float:
+    def max_latency_s(self) -> float:
         """Return the highest latency since the previous call."""
         self._pipe.send(None)
-        slowest_s: float = self._pipe.recv()
-        return slowest_s
+        max_latency_s: float = self._pipe.recv()
+        return max_latency_s
 
 
 @contextlib.contextmanager
-def bystander(target: Target) -> Iterator[Bystander]:
+def start_probe(target: Target) -> Iterator[Probe]:
     """Run a client that sends records sequentially until the block ends."""
-    ours, theirs = multiprocessing.Pipe()
-    process = multiprocessing.Process(target=_send_records, args=(target, theirs), daemon=True)
+    parent_end, child_end = multiprocessing.Pipe()
+    process = multiprocessing.Process(target=_send_records, args=(target, child_end), daemon=True)
     process.start()
     try:
-        yield Bystander(ours)
+        yield Probe(parent_end)
     finally:
         process.kill()
         process.join()
 
 
 def _send_records(target: Target, pipe: Pipe) -> None:
-    asyncio.run(_send_for_good(target, pipe))
+    asyncio.run(_send_forever(target, pipe))
 
 
-async def _send_for_good(target: Target, pipe: Pipe) -> None:
+async def _send_forever(target: Target, pipe: Pipe) -> None:
     batch = small_batch()
-    slowest_s = 0.0
+    max_latency_s = 0.0
     while True:
-        begun_s = time.perf_counter()
+        started_s = time.perf_counter()
         # A broken connection counts as one slow response.
         with contextlib.suppress(TidingsError, BrokerRefused):
             async with connected(target) as connection:
                 while True:
-                    records = at(batch, SystemClock().now_ms())
-                    await produce(connection, {PROBED: {0: records}})
-                    slowest_s = max(slowest_s, time.perf_counter() - begun_s)
+                    records = with_timestamp(batch, SystemClock().now_ms())
+                    await produce(connection, {PROBE_TOPIC: {0: records}})
+                    max_latency_s = max(max_latency_s, time.perf_counter() - started_s)
                     if pipe.poll():
                         pipe.recv()
-                        pipe.send(slowest_s)
-                        slowest_s = 0.0
-                    await asyncio.sleep(PROBE_EVERY_S)
-                    begun_s = time.perf_counter()
-        slowest_s = max(slowest_s, time.perf_counter() - begun_s)
-        await asyncio.sleep(PROBE_EVERY_S)
+                        pipe.send(max_latency_s)
+                        max_latency_s = 0.0
+                    await asyncio.sleep(PROBE_INTERVAL_S)
+                    started_s = time.perf_counter()
+        max_latency_s = max(max_latency_s, time.perf_counter() - started_s)
+        await asyncio.sleep(PROBE_INTERVAL_S)

@@ -15,8 +15,8 @@ from admin_requests import (
     offsets_at,
     produce,
 )
-from batches import RECORD_BYTES, RECORDS, at, large_batch
-from costs import Bench, Measured
+from batches import RECORD_BYTES, RECORDS, large_batch, with_timestamp
+from costs import BrokerRunner, MeasuredBroker
 from sizes import Sizes
 
 from tidings.client.connection import Connection
@@ -31,31 +31,31 @@ SEGMENTS = 8
 
 SEGMENT_BYTES_MIN = 1024 * 1024
 
-AT_ONCE = 4
+CONCURRENCY = 4
 """Requests in flight, each with a batch for every partition."""
 
 SPAN_MS = 10 * 24 * 3_600_000
 """The record timestamps span the last ten days."""
 
-SEARCHES = 100
+LOOKUPS = 100
 
-LOOK_AGAIN_S = 0.1
+POLL_INTERVAL_S = 0.1
 
 GB = 1e9
 
 
-def run(bench: Bench, sizes: Sizes) -> None:
+def run(runner: BrokerRunner, sizes: Sizes) -> None:
     """Run all steps on a topic of the selected size."""
     title = f"a topic of {sizes.gigabytes:g} GB"
-    with bench.running() as broker:
+    with runner.running() as broker:
         asyncio.run(_fill(broker, title, sizes))
-        bench.tell(f"{title}: on the disk", f"{bench.folder_mb():,.0f} MB")
-        asyncio.run(_find(broker, title))
-        asyncio.run(_drop_half(broker, title))
-    bench.start_again(f"{title}: start on the other half", _find_last)
+        runner.add_note(f"{title}: on the disk", f"{runner.folder_mb():,.0f} MB")
+        asyncio.run(_measure_reads(broker, title))
+        asyncio.run(_expire_half(broker, title))
+    runner.measure_restart(f"{title}: start on the other half", _fetch_last)
 
 
-async def _fill(broker: Measured, title: str, sizes: Sizes) -> None:
+async def _fill(broker: MeasuredBroker, title: str, sizes: Sizes) -> None:
     batch = large_batch()
     rounds = max(2, round(sizes.gigabytes * GB / (RECORDS * RECORD_BYTES * len(PARTITIONS))))
     begin_ms = SystemClock().now_ms() - SPAN_MS
@@ -63,7 +63,7 @@ async def _fill(broker: Measured, title: str, sizes: Sizes) -> None:
     async def send(numbers: Iterator[int]) -> None:
         async with connected(broker.target) as connection:
             for number in numbers:
-                data = at(batch, begin_ms + SPAN_MS * number // (rounds - 1))
+                data = with_timestamp(batch, begin_ms + SPAN_MS * number // (rounds - 1))
                 await produce(connection, {TOPIC: dict.fromkeys(PARTITIONS, data)})
 
     async with connected(broker.target) as connection:
@@ -73,11 +73,11 @@ async def _fill(broker: Measured, title: str, sizes: Sizes) -> None:
     with broker.step(f"{title}: write"):
         numbers = iter(range(rounds))
         async with asyncio.TaskGroup() as tasks:
-            for _ in range(AT_ONCE):
+            for _ in range(CONCURRENCY):
                 tasks.create_task(send(numbers))
 
 
-async def _find(broker: Measured, title: str) -> None:
+async def _measure_reads(broker: MeasuredBroker, title: str) -> None:
     rng = Random(1)
     now_ms = SystemClock().now_ms()
     async with connected(broker.target) as connection:
@@ -86,21 +86,21 @@ async def _find(broker: Measured, title: str) -> None:
         with broker.step(f"{title}: read the last record"):
             (end,) = await offsets_at(connection, TOPIC, [0], LATEST)
             await fetch(connection, TOPIC, 0, end - 1)
-        with broker.step(f"{title}: find {SEARCHES} times"):
-            for _ in range(SEARCHES):
+        with broker.step(f"{title}: find {LOOKUPS} times"):
+            for _ in range(LOOKUPS):
                 time_ms = now_ms - rng.randrange(SPAN_MS // 100, SPAN_MS)
-                (found,) = await offsets_at(connection, TOPIC, [0], time_ms)
-                assert 0 <= found < end, "a time was not found"
+                (offset,) = await offsets_at(connection, TOPIC, [0], time_ms)
+                assert 0 <= offset < end, "the timestamp lookup returned an offset out of range"
 
 
-async def _find_last(target: Target) -> None:
+async def _fetch_last(target: Target) -> None:
     async with connected(target) as connection:
         (end,) = await offsets_at(connection, TOPIC, [0], LATEST)
         await fetch(connection, TOPIC, 0, end - 1)
 
 
-async def _drop_half(broker: Measured, title: str) -> None:
-    """Let retention delete the older half, and wait until it has."""
+async def _expire_half(broker: MeasuredBroker, title: str) -> None:
+    """Lower retention.ms, and wait until the older half of the topic is deleted."""
     async with connected(broker.target) as connection:
         ends = await offsets_at(connection, TOPIC, PARTITIONS, LATEST)
         with broker.step(f"{title}: retention deletes a half"):
@@ -111,12 +111,12 @@ async def _drop_half(broker: Measured, title: str) -> None:
                     # Kafka keeps a segment until all of its records have expired.
                     if all(start > end * 0.3 for start, end in zip(starts, ends, strict=True)):
                         return
-                    await asyncio.sleep(LOOK_AGAIN_S)
+                    await asyncio.sleep(POLL_INTERVAL_S)
 
 
 async def _set_retention(connection: Connection, age_ms: int) -> None:
     config = {"name": "retention.ms", "config_operation": 0, "value": str(age_ms)}
     resource = {"resource_type": 2, "resource_name": TOPIC, "configs": [config]}
-    answer = await connection.ask("incremental_alter_configs", resources=[resource])
-    for each in answer.responses:
-        check(TOPIC, each.error_code)
+    response = await connection.ask("incremental_alter_configs", resources=[resource])
+    for result in response.responses:
+        check(TOPIC, result.error_code)

@@ -1,4 +1,4 @@
-"""The sizes of the benchmark."""
+"""The size of each dimension that the benchmark scales."""
 
 from dataclasses import dataclass
 

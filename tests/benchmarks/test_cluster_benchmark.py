@@ -15,7 +15,7 @@ from tests.support.servers.obtaining import obtained
 WAIT_TIMEOUT_S = 300
 
 
-def test_table_shows_medians_and_ratios_to_its_reference() -> None:
+def test_table_shows_medians_and_ratios_to_reference_column() -> None:
     table = Table(["a", "floor"], "floor")
     for figure in (1.0, 30.0, 3.0):
         table.add("a", {"latency": figure})
@@ -29,7 +29,7 @@ def test_table_shows_medians_and_ratios_to_its_reference() -> None:
     assert table.median("latency", "nowhere") is None
 
 
-def test_counters_are_scaled_to_1000_batches_between_two_samples() -> None:
+def test_counter_increases_are_scaled_to_1000_batches() -> None:
     before = {("calls", "order", "append"): 10.0, ("bytes", "order", "append"): 1e6}
     after = {
         ("calls", "order", "append"): 30.0,
@@ -38,41 +38,43 @@ def test_counters_are_scaled_to_1000_batches_between_two_samples() -> None:
         ("calls", "order", "read"): 0.0,
     }
     calls = load_monitor.difference(after, before)
-    assert load_monitor.for_1000(500, load_monitor.asked(calls)) == {
+    assert load_monitor.per_1000_batches(500, load_monitor.store_call_figures(calls)) == {
         "order append, calls": 40,
-        "order, kB there and back": 10_000,
+        "order, kB sent and received": 10_000,
     }
 
 
-def cores(brokers: float, nobody: float, appending: float) -> dict[str, float]:
+def cores(brokers: float, idle: float, appending: float) -> dict[str, float]:
     return {
-        load_monitor.cores_of("brokers"): brokers,
-        load_monitor.cores_of("etcd"): 0.3,
-        load_monitor.cores_of(load_monitor.NOBODY): nobody,
-        load_monitor.APPENDING: appending,
+        load_monitor.cpu_label("brokers"): brokers,
+        load_monitor.cpu_label("etcd"): 0.3,
+        load_monitor.cpu_label(load_monitor.IDLE): idle,
+        load_monitor.APPEND_UTILIZATION: appending,
     }
 
 
 @pytest.mark.parametrize(
-    ("found", "limit"),
+    ("usage", "bottleneck"),
     [
         (
             cores(1.2, 0.1, 0.5),
-            "the cores of this machine: 0.10 of 2 were idle; most of them, 1.20",
+            "the CPU: 0.10 of 2 cores were idle; highest use: 1.20",
         ),
-        (cores(0.2, 0.1, 0.5), "0.30, were cores of etcd"),
-        (cores(1.2, 0.1, 0.95), "the order store: an append was on its way"),
-        (cores(0.6, 1.0, 0.5), "neither cores (1.00 of 2 were idle"),
+        (cores(0.2, 0.1, 0.5), "highest use: 0.30 CPU cores: etcd"),
+        (cores(1.2, 0.1, 0.95), "the order store: an append was in flight"),
+        (cores(0.6, 1.0, 0.5), "nor CPU (1.00 of 2 cores idle"),
     ],
 )
-def test_saturated_store_is_named(found: dict[str, float], limit: str) -> None:
-    assert limit in load_monitor.saturated(found, 2)
+def test_bottleneck_is_identified_from_utilization(
+    usage: dict[str, float], bottleneck: str
+) -> None:
+    assert bottleneck in load_monitor.describe_bottleneck(usage, 2)
 
 
-def _ended(command: list[str]) -> tuple[str, subprocess.Popen[str]]:
+def _run(command: list[str]) -> tuple[str, subprocess.Popen[str]]:
     """Run a command. On timeout, send SIGTERM so that it stops its child processes."""
-    pipe, joined = subprocess.PIPE, subprocess.STDOUT
-    with subprocess.Popen(command, stdout=pipe, stderr=joined, text=True) as process:
+    pipe, merged = subprocess.PIPE, subprocess.STDOUT
+    with subprocess.Popen(command, stdout=pipe, stderr=merged, text=True) as process:
         try:
             return process.communicate(timeout=WAIT_TIMEOUT_S)[0], process
         except subprocess.TimeoutExpired:
@@ -81,8 +83,8 @@ def _ended(command: list[str]) -> tuple[str, subprocess.Popen[str]]:
 
 
 def _children(process: int) -> list[int]:
-    found = Path(f"/proc/{process}/task/{process}/children").read_text().split()
-    return [int(child) for child in found]
+    pids = Path(f"/proc/{process}/task/{process}/children").read_text().split()
+    return [int(child) for child in pids]
 
 
 @pytest.mark.real
@@ -90,12 +92,12 @@ def test_terminated_benchmark_leaves_no_process_behind() -> None:
     with obtained(databases.postgres):
         pass
     command = [sys.executable, str(ROOT / "benchmarks" / "cluster"), "--stores", "postgres"]
-    quiet = subprocess.DEVNULL
-    with subprocess.Popen(command, stdout=quiet, stderr=quiet) as process:
+    devnull = subprocess.DEVNULL
+    with subprocess.Popen(command, stdout=devnull, stderr=devnull) as process:
         started: list[int] = []
         # Wait for PostgreSQL and for a broker that the benchmark has not registered yet.
         while len(started) < 2:
-            assert process.poll() is None, "it ended"
+            assert process.poll() is None, "the benchmark exited early"
             started = _children(process.pid)
         process.terminate()
         assert process.wait(WAIT_TIMEOUT_S) == 1
@@ -103,22 +105,22 @@ def test_terminated_benchmark_leaves_no_process_behind() -> None:
 
 
 @pytest.mark.real
-def test_benchmark_of_a_cluster_measures_each_size_and_writes_its_page(tmp_path: Path) -> None:
+def test_cluster_benchmark_reports_results_for_each_cluster_size(tmp_path: Path) -> None:
     with obtained(databases.postgres):
         pass
     page = tmp_path / "page.md"
     command = [sys.executable, str(ROOT / "benchmarks" / "cluster"), "--tiny"]
     command += ["--stores", "postgres", "--scenarios", "load", "--markdown", str(page)]
-    output, process = _ended(command)
+    output, process = _run(command)
     assert process.returncode == 0, output
     text = page.read_text()
     assert text in output
-    assert "What failed" not in text
+    assert "Failures:" not in text
     rows = {
         line.split("|")[1].strip(): line.split("|")[2:-1]
         for line in text.splitlines()
         if "|" in line
     }
-    for name in ("200 connections, p50 ms", "order append, calls", "cores of brokers"):
+    for name in ("200 connections, p50 ms", "order append, calls", "CPU cores: brokers"):
         assert all(cell.strip() not in ("-", "") for cell in rows[name][:3]), rows[name]
     assert rows["one batch of 100 B at a time, p50 ms"][3].strip() != "-"

@@ -1,13 +1,15 @@
-// Many connections, each with one small Produce request in flight; frames are made by hand, once.
+// A load generator with many connections, each with one small Produce request in flight.
+// Requests are encoded without a client library, and reused unless -stamped is set.
 //
-//	load -address HOST:PORT -topic T -connections N -seconds S          as fast as they are answered
-//	load -address HOST:PORT -topic T -connections N -seconds S -rate R  R requests a second on each
-//	load … -rate R -stamped                                             values begin with when they were sent
-//	load -address HOST:PORT -topic T -first                             one request, as soon as can be
-//	load -answer PORT                                                   a server that only answers
+//	load -address HOST:PORT -topic T -connections N -seconds S          send as fast as possible
+//	load -address HOST:PORT -topic T -connections N -seconds S -rate R  send R requests/s per connection
+//	load … -rate R -stamped                                             start each value with its send time
+//	load -address HOST:PORT -topic T -first                             retry until one record is acknowledged
+//	load -answer PORT                                                   run a stub server
 //
-// If AUTHORITY names a file with a certificate, brokers are reached by TLS and must be certified by it.
-// With several addresses, with commas between them, connections take turns. The last is the generator's own limit: no broker can do less than to answer.
+// The stub server acknowledges every request, which shows the generator's own maximum rate.
+// Connections are spread evenly over comma-separated addresses. If the environment variable
+// AUTHORITY is the path of a CA certificate, connections use TLS.
 package main
 
 import (
@@ -31,29 +33,29 @@ import (
 var recordBytes = 100
 
 const (
-	connectPause   = 2 * time.Millisecond
-	firstPatience  = 60 * time.Second
-	answerPatience = 30 * time.Second
+	retryBackoff   = 2 * time.Millisecond
+	startupTimeout = 60 * time.Second
+	requestTimeout = 30 * time.Second
 	frameBytesMax  = 1 << 20
-	stampBytes     = 8
+	timestampBytes = 8
 )
 
 func main() {
-	address := flag.String("address", "127.0.0.1:9092", "where brokers listen")
+	address := flag.String("address", "127.0.0.1:9092", "comma-separated broker addresses")
 	topic := flag.String("topic", "load", "an existing topic")
-	partitions := flag.Int("partitions", 4, "partitions of the topic")
-	connections := flag.Int("connections", 50, "connections")
-	seconds := flag.Float64("seconds", 5, "how long")
-	rate := flag.Float64("rate", 0, "requests a second on each connection; 0: as many as are answered")
-	stamped := flag.Bool("stamped", false, "values begin with the nanoseconds since 1970, big-endian")
-	bytes := flag.Int("bytes", recordBytes, "of the one record in each request")
-	first := flag.Bool("first", false, "create the topic, and end with the first answer")
-	answer := flag.Int("answer", 0, "only answer, on this port")
+	partitions := flag.Int("partitions", 4, "number of partitions in the topic")
+	connections := flag.Int("connections", 50, "number of connections")
+	seconds := flag.Float64("seconds", 5, "duration of the run")
+	rate := flag.Float64("rate", 0, "requests per second on each connection; 0 means unlimited")
+	stamped := flag.Bool("stamped", false, "start each value with its send time in Unix nanoseconds, big-endian")
+	bytes := flag.Int("bytes", recordBytes, "value size of the record in each request")
+	first := flag.Bool("first", false, "create the topic, and exit after the first acknowledged record")
+	stubPort := flag.Int("answer", 0, "run a stub server on this port")
 	flag.Parse()
-	recordBytes = max(*bytes, stampBytes)
+	recordBytes = max(*bytes, timestampBytes)
 	switch {
-	case *answer != 0:
-		serve(*answer)
+	case *stubPort != 0:
+		serve(*stubPort)
 	case *first:
 		firstRecord(*address, *topic)
 	default:
@@ -75,20 +77,20 @@ func header(key, version uint16) []byte {
 	return putString(out, "load")
 }
 
-func sized(frame []byte) []byte {
+func withSize(frame []byte) []byte {
 	binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
 	return frame
 }
 
-// A batch of one record, without key and headers.
+// batch encodes a record batch with one record that has no key and no headers.
 func batch() []byte {
 	sent := time.Now()
 	now := uint64(sent.UnixMilli())
 	record := []byte{0, 0, 0, 1} // attributes, timestamp delta, offset delta, no key
 	record = binary.AppendVarint(record, int64(recordBytes))
 	record = binary.BigEndian.AppendUint64(record, uint64(sent.UnixNano()))
-	for place := stampBytes; place < recordBytes; place++ {
-		record = append(record, byte(place*37))
+	for position := timestampBytes; position < recordBytes; position++ {
+		record = append(record, byte(position*37))
 	}
 	record = append(record, 0)
 	body := []byte{0, 0, 0, 0, 0, 0} // attributes, last offset delta
@@ -108,25 +110,25 @@ func batch() []byte {
 	return append(out, body...)
 }
 
-// Produce version 9, acks=all, for one partition.
+// produce encodes a Produce v9 request for one partition, with acks=all.
 func produce(topic string, partition int) []byte {
 	records := batch()
 	out := append(header(0, 9), 0, 0) // no tagged fields, no transactional id
 	out = binary.BigEndian.AppendUint16(out, ^uint16(0))
 	out = binary.BigEndian.AppendUint32(out, 30000)
-	out = append(out, 2) // counts and sizes of compact fields are one more
+	out = append(out, 2) // compact arrays and strings store their length plus one
 	out = binary.AppendUvarint(out, uint64(len(topic)+1))
 	out = append(append(out, topic...), 2)
 	out = binary.BigEndian.AppendUint32(out, uint32(partition))
 	out = binary.AppendUvarint(out, uint64(len(records)+1))
-	return sized(append(append(out, records...), 0, 0, 0))
+	return withSize(append(append(out, records...), 0, 0, 0))
 }
 
-// Metadata version 4 for one topic, which may be created.
+// metadata encodes a Metadata v4 request for one topic, with automatic topic creation.
 func metadata(topic string) []byte {
 	out := header(3, 4)
 	out = binary.BigEndian.AppendUint32(out, 1)
-	return sized(append(putString(out, topic), 1))
+	return withSize(append(putString(out, topic), 1))
 }
 
 func readFrame(conn net.Conn, buffer []byte) ([]byte, error) {
@@ -135,22 +137,23 @@ func readFrame(conn net.Conn, buffer []byte) ([]byte, error) {
 	}
 	size := binary.BigEndian.Uint32(buffer)
 	if size > uint32(len(buffer)) {
-		return nil, fmt.Errorf("an answer of %d bytes", size)
+		return nil, fmt.Errorf("a response of %d bytes exceeds the buffer", size)
 	}
 	_, err := io.ReadFull(conn, buffer[:size])
 	return buffer[:size], err
 }
 
-// The error code of the one partition in the answer to `produce`; the name has less than 127 bytes.
-func errorCode(answer []byte) int16 {
-	nameBytes := int(answer[6]) - 1
-	return int16(binary.BigEndian.Uint16(answer[7+nameBytes+1+4:]))
+// errorCode returns the partition's error code from a Produce response.
+// The topic name must be shorter than 127 bytes.
+func errorCode(response []byte) int16 {
+	nameBytes := int(response[6]) - 1
+	return int16(binary.BigEndian.Uint16(response[7+nameBytes+1+4:]))
 }
 
-// The load -------------------------------------------------------------------------------------
+// Load generation ------------------------------------------------------------------------------
 
 func dial(address string) net.Conn {
-	deadline := time.Now().Add(firstPatience)
+	deadline := time.Now().Add(startupTimeout)
 	for {
 		conn, err := connect(address)
 		if err == nil {
@@ -159,7 +162,7 @@ func dial(address string) net.Conn {
 		if time.Now().After(deadline) {
 			fail(err)
 		}
-		time.Sleep(connectPause)
+		time.Sleep(retryBackoff)
 	}
 }
 
@@ -172,13 +175,13 @@ func connect(address string) (net.Conn, error) {
 	if err != nil {
 		fail(err)
 	}
-	trusted := x509.NewCertPool()
-	trusted.AppendCertsFromPEM(certificate)
-	return tls.Dial("tcp", address, &tls.Config{RootCAs: trusted})
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(certificate)
+	return tls.Dial("tcp", address, &tls.Config{RootCAs: roots})
 }
 
-func ask(conn net.Conn, request, buffer []byte) ([]byte, error) {
-	conn.SetDeadline(time.Now().Add(answerPatience))
+func roundTrip(conn net.Conn, request, buffer []byte) ([]byte, error) {
+	conn.SetDeadline(time.Now().Add(requestTimeout))
 	if _, err := conn.Write(request); err != nil {
 		return nil, err
 	}
@@ -187,26 +190,26 @@ func ask(conn net.Conn, request, buffer []byte) ([]byte, error) {
 
 func worker(conn net.Conn, request func() []byte, start time.Time, seconds float64, interval time.Duration) ([]time.Duration, error) {
 	buffer := make([]byte, 4096)
-	var taken []time.Duration
+	var latencies []time.Duration
 	end := start.Add(time.Duration(seconds * float64(time.Second)))
 	for due := start; due.Before(end); {
 		time.Sleep(time.Until(due))
-		answer, err := ask(conn, request(), buffer)
+		response, err := roundTrip(conn, request(), buffer)
 		if err != nil {
-			return taken, err
+			return latencies, err
 		}
-		if code := errorCode(answer); code != 0 {
-			return taken, fmt.Errorf("error code %d", code)
+		if code := errorCode(response); code != 0 {
+			return latencies, fmt.Errorf("error code %d", code)
 		}
 		now := time.Now()
-		taken = append(taken, now.Sub(due))
+		latencies = append(latencies, now.Sub(due))
 		if interval > 0 {
 			due = due.Add(interval)
 		} else {
 			due = now
 		}
 	}
-	return taken, nil
+	return latencies, nil
 }
 
 func run(addresses []string, topic string, partitions, connections int, seconds, rate float64, stamped bool) {
@@ -218,52 +221,52 @@ func run(addresses []string, topic string, partitions, connections int, seconds,
 	for number := range conns {
 		conns[number] = dial(addresses[number%len(addresses)])
 	}
-	all := make([][]time.Duration, connections)
+	latenciesByConn := make([][]time.Duration, connections)
 	failures := make([]error, connections)
-	var running sync.WaitGroup
+	var workers sync.WaitGroup
 	start := time.Now()
 	for number := range conns {
-		running.Add(1)
+		workers.Add(1)
 		go func(number int) {
-			defer running.Done()
-			// Those with a rate do not ask all at the same moment.
+			defer workers.Done()
+			// Stagger rate-limited connections, so that they do not all send at the same moment.
 			begin := start.Add(interval * time.Duration(number) / time.Duration(connections))
-			made := produce(topic, number%partitions)
+			encoded := produce(topic, number%partitions)
 			request := func() []byte {
 				if stamped {
 					return produce(topic, number%partitions)
 				}
-				return made
+				return encoded
 			}
-			all[number], failures[number] = worker(conns[number], request, begin, seconds, interval)
+			latenciesByConn[number], failures[number] = worker(conns[number], request, begin, seconds, interval)
 		}(number)
 	}
-	running.Wait()
-	report(all, failures, time.Since(start).Seconds())
+	workers.Wait()
+	report(latenciesByConn, failures, time.Since(start).Seconds())
 }
 
-func report(all [][]time.Duration, failures []error, seconds float64) {
-	var taken []time.Duration
-	for number := range all {
-		taken = append(taken, all[number]...)
+func report(latenciesByConn [][]time.Duration, failures []error, seconds float64) {
+	var latencies []time.Duration
+	for number := range latenciesByConn {
+		latencies = append(latencies, latenciesByConn[number]...)
 		if failures[number] != nil {
 			fail(failures[number])
 		}
 	}
-	sort.Slice(taken, func(i, j int) bool { return taken[i] < taken[j] })
-	milliseconds := func(share float64) float64 {
-		return float64(taken[int(share*float64(len(taken)-1))].Microseconds()) / 1000
+	sort.Slice(latencies, func(i, j int) bool { return latencies[i] < latencies[j] })
+	milliseconds := func(quantile float64) float64 {
+		return float64(latencies[int(quantile*float64(len(latencies)-1))].Microseconds()) / 1000
 	}
 	json.NewEncoder(os.Stdout).Encode(map[string]float64{
-		"requests_per_s": float64(len(taken)) / seconds,
+		"requests_per_s": float64(len(latencies)) / seconds,
 		"p50_ms":         milliseconds(0.5),
 		"p99_ms":         milliseconds(0.99),
-		"own_cpu_s":      ownCPU(),
+		"own_cpu_s":      cpuSeconds(),
 		"seconds":        seconds,
 	})
 }
 
-func ownCPU() float64 {
+func cpuSeconds() float64 {
 	var usage syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
 		fail(err)
@@ -273,27 +276,27 @@ func ownCPU() float64 {
 
 func firstRecord(address, topic string) {
 	buffer := make([]byte, frameBytesMax)
-	for deadline := time.Now().Add(firstPatience); time.Now().Before(deadline); {
+	for deadline := time.Now().Add(startupTimeout); time.Now().Before(deadline); {
 		conn := dial(address)
 		for {
-			if _, err := ask(conn, metadata(topic), buffer); err != nil {
+			if _, err := roundTrip(conn, metadata(topic), buffer); err != nil {
 				break
 			}
-			answer, err := ask(conn, produce(topic, 0), buffer)
+			response, err := roundTrip(conn, produce(topic, 0), buffer)
 			if err != nil {
 				break
 			}
-			if errorCode(answer) == 0 {
+			if errorCode(response) == 0 {
 				return
 			}
-			time.Sleep(connectPause)
+			time.Sleep(retryBackoff)
 		}
 		conn.Close()
 	}
-	fail(fmt.Errorf("no acknowledged record within %s", firstPatience))
+	fail(fmt.Errorf("no acknowledged record within %s", startupTimeout))
 }
 
-// The server that only answers -----------------------------------------------------------------
+// Stub server ----------------------------------------------------------------------------------
 
 func serve(port int) {
 	listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
@@ -305,22 +308,22 @@ func serve(port int) {
 		if err != nil {
 			fail(err)
 		}
-		go answerAll(conn)
+		go acknowledgeAll(conn)
 	}
 }
 
-func answerAll(conn net.Conn) {
+func acknowledgeAll(conn net.Conn) {
 	defer conn.Close()
 	buffer := make([]byte, 4096)
-	// After the size and the number: no tags, one topic without a name, one partition, no error.
-	answer := make([]byte, 4+4+1+1+1+1+4+2+8+8+8+1+1+1+1+4+1)
-	answer[9], answer[10], answer[11] = 2, 1, 2
-	sized(answer)
+	// After the size and the correlation id: no tags, one unnamed topic, one partition, no error.
+	response := make([]byte, 4+4+1+1+1+1+4+2+8+8+8+1+1+1+1+4+1)
+	response[9], response[10], response[11] = 2, 1, 2
+	withSize(response)
 	for {
 		if _, err := readFrame(conn, buffer); err != nil {
 			return
 		}
-		if _, err := conn.Write(answer); err != nil {
+		if _, err := conn.Write(response); err != nil {
 			return
 		}
 	}

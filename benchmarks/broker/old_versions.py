@@ -15,33 +15,41 @@ from tests.support.servers import fetched
 ROOT = Path(__file__).parents[2]
 
 
-def installed(commit: str) -> Path:
-    """Return a folder with the package of a commit, compiled modules included. It is cached."""
-    full_name = _git("rev-parse", "--verify", f"{commit}^{{commit}}").decode().strip()
-    folder = fetched.cache_folder() / f"tidings-{full_name}"
+def install(commit: str) -> Path:
+    """Build and install a commit into a cached folder, and return the folder."""
+    commit_hash = _git("rev-parse", "--verify", f"{commit}^{{commit}}").decode().strip()
+    folder = fetched.cache_folder() / f"tidings-{commit_hash}"
     if not folder.exists():
         folder.parent.mkdir(parents=True, exist_ok=True)
         with TemporaryDirectory(dir=folder.parent) as source:
-            with ZipFile(BytesIO(_git("archive", "--format=zip", full_name))) as archive:
+            with ZipFile(BytesIO(_git("archive", "--format=zip", commit_hash))) as archive:
                 archive.extractall(source)
             target = Path(source) / "installed"
-            install = ["-m", "pip", "install", "--quiet", "--no-deps", "--target", str(target)]
-            subprocess.run([sys.executable, *install, source], check=True)
+            pip_arguments = [
+                "-m",
+                "pip",
+                "install",
+                "--quiet",
+                "--no-deps",
+                "--target",
+                str(target),
+            ]
+            subprocess.run([sys.executable, *pip_arguments, source], check=True)
             target.rename(folder)
     return folder
 
 
 @contextmanager
-def importing_from(folder: Path | None) -> Iterator[None]:
+def importing_from_path(folder: Path | None) -> Iterator[None]:
     """Make processes that start in this block import Tidings from `folder`, if it is given."""
-    before = dict(os.environ)
+    saved_environment = dict(os.environ)
     if folder is not None:
         os.environ["PYTHONPATH"] = str(folder)
     try:
         yield
     finally:
         os.environ.clear()
-        os.environ.update(before)
+        os.environ.update(saved_environment)
 
 
 def _git(*arguments: str) -> bytes:
