@@ -1,4 +1,4 @@
-"""The designs as real processes. All but one are valid, with and without faults."""
+"""Run the designs as real processes. All but `local-index` are valid, even under faults."""
 
 import subprocess
 import sys
@@ -19,15 +19,15 @@ SHORT = ("--time-limit", "6", "--nemesis-interval", "2", "--recovery-time", "3")
 
 
 def run_challenge(store: Path, *options: str) -> Json:
-    """Execute a run and return its results."""
+    """Run `tidings challenge` and return the contents of results.json."""
     command = [*CLI, "challenge", "--store", str(store), *SHORT, *options]
-    ended = subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)
-    assert ended.returncode in (0, 1), ended.stdout + ended.stderr
+    result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)
+    assert result.returncode in (0, 1), result.stdout + result.stderr
     return msgspec.json.decode((store / "results.json").read_bytes())
 
 
 def assert_valid(results: Json) -> None:
-    """Assert that the run is valid and not empty. Its length depends on the machine."""
+    """Assert that the run is valid and not empty. Operation counts depend on the machine."""
     assert results["verdict"]["bad"] == [], results["verdict"]["anomalies"]
     assert results["commits"]["anomalies"] == {}
     # Timeouts are protocol errors too, but they depend on the machine.
@@ -44,11 +44,11 @@ def test_design_with_latency_and_partitions_is_valid(design: str, tmp_path: Path
     results = run_challenge(tmp_path, "--design", design, *options.split())
     assert_valid(results)
     if design in ("gossip", "journal"):  # the nodes of other designs do not communicate
-        assert results["messages"]["lost"] > 0, "the partitions cut nobody off"
+        assert results["messages"]["lost"] > 0, "the partitions dropped no messages"
 
 
 @pytest.mark.parametrize("design", ["gossip", "journal"])
-def test_design_whose_nodes_are_killed_and_paused_is_valid(design: str, tmp_path: Path) -> None:
+def test_design_with_kills_and_pauses_is_valid(design: str, tmp_path: Path) -> None:
     # This seed always leaves a node alive. Clients of dead nodes wait until they time out.
     options = "--node-count 3 --concurrency 2n --rate 60 --latency 2 --nemesis kill,pause --seed 5"
     assert_valid(run_challenge(tmp_path, "--design", design, *options.split()))
@@ -65,11 +65,11 @@ def test_journal_without_gossip_is_valid(tmp_path: Path) -> None:
     assert results["messages"]["by_peer"]["nodes"] == 0
 
 
-def test_local_index_skips_what_went_through_another_node(tmp_path: Path) -> None:
+def test_local_index_skips_records_sent_to_other_nodes(tmp_path: Path) -> None:
     options = "--node-count 2 --concurrency 2n --rate 100"
     results = run_challenge(tmp_path, "--design", "local-index", *options.split())
-    found = set(results["verdict"]["bad"])
-    assert found & {"poll-skip", "int-poll-skip", "unseen"}, results["verdict"]
+    anomalies = set(results["verdict"]["bad"])
+    assert anomalies & {"poll-skip", "int-poll-skip", "unseen"}, results["verdict"]
 
 
 @pytest.mark.parametrize("design", MODULES)

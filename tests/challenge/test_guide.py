@@ -1,4 +1,4 @@
-"""The requests in docs/gossip-glomers.md get the replies that it shows."""
+"""The requests in docs/gossip-glomers.md produce the documented replies."""
 
 import json
 import re
@@ -18,7 +18,7 @@ INIT, RPCS, SERVICE_CALLS = (
 
 
 @pytest.mark.real
-def test_guide_shows_the_replies_of_the_starter_node():
+def test_guide_matches_starter_node_replies():
     requests = [INIT[0], *({"src": "c1", "dest": "n0", "body": body} for body in RPCS[::2])]
     output = subprocess.check_output(
         [sys.executable, "-IS", ROOT / "examples" / "starter_node.py"],
@@ -32,7 +32,7 @@ def test_guide_shows_the_replies_of_the_starter_node():
 
 
 @pytest.mark.parametrize("name", ["lin-kv", "seq-kv"])
-def test_guide_shows_the_replies_of_the_services(name):
+def test_guide_matches_kv_service_replies(name):
     service = default_services(seed=1)[name]
     replies = [
         {**service.handle("n0", request), "in_reply_to": request["msg_id"]}

@@ -11,20 +11,20 @@ from tidings.testing.real_broker import RunningBroker
 
 
 @pytest.fixture(scope="module")
-def shared() -> Iterator[RunningBroker]:
+def module_broker() -> Iterator[RunningBroker]:
     with broker() as running:
         yield running
 
 
 @pytest.fixture
 def run(kafka: RunningBroker) -> Callable[..., Result]:
-    """Run a command against the broker; it must succeed unless `status` says otherwise."""
+    """Run a command against the broker, and assert that it exits with `status`."""
 
-    def run_it(*arguments: str, status: int = 0, given: str | bytes | None = None) -> Result:
+    def run_command(*arguments: str, status: int = 0, stdin: str | bytes | None = None) -> Result:
         result = CliRunner().invoke(
-            main, [*arguments, "--broker", kafka.bootstrap_servers], input=given
+            main, [*arguments, "--broker", kafka.bootstrap_servers], input=stdin
         )
         assert result.exit_code == status, result.output
         return result
 
-    return run_it
+    return run_command

@@ -1,4 +1,4 @@
-"""Commands that reset offsets and alter topics, against a real broker."""
+"""Tests for the commands that reset offsets and alter topics, against a real broker."""
 
 import json
 from collections.abc import Callable
@@ -15,12 +15,12 @@ pytestmark = pytest.mark.real
 
 
 @pytest.fixture
-def kafka(shared: RunningBroker) -> RunningBroker:
-    shared.reset()
-    shared.create_topic("news", partitions=2)
-    shared.append("news", [b"%d" % number for number in range(10)], partition=0)
-    shared.append("news", [b"%d" % number for number in range(4)], partition=1)
-    return shared
+def kafka(module_broker: RunningBroker) -> RunningBroker:
+    module_broker.reset()
+    module_broker.create_topic("news", partitions=2)
+    module_broker.append("news", [b"%d" % number for number in range(10)], partition=0)
+    module_broker.append("news", [b"%d" % number for number in range(4)], partition=1)
+    return module_broker
 
 
 Run = Callable[..., Result]
@@ -28,14 +28,14 @@ Run = Callable[..., Result]
 
 def commit(kafka: RunningBroker, *offsets: int, group: str = "readers") -> None:
     consumer = Consumer({"bootstrap.servers": kafka.bootstrap_servers, "group.id": group})
-    places = [TopicPartition("news", number, offset) for number, offset in enumerate(offsets)]
-    consumer.commit(offsets=places, asynchronous=False)
+    partitions = [TopicPartition("news", number, offset) for number, offset in enumerate(offsets)]
+    consumer.commit(offsets=partitions, asynchronous=False)
     consumer.close()
 
 
-def committed(run: Run, group: str = "readers") -> list[int]:
-    found = msgspec.json.decode(run("groups", "describe", group, "--json").stdout)
-    return [each["committed_offset"] for each in found["partitions"]]
+def committed_offsets(run: Run, group: str = "readers") -> list[int]:
+    description = msgspec.json.decode(run("groups", "describe", group, "--json").stdout)
+    return [row["committed_offset"] for row in description["partitions"]]
 
 
 @pytest.mark.parametrize(
@@ -56,33 +56,31 @@ def test_reset_applies_to_all_partitions_of_a_topic(
     run: Run, kafka: RunningBroker, target: str, offsets: list[int]
 ) -> None:
     commit(kafka, 5, 2)
-    shown = run("groups", "reset", "readers", "--topic", "news", "--to", target, "--yes")
-    assert [line.split() for line in shown.stdout.splitlines()] == [
+    result = run("groups", "reset", "readers", "--topic", "news", "--to", target, "--yes")
+    assert [line.split() for line in result.stdout.splitlines()] == [
         ["TOPIC", "PARTITION", "OLD", "NEW"],
         ["news", "0", "5", str(offsets[0])],
         ["news", "1", "2", str(offsets[1])],
     ]
-    assert committed(run) == offsets
+    assert committed_offsets(run) == offsets
 
 
 def test_reset_applies_to_one_partition(run: Run, kafka: RunningBroker) -> None:
     commit(kafka, 5, 2)
     options = ["--topic", "news", "--partition", "1", "--to", "earliest", "--yes"]
     run("groups", "reset", "readers", *options)
-    assert committed(run) == [5, 0]
+    assert committed_offsets(run) == [5, 0]
 
 
-def test_offsets_are_unchanged_without_confirmation_and_in_a_dry_run(
-    run: Run, kafka: RunningBroker
-) -> None:
+def test_reset_requires_confirmation_and_honors_dry_run(run: Run, kafka: RunningBroker) -> None:
     commit(kafka, 5, 2)
     command = ["groups", "reset", "readers", "--all-topics", "--to", "latest"]
-    assert "--yes" in run(*command, status=1, given="").stderr
-    run(*command, status=1, given="n\n")
+    assert "--yes" in run(*command, status=1, stdin="").stderr
+    run(*command, status=1, stdin="n\n")
     run(*command, "--dry-run")
-    assert committed(run) == [5, 2]
-    run(*command, given="y\n")
-    assert committed(run) == [10, 4]
+    assert committed_offsets(run) == [5, 2]
+    run(*command, stdin="y\n")
+    assert committed_offsets(run) == [10, 4]
 
 
 def test_exported_offsets_can_be_restored(run: Run, kafka: RunningBroker, tmp_path: Path) -> None:
@@ -95,7 +93,7 @@ def test_exported_offsets_can_be_restored(run: Run, kafka: RunningBroker, tmp_pa
     lines = "".join(f'"readers",{line}\r\n' for line in saved.splitlines())
     (tmp_path / "offsets.csv").write_bytes(b"\xef\xbb\xbf" + lines.encode() + b'"other","news",0,1')
     run("groups", "reset", "readers", "--from-file", str(tmp_path / "offsets.csv"), "--yes")
-    assert committed(run) == [5, 2]
+    assert committed_offsets(run) == [5, 2]
 
 
 @pytest.mark.parametrize(
@@ -114,8 +112,8 @@ def test_invalid_offset_file_changes_nothing(
 ) -> None:
     commit(kafka, 5, 2)
     command = ["groups", "reset", "readers", "--from-file", "-", "--yes"]
-    assert error in run(*command, given=text, status=1).stderr
-    assert committed(run) == [5, 2]
+    assert error in run(*command, stdin=text, status=1).stderr
+    assert committed_offsets(run) == [5, 2]
 
 
 @pytest.mark.parametrize(
@@ -126,19 +124,21 @@ def test_invalid_offset_file_changes_nothing(
         "sep=;\nTopic;Partition;Offset\nnews;0;7\nnews;1;3",
     ],
 )
-def test_offset_file_is_read_as_spreadsheets_save_it(run: Run, kafka: RunningBroker, text) -> None:
+def test_offset_file_accepts_spreadsheet_dialects(run: Run, kafka: RunningBroker, text) -> None:
     commit(kafka, 5, 2)
-    run("groups", "reset", "readers", "--from-file", "-", "--yes", given=text)
-    assert committed(run) == [7, 3]
+    run("groups", "reset", "readers", "--from-file", "-", "--yes", stdin=text)
+    assert committed_offsets(run) == [7, 3]
 
 
-def test_misspelled_group_is_created_only_on_request(run: Run, kafka: RunningBroker) -> None:
+def test_misspelled_group_is_created_only_with_create_option(
+    run: Run, kafka: RunningBroker
+) -> None:
     commit(kafka, 5, 2)
     command = ["groups", "reset", "raeders", "--topic", "news", "--to", "earliest", "--yes"]
     assert "Did you mean readers?" in run(*command, status=1).stderr
     assert "raeders" not in run("groups", "list").stdout
     run(*command, "--create")
-    assert committed(run, "raeders") == [0, 0]
+    assert committed_offsets(run, "raeders") == [0, 0]
 
 
 @pytest.mark.parametrize("group", ["billing", "readers-v2", "readers2"])
@@ -146,14 +146,14 @@ def test_offsets_can_be_set_before_a_group_exists(run, kafka, group) -> None:
     commit(kafka, 5, 2)
     result = run("groups", "reset", group, "--topic", "news", "--to", "latest", "--yes")
     assert f"group {group} does not exist" in result.stderr
-    assert committed(run, group) == [10, 4]
+    assert committed_offsets(run, group) == [10, 4]
 
 
-def test_epoch_seconds_are_not_taken_for_an_offset(run: Run, kafka: RunningBroker) -> None:
+def test_reset_rejects_epoch_seconds_as_offset(run: Run, kafka: RunningBroker) -> None:
     commit(kafka, 5, 2)
     command = ["groups", "reset", "readers", "--topic", "news", "--yes", "--to"]
     assert "2023-11-14T22:13:20Z" in run(*command, "1700000000", status=1).stderr
-    assert committed(run) == [5, 2]
+    assert committed_offsets(run) == [5, 2]
     assert "offset 7 is out of range for partition 1" in run(*command, "7").stderr
 
 
@@ -163,9 +163,9 @@ def test_active_group_cannot_be_reset(run: Run, kafka: RunningBroker) -> None:
     consumer.subscribe(["news"])
     assert consumer.poll(60)
     command = ["groups", "reset", "readers", "--topic", "news", "--to", "latest", "--yes"]
-    refused = run(*command, status=1).stderr
-    assert "while it is active" in refused
-    assert "worker@127.0.0.1" in refused
+    stderr = run(*command, status=1).stderr
+    assert "while it is active" in stderr
+    assert "worker@127.0.0.1" in stderr
     consumer.close()
 
 
@@ -175,37 +175,37 @@ def test_share_group_can_be_reset(run: Run, kafka: RunningBroker) -> None:
     consumer.poll(1)
     consumer.close()
     run("groups", "reset", "queue", "--topic", "news", "--to", "earliest", "--yes")
-    found = msgspec.json.decode(run("groups", "describe", "queue", "--json").stdout)
-    assert [each["committed_offset"] for each in found["partitions"]] == [0, 0]
+    description = msgspec.json.decode(run("groups", "describe", "queue", "--json").stdout)
+    assert [row["committed_offset"] for row in description["partitions"]] == [0, 0]
 
 
-def test_missing_group_is_named(run: Run) -> None:
+def test_describe_reports_missing_group(run: Run) -> None:
     assert "there is no group nosuch" in run("groups", "describe", "nosuch", status=1).stderr
 
 
-def test_topic_is_altered(run: Run) -> None:
+def test_alter_changes_configs_and_partition_count(run: Run) -> None:
     run("topics", "alter", "news", "--config", "retention.ms=7d", "--partitions", "3")
     run("topics", "alter", "news", "--config", "segment.ms=1h", "--default", "retention.ms")
-    found = msgspec.json.decode(run("topics", "describe", "news", "--json").stdout)
-    assert found["configs"] == {"segment.ms": "3600000"}
-    assert len(found["partitions"]) == 3
+    description = msgspec.json.decode(run("topics", "describe", "news", "--json").stdout)
+    assert description["configs"] == {"segment.ms": "3600000"}
+    assert len(description["partitions"]) == 3
     assert (
         "INVALID_PARTITIONS" in run("topics", "alter", "news", "--partitions", "1", status=1).stderr
     )
     run("topics", "alter", "news", status=2)
 
 
-def test_topic_is_purged_up_to_an_offset(run: Run) -> None:
+def test_purge_deletes_records_before_offset(run: Run) -> None:
     command = ["topics", "purge", "news", "--partition", "0", "--before", "4"]
-    assert "offsets 0 to 3" in run(*command, given="n\n", status=1).stdout
+    assert "offsets 0 to 3" in run(*command, stdin="n\n", status=1).stdout
     run(*command, "--yes")
-    found = msgspec.json.decode(run("topics", "describe", "news", "--json").stdout)
-    assert [each["log_start_offset"] for each in found["partitions"]] == [4, 0]
+    description = msgspec.json.decode(run("topics", "describe", "news", "--json").stdout)
+    assert [row["log_start_offset"] for row in description["partitions"]] == [4, 0]
     run("topics", "purge", "news", "--before", "latest", "--yes")
     assert "nothing to delete" in run("topics", "purge", "news", "--before", "latest").stdout
 
 
-def test_describe_warns_of_records_in_partitions_without_a_commit(run, kafka) -> None:
+def test_describe_warns_about_partitions_without_committed_offset(run, kafka) -> None:
     kafka.create_topic("parcels", 3)
     kafka.append("parcels", [b"1", b"2"], partition=1)
     run("groups", "reset", "couriers", "--topic", "parcels", "-p", "0", "--to", "latest", "--yes")

@@ -1,4 +1,4 @@
-"""`tidings cluster`, which renders the brokers' metrics as a table."""
+"""Tests for `tidings cluster`, which shows the brokers' metrics as a table."""
 
 import asyncio
 import contextlib
@@ -25,7 +25,7 @@ def gauge(name: str, value: float, **labels: str) -> Family:
     return Family(name, "gauge", "M.", [Sample(value, labels)])
 
 
-def said(broker: int, slot: int, checkpoint: int, *, failures: int = 0) -> list[Family]:
+def broker_metrics(broker: int, slot: int, checkpoint: int, *, failures: int = 0) -> list[Family]:
     """Return a broker's metrics about itself."""
     return [
         gauge("tidings_journal_next_slot", slot),
@@ -47,53 +47,56 @@ def said(broker: int, slot: int, checkpoint: int, *, failures: int = 0) -> list[
     ]
 
 
-def known(addresses: Mapping[int, str]) -> Family:
+def cluster_metrics(addresses: Mapping[int, str]) -> Family:
     """Return a broker's metrics about the cluster."""
-    told = [
+    label_sets = [
         {"broker": str(number), "address": f"h:{number}", "rack": "a", "metrics": metrics}
         for number, metrics in addresses.items()
     ]
     name = "tidings_cluster_broker_info"
-    return Family(name, "gauge", "M.", [Sample(1, labels) for labels in told])
+    return Family(name, "gauge", "M.", [Sample(1, labels) for labels in label_sets])
 
 
-def says(page: Page) -> Callable[[], Awaitable[Page]]:
-    async def say() -> Page:
+def static_page(page: Page) -> Callable[[], Awaitable[Page]]:
+    async def handle() -> Page:
         return page
 
-    return say
+    return handle
 
 
 @contextlib.contextmanager
-def served(pages: Mapping[socket.socket, tuple[list[Family], Page]]) -> Iterator[None]:
+def serving_metrics(pages: Mapping[socket.socket, tuple[list[Family], Page]]) -> Iterator[None]:
     """Serve metrics and readiness on sockets."""
-    begun, loop = threading.Event(), asyncio.new_event_loop()
-    ended = asyncio.Event()
+    started, loop = threading.Event(), asyncio.new_event_loop()
+    stopped = asyncio.Event()
 
     async def serve() -> None:
         async with contextlib.AsyncExitStack() as stack:
-            for listening, (families, ready) in pages.items():
-                both = {"/metrics": says(Page(200, render(families))), "/readyz": says(ready)}
+            for listener, (families, ready) in pages.items():
+                routes = {
+                    "/metrics": static_page(Page(200, render(families))),
+                    "/readyz": static_page(ready),
+                }
                 await stack.enter_async_context(
-                    serving(listening, partial(pages_application, both))
+                    serving(listener, partial(pages_application, routes))
                 )
-            begun.set()
-            await ended.wait()
+            started.set()
+            await stopped.wait()
 
     thread = threading.Thread(target=lambda: loop.run_until_complete(serve()))
     thread.start()
-    begun.wait()
+    started.wait()
     try:
         yield
     finally:
-        loop.call_soon_threadsafe(ended.set)
+        loop.call_soon_threadsafe(stopped.set)
         thread.join()
         loop.close()
 
 
-def listening() -> tuple[socket.socket, str]:
-    found = socket.create_server(("127.0.0.1", 0))
-    return found, f"127.0.0.1:{found.getsockname()[1]}"
+def listen_on_free_port() -> tuple[socket.socket, str]:
+    listener = socket.create_server(("127.0.0.1", 0))
+    return listener, f"127.0.0.1:{listener.getsockname()[1]}"
 
 
 @pytest.fixture
@@ -103,23 +106,27 @@ def cluster() -> Iterator[str]:
     The first is healthy, the second lags and has lost its store, the third has no metrics, and the
     fourth is dead.
     """
-    (one, first), (two, second), (four, fourth) = listening(), listening(), listening()
+    (one, first), (two, second), (four, fourth) = (
+        listen_on_free_port(),
+        listen_on_free_port(),
+        listen_on_free_port(),
+    )
     four.close()
-    everybody = known({1: first, 2: second, 3: "", 4: fourth})
-    away = Page(503, b"the order store did not respond within 2 s\n")
+    membership = cluster_metrics({1: first, 2: second, 3: "", 4: fourth})
+    not_ready = Page(503, b"the order store did not respond within 2 s\n")
     pages = {
-        one: ([everybody, *said(1, 1234, 1000)], Page(200, b"ok\n")),
-        two: ([everybody, *said(2, 1200, 1100, failures=5)], away),
+        one: ([membership, *broker_metrics(1, 1234, 1000)], Page(200, b"ok\n")),
+        two: ([membership, *broker_metrics(2, 1200, 1100, failures=5)], not_ready),
     }
-    with served(pages):
+    with serving_metrics(pages):
         yield f"http://{first}/metrics"
 
 
 def test_cluster_shows_each_broker_and_the_newest_checkpoint(cluster: str) -> None:
     result = CliRunner().invoke(main, ["cluster", cluster])
     assert result.exit_code == 0, result.output
-    titles, first, second, third, fourth, _, last = result.stdout.splitlines()
-    assert titles.split()[:5] == ["ID", "ADDRESS", "RACK", "SLOT", "BEHIND"]
+    header, first, second, third, fourth, _, last = result.stdout.splitlines()
+    assert header.split()[:5] == ["ID", "ADDRESS", "RACK", "SLOT", "BEHIND"]
     assert first.split() == [
         "1",
         "h:1",
@@ -146,29 +153,29 @@ def test_cluster_shows_each_broker_and_the_newest_checkpoint(cluster: str) -> No
 
 def test_json_output_has_null_for_unknown_values(cluster: str) -> None:
     result = CliRunner().invoke(main, ["cluster", "--json", cluster])
-    found = json.loads(result.stdout)
-    assert [broker["behind_slots"] for broker in found["brokers"]] == [0, 34, None, None]
-    assert [broker["trouble"] is None for broker in found["brokers"]] == [True] + 3 * [False]
-    assert (found["checkpoint_slot"], found["slots_since_checkpoint"]) == (1100, 134)
-    assert found["checkpoint_at_s"] == 1002
+    document = json.loads(result.stdout)
+    assert [broker["behind_slots"] for broker in document["brokers"]] == [0, 34, None, None]
+    assert [broker["trouble"] is None for broker in document["brokers"]] == [True] + 3 * [False]
+    assert (document["checkpoint_slot"], document["slots_since_checkpoint"]) == (1100, 134)
+    assert document["checkpoint_at_s"] == 1002
     released_fields = {"node_id", "address", "rack", "trouble", "next_slot", "behind_slots"}
     released_fields |= {"connected", "clients", "beat_age_s", "append_p99_s", "failures"}
-    assert released_fields <= found["brokers"][0].keys()
+    assert released_fields <= document["brokers"][0].keys()
 
 
-def test_cluster_command_says_that_a_broker_has_no_cluster() -> None:
-    one, address = listening()
-    with served({one: (said(1, 1, 0), Page(200, b"ok\n"))}):
+def test_standalone_broker_is_reported_as_not_in_a_cluster() -> None:
+    listener, address = listen_on_free_port()
+    with serving_metrics({listener: (broker_metrics(1, 1, 0), Page(200, b"ok\n"))}):
         result = CliRunner().invoke(main, ["cluster", f"http://{address}/metrics"])
     assert result.exit_code == 1
     assert "not part of a cluster" in result.stderr
 
 
-def test_console_shows_the_same_cluster(cluster: str) -> None:
+def test_console_shows_same_broker_states(cluster: str) -> None:
     with broker() as kafka:
         options = ["--broker", kafka.bootstrap_servers, "--metrics", cluster]
         with running_console(*options) as console:
-            found = console.get("brokers")
-    behind = [(each["node_id"], each["behind_slots"]) for each in found["states"]]
+            response = console.get("brokers")
+    behind = [(state["node_id"], state["behind_slots"]) for state in response["states"]]
     assert behind == [(1, 0), (2, 34), (3, None), (4, None)]
-    assert "did not respond within 2 s" in found["states"][1]["trouble"]
+    assert "did not respond within 2 s" in response["states"][1]["trouble"]

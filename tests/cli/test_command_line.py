@@ -1,4 +1,4 @@
-"""`tidings topics`, `produce`, `consume` and `groups`, against a real broker."""
+"""Tests for `tidings topics`, `produce`, `consume` and `groups`, against a real broker."""
 
 import asyncio
 import errno
@@ -34,20 +34,20 @@ WAIT_TIMEOUT_S = 60.0
 
 
 @pytest.fixture
-def kafka(shared: RunningBroker) -> Iterator[RunningBroker]:
-    shared.reset()
-    yield shared
-    shared.clear_faults()
+def kafka(module_broker: RunningBroker) -> Iterator[RunningBroker]:
+    module_broker.reset()
+    yield module_broker
+    module_broker.clear_faults()
 
 
 Run = Callable[..., Result]
 
 
-def lines(result: Result) -> list[list[str]]:
+def table_rows(result: Result) -> list[list[str]]:
     return [line.split() for line in result.stdout.splitlines()]
 
 
-def documents(result: Result) -> list[Any]:
+def json_lines(result: Result) -> list[Any]:
     return [msgspec.json.decode(line) for line in result.stdout.splitlines()]
 
 
@@ -58,35 +58,35 @@ def test_topics_are_created_listed_described_and_deleted(run: Run, kafka: Runnin
     run("topics", "create", "news", "--partitions", "2", "--config", "retention.ms=1000")
     run("topics", "create", "letters")
     kafka.append("news", [b"1", b"2"], partition=1)
-    assert lines(run("topics", "list")) == [
+    assert table_rows(run("topics", "list")) == [
         ["TOPIC", "PARTITIONS"],
         ["letters", "1"],
         ["news", "2"],
     ]
-    assert lines(run("topics", "describe", "news")) == [
+    assert table_rows(run("topics", "describe", "news")) == [
         ["PARTITION", "LEADER", "REPLICAS", "FIRST", "END", "RECORDS"],
         ["0", "1", "1", "0", "0", "0"],
         ["1", "1", "1", "0", "2", "2"],
         ["retention.ms=1000"],
     ]
     run("topics", "delete", "letters")
-    assert documents(run("topics", "list", "--json")) == [[{"topic": "news", "partitions": 2}]]
+    assert json_lines(run("topics", "list", "--json")) == [[{"topic": "news", "partitions": 2}]]
 
 
-def test_configs_of_a_topic_may_have_units(run: Run) -> None:
+def test_topic_configs_accept_units(run: Run) -> None:
     units = ["--config", "retention.ms = 7d", "--config", "retention.bytes=1GiB"]
     run("topics", "create", "news", *units)
-    (found,) = documents(run("topics", "describe", "news", "--json"))
-    assert found["configs"] == {"retention.ms": "604800000", "retention.bytes": str(1024**3)}
-    refused = run("topics", "create", "more", "--config", "retention.bytes=1G", status=2)
-    assert "retention.bytes: '1G' is ambiguous" in refused.stderr
+    (description,) = json_lines(run("topics", "describe", "news", "--json"))
+    assert description["configs"] == {"retention.ms": "604800000", "retention.bytes": str(1024**3)}
+    result = run("topics", "create", "more", "--config", "retention.bytes=1G", status=2)
+    assert "retention.bytes: '1G' is ambiguous" in result.stderr
 
 
-def test_topic_json_matches_the_table(run: Run, kafka: RunningBroker) -> None:
+def test_describe_json_lists_configs_and_partitions(run: Run, kafka: RunningBroker) -> None:
     kafka.create_topic("news", configs={"retention.ms": "1000"})
-    (found,) = documents(run("topics", "describe", "news", "--json"))
-    assert found["configs"] == {"retention.ms": "1000"}
-    assert found["partitions"] == [
+    (description,) = json_lines(run("topics", "describe", "news", "--json"))
+    assert description["configs"] == {"retention.ms": "1000"}
+    assert description["partitions"] == [
         {
             "partition": 0,
             "leader": 1,
@@ -133,23 +133,23 @@ def test_broker_error_exits_1_with_the_reason(
     ],
     ids=" ".join,
 )
-def test_unknown_command_ends_with_status_2(arguments: list[str]) -> None:
+def test_invalid_arguments_exit_2(arguments: list[str]) -> None:
     assert CliRunner().invoke(main, arguments).exit_code == 2
 
 
-@pytest.mark.parametrize("written", ["{}", "PLAINTEXT://{}", "{gone},{}", " {gone} , {} "])
-def test_broker_address_accepts_common_forms(kafka: RunningBroker, written: str) -> None:
+@pytest.mark.parametrize("template", ["{}", "PLAINTEXT://{}", "{gone},{}", " {gone} , {} "])
+def test_broker_address_accepts_common_forms(kafka: RunningBroker, template: str) -> None:
     kafka.create_topic("news")
-    with socket.create_server(("127.0.0.1", 0)) as taken:
-        gone = f"127.0.0.1:{taken.getsockname()[1]}"
-    address = written.format(kafka.bootstrap_servers, gone=gone)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        gone = f"127.0.0.1:{listener.getsockname()[1]}"
+    address = template.format(kafka.bootstrap_servers, gone=gone)
     for arguments in (
         ["topics", "list", "--json", "--broker", address],
         ["topics", "--broker", address, "--json", "list"],
     ):
         result = CliRunner().invoke(main, arguments, env={"TIDINGS_BROKER": gone})
         assert result.exit_code == 0, result.output
-        assert documents(result) == [[{"topic": "news", "partitions": 1}]]
+        assert json_lines(result) == [[{"topic": "news", "partitions": 1}]]
     result = CliRunner().invoke(main, ["topics", "list"], env={"TIDINGS_BROKER": f'"{address}"'})
     assert "news" in result.stdout
 
@@ -160,9 +160,9 @@ def test_subcommand_option_overrides_the_group_option(kafka: RunningBroker) -> N
     assert result.stdout == "created x\n"
 
 
-def test_broker_that_cannot_be_reached_is_named() -> None:
-    with broker() as gone:
-        address = gone.bootstrap_servers
+def test_unreachable_broker_error_shows_address() -> None:
+    with broker() as stopped:
+        address = stopped.bootstrap_servers
     result = CliRunner().invoke(main, ["topics", "list"], env={"TIDINGS_BROKER": address})
     assert result.exit_code == 1
     assert f"no broker can be reached at {address}" in result.stderr
@@ -173,22 +173,22 @@ def test_broker_that_cannot_be_reached_is_named() -> None:
 
 @pytest.mark.parametrize("compression", ["none", "gzip", "snappy", "lz4", "zstd"])
 def test_lines_are_produced_and_consumed(run: Run, kafka: RunningBroker, compression: str) -> None:
-    given = "".join(f"line {number}\n" for number in range(2500))
-    done = run("produce", "news", "--compression", compression, given=given)
-    assert "2,500 records acknowledged" in done.stderr
+    stdin = "".join(f"line {number}\n" for number in range(2500))
+    result = run("produce", "news", "--compression", compression, stdin=stdin)
+    assert "2,500 records acknowledged" in result.stderr
     assert len(kafka.records("news")) == 2500
-    assert run("consume", "news").stdout == given
+    assert run("consume", "news").stdout == stdin
 
 
 def test_produced_records_have_keys_and_headers(run: Run, kafka: RunningBroker) -> None:
     kafka.create_topic("news", partitions=8)
-    run("produce", "news", "--key-separator", ":", "--header", "h=1", given="a:1\nb:2\na:3")
-    run("produce", "news", "--key", "a", given="4:5\n")
+    run("produce", "news", "--key-separator", ":", "--header", "h=1", stdin="a:1\nb:2\na:3")
+    run("produce", "news", "--key", "a", stdin="4:5\n")
     records = kafka.records("news")
-    of_a = [record for record in records if record.key == b"a"]
-    assert [record.value for record in of_a] == [b"1", b"3", b"4:5"]
-    assert len({record.partition for record in of_a}) == 1
-    assert of_a[0].headers == (("h", b"1"),)
+    records_of_a = [record for record in records if record.key == b"a"]
+    assert [record.value for record in records_of_a] == [b"1", b"3", b"4:5"]
+    assert len({record.partition for record in records_of_a}) == 1
+    assert records_of_a[0].headers == (("h", b"1"),)
     assert sorted(run("consume", "news", "--keys").stdout.splitlines()) == [
         "a\t1",
         "a\t3",
@@ -198,7 +198,7 @@ def test_produced_records_have_keys_and_headers(run: Run, kafka: RunningBroker) 
 
 
 def test_many_short_lines_are_split_into_batches(run: Run, kafka: RunningBroker) -> None:
-    run("produce", "news", given="x\n" * 150_000)
+    run("produce", "news", stdin="x\n" * 150_000)
     assert len(kafka.records("news")) == 150_000
 
 
@@ -217,46 +217,46 @@ def test_single_line_is_produced_without_waiting_for_more_input(kafka: RunningBr
     assert [record.value for record in kafka.records("news")] == [b"one", b"two"]
 
 
-def test_line_without_the_separator_is_refused(run: Run) -> None:
-    assert "':'" in run("produce", "news", "--key-separator", ":", given="one", status=1).stderr
+def test_line_without_key_separator_is_rejected(run: Run) -> None:
+    assert "':'" in run("produce", "news", "--key-separator", ":", stdin="one", status=1).stderr
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32"])
-@pytest.mark.parametrize("end", ["\n", "\r\n"])
+@pytest.mark.parametrize("newline", ["\n", "\r\n"])
 def test_file_is_produced_in_any_encoding(
-    run: Run, kafka: RunningBroker, tmp_path: Path, encoding: str, end: str
+    run: Run, kafka: RunningBroker, tmp_path: Path, encoding: str, newline: str
 ) -> None:
     file = tmp_path / "lines.tsv"
-    file.write_bytes(end.join(["a\tü1", "", "b\t2 ", "\t", "c\t3", "", ""]).encode(encoding))
-    done = run("produce", "news", "--file", f'"{file}"', "--key-separator", r"\t")
-    found = [(record.key, record.value) for record in kafka.records("news")]
-    assert found == [(b"a", "ü1".encode()), (b"b", b"2 "), (b"c", b"3")]
-    assert "3 blank lines skipped" in done.stderr
+    file.write_bytes(newline.join(["a\tü1", "", "b\t2 ", "\t", "c\t3", "", ""]).encode(encoding))
+    result = run("produce", "news", "--file", f'"{file}"', "--key-separator", r"\t")
+    records = [(record.key, record.value) for record in kafka.records("news")]
+    assert records == [(b"a", "ü1".encode()), (b"b", b"2 "), (b"c", b"3")]
+    assert "3 blank lines skipped" in result.stderr
 
 
-def test_bad_line_of_a_file_is_named_before_anything_is_sent(
+def test_invalid_line_is_reported_before_anything_is_sent(
     run: Run, kafka: RunningBroker, tmp_path: Path
 ) -> None:
     kafka.create_topic("news")
     file = tmp_path / "lines"
     file.write_text("a:1\n" * 100_000 + "\nb\n")
-    said = run("produce", "news", "--file", str(file), "--key-separator", ":", status=1).stderr
-    assert "Nothing was sent: line 100002 has no ':'" in said
+    stderr = run("produce", "news", "--file", str(file), "--key-separator", ":", status=1).stderr
+    assert "Nothing was sent: line 100002 has no ':'" in stderr
     assert kafka.records("news") == []
 
 
-def test_file_whose_byte_order_mark_is_wrong_is_refused(run: Run, tmp_path: Path) -> None:
+def test_file_with_wrong_byte_order_mark_is_rejected(run: Run, tmp_path: Path) -> None:
     file = tmp_path / "lines"
     file.write_bytes(b"\xff\xfea\0\n\0b")
     assert "mark of utf-16" in run("produce", "news", "--file", str(file), status=1).stderr
 
 
-def test_records_in_json_keep_binary_values(run: Run, kafka: RunningBroker) -> None:
+def test_json_output_encodes_binary_values_as_base64(run: Run, kafka: RunningBroker) -> None:
     kafka.create_topic("news")
     headers = [("h", b"\xff"), ("n", None)]
     kafka.append("news", [NewRecord(None, b"k", headers, timestamp_ms=5), b"\xfe"])
-    gone, bytes_ = documents(run("consume", "news", "--json"))
-    assert gone == {
+    tombstone, binary = json_lines(run("consume", "news", "--json"))
+    assert tombstone == {
         "partition": 0,
         "offset": 0,
         "timestamp": 5,
@@ -264,7 +264,7 @@ def test_records_in_json_keep_binary_values(run: Run, kafka: RunningBroker) -> N
         "value": None,
         "headers": [["h", {"base64": "/w=="}], ["n", None]],
     }
-    assert bytes_["value"] == {"base64": "/g=="}
+    assert binary["value"] == {"base64": "/g=="}
 
 
 @pytest.mark.parametrize(
@@ -288,36 +288,40 @@ def test_consume_begins_at_the_given_position(
     assert run("consume", "news", "--from", start).stdout.splitlines() == values
 
 
-def test_consume_begins_at_a_timestamp_that_it_printed(run: Run, kafka: RunningBroker) -> None:
+def test_consume_from_accepts_printed_timestamp(run: Run, kafka: RunningBroker) -> None:
     kafka.create_topic("news", partitions=2)
     for number in range(4):
         record = NewRecord(b"%d" % number, timestamp_ms=1_700_000_000_000 + number)
         kafka.append("news", [record], partition=number % 2)
-    (third,) = [one for one in documents(run("consume", "news", "--json")) if one["value"] == "2"]
-    found = run("consume", "news", "--from", str(third["timestamp"])).stdout.split()
-    assert sorted(found) == ["2", "3"]
+    (third,) = [
+        document
+        for document in json_lines(run("consume", "news", "--json"))
+        if document["value"] == "2"
+    ]
+    values = run("consume", "news", "--from", str(third["timestamp"])).stdout.split()
+    assert sorted(values) == ["2", "3"]
 
 
 def test_follow_stops_at_the_record_limit(run: Run, kafka: RunningBroker) -> None:
     kafka.create_topic("news", partitions=2)
     kafka.append("news", [b"first"], partition=0)
-    later = threading.Timer(0.01, lambda: kafka.append("news", [b"second"], partition=1))
-    later.start()
+    timer = threading.Timer(0.01, lambda: kafka.append("news", [b"second"], partition=1))
+    timer.start()
     assert run("consume", "news", "--follow", "--count", "2").stdout == "first\nsecond\n"
-    later.join()
+    timer.join()
 
 
 # Groups -----------------------------------------------------------------------------------------
 
 
-def test_group_beyond_the_end_has_a_negative_lag(run: Run, kafka: RunningBroker) -> None:
+def test_committed_offset_past_end_gives_negative_lag(run: Run, kafka: RunningBroker) -> None:
     kafka.create_topic("news")
     kafka.append("news", [b"0", b"1", b"2"])
     admin = AdminClient({"bootstrap.servers": kafka.bootstrap_servers})
     offsets = ConsumerGroupTopicPartitions("g", [TopicPartition("news", 0, 10)])
     admin.alter_consumer_group_offsets([offsets])["g"].result()
     result = run("groups", "describe", "g")
-    assert lines(result)[-1] == ["news", "0", "10", "3", "-7"]
+    assert table_rows(result)[-1] == ["news", "0", "10", "3", "-7"]
     assert "offset of news 0 is beyond the end" in result.stderr
 
 
@@ -326,7 +330,7 @@ def test_group_resumes_at_its_committed_offset(run: Run, kafka: RunningBroker) -
     kafka.append("news", [b"0", b"1", b"2"])
     assert run("consume", "news", "--group", "g", "--count", "2").stdout == "0\n1\n"
     assert kafka.committed("g", "news") == {0: 2}
-    assert lines(run("groups", "describe", "g")) == [
+    assert table_rows(run("groups", "describe", "g")) == [
         ["g:", "Empty,", "members:", "none"],
         ["TOPIC", "PARTITION", "COMMITTED", "END", "LAG"],
         ["news", "0", "2", "3", "1"],
@@ -337,16 +341,16 @@ def test_group_resumes_at_its_committed_offset(run: Run, kafka: RunningBroker) -
     admin = AdminClient({"bootstrap.servers": kafka.bootstrap_servers})
     deletion = admin.delete_records([TopicPartition("news", 0, 4)])
     assert next(iter(deletion.values())).result().low_watermark == 4
-    assert lines(run("groups", "describe", "g"))[-1] == ["news", "0", "3", "4", "0"]
-    assert lines(run("groups", "list")) == [
+    assert table_rows(run("groups", "describe", "g"))[-1] == ["news", "0", "3", "4", "0"]
+    assert table_rows(run("groups", "list")) == [
         ["GROUP", "STATE", "MEMBERS", "TYPE"],
         ["g", "Empty", "0", "classic"],
     ]
     run("groups", "delete", "g")
-    assert documents(run("groups", "list", "--json")) == [[]]
+    assert json_lines(run("groups", "list", "--json")) == [[]]
 
 
-def test_record_that_could_not_be_printed_is_redelivered(
+def test_record_is_redelivered_after_output_failure(
     run: Run, kafka: RunningBroker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     kafka.create_topic("news")
@@ -362,7 +366,7 @@ def test_record_that_could_not_be_printed_is_redelivered(
     assert run("consume", "news", "--group", "g").stdout == "1\n"
 
 
-def test_active_group_is_shown_and_not_modified(run: Run, kafka: RunningBroker) -> None:
+def test_active_group_rejects_outside_commit_and_deletion(run: Run, kafka: RunningBroker) -> None:
     kafka.create_topic("news")
     kafka.append("news", [b"0"])
     consumer = Consumer(
@@ -376,8 +380,8 @@ def test_active_group_is_shown_and_not_modified(run: Run, kafka: RunningBroker) 
     )
     consumer.subscribe(["news"])
     assert consumer.consume(1, WAIT_TIMEOUT_S)
-    (found,) = documents(run("groups", "describe", "g", "--json"))
-    assert (found["state"], found["members"]) == ("Stable", ["reader@127.0.0.1"])
+    (description,) = json_lines(run("groups", "describe", "g", "--json"))
+    assert (description["state"], description["members"]) == ("Stable", ["reader@127.0.0.1"])
     assert "UNKNOWN_MEMBER_ID" in run("consume", "news", "--group", "g", status=1).stderr
     assert "NON_EMPTY_GROUP" in run("groups", "delete", "g", status=1).stderr
     consumer.close()
@@ -387,26 +391,26 @@ async def join_streams_group(address: str, group: str, topic: str) -> None:
     """Join a streams group with a topology that reads one topic."""
     host, port = address.split(":")
     connection = await connect(host, int(port))
-    part = {
+    subtopology = {
         "subtopology_id": "0",
         "source_topics": [topic],
         "state_changelog_topics": [],
         "repartition_source_topics": [],
         "copartition_groups": [],
     }
-    answer = await connection.ask(
+    response = await connection.ask(
         "streams_group_heartbeat",
         group_id=group,
         member_id="m",
         member_epoch=0,
         endpoint_information_epoch=-1,
         rebalance_timeout=1000,
-        topology={"epoch": 0, "subtopologies": [part]},
+        topology={"epoch": 0, "subtopologies": [subtopology]},
         active_tasks=[],
         standby_tasks=[],
         warmup_tasks=[],
     )
-    assert answer.error_code == 0
+    assert response.error_code == 0
     connection.close()
 
 
@@ -415,39 +419,39 @@ def test_groups_of_every_type_are_shown(run: Run, kafka: RunningBroker) -> None:
     settings = {"bootstrap.servers": kafka.bootstrap_servers, "client.id": "reader"}
     consumer = Consumer(settings | {"group.id": "new", "group.protocol": "consumer"})
     consumer.subscribe(["news"])
-    sharer = ShareConsumer(settings | {"group.id": "queue"})
-    sharer.subscribe(["news"])
+    share_consumer = ShareConsumer(settings | {"group.id": "queue"})
+    share_consumer.subscribe(["news"])
     while not consumer.assignment():
         consumer.poll(0.1)
-    while (found := documents(run("groups", "list", "--json"))[0]) and len(found) < 2:
-        sharer.poll(0.1)
+    while (groups := json_lines(run("groups", "list", "--json"))[0]) and len(groups) < 2:
+        share_consumer.poll(0.1)
     asyncio.run(join_streams_group(kafka.bootstrap_servers, "app", "news"))
-    (found,) = documents(run("groups", "list", "--json"))
-    shown = [(each["group"], each["type"], each["members"]) for each in found]
+    (groups,) = json_lines(run("groups", "list", "--json"))
+    summaries = [(group["group"], group["type"], group["members"]) for group in groups]
     members = ["reader@127.0.0.1"]
-    assert shown == [
+    assert summaries == [
         ("app", "streams", ["tidings@127.0.0.1"]),
         ("new", "consumer", members),
         ("queue", "share", members),
     ]
-    while len(queue := lines(run("groups", "describe", "queue"))) < 3:
-        sharer.poll(0.1)
+    while len(queue := table_rows(run("groups", "describe", "queue"))) < 3:
+        share_consumer.poll(0.1)
     assert queue[1:] == [
         ["TOPIC", "PARTITION", "COMMITTED", "END", "LAG"],
         ["news", "0", "0", "0", "0"],
     ]
-    sharer.close()
+    share_consumer.close()
     consumer.close()
 
 
-# Trouble ----------------------------------------------------------------------------------------
+# Errors and untrusted input ---------------------------------------------------------------------
 
 
 def test_client_supplied_names_cannot_inject_terminal_controls(
     run: Run, kafka: RunningBroker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     name = "g\x1b]0;title\x07\nforged\u202e"
-    shown = r"g\x1b]0;title\x07\nforged\u202e"
+    escaped = r"g\x1b]0;title\x07\nforged\u202e"
     kafka.create_topic("news")
     kafka.append("news", [name.encode()])
     assert run("consume", "news", "--group", name).output == f"{name}\n"
@@ -461,31 +465,29 @@ def test_client_supplied_names_cannot_inject_terminal_controls(
         ["transactions", "abort", name],
         ["groups", "delete", name],
     ):
-        assert shown in run(*command).output
-    assert shown in run("groups", "delete", name, status=1).output
+        assert escaped in run(*command).output
+    assert escaped in run("groups", "delete", name, status=1).output
     monkeypatch.setattr(output, "is_terminal", lambda: True)
     assert run("consume", "news").output == "g\\x1b]0;title\\x07\nforged\\u202e\n"
 
 
-def test_failed_produce_sends_no_duplicates_and_reports_its_progress(
-    run: Run, kafka: RunningBroker
-) -> None:
+def test_failed_produce_reports_progress_without_duplicates(run: Run, kafka: RunningBroker) -> None:
     kafka.create_topic("news")
     with kafka.cut_before_reply("Produce"):
-        failed = run("produce", "news", "--retry-timeout=0", given="one\n", status=1)
-    assert "0 records acknowledged" in failed.stderr
-    assert "lost" in failed.stderr
+        result = run("produce", "news", "--retry-timeout=0", stdin="one\n", status=1)
+    assert "0 records acknowledged" in result.stderr
+    assert "lost" in result.stderr
     assert len(kafka.records("news")) == 1
 
 
-def test_output_that_cannot_be_written_is_an_error_with_a_reason(kafka: RunningBroker) -> None:
+def test_output_write_error_is_reported(kafka: RunningBroker) -> None:
     kafka.create_topic("news")
     kafka.append("news", [b"1"])
     command = [sys.executable, "-m", "tidings", "consume", "news", "-b", kafka.bootstrap_servers]
     with Path("/dev/full").open("wb") as full:
-        done = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, check=False)
-    assert done.returncode == 1
-    assert done.stderr == b"Error: Cannot write the output: No space left on device\n"
+        result = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, check=False)
+    assert result.returncode == 1
+    assert result.stderr == b"Error: Cannot write the output: No space left on device\n"
 
 
 def test_command_waits_for_a_loading_coordinator(run: Run, kafka: RunningBroker) -> None:
@@ -493,8 +495,8 @@ def test_command_waits_for_a_loading_coordinator(run: Run, kafka: RunningBroker)
     kafka.append("news", [b"1"])
     run("consume", "news", "--group", "g")
     with (
-        kafka.fail("FindCoordinator", "COORDINATOR_NOT_AVAILABLE") as choosing,
-        kafka.fail("OffsetFetch", "COORDINATOR_LOAD_IN_PROGRESS") as loading,
+        kafka.fail("FindCoordinator", "COORDINATOR_NOT_AVAILABLE") as find_coordinator,
+        kafka.fail("OffsetFetch", "COORDINATOR_LOAD_IN_PROGRESS") as offset_fetch,
     ):
         run("groups", "describe", "g")
-    assert (choosing.hits, loading.hits) == (1, 1)
+    assert (find_coordinator.hits, offset_fetch.hits) == (1, 1)

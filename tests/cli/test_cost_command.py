@@ -1,4 +1,4 @@
-"""`tidings cost`."""
+"""Tests for `tidings cost`."""
 
 import json
 
@@ -12,70 +12,70 @@ from tidings.kafka.cluster.prices import MONTH_S
 PAGE = ROOT / "docs" / "cost.md"
 
 
-def told(*words: str) -> Result:
-    return CliRunner().invoke(cost, words)
+def run_cost(*options: str) -> Result:
+    return CliRunner().invoke(cost, options)
 
 
-def document(*words: str) -> dict[str, dict[str, float]]:
-    result = told("--json", *words)
+def cost_json(*options: str) -> dict[str, dict[str, float]]:
+    result = run_cost("--json", *options)
     assert result.exit_code == 0, result.output
-    found: dict[str, dict[str, float]] = json.loads(result.output)
-    return found
+    columns: dict[str, dict[str, float]] = json.loads(result.output)
+    return columns
 
 
 def test_cost_page_matches_the_command_output() -> None:
-    assert f"```sh\ntidings cost\n```\n\n```text\n{told().output}```" in PAGE.read_text()
+    assert f"```sh\ntidings cost\n```\n\n```text\n{run_cost().output}```" in PAGE.read_text()
 
 
-@pytest.mark.parametrize("words", [(), ("--batch-bytes", "100000"), ("--store", "postgres")])
-def test_cost_page_comparison_matches_the_command_totals(words: tuple[str, ...]) -> None:
-    (line,) = [line for line in told(*words).output.splitlines() if "Tidings total" in line]
-    command = " ".join(("tidings cost", *words))
+@pytest.mark.parametrize("options", [(), ("--batch-bytes", "100000"), ("--store", "postgres")])
+def test_cost_page_comparison_matches_the_command_totals(options: tuple[str, ...]) -> None:
+    (line,) = [line for line in run_cost(*options).output.splitlines() if "Tidings total" in line]
+    command = " ".join(("tidings cost", *options))
     assert f"| `{command}` | {' | '.join(line.split()[-3:])} |" in PAGE.read_text()
 
 
-def test_prices_come_from_the_options() -> None:
-    usual = document("--rate", "10")["10 MB/s"]
-    other = document("--rate", "10", "--price", "zone_gb=0", "--price", "object_gb_month=0.046")
-    assert other["10 MB/s"]["Tidings: between zones, USD"] == 0
-    assert other["10 MB/s"]["Kafka: between zones, USD"] == 0
+def test_price_option_overrides_default_prices() -> None:
+    default = cost_json("--rate", "10")["10 MB/s"]
+    overridden = cost_json(
+        "--rate", "10", "--price", "zone_gb=0", "--price", "object_gb_month=0.046"
+    )
+    assert overridden["10 MB/s"]["Tidings: between zones, USD"] == 0
+    assert overridden["10 MB/s"]["Kafka: between zones, USD"] == 0
     stored = "Tidings: stored records, USD"
-    assert other["10 MB/s"][stored] == pytest.approx(2 * usual[stored])
+    assert overridden["10 MB/s"][stored] == pytest.approx(2 * default[stored])
 
 
-def test_bill_is_the_sum_of_its_lines() -> None:
-    (column,) = document("--rate", "3", "--store", "postgres").values()
-    for who in ("Tidings", "Kafka"):
-        lines = [value for name, value in column.items() if name.startswith(f"{who}: ")]
-        assert column[f"{who} total, USD"] == pytest.approx(sum(lines))
+def test_total_is_the_sum_of_line_items() -> None:
+    (column,) = cost_json("--rate", "3", "--store", "postgres").values()
+    for system in ("Tidings", "Kafka"):
+        lines = [value for name, value in column.items() if name.startswith(f"{system}: ")]
+        assert column[f"{system} total, USD"] == pytest.approx(sum(lines))
 
 
-def test_idle_cluster_makes_little_more_than_heartbeat_requests() -> None:
-    (column,) = document("--rate", "0.000001", "--brokers", "2").values()
-    beats = 2 * MONTH_S / 1e6
-    assert column["order store: writes, million"] == pytest.approx(beats, rel=0.01)
-    assert column["order store: reads, million"] == pytest.approx(beats, rel=0.01)
+def test_idle_cluster_requests_are_mostly_heartbeats() -> None:
+    (column,) = cost_json("--rate", "0.000001", "--brokers", "2").values()
+    heartbeats = 2 * MONTH_S / 1e6
+    assert column["order store: writes, million"] == pytest.approx(heartbeats, rel=0.01)
+    assert column["order store: reads, million"] == pytest.approx(heartbeats, rel=0.01)
     assert column["blob store: PUT, million"] < 0.01
 
 
 def test_slower_store_gets_fewer_writes() -> None:
-    (fast,) = document("--rate", "10").values()
-    (slow,) = document("--rate", "10", "--append-ms", "20").values()
+    (fast,) = cost_json("--rate", "10").values()
+    (slow,) = cost_json("--rate", "10", "--append-ms", "20").values()
     name = "order store: writes, million"
     assert slow[name] < fast[name] / 2
 
 
 @pytest.mark.parametrize(
-    ("words", "sentence"),
+    ("options", "advice"),
     [
         (("--price", "zone=1"), "Use NAME=USD, where NAME is one of million_puts"),
         (("--price", "zone_gb=much"), "'much' is not a dollar amount"),
         (("--rate", "0"), "0 is not in the range"),
     ],
 )
-def test_invalid_options_of_cost_are_refused_with_advice(
-    words: tuple[str, ...], sentence: str
-) -> None:
-    result = told(*words)
+def test_invalid_option_is_rejected_with_advice(options: tuple[str, ...], advice: str) -> None:
+    result = run_cost(*options)
     assert result.exit_code != 0
-    assert sentence in result.output
+    assert advice in result.output

@@ -1,4 +1,4 @@
-"""Commands that health checks and init containers run repeatedly."""
+"""Tests for the commands that health checks and init containers run repeatedly."""
 
 import socket
 
@@ -12,9 +12,9 @@ pytestmark = pytest.mark.real
 
 
 @pytest.fixture
-def kafka(shared):
-    shared.reset()
-    return shared
+def kafka(module_broker):
+    module_broker.reset()
+    return module_broker
 
 
 def test_health_check_passes_repeatedly_and_changes_nothing(run, kafka) -> None:
@@ -23,7 +23,7 @@ def test_health_check_passes_repeatedly_and_changes_nothing(run, kafka) -> None:
     assert run("topics", "list", "--json").stdout == "[]\n"
 
 
-def test_health_check_fails_if_the_port_accepts_but_never_responds() -> None:
+def test_health_check_times_out_on_unresponsive_broker() -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         address = f"127.0.0.1:{silent.getsockname()[1]}"
         result = CliRunner().invoke(main, ["health", "-b", address, "--timeout", "50ms"])
@@ -46,9 +46,9 @@ def test_health_check_retries_only_with_wait(run, monkeypatch) -> None:
 
 def test_topic_is_created_and_deleted_idempotently(run) -> None:
     run("topics", "create", "news", "--if-not-exists", "--partitions", "2")
-    again = run("topics", "create", "news", "--if-not-exists", "--partitions", "3")
-    assert again.stdout == "news already exists\n"
-    assert "has 2 partitions, not 3" in again.stderr
+    repeated = run("topics", "create", "news", "--if-not-exists", "--partitions", "3")
+    assert repeated.stdout == "news already exists\n"
+    assert "has 2 partitions, not 3" in repeated.stderr
     run("topics", "create", "no spaces", "--if-not-exists", status=1)
     assert run("topics", "delete", "news", "--if-exists").stdout == "deleted news\n"
     assert run("topics", "delete", "news", "--if-exists").stdout == "news does not exist\n"

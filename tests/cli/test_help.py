@@ -1,4 +1,4 @@
-"""Help and completion: their examples, and the outline that answers without importing commands."""
+"""Tests for help and completion, which are served from an outline without importing commands."""
 
 import os
 import shlex
@@ -27,26 +27,28 @@ main()
 
 
 @pytest.fixture(scope="module")
-def outlined():
+def outlined_main():
     # Click caches the help option, which lacks -h if a test has invoked the command directly.
     for command in COMMANDS.values():
         command._help_option = None
     return outline.outlined_group(main)
 
 
-def test_outline_shows_the_same_help(outlined):
+def test_outline_help_matches_real_help(outlined_main):
     for path in ("", *COMMANDS):
-        words = [*path.split(), "--help"]
-        real, fast = (CliRunner().invoke(group, words) for group in (main, outlined))
-        assert (fast.exit_code, fast.output) == (0, real.output)
+        arguments = [*path.split(), "--help"]
+        real, from_outline = (
+            CliRunner().invoke(group, arguments) for group in (main, outlined_main)
+        )
+        assert (from_outline.exit_code, from_outline.output) == (0, real.output)
 
 
-def completions(group, words, begun):
-    items = ShellComplete(group, {}, "tidings", "").get_completions(words, begun)
+def completions(group, arguments, prefix):
+    items = ShellComplete(group, {}, "tidings", "").get_completions(arguments, prefix)
     return [(item.value, item.type, item.help) for item in items]
 
 
-def test_outline_completes_the_same_words(outlined):
+def test_outline_completions_match_real_completions(outlined_main):
     cases = [([], ""), ([], "to"), (["trouble", "pytest"], "--r")]
     for path, command in COMMANDS.items():
         cases.append((path.split(), "-"))
@@ -54,17 +56,19 @@ def test_outline_completes_the_same_words(outlined):
             cases.append((path.split(), ""))
         for option in command.params:
             if isinstance(option.type, click.Choice | click.Path | click.File):
-                cases += [([*path.split(), option.opts[-1]], begun) for begun in ("", "S")]
-    for words, begun in cases:
-        assert completions(outlined, words, begun) == completions(main, words, begun), words
+                cases += [([*path.split(), option.opts[-1]], prefix) for prefix in ("", "S")]
+    for arguments, prefix in cases:
+        assert completions(outlined_main, arguments, prefix) == completions(
+            main, arguments, prefix
+        ), arguments
 
 
-def run_process(tmp_path, *words, **variables):
+def run_process(tmp_path, *arguments, **variables):
     """Run `tidings`, and return its output and the modules that it imported."""
     script = tmp_path / "tidings"
     script.write_text(LIST_MODULES_AT_EXIT)
     result = subprocess.run(
-        [sys.executable, script, *words],
+        [sys.executable, script, *arguments],
         env=os.environ | variables,
         capture_output=True,
         text=True,
@@ -73,30 +77,32 @@ def run_process(tmp_path, *words, **variables):
     return result.stdout, set(result.stderr.split())
 
 
-def completing(line):
+def completion_variables(line):
     cursor = str(line.count(" "))
     return {"_TIDINGS_COMPLETE": "bash_complete", "COMP_WORDS": line, "COMP_CWORD": cursor}
 
 
 @pytest.mark.parametrize(
-    ("words", "variables", "expected"),
+    ("arguments", "variables", "expected"),
     [
         (["--help"], {}, "Kafka-compatible"),
         (["topics", "create", "-h"], {}, "--partitions"),
-        ([], completing("tidings serve --mem"), "--memory"),
+        ([], completion_variables("tidings serve --mem"), "--memory"),
     ],
 )
-def test_help_and_completion_import_no_command(tmp_path, words, variables, expected):
-    output, modules = run_process(tmp_path, *words, **variables)
+def test_help_and_completion_import_no_command(tmp_path, arguments, variables, expected):
+    output, modules = run_process(tmp_path, *arguments, **variables)
     assert expected in output
     assert "tidings.cli.outline" in modules
     assert not modules & {"asyncio", "msgspec", "tidings.cli.output"}
 
 
 @pytest.mark.real
-def test_topic_names_are_completed_by_the_real_command(tmp_path, fresh_kafka):
+def test_topic_name_completion_falls_back_to_real_command(tmp_path, fresh_kafka):
     fresh_kafka.create_topic("news")
-    variables = completing("tidings consume n") | {"TIDINGS_BROKER": fresh_kafka.bootstrap_servers}
+    variables = completion_variables("tidings consume n") | {
+        "TIDINGS_BROKER": fresh_kafka.bootstrap_servers
+    }
     assert run_process(tmp_path, **variables)[0] == "plain,news\n"
 
 

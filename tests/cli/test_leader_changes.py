@@ -1,4 +1,4 @@
-"""Commands on a cluster whose brokers reject requests for partitions that they do not lead."""
+"""Tests for commands that receive NOT_LEADER_OR_FOLLOWER from a broker."""
 
 import asyncio
 from unittest.mock import AsyncMock
@@ -14,9 +14,9 @@ NOT_LEADER = "NOT_LEADER_OR_FOLLOWER"
 
 
 @pytest.fixture
-def kafka(shared):
-    shared.reset()
-    return shared
+def kafka(module_broker):
+    module_broker.reset()
+    return module_broker
 
 
 @pytest.fixture(autouse=True)
@@ -26,27 +26,27 @@ def no_pause(monkeypatch) -> None:
 
 @pytest.mark.parametrize("api", ["ListOffsets", "Fetch"])
 def test_consume_retries_while_a_leader_is_not_ready(run, kafka, api) -> None:
-    run("produce", "news", given="a\nb\n")
+    run("produce", "news", stdin="a\nb\n")
     with kafka.fail(api, NOT_LEADER, times=2) as fault:
         assert run("consume", "news").stdout == "a\nb\n"
     assert fault.hits == 2
 
 
 @pytest.mark.parametrize("command", [["topics", "create"], ["produce"]])
-def test_new_topic_is_awaited(run, kafka, command) -> None:
+def test_command_waits_for_leader_of_new_topic(run, kafka, command) -> None:
     with kafka.fail("ListOffsets", NOT_LEADER, times=2) as fault:
-        run(*command, "news", given="a\n")
+        run(*command, "news", stdin="a\n")
     assert fault.hits == 2
 
 
-def test_batch_that_a_former_leader_may_have_stored_is_reported(run, kafka) -> None:
+def test_produce_reports_unknown_outcome_after_leader_change(run, kafka) -> None:
     with kafka.fail("Produce", NOT_LEADER):
-        result = run("produce", "news", "--retry-timeout=0", given="a\n", status=1)
+        result = run("produce", "news", "--retry-timeout=0", stdin="a\n", status=1)
     assert "may or may not be stored" in result.stderr
     assert kafka.records("news") == []
 
 
-def test_later_requests_go_straight_to_the_new_leader() -> None:
+def test_new_leader_is_cached_for_later_requests() -> None:
     cluster, requested = Cluster(AsyncMock()), []
     cluster.leaders = AsyncMock(return_value={0: 2, 1: 1})
 

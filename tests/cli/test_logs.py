@@ -1,4 +1,4 @@
-"""Log formats."""
+"""Tests for the text and JSON log formats."""
 
 import json
 import logging
@@ -11,16 +11,23 @@ from tidings.cli.logs import JsonFormatter, TextFormatter, logs
 LOGGER = logging.getLogger("tidings.tests")
 
 
-def record(message: str, *arguments: object, **more: object) -> logging.LogRecord:
-    made = logging.makeLogRecord({"name": "tidings.tests", "levelno": 30, "levelname": "WARNING"})
-    made.msg, made.args, made.created, made.msecs = message, arguments, 1.5, 500.0
-    made.__dict__.update(more)
-    return made
+def record(message: str, *arguments: object, **attributes: object) -> logging.LogRecord:
+    log_record = logging.makeLogRecord(
+        {"name": "tidings.tests", "levelno": 30, "levelname": "WARNING"}
+    )
+    log_record.msg, log_record.args, log_record.created, log_record.msecs = (
+        message,
+        arguments,
+        1.5,
+        500.0,
+    )
+    log_record.__dict__.update(attributes)
+    return log_record
 
 
 @pytest.fixture(autouse=True)
-def _quiet_elsewhere() -> Iterator[None]:
-    """Remove all log handlers except the test's."""
+def _check_handlers_removed() -> Iterator[None]:
+    """Assert that the test leaves no stream handler on the root logger."""
     yield
     assert not any(type(handler) is logging.StreamHandler for handler in logging.root.handlers)
 
@@ -30,7 +37,7 @@ def test_text_line_has_time_level_logger_and_message() -> None:
     assert line == "1970-01-01T00:00:01.500Z WARNING tidings.tests: 3 of them"
 
 
-def test_json_line_also_has_the_event_fields() -> None:
+def test_json_line_includes_extra_fields() -> None:
     line = JsonFormatter().format(record("a\n%s", "b", fields={"count": 3}))
     assert "\n" not in line
     assert json.loads(line) == {
@@ -42,7 +49,7 @@ def test_json_line_also_has_the_event_fields() -> None:
     }
 
 
-def test_error_in_json_has_its_trace(capsys: pytest.CaptureFixture[str]) -> None:
+def test_json_error_line_includes_traceback(capsys: pytest.CaptureFixture[str]) -> None:
     with logs("json", "info"):
         try:
             int("where")
@@ -55,8 +62,8 @@ def test_error_in_json_has_its_trace(capsys: pytest.CaptureFixture[str]) -> None
 
 def test_client_text_cannot_forge_a_log_line(capsys: pytest.CaptureFixture[str]) -> None:
     forged = "x\n1970-01-01T00:00:01.500Z ERROR tidings: \x1b[2Jforged"
-    for form in ("text", "json"):
-        with logs(form, "info"):
+    for log_format in ("text", "json"):
+        with logs(log_format, "info"):
             LOGGER.warning("no producer %s", forged)
             LOGGER.error("it broke", exc_info=ValueError(forged))
     lines = capsys.readouterr().err.splitlines()
@@ -73,7 +80,7 @@ def test_events_below_the_log_level_are_dropped(capsys: pytest.CaptureFixture[st
         logging.getLogger("somebody.else").info("left out")
         logging.getLogger("somebody.else").warning("kept")
     LOGGER.warning("afterwards")
-    said = capsys.readouterr().err
-    assert said.count("kept") == 2
-    assert "left out" not in said
-    assert "afterwards" not in said
+    stderr = capsys.readouterr().err
+    assert stderr.count("kept") == 2
+    assert "left out" not in stderr
+    assert "afterwards" not in stderr

@@ -1,4 +1,4 @@
-"""`tidings produce` with data files and schemas, and `tidings schemas`."""
+"""Tests for `tidings produce` with data files and schemas, and for `tidings schemas`."""
 
 import json
 import re
@@ -35,9 +35,9 @@ message Refund { int64 id = 1; string zip = 2; }
 
 
 @pytest.fixture
-def kafka(shared):
-    shared.reset()
-    return shared
+def kafka(module_broker):
+    module_broker.reset()
+    return module_broker
 
 
 @pytest.fixture
@@ -64,13 +64,13 @@ def stored(kafka, topic="orders"):
     return [(record.key, record.value) for record in kafka.records(topic)]
 
 
-def test_rows_become_records_with_a_key_field(run, kafka, write) -> None:
+def test_csv_rows_become_json_records_keyed_by_field(run, kafka, write) -> None:
     text = "id;total\n007;1,5\n8;2\n"
     expected = [(b"007", b'{"id":"007","total":1.5}'), (b"8", b'{"id":"8","total":2}')]
     result = run("produce", "orders", "--file", write("orders.CSV", text), "--key", "id")
     assert result.stderr == "Columns: id (string), total (number)\n2 records acknowledged\n"
     assert stored(kafka) == expected
-    run("produce", "piped", "--format", "csv", "--key", "id", given=text)
+    run("produce", "piped", "--format", "csv", "--key", "id", stdin=text)
     assert stored(kafka, "piped") == expected
 
 
@@ -93,13 +93,13 @@ def test_json_lines_are_sent_unchanged_with_a_constant_key(run, kafka, write, na
         ["--key", "tenant-7", "--format", "jsonl"],
     ],
 )
-def test_ambiguous_key_is_never_treated_as_a_constant(run, write, options) -> None:
+def test_unknown_key_field_is_not_treated_as_constant(run, write, options) -> None:
     file = write("orders.jsonl", '{"order_id": 1, "customer": {"id": 2}}\n{"late": 3}\n')
     result = run("produce", "orders", "--file", file, *options, status=1)
     assert "Nothing was sent: line 1: there is no field" in result.stderr
 
 
-def test_file_is_sent_whole_or_as_lines_on_request(run, kafka, write) -> None:
+def test_format_option_sends_file_whole_or_by_line(run, kafka, write) -> None:
     file = write("orders.csv", "a\rb\n")
     run("produce", "orders", "--file", file, "--format", "whole", "--key", "k")
     run("produce", "orders", "--file", file, "--format", "lines")
@@ -118,13 +118,15 @@ def test_file_is_sent_whole_or_as_lines_on_request(run, kafka, write) -> None:
         (["--key-field", "id"], '{"id": 1}', b"1", None),
     ],
 )
-def test_piped_key_warns_if_it_names_a_field(run, kafka, *, options, text, key, advice) -> None:
-    result = run("produce", "orders", *options, given=text)
+def test_constant_key_matching_a_field_name_warns(
+    run, kafka, *, options, text, key, advice
+) -> None:
+    result = run("produce", "orders", *options, stdin=text)
     assert [stored_key for stored_key, _ in stored(kafka)] == [key]
     assert advice in result.stderr if advice else "Warning" not in result.stderr
 
 
-def test_csv_without_a_header_is_sent_as_lines_unless_rows_are_requested(run, kafka, write) -> None:
+def test_headerless_csv_is_sent_as_lines_by_default(run, kafka, write) -> None:
     file = write("orders.csv", "1,apples\n")
     for options in (["--format", "csv"], ["--key-field", "id"], ["--delimiter", ","]):
         result = run("produce", "orders", "--file", file, *options, status=1)
@@ -151,10 +153,10 @@ def test_nothing_is_sent_from_an_invalid_file(run, kafka, write, *, last_line, o
     assert stored(kafka) == []
 
 
-def test_batches_shrink_to_the_limit_of_the_topic_and_stop_at_a_failure(run, kafka) -> None:
+def test_batches_respect_max_message_bytes_and_stop_at_oversized_line(run, kafka) -> None:
     kafka.create_topic("orders", configs={"max.message.bytes": "1000"})
     lines = [f"{number:0100}" for number in range(50)]
-    result = run("produce", "orders", given="\n".join([*lines, "x" * 2000, "after\n"]), status=1)
+    result = run("produce", "orders", stdin="\n".join([*lines, "x" * 2000, "after\n"]), status=1)
     assert "50 records acknowledged" in result.stderr
     assert "line 51: " in result.stderr
     assert [value.decode() for _, value in stored(kafka)] == lines
@@ -162,31 +164,31 @@ def test_batches_shrink_to_the_limit_of_the_topic_and_stop_at_a_failure(run, kaf
 
 def test_partition_and_repeated_headers_apply_to_all_records(run, kafka) -> None:
     kafka.create_topic("orders", partitions=3)
-    run("produce", "orders", "--partition", "2", "--header", "h=1", "--header", "h=2", given="a")
+    run("produce", "orders", "--partition", "2", "--header", "h=1", "--header", "h=2", stdin="a")
     (record,) = kafka.records("orders")
     assert (record.partition, record.headers) == (2, (("h", b"1"), ("h", b"2")))
 
 
 @pytest.mark.parametrize("line", ['{"id": 1}', '{"key": "a"}', '{"value": 1, "header": []}'])
-def test_line_that_would_lose_content_is_rejected(run, kafka, line) -> None:
+def test_json_line_with_unrecognized_shape_is_rejected(run, kafka, line) -> None:
     kafka.create_topic("orders")
-    assert "--format jsonl" in run("produce", "orders", "--json", given=line, status=1).stderr
+    assert "--format jsonl" in run("produce", "orders", "--json", stdin=line, status=1).stderr
     assert stored(kafka) == []
 
 
 def test_timestamp_in_seconds_causes_a_warning(run) -> None:
-    result = run("produce", "orders", "--json", given='{"value": 1, "timestamp": 1790000000}')
+    result = run("produce", "orders", "--json", stdin='{"value": 1, "timestamp": 1790000000}')
     assert "line 1 is dated 1970" in result.stderr
 
 
-def test_output_of_kcat_is_produced_unchanged(run, kafka) -> None:
+def test_kcat_json_output_can_be_produced(run, kafka) -> None:
     lines = [
         {"key": "a", "value": "two apples", "headers": [["h", "1"], ["n", None]], "timestamp": 5},
         {"key": "a", "value": None},
     ]
-    run("produce", "orders", "--json", given="\n".join(map(json.dumps, lines)))
+    run("produce", "orders", "--json", stdin="\n".join(map(json.dumps, lines)))
     command = ["kcat", "-C", "-J", "-e", "-q", "-b", kafka.bootstrap_servers, "-t", "orders"]
-    run("produce", "copy", "--json", given=subprocess.check_output(command))
+    run("produce", "copy", "--json", stdin=subprocess.check_output(command))
     assert run("consume", "copy", "--json").stdout == run("consume", "orders", "--json").stdout
     assert stored(kafka, "copy") == [(b"a", b"two apples"), (b"a", None)]
 
@@ -202,20 +204,20 @@ def test_csv_is_produced_with_an_avro_schema(run, kafka, write, schemas) -> None
     # Filters see the decoded record, also without --decode.
     for options in ["--where", "value.total > 1e19"], ["--grep", '"zip": "10115"']:
         assert run("consume", "orders", "--format", "%o", *options).stdout == "0"
-    refused = run("produce", "orders", "--schema", "order-value", given="{}", status=1)
-    assert "Did you mean orders-value?" in refused.stderr
-    refused = run("produce", "orders", "--schema", "orders-value", given='{"id": "x"}', status=1)
-    assert "line 1: the value does not fit its schema" in refused.stderr
+    result = run("produce", "orders", "--schema", "order-value", stdin="{}", status=1)
+    assert "Did you mean orders-value?" in result.stderr
+    result = run("produce", "orders", "--schema", "orders-value", stdin='{"id": "x"}', status=1)
+    assert "line 1: the value does not fit its schema" in result.stderr
 
 
-def test_value_that_a_schema_rounds_is_reported_once(run, write, schemas) -> None:
+def test_rounding_by_schema_is_reported_once(run, write, schemas) -> None:
     schemas("register", "orders-value", write("order.avsc", json.dumps(ORDER)))
     file = write("orders.csv", "id,zip,note,total,score\n" + "1,a,b,2,9007199254740993\n" * 2)
     result = run("produce", "orders", "--file", file, "--schema", "orders-value")
     assert result.stderr.count("field score: 9007199254740993 is rounded to") == 1
 
 
-def test_csv_is_checked_against_the_topic_before_it_is_sent(run, kafka, write) -> None:
+def test_csv_is_validated_before_anything_is_sent(run, kafka, write) -> None:
     kafka.create_topic("orders", configs={"max.message.bytes": "1000"})
     command = ["produce", "orders", "--key", "id", "--file"]
     for last_row, message in ("2," + "x" * 2000, "has about"), (",b", "the field 'id' is empty"):
@@ -230,16 +232,16 @@ def test_csv_is_checked_against_the_topic_before_it_is_sent(run, kafka, write) -
 def test_protobuf_message_is_chosen_by_name(run, kafka, write, schemas) -> None:
     schemas("register", "shop", write("shop.proto", SHOP))
     command = ["produce", "orders", "--schema", "shop"]
-    assert "shop.Order, shop.Refund" in run(*command, given='{"id": 7}', status=1).stderr
-    run(*command, "--message", "Refund", "--format", "csv", given="id,zip\n7,1\n")
-    run(*command, "--message", "shop.Order.Line", given='{"sku": "a"}')
+    assert "shop.Order, shop.Refund" in run(*command, stdin='{"id": 7}', status=1).stderr
+    run(*command, "--message", "Refund", "--format", "csv", stdin="id,zip\n7,1\n")
+    run(*command, "--message", "shop.Order.Line", stdin='{"sku": "a"}')
     payloads = [value[5:] for _, value in stored(kafka)]
     assert payloads == [b"\x02\x02" + b"\x08\x07\x12\x011", b"\x04\x00\x00" + b"\x0a\x01a"]
 
 
 def test_key_is_produced_with_a_json_schema(run, kafka, write, schemas) -> None:
     schemas("register", "keys", write("key.json", '{"type": "string"}'), "--type", "json")
-    run("produce", "orders", "--key-schema", "keys", "--key-separator", ":", given="12:v")
+    run("produce", "orders", "--key-schema", "keys", "--key-separator", ":", stdin="12:v")
     assert stored(kafka)[0][0][5:] == b'"12"'
 
 

@@ -1,4 +1,4 @@
-"""`tidings produce` through broker failures: retries, resuming, and the choice of partitions."""
+"""Tests for `tidings produce` under broker failures: retries, resuming and partitioning."""
 
 import json
 import re
@@ -10,16 +10,16 @@ from tidings.client import file_loader, producer
 pytestmark = pytest.mark.real
 
 LINES = [str(number) for number in range(100)]
-GIVEN = "\n".join(LINES) + "\n"
+INPUT = "\n".join(LINES) + "\n"
 
 
 @pytest.fixture
-def kafka(shared, monkeypatch):
+def kafka(module_broker, monkeypatch):
     monkeypatch.setattr(file_loader, "CHUNK_RECORDS", 30)
     monkeypatch.setattr(producer, "BATCH_RECORDS", 4)
     monkeypatch.setattr(producer, "RETRY_PAUSE_S", 0.01)
-    shared.reset()
-    return shared
+    module_broker.reset()
+    return module_broker
 
 
 def stored(kafka) -> list[str]:
@@ -48,62 +48,65 @@ def after_first_chunk(monkeypatch, action) -> None:
     ],
     ids=["lost response", "lost request", "new leader", "expired producer", "restart"],
 )
-def test_load_survives_a_fault_without_duplicates(run, kafka, monkeypatch, fault) -> None:
+def test_produce_survives_fault_without_duplicates(run, kafka, monkeypatch, fault) -> None:
     after_first_chunk(monkeypatch, lambda: fault(kafka))
-    result = run("produce", "orders", given=GIVEN)
+    result = run("produce", "orders", stdin=INPUT)
     assert "Retrying for 60 s" in result.stderr
     assert "100 records acknowledged" in result.stderr
     assert stored(kafka) == LINES
 
 
-def test_batch_in_doubt_is_split_if_it_is_too_large(run, kafka) -> None:
+def test_oversized_batch_is_split_after_lost_response(run, kafka) -> None:
     kafka.create_topic("orders", configs={"max.message.bytes": "1000"})
     lines = [line * 400 for line in LINES[:8]]
     fault = kafka.cut_before_reply("Produce")
-    run("produce", "orders", given="\n".join(lines) + "\n")
+    run("produce", "orders", stdin="\n".join(lines) + "\n")
     assert (fault.hits, stored(kafka)) == (1, lines)
 
 
-def test_batch_in_doubt_is_not_sent_again_without_idempotence(run, kafka, monkeypatch) -> None:
+def test_lost_response_is_not_retried_without_idempotence(run, kafka, monkeypatch) -> None:
     kafka.fail("InitProducerId", "CLUSTER_AUTHORIZATION_FAILED")
     after_first_chunk(monkeypatch, lambda: kafka.cut_before_reply("Produce", times=1))
-    result = run("produce", "orders", given=GIVEN, status=1)
+    result = run("produce", "orders", stdin=INPUT, status=1)
     assert "--resume-at 31. That may store 4 records twice." in result.stderr
     assert stored(kafka) == LINES[:34]
 
 
-def test_load_gives_up_after_the_retry_timeout_and_resumes(run, kafka, monkeypatch) -> None:
+def test_produce_can_be_resumed_after_retry_timeout(run, kafka, monkeypatch) -> None:
     with monkeypatch.context() as patch:
         after_first_chunk(patch, lambda: kafka.fail("Produce", "NOT_ENOUGH_REPLICAS", times=1000))
-        result = run("produce", "orders", "--retry-timeout", "100ms", given=GIVEN, status=1)
+        result = run("produce", "orders", "--retry-timeout", "100ms", stdin=INPUT, status=1)
     assert "send the same input with --resume-at 31.\n" in result.stderr
     kafka.clear_faults()
-    run("produce", "orders", "--resume-at", "31", given=GIVEN)
+    run("produce", "orders", "--resume-at", "31", stdin=INPUT)
     assert stored(kafka) == LINES
     assert (
-        "past the end" in run("produce", "orders", "--resume-at=102", given=GIVEN, status=1).stderr
+        "past the end" in run("produce", "orders", "--resume-at=102", stdin=INPUT, status=1).stderr
     )
 
 
-def test_resuming_skips_the_records_of_partitions_that_got_further(run, kafka) -> None:
+def test_resume_position_is_tracked_per_partition(run, kafka) -> None:
     kafka.create_topic("orders", partitions=3, configs={"max.message.bytes": "1000"})
     records = [{"key": line if int(line) % 5 else None, "value": line} for line in LINES]
     invalid, positions, options = [33, 41], [], []
     while True:
-        lines = [r | {"value": "x" * 2000} if n in invalid else r for n, r in enumerate(records)]
-        given = "\n".join(map(json.dumps, lines)) + "\n"
-        result = run("produce", "orders", "--json", *options, given=given, status=bool(invalid))
+        lines = [
+            record | {"value": "x" * 2000} if index in invalid else record
+            for index, record in enumerate(records)
+        ]
+        stdin = "\n".join(map(json.dumps, lines)) + "\n"
+        result = run("produce", "orders", "--json", *options, stdin=stdin, status=bool(invalid))
         if not invalid:
             break
         invalid.pop(0)
         positions += re.findall(r"--resume-at (\S+)\.", result.stderr)
         options = ["--resume-at", positions[-1]]
-    assert "," in positions[0], "other partitions got past the failure"
+    assert "," in positions[0], "expected a position for each partition"
     assert sorted(stored(kafka), key=int) == LINES
 
 
-def test_keyless_records_of_separate_commands_reach_several_partitions(run, kafka) -> None:
+def test_keyless_records_spread_across_partitions_between_runs(run, kafka) -> None:
     kafka.create_topic("orders", partitions=50)
     for line in LINES[:8]:
-        run("produce", "orders", given=line)
+        run("produce", "orders", stdin=line)
     assert len({record.partition for record in kafka.records("orders")}) > 1

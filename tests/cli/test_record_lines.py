@@ -1,4 +1,4 @@
-"""The output of `consume`, and piping it back into `produce`."""
+"""Tests for the output of `consume`, and for piping it into `produce`."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -22,48 +22,48 @@ ORDERS = [
 
 
 @pytest.fixture
-def kafka(shared: RunningBroker) -> RunningBroker:
-    shared.reset()
-    shared.create_topic("orders", partitions=3)
+def kafka(module_broker: RunningBroker) -> RunningBroker:
+    module_broker.reset()
+    module_broker.create_topic("orders", partitions=3)
     for partition, order in enumerate(ORDERS):
-        shared.append("orders", [order], partition=partition % 3)
-    return shared
+        module_broker.append("orders", [order], partition=partition % 3)
+    return module_broker
 
 
 Run = Callable[..., Result]
 
 
 def without_offsets(lines: str) -> list[dict[str, object]]:
-    found = [msgspec.json.decode(line) for line in lines.splitlines()]
+    records = [msgspec.json.decode(line) for line in lines.splitlines()]
     return sorted(
-        ({**line, "offset": 0} for line in found), key=lambda line: (line["partition"], str(line))
+        ({**line, "offset": 0} for line in records), key=lambda line: (line["partition"], str(line))
     )
 
 
 def test_piping_a_topic_preserves_all_record_fields(run: Run, kafka: RunningBroker) -> None:
     lines = run("consume", "orders", "--json").stdout
     kafka.create_topic("copy", partitions=3)
-    run("produce", "copy", "--json", given=lines)
+    run("produce", "copy", "--json", stdin=lines)
     assert without_offsets(run("consume", "copy", "--json").stdout) == without_offsets(lines)
     kafka.create_topic("narrow")
-    run("produce", "narrow", "--json", "--any-partition", given=lines)
+    run("produce", "narrow", "--json", "--any-partition", stdin=lines)
     assert len(run("consume", "narrow", "--json").stdout.splitlines()) == 4
 
 
-def test_copy_into_fewer_partitions_never_stops_midway(
+def test_copy_into_fewer_partitions_is_never_partial(
     run: Run, kafka: RunningBroker, tmp_path: Path
 ) -> None:
     lines = run("consume", "orders", "--json").stdout
     kafka.create_topic("narrow", partitions=2)
     (tmp_path / "dump").write_text(lines)
-    refused = run("produce", "narrow", "--json", "--file", str(tmp_path / "dump"), status=1)
-    assert "Nothing was sent: narrow has no partition 2" in refused.stderr
-    assert "--any-partition" in refused.stderr
-    assert "modulo 2" in run("produce", "narrow", "--json", given=lines).stderr
+    result = run("produce", "narrow", "--json", "--file", str(tmp_path / "dump"), status=1)
+    assert "Nothing was sent: narrow has no partition 2" in result.stderr
+    assert "--any-partition" in result.stderr
+    assert "modulo 2" in run("produce", "narrow", "--json", stdin=lines).stderr
     assert sorted(record.partition for record in kafka.records("narrow")) == [0, 0, 0, 1]
 
 
-def test_last_records_are_the_newest_matches_of_all_partitions(run: Run, kafka) -> None:
+def test_last_option_returns_newest_matches_across_partitions(run: Run, kafka) -> None:
     kafka.create_topic("news", partitions=3)
     for number in range(30):
         record = NewRecord(b'{"n": %d}' % number, timestamp_ms=1000 + number)
@@ -102,14 +102,14 @@ def test_several_topics_are_read_together(run: Run, kafka: RunningBroker, option
         (["--where", "value.total > 1", "--count", "1"], ['{"total": 120, "city": "K\\u00f6ln"}']),
     ],
 )
-def test_only_chosen_records_are_printed(run: Run, options: list[str], values: list[str]) -> None:
+def test_filters_select_printed_records(run: Run, options: list[str], values: list[str]) -> None:
     assert sorted(run("consume", "orders", *options).stdout.splitlines()) == values
 
 
-def test_format_names_fields_as_kcat_does(run: Run) -> None:
-    shown = run("consume", "orders", "--key", "b", "--format", r"%t/%p@%o %k=%s (%S) %% %T\n")
-    assert "orders/1@0 b={" in shown.stdout
-    assert "(29) % 1700000000000\n" in shown.stdout
+def test_format_string_uses_kcat_placeholders(run: Run) -> None:
+    result = run("consume", "orders", "--key", "b", "--format", r"%t/%p@%o %k=%s (%S) %% %T\n")
+    assert "orders/1@0 b={" in result.stdout
+    assert "(29) % 1700000000000\n" in result.stdout
     assert "Unknown field %x" in run("consume", "orders", "--format", "%x", status=2).stderr
 
 
@@ -117,25 +117,25 @@ def test_format_names_fields_as_kcat_does(run: Run) -> None:
     "line", ["7", '{"value": 1, "key": {"base64": "?"}}', '{"partition": "x"}', '{"value": "a"']
 )
 def test_invalid_record_line_is_reported(run: Run, line: str) -> None:
-    refused = run("produce", "orders", "--json", given='{"value": "a"}\n' + line, status=1)
-    assert "line 2 is not a record" in refused.stderr
+    result = run("produce", "orders", "--json", stdin='{"value": "a"}\n' + line, status=1)
+    assert "line 2 is not a record" in result.stderr
 
 
-def test_records_of_transactions_are_printed_once_committed(run: Run, kafka: RunningBroker) -> None:
+def test_consume_reads_committed_records_by_default(run: Run, kafka: RunningBroker) -> None:
     kafka.create_topic("ledger")
     settings = {"bootstrap.servers": kafka.bootstrap_servers, "transactional.id": "books"}
     producer = Producer(settings)
     producer.init_transactions()
-    for outcome in (producer.abort_transaction, producer.commit_transaction, None):
+    for end_transaction in (producer.abort_transaction, producer.commit_transaction, None):
         producer.begin_transaction()
-        producer.produce("ledger", outcome.__name__ if outcome else "open")
+        producer.produce("ledger", end_transaction.__name__ if end_transaction else "open")
         producer.flush()
-        if outcome:
-            outcome()
-    shown = run("consume", "ledger")
-    assert shown.stdout == "commit_transaction\n"
-    assert run("consume", "ledger", "--last", "2").stdout == shown.stdout
-    assert "an open transaction starts at offset 4" in shown.stderr
-    everything = run("consume", "ledger", "--uncommitted").stdout
-    assert everything.split() == ["abort_transaction", "commit_transaction", "open"]
+        if end_transaction:
+            end_transaction()
+    result = run("consume", "ledger")
+    assert result.stdout == "commit_transaction\n"
+    assert run("consume", "ledger", "--last", "2").stdout == result.stdout
+    assert "an open transaction starts at offset 4" in result.stderr
+    uncommitted = run("consume", "ledger", "--uncommitted").stdout
+    assert uncommitted.split() == ["abort_transaction", "commit_transaction", "open"]
     producer.abort_transaction()

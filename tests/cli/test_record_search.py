@@ -1,4 +1,4 @@
-"""Search matches the text that users see."""
+"""Record search matches the displayed text, regardless of JSON escaping."""
 
 import json
 
@@ -15,18 +15,18 @@ CITY = {
 }
 
 
-def has(find: str, text: str) -> bool:
-    search = Search(find)
-    found = search.matches(unescape(text))
+def matches(query: str, text: str) -> bool:
+    search = Search(query)
+    is_match = search.matches(unescape(text))
     # The prefilter must not skip a matching record.
-    assert all(part in text.encode().lower() for part in search.literal_parts) or not found
-    return found
+    assert all(part in text.encode().lower() for part in search.literal_parts) or not is_match
+    return is_match
 
 
 @pytest.mark.parametrize("is_escaped", [True, False])
 @pytest.mark.parametrize("separators", [(", ", ": "), (",", ":")])
 @pytest.mark.parametrize(
-    ("find", "is_found"),
+    ("query", "is_found"),
     [
         ("Köln", True),
         ("KÖLN", True),
@@ -47,11 +47,11 @@ def has(find: str, text: str) -> bool:
     ],
 )
 def test_search_is_independent_of_json_escaping(
-    find: str, is_found: bool, separators: tuple[str, str], is_escaped: bool
+    query: str, is_found: bool, separators: tuple[str, str], is_escaped: bool
 ) -> None:
     text = json.dumps(CITY, ensure_ascii=is_escaped, separators=separators)
-    assert has(find, text) == is_found
-    assert has(find, text.replace("/", r"\/")) == is_found
+    assert matches(query, text) == is_found
+    assert matches(query, text.replace("/", r"\/")) == is_found
 
 
 def test_unescaped_text_is_equivalent_json() -> None:
@@ -63,10 +63,10 @@ def test_unescaped_text_is_equivalent_json() -> None:
 
 
 def test_quoted_phrase_is_matched_as_a_whole() -> None:
-    assert has('tea "out of: stock"', "Out of: stock is the green tea")
-    assert not has('tea "of out"', "Out of stock is the green tea")
+    assert matches('tea "out of: stock"', "Out of: stock is the green tea")
+    assert not matches('tea "of out"', "Out of stock is the green tea")
 
 
 def test_greek_words_are_found_in_any_case() -> None:
-    assert has("ΟΔΟΣ", "οδος")
-    assert has("οδος", "ΟΔΟΣ ΑΘΗΝΑ")
+    assert matches("ΟΔΟΣ", "οδος")
+    assert matches("οδος", "ΟΔΟΣ ΑΘΗΝΑ")

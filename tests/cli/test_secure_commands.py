@@ -1,6 +1,6 @@
-"""The commands against a broker with TLS and logins, and those that manage its users."""
+"""Tests for commands against a broker with TLS and SASL, and for `tidings users`."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -33,47 +33,47 @@ def run(
     kafka: RunningBroker,
     *arguments: str,
     status: int = 0,
-    given: str | None = None,
+    stdin: str | None = None,
     variables: Mapping[str, str] = {},
 ) -> Result:
-    words = [*arguments, "--broker", kafka.bootstrap_servers]
-    result = CliRunner().invoke(main, words, input=given, env=dict(variables))
+    command = [*arguments, "--broker", kafka.bootstrap_servers]
+    result = CliRunner().invoke(main, command, input=stdin, env=dict(variables))
     assert result.exit_code == status, result.output
     return result
 
 
-def authority(kafka: RunningBroker) -> str:
+def ca_file(kafka: RunningBroker) -> str:
     return kafka.client("alice").properties["ssl.truststore.location"]
 
 
-def test_commands_log_in_through_tls(secure: RunningBroker) -> None:
-    told = ["--ca-file", authority(secure), "--user", "alice"]
+def test_commands_authenticate_with_sasl_over_tls(secure: RunningBroker) -> None:
+    login_options = ["--ca-file", ca_file(secure), "--user", "alice"]
     password = {"TIDINGS_PASSWORD": "secret"}
-    run(secure, "produce", "news", *told, given="hello\n", variables=password)
-    assert run(secure, "consume", "news", *told, variables=password).stdout == "hello\n"
+    run(secure, "produce", "news", *login_options, stdin="hello\n", variables=password)
+    assert run(secure, "consume", "news", *login_options, variables=password).stdout == "hello\n"
     for mechanism in ("PLAIN", "scram-sha-512"):
-        more = [*told, "--mechanism", mechanism]
-        assert "news" in run(secure, "topics", "list", *more, variables=password).stdout
-    # A command group accepts them too, and prompts for the password.
-    result = run(secure, "topics", *told, "list", given="secret\n")
+        options = [*login_options, "--mechanism", mechanism]
+        assert "news" in run(secure, "topics", "list", *options, variables=password).stdout
+    # Login options may precede the subcommand. A missing password is prompted for.
+    result = run(secure, "topics", *login_options, "list", stdin="secret\n")
     assert "news" in result.stdout
     assert "Password for alice" in result.stderr
 
 
 @pytest.mark.parametrize("user", USERS)
-def test_commands_read_properties_as_kafkas_tools_do(
+def test_command_config_accepts_java_and_librdkafka_properties(
     secure: RunningBroker, tmp_path: Path, user: str
 ) -> None:
     java = secure.client(user).properties
     librdkafka = secure.client(user).confluent_kafka
-    for number, told in enumerate((java, librdkafka)):
+    for number, properties in enumerate((java, librdkafka)):
         file = tmp_path / f"{number}.properties"
-        escaped = {name: value.replace("\\", "\\\\") for name, value in told.items()}
+        escaped = {name: value.replace("\\", "\\\\") for name, value in properties.items()}
         file.write_text("\n".join(f"{name} = {value}" for name, value in escaped.items()))
         assert "TOPIC" in run(secure, "topics", "list", "--command-config", str(file)).stdout
         variables = {"TIDINGS_COMMAND_CONFIG": str(file)}
         assert "TOPIC" in run(secure, "topics", "list", variables=variables).stdout
-        # Its bootstrap servers apply if no other source names any.
+        # The file's bootstrap servers apply unless another source overrides them.
         result = CliRunner().invoke(main, ["topics", "list"], env=variables)
         assert "TOPIC" in result.stdout, result.output
         variables["TIDINGS_BROKER"] = "127.0.0.1:1"
@@ -82,11 +82,16 @@ def test_commands_read_properties_as_kafkas_tools_do(
 
 def test_certificates_and_tokens_identify_the_user(tmp_path: Path) -> None:
     with broker(security="SSL") as kafka:
-        told = kafka.client("alice").properties
-        own = ["--ca-file", authority(kafka), "--certificate", told["ssl.keystore.location"]]
-        run(kafka, "topics", "create", "news", *own)
+        properties = kafka.client("alice").properties
+        tls_options = [
+            "--ca-file",
+            ca_file(kafka),
+            "--certificate",
+            properties["ssl.keystore.location"],
+        ]
+        run(kafka, "topics", "create", "news", *tls_options)
         kafka.deny("alice", "WRITE", topic="news")
-        result = run(kafka, "produce", "news", *own, given="x\n", status=1)
+        result = run(kafka, "produce", "news", *tls_options, stdin="x\n", status=1)
         assert "TOPIC_AUTHORIZATION_FAILED" in result.output
     with broker(security=Security(mechanism="OAUTHBEARER")) as kafka:
         token = tmp_path / "token"
@@ -104,11 +109,11 @@ def test_certificates_and_tokens_identify_the_user(tmp_path: Path) -> None:
         ([], {}, "--tls"),
     ],
 )
-def test_refused_login_is_explained(
+def test_authentication_failure_is_explained(
     secure: RunningBroker, options: list[str], variables: Mapping[str, str], reason: str
 ) -> None:
-    told = [f"--ca-file={authority(secure)}" if word == "CA" else word for word in options]
-    result = run(secure, "topics", "list", *told, variables=variables, status=1)
+    arguments = [f"--ca-file={ca_file(secure)}" if word == "CA" else word for word in options]
+    result = run(secure, "topics", "list", *arguments, variables=variables, status=1)
     assert reason in " ".join(result.output.split())
 
 
@@ -122,7 +127,7 @@ def test_refused_login_is_explained(
         (["--broker", "SASL_SSL://a:1"], "such as --tls and --user"),
     ],
 )
-def test_contradictory_connection_options_are_refused(options: list[str], reason: str) -> None:
+def test_conflicting_connection_options_are_rejected(options: list[str], reason: str) -> None:
     result = CliRunner().invoke(main, ["topics", "list", *options])
     assert result.exit_code == 2, result.output
     assert reason in " ".join(result.output.split())
@@ -140,7 +145,7 @@ def test_contradictory_connection_options_are_refused(options: list[str], reason
         ("=x", "has no name"),
     ],
 )
-def test_properties_that_cannot_be_used_are_refused(tmp_path: Path, line: str, reason: str) -> None:
+def test_invalid_client_properties_are_rejected(tmp_path: Path, line: str, reason: str) -> None:
     file = tmp_path / "client.properties"
     file.write_text(f"security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\n{line}\n")
     result = CliRunner().invoke(main, ["topics", "list", "--command-config", str(file)])
@@ -159,7 +164,7 @@ def test_properties_that_cannot_be_used_are_refused(tmp_path: Path, line: str, r
         ),
     ],
 )
-def test_login_module_is_read_as_java_reads_it(tmp_path: Path, options: str) -> None:
+def test_jaas_config_is_parsed_as_in_java(tmp_path: Path, options: str) -> None:
     file = tmp_path / "client.properties"
     module = "org.apache.kafka.common.security.plain.PlainLoginModule"
     file.write_text(
@@ -185,7 +190,7 @@ def test_properties_may_contain_inline_certificates(tmp_path: Path) -> None:
         assert tls.cert_store_stats()["x509"] == 1
 
 
-def test_properties_are_read_as_java_reads_them() -> None:
+def test_properties_file_is_parsed_as_in_java() -> None:
     text = (
         "# comment\n ! another\n\na=1\n b : 2 \nc 3\nd\ne = x\\\n   y\nf\\=g=\\u00e9\\t\\\\\n"
         "path=C:\\\\x\na=4\nend=\\"
@@ -196,24 +201,23 @@ def test_properties_are_read_as_java_reads_them() -> None:
         read_properties("= x")
 
 
-Lines = Callable[[Result], Any]
-
-
 def test_users_are_added_changed_listed_and_deleted(tmp_path: Path) -> None:
     password = tmp_path / "password"
     password.write_text("first\n")
     with broker(security=Security(users={"admin": "x"})) as kafka:
-        told = ["--ca-file", authority(kafka), "--user", "admin"]
-        own = {"TIDINGS_PASSWORD": "x"}
+        admin_options = ["--ca-file", ca_file(kafka), "--user", "admin"]
+        admin_variables = {"TIDINGS_PASSWORD": "x"}
 
-        def users(*words: str, **more: Any) -> Result:
-            return run(kafka, "users", *words, *told, variables=own, **more)
+        def users(*arguments: str, **keywords: Any) -> Result:
+            return run(
+                kafka, "users", *arguments, *admin_options, variables=admin_variables, **keywords
+            )
 
         def can_log_in(password: str) -> bool:
-            who = ["--ca-file", authority(kafka), "--user", "bob"]
+            bob_options = ["--ca-file", ca_file(kafka), "--user", "bob"]
             result = CliRunner().invoke(
                 main,
-                ["topics", "list", *who, "--broker", kafka.bootstrap_servers],
+                ["topics", "list", *bob_options, "--broker", kafka.bootstrap_servers],
                 env={"TIDINGS_PASSWORD": password},
             )
             return result.exit_code == 0
@@ -223,8 +227,8 @@ def test_users_are_added_changed_listed_and_deleted(tmp_path: Path) -> None:
         producer = Producer(kafka.client("bob", password="first").confluent_kafka)
         producer.produce("news", b"x")
         assert producer.flush(30) == 0
-        assert "already" in users("add", "bob", given="y\ny\n", status=1).output
-        users("password", "bob", given="second\nsecond\n")
+        assert "already" in users("add", "bob", stdin="y\ny\n", status=1).output
+        users("password", "bob", stdin="second\nsecond\n")
         assert can_log_in("second")
         assert not can_log_in("first")
         assert msgspec.json.decode(users("list", "--json").stdout) == [
@@ -234,21 +238,23 @@ def test_users_are_added_changed_listed_and_deleted(tmp_path: Path) -> None:
         assert "ACL" not in users("delete", "bob").output
         assert not can_log_in("second")
         assert "bob" not in users("list").stdout
-        for words in (["delete", "bob"], ["password", "bob"]):
-            assert "User bob does not exist" in users(*words, given="z\nz\n", status=1).output
+        for arguments in (["delete", "bob"], ["password", "bob"]):
+            assert "User bob does not exist" in users(*arguments, stdin="z\nz\n", status=1).output
 
 
 def test_deleting_a_user_warns_about_remaining_acls(tmp_path: Path) -> None:
     password = tmp_path / "password"
     password.write_text("first")
-    rights = Security(protocol="SASL_PLAINTEXT", users={"admin": "x"}, super_users=["admin"])
-    with broker(security=rights) as kafka:
+    security = Security(protocol="SASL_PLAINTEXT", users={"admin": "x"}, super_users=["admin"])
+    with broker(security=security) as kafka:
 
-        def change(*words: str) -> str:
-            return run(kafka, *words, "--user", "admin", variables={"TIDINGS_PASSWORD": "x"}).output
+        def run_as_admin(*arguments: str) -> str:
+            return run(
+                kafka, *arguments, "--user", "admin", variables={"TIDINGS_PASSWORD": "x"}
+            ).output
 
-        change("users", "add", "bob", "--password-file", str(password))
-        change("acls", "add", "--principal", "bob", "--allow", "read", "--topic", "news")
-        assert "1 ACLs for bob remain" in change("users", "delete", "bob")
-        told = change("users", "add", "bob", "--password-file", str(password))
-        assert "1 existing ACLs apply to bob" in told
+        run_as_admin("users", "add", "bob", "--password-file", str(password))
+        run_as_admin("acls", "add", "--principal", "bob", "--allow", "read", "--topic", "news")
+        assert "1 ACLs for bob remain" in run_as_admin("users", "delete", "bob")
+        output = run_as_admin("users", "add", "bob", "--password-file", str(password))
+        assert "1 existing ACLs apply to bob" in output

@@ -1,4 +1,4 @@
-"""The options of rpk, kcat and Kafka's tools, and the confirmation of `topics delete`."""
+"""Tests for option aliases from rpk, kcat and Kafka's tools, and the `topics delete` prompt."""
 
 import os
 import pty
@@ -18,13 +18,13 @@ COMMANDS = all_commands()
 
 
 @pytest.fixture
-def kafka(shared):
-    shared.reset()
-    return shared
+def kafka(module_broker):
+    module_broker.reset()
+    return module_broker
 
 
 @pytest.mark.parametrize(
-    ("theirs", "ours"),
+    ("command_line", "expected"),
     [
         ("consume --topic a --from-beginning --max-messages=2", "--from earliest --count 2 -- a"),
         ("consume -C -e -ta -o end -c1 -J b", "--from end --count 1 --json b -- a"),
@@ -36,9 +36,9 @@ def kafka(shared):
         ("trouble --topic a kcat -C -t a", "--topic a kcat -C -t a"),
     ],
 )
-def test_translation(theirs, ours):
-    name, *words = shlex.split(theirs)
-    assert translate(name, COMMANDS[name], words) == shlex.split(ours)
+def test_aliases_are_translated_to_native_options(command_line, expected):
+    name, *words = shlex.split(command_line)
+    assert translate(name, COMMANDS[name], words) == shlex.split(expected)
 
 
 @pytest.mark.parametrize(
@@ -53,27 +53,27 @@ def test_translation(theirs, ours):
         ("groups reset g --shift-by 5", "--to +N"),
     ],
 )
-def test_spelling_without_an_equivalent_gets_advice(line, advice):
+def test_unsupported_alias_gets_advice(line, advice):
     result = CliRunner().invoke(main, shlex.split(line), env={"TIDINGS_BROKER": "127.0.0.1:1"})
     assert result.exit_code != 0
     assert advice in result.stderr
 
 
-def test_every_spelling_is_documented_and_leads_to_an_existing_option():
+def test_every_alias_is_documented_and_maps_to_an_option():
     page = (ROOT / "docs" / "command-line.md").read_text()
     for path, command in COMMANDS.items():
-        own = {name for option in command.params for name in option.opts}
+        native_options = {name for option in command.params for name in option.opts}
         for name, spelling in spellings_of(path, command).items():
             match spelling:
-                case Option(ours) | Flag((ours, *_)):
-                    assert ours in own, (path, name)
+                case Option(target) | Flag((target, *_)):
+                    assert target in native_options, (path, name)
             assert isinstance(spelling, Hint) or f"`{name}" in page, name
 
 
 @pytest.mark.real
-def test_session_in_the_spelling_of_other_tools(run, kafka):
+def test_aliases_work_end_to_end(run, kafka):
     run("topics", "create", "--topic", "news", "-p", "2", "--replication-factor", "1")
-    run("produce", "-P", "-t", "news", "-p", "1", "-K", ":", "-H", "a=b", given="k:1\nl:2\nm:3\n")
+    run("produce", "-P", "-t", "news", "-p", "1", "-K", ":", "-H", "a=b", stdin="k:1\nl:2\nm:3\n")
     assert run("consume", "--topic", "news", "--from-beginning", "-n", "2").stdout == "1\n2\n"
     assert run("consume", "news", "-p", "1", "--offset", "2", "-g", "g").stdout == "3\n"
     run("groups", "reset", "--group", "g", "-t", "news", "--to-earliest", "--execute")
@@ -85,7 +85,7 @@ def test_session_in_the_spelling_of_other_tools(run, kafka):
     ("answer", "options", "is_deleted"),
     [(b"\n", [], False), (b"y\n", [], True), (b"", ["-y"], True)],
 )
-def test_delete_asks_on_a_terminal(kafka, answer, options, is_deleted):
+def test_delete_prompts_on_a_terminal(kafka, answer, options, is_deleted):
     kafka.create_topic("news")
     kafka.append("news", [b"1"])
     command = [sys.executable, "-m", "tidings", "topics", "delete", "news", *options]

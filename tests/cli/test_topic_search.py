@@ -17,7 +17,7 @@ Batch = tuple[int, list[int]]
 """A base offset and the timestamps of the batch's records."""
 
 
-class Everything:
+class TimestampFilter:
     """Matches all records, or those with an even timestamp."""
 
     def __init__(self, *, only_even: bool) -> None:
@@ -31,8 +31,8 @@ class Everything:
         return None if self._only_even and time % 2 else time
 
 
-class Topic:
-    """Partitions with gaps between their batches."""
+class FakeTopic:
+    """A topic whose partitions may have offset gaps between batches."""
 
     def __init__(self, partitions: list[list[Batch]]) -> None:
         self.partitions = partitions
@@ -46,20 +46,20 @@ class Topic:
         }
 
     async def fetch(
-        self, _cluster: Any, _topic: str, _leaders: Any, wanted: dict, **_: object
+        self, _cluster: Any, _topic: str, _leaders: Any, fetch_offsets: dict, **_: object
     ) -> list[Marked]:
         """Return the next two batches of each partition."""
         self.fetches += 1
-        found = []
-        for number, offset in wanted.items():
-            following = [
+        results = []
+        for number, offset in fetch_offsets.items():
+            remaining = [
                 (base, times)
                 for base, times in self.partitions[number]
                 if base + len(times) > offset
             ]
-            data = b"".join(_encoded(base, times) for base, times in following[:2])
-            found.append(Marked(number, data))
-        return found
+            data = b"".join(_encoded(base, times) for base, times in remaining[:2])
+            results.append(Marked(number, data))
+        return results
 
 
 def _encoded(base: int, times: list[int]) -> bytes:
@@ -68,22 +68,24 @@ def _encoded(base: int, times: list[int]) -> bytes:
     return base.to_bytes(8) + batch[8:]
 
 
-def search(topic: Topic, *, newest_first: bool, count: int, only_even: bool = False) -> list[int]:
-    """Search a whole topic, in several searches that resume each other."""
+def search(
+    topic: FakeTopic, *, newest_first: bool, count: int, only_even: bool = False
+) -> list[int]:
+    """Search a whole topic in pages of `count` matches, resuming each from the last."""
 
     async def main() -> list[int]:
-        found: list[int] = []
+        timestamps: list[int] = []
         spans = topic.spans()
         while spans:
-            filter_ = Everything(only_even=only_even)
-            one = TopicSearch(None, "t", {}, spans, filter_, newest_first=newest_first)  # type: ignore[arg-type]
-            left = count
-            while left and not one.is_over:
-                some = await one.step(left)
-                found += [match.kept for match in some]
-                left -= len(some)
-            spans = one.rest()
-        return found
+            filter_ = TimestampFilter(only_even=only_even)
+            page_search = TopicSearch(None, "t", {}, spans, filter_, newest_first=newest_first)  # type: ignore[arg-type]
+            remaining = count
+            while remaining and not page_search.is_over:
+                matches = await page_search.step(remaining)
+                timestamps += [match.kept for match in matches]
+                remaining -= len(matches)
+            spans = page_search.rest()
+        return timestamps
 
     return asyncio.run(main())
 
@@ -106,22 +108,22 @@ def topics(draw: st.DrawFn) -> list[list[Batch]]:
 
 
 @given(topics(), st.booleans(), st.booleans(), st.integers(1, 3))
-def test_search_returns_every_match_once_in_the_order_of_time(
+def test_search_returns_every_match_once_in_time_order(
     partitions: list[list[Batch]], newest_first: bool, only_even: bool, count: int
 ) -> None:
-    topic = Topic(partitions)
+    topic = FakeTopic(partitions)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(topic_search, "fetch_marked", topic.fetch)
-        found = search(topic, newest_first=newest_first, count=count, only_even=only_even)
+        timestamps = search(topic, newest_first=newest_first, count=count, only_even=only_even)
     times = [time for batches in partitions for _, times in batches for time in times]
-    wanted = [time for time in times if not (only_even and time % 2)]
-    assert found == sorted(wanted, reverse=newest_first)
+    expected = [time for time in times if not (only_even and time % 2)]
+    assert timestamps == sorted(expected, reverse=newest_first)
 
 
 def test_search_skips_compacted_gaps_in_few_requests(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    topic = Topic([[(0, [1]), (50_000_000, [2])]])
+    topic = FakeTopic([[(0, [1]), (50_000_000, [2])]])
     monkeypatch.setattr(topic_search, "fetch_marked", topic.fetch)
     assert search(topic, newest_first=True, count=50) == [2, 1]
     assert topic.fetches < 300

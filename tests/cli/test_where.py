@@ -54,9 +54,9 @@ PREDICATES = [
 
 
 @pytest.fixture(scope="module")
-def kafka(shared):
-    shared.reset()
-    shared.create_topic("orders", partitions=2)
+def kafka(module_broker):
+    module_broker.reset()
+    module_broker.create_topic("orders", partitions=2)
     rng = Random(1)
     choices = {
         "status": ["paid", "new", "PAID", "it's", "", None],
@@ -75,20 +75,24 @@ def kafka(shared):
             [("source", rng.choice([b"web", b"app"])) for _ in range(rng.randrange(3))],
             timestamp_ms=BEGIN_MS + number * 3_600_000,
         )
-        shared.append("orders", [record], partition=number % 2)
-    return shared
+        module_broker.append("orders", [record], partition=number % 2)
+    return module_broker
 
 
-def combined(rng: Random, depth: int) -> str:
+def random_condition(rng: Random, depth: int) -> str:
     if not depth:
         return rng.choice(PREDICATES)
-    form = rng.choice(["{} and {}", "{} OR {}", "not {} or {}", "not ({} and {})", "({}) and {}"])
-    return form.format(combined(rng, depth - 1), combined(rng, rng.randrange(depth)))
+    template = rng.choice(
+        ["{} and {}", "{} OR {}", "not {} or {}", "not ({} and {})", "({}) and {}"]
+    )
+    return template.format(
+        random_condition(rng, depth - 1), random_condition(rng, rng.randrange(depth))
+    )
 
 
 def test_conditions_select_the_same_records_as_sql(run, kafka) -> None:
     rng = Random(2)
-    conditions = PREDICATES + [combined(rng, rng.randint(1, 3)) for _ in range(60)]
+    conditions = PREDICATES + [random_condition(rng, rng.randint(1, 3)) for _ in range(60)]
     columns = ", ".join(f"({text}) is true as c{n}" for n, text in enumerate(conditions))
     rows = kafka.sql(f'select partition, "offset", {columns} from orders')
     for number, condition in enumerate(conditions):

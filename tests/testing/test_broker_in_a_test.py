@@ -1,4 +1,4 @@
-"""`tidings.testing.broker`: an in-process broker across restarts and resets."""
+"""Tests for `tidings.testing.broker`, the in-process broker, including restarts and resets."""
 
 import asyncio
 import multiprocessing
@@ -39,9 +39,7 @@ def values(kafka: RunningBroker, topic: str) -> list[bytes | None]:
 
 
 @pytest.mark.parametrize("on_disk", [False, True], ids=["memory", "disk"])
-def test_broker_keeps_what_clients_produce_over_a_restart_but_not_over_a_reset(
-    tmp_path: Path, *, on_disk: bool
-) -> None:
+def test_records_survive_restart_but_not_reset(tmp_path: Path, *, on_disk: bool) -> None:
     with broker(data=tmp_path if on_disk else None) as kafka:
         address = kafka.bootstrap_servers
         produce(kafka, "news", b"1", b"2")
@@ -55,7 +53,7 @@ def test_broker_keeps_what_clients_produce_over_a_restart_but_not_over_a_reset(
         assert kafka.bootstrap_servers == address
 
 
-def test_stopped_broker_refuses_clients_although_a_forked_process_lives() -> None:
+def test_stopped_broker_refuses_connections_despite_forked_child() -> None:
     with broker() as kafka:
         worker = multiprocessing.get_context("fork").Process(target=time.sleep, args=(60,))
         worker.start()
@@ -68,7 +66,7 @@ def test_stopped_broker_refuses_clients_although_a_forked_process_lives() -> Non
         worker.join()
 
 
-def test_broker_on_disk_leaves_a_folder_that_the_library_opens(tmp_path: Path) -> None:
+def test_broker_data_directory_opens_with_the_library(tmp_path: Path) -> None:
     with broker(data=tmp_path) as kafka:
         produce(kafka, "news", b"1")
 
@@ -89,7 +87,7 @@ def test_brokers_in_one_process_are_independent() -> None:
             assert values(kafka, "news") == [b"%d" % number]
 
 
-def test_broker_returns_committed_offsets_and_accepts_records_of_any_age() -> None:
+def test_committed_returns_group_offsets_until_reset() -> None:
     with broker(partitions=3) as kafka:
         kafka.create_topic("news")
         kafka.append("news", [NewRecord(b"old", timestamp_ms=0), b"new"])
@@ -116,39 +114,41 @@ def test_broker_returns_committed_offsets_and_accepts_records_of_any_age() -> No
         consumer.close()
 
 
-@pytest.mark.parametrize("is_cut", [False, True])
-def test_consumer_of_an_earlier_test_is_isolated_from_the_next(*, is_cut: bool) -> None:
-    is_over = threading.Event()
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_reset_isolates_leftover_consumer(*, is_restarted: bool) -> None:
+    stop = threading.Event()
     assigned = threading.Semaphore(0)
 
     def consume(servers: str) -> None:
         consumer = Consumer({"bootstrap.servers": servers, "group.id": "billing"})
         consumer.subscribe(["orders"], on_assign=lambda *_: assigned.release())
-        while not is_over.is_set():
+        while not stop.is_set():
             consumer.poll(0.1)
         consumer.close()
 
     with broker() as kafka:
         kafka.create_topic("orders")
-        left_over = threading.Thread(target=consume, args=(kafka.bootstrap_servers,), daemon=True)
-        left_over.start()
+        consumer_thread = threading.Thread(
+            target=consume, args=(kafka.bootstrap_servers,), daemon=True
+        )
+        consumer_thread.start()
         assert assigned.acquire(timeout=WAIT_TIMEOUT_S)
-        if is_cut:
+        if is_restarted:
             kafka.restart()
         kafka.reset()
         kafka.create_topic("orders")
-        # It rejoins its group, but not on this broker.
+        # The consumer rejoins its group, but the next test must not see it.
         assert assigned.acquire(timeout=WAIT_TIMEOUT_S)
         admin = AdminClient({"bootstrap.servers": kafka.bootstrap_servers})
         assert admin.list_consumer_groups().result(WAIT_TIMEOUT_S).valid == []
-        is_over.set()
-        left_over.join(WAIT_TIMEOUT_S)
-        assert not left_over.is_alive()
+        stop.set()
+        consumer_thread.join(WAIT_TIMEOUT_S)
+        assert not consumer_thread.is_alive()
 
 
 @pytest.mark.parametrize("on_disk", [False, True], ids=["memory", "disk"])
 @pytest.mark.parametrize("keep_clients", [False, True])
-def test_producer_of_an_earlier_test_writes_only_where_allowed(
+def test_leftover_producer_writes_only_with_keep_clients(
     tmp_path: Path, *, keep_clients: bool, on_disk: bool
 ) -> None:
     with broker(data=tmp_path if on_disk else None) as kafka:
@@ -157,73 +157,73 @@ def test_producer_of_an_earlier_test_writes_only_where_allowed(
             kafka.create_topic("orders")
             producer.produce("orders", b"%d" % number)
             assert producer.flush(WAIT_TIMEOUT_S) == 0
-            is_here = keep_clients or number == 0
-            assert values(kafka, "orders") == ([b"%d" % number] if is_here else [])
+            is_visible = keep_clients or number == 0
+            assert values(kafka, "orders") == ([b"%d" % number] if is_visible else [])
             kafka.reset(keep_clients=keep_clients)
 
 
-def test_requests_that_wait_at_a_reset_are_answered() -> None:
+def test_pending_requests_are_answered_after_reset() -> None:
     with broker() as kafka:
         admin = AdminClient({"bootstrap.servers": kafka.bootstrap_servers})
         producer = Producer({"bootstrap.servers": kafka.bootstrap_servers})
         assert admin.list_topics(timeout=WAIT_TIMEOUT_S).topics == {}
         with kafka.paused():
-            waiting = admin.list_consumer_groups()
+            pending = admin.list_consumer_groups()
             producer.produce("orders", b"1")
             producer.poll(0)
             kafka.reset()
-        assert waiting.result(WAIT_TIMEOUT_S).valid == []
+        assert pending.result(WAIT_TIMEOUT_S).valid == []
         assert producer.flush(WAIT_TIMEOUT_S) == 0
 
 
-def test_broker_uses_the_requested_address_and_cluster_id() -> None:
+def test_broker_uses_given_port_host_and_node_id() -> None:
     with broker() as other:
-        _, _, taken = other.bootstrap_servers.partition(":")
-        with pytest.raises(InvalidRequest, match="already"), broker(port=int(taken)):
+        _, _, port = other.bootstrap_servers.partition(":")
+        with pytest.raises(InvalidRequest, match="already"), broker(port=int(port)):
             pass
-    with broker(port=int(taken), node_id=7, advertised_host="localhost") as kafka:
-        assert kafka.bootstrap_servers == f"localhost:{taken}"
-        admin = AdminClient({"bootstrap.servers": f"127.0.0.1:{taken}"})
-        (found,) = admin.list_topics(timeout=WAIT_TIMEOUT_S).brokers.values()
-        assert (found.id, found.host, found.port) == (7, "localhost", int(taken))
+    with broker(port=int(port), node_id=7, advertised_host="localhost") as kafka:
+        assert kafka.bootstrap_servers == f"localhost:{port}"
+        admin = AdminClient({"bootstrap.servers": f"127.0.0.1:{port}"})
+        (node,) = admin.list_topics(timeout=WAIT_TIMEOUT_S).brokers.values()
+        assert (node.id, node.host, node.port) == (7, "localhost", int(port))
         kafka.reset()
         produce(kafka, "news", b"1")
         assert values(kafka, "news") == [b"1"]
 
 
 @pytest.mark.parametrize(
-    "wrong",
+    "arguments",
     [{"port": 65536}, {"port": -1}, {"node_id": -1}, {"advertised_host": "my host:9092"}],
     ids=str,
 )
-def test_broker_with_an_impossible_address_or_id_is_refused(wrong: dict[str, Any]) -> None:
-    with pytest.raises(InvalidRequest, match=r"\w"), broker(**wrong):
+def test_invalid_address_or_node_id_is_rejected(arguments: dict[str, Any]) -> None:
+    with pytest.raises(InvalidRequest, match=r"\w"), broker(**arguments):
         pass
 
 
-def test_broker_without_auto_creation_creates_no_topic() -> None:
+def test_auto_create_topics_can_be_disabled() -> None:
     with broker(auto_create_topics=False) as kafka:
         admin = AdminClient({"bootstrap.servers": kafka.bootstrap_servers})
-        found = admin.list_topics("news", timeout=WAIT_TIMEOUT_S).topics["news"]
-        assert found.error is not None
-        assert found.error.name() == "UNKNOWN_TOPIC_OR_PART"
+        metadata = admin.list_topics("news", timeout=WAIT_TIMEOUT_S).topics["news"]
+        assert metadata.error is not None
+        assert metadata.error.name() == "UNKNOWN_TOPIC_OR_PART"
         with pytest.raises(InvalidRequest):
             kafka.create_topic("no spaces")
 
 
-def test_broker_that_ended_cannot_be_reached() -> None:
+def test_stopped_broker_is_unreachable() -> None:
     with broker() as kafka:
         address = kafka.bootstrap_servers
     with pytest.raises(KafkaException):
         AdminClient({"bootstrap.servers": address}).list_topics(timeout=0.1)
 
 
-def test_broker_on_a_folder_in_use_says_so(tmp_path: Path) -> None:
+def test_data_directory_in_use_raises_unavailable(tmp_path: Path) -> None:
     with broker(data=tmp_path), pytest.raises(Unavailable, match="in use"), broker(data=tmp_path):
         pass
 
 
-def test_broker_whose_folder_is_damaged_ends_with_the_reason(
+def test_corrupt_data_directory_stops_broker_with_cause(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     running = broker(data=tmp_path)
@@ -235,9 +235,9 @@ def test_broker_whose_folder_is_damaged_ends_with_the_reason(
     thread.join()
     # Simulate the moment between the end of the event loop and the end of the thread.
     monkeypatch.setattr(thread, "is_alive", lambda: True)
-    with pytest.raises(Unavailable) as ended:
+    with pytest.raises(Unavailable) as raised:
         running.__exit__(None, None, None)
-    assert isinstance(ended.value.__cause__, Corrupt)
+    assert isinstance(raised.value.__cause__, Corrupt)
 
 
 @pytest.mark.parametrize(
@@ -253,22 +253,22 @@ def test_broker_whose_folder_is_damaged_ends_with_the_reason(
     ],
     ids=["broker", "library"],
 )
-def test_nothing_imports_hypothesis_or_leaves_its_folder(tmp_path: Path, program: str) -> None:
+def test_hypothesis_is_not_imported_and_creates_no_directory(tmp_path: Path, program: str) -> None:
     program += "\nimport sys; print('hypothesis' in sys.modules); import hypothesis"
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-c", program], capture_output=True, text=True, check=True, cwd=tmp_path
     )
-    assert done.stdout == "False\n"
+    assert result.stdout == "False\n"
     assert list(tmp_path.iterdir()) == []
 
 
-def test_import_of_the_broker_imports_neither_simulator_nor_pytest() -> None:
+def test_broker_does_not_import_simulator_or_pytest() -> None:
     program = (
         "import sys\nfrom tidings.testing import broker\nwith broker(): pass\n"
         "print([name for name in sys.modules if 'pytest' in name or 'simulation' in name"
         " or name == 'tidings.testing.loop'])"
     )
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-c", program], capture_output=True, text=True, check=True
     )
-    assert done.stdout == "[]\n"
+    assert result.stdout == "[]\n"

@@ -20,23 +20,23 @@ from tidings.testing.security import Security
         (Security(mechanism="GSSAPI"), "SCRAM-SHA-256"),
     ],
 )
-def test_unknown_security_protocol_is_refused(security: Any, reason: str) -> None:
+def test_unknown_security_protocol_is_rejected(security: Any, reason: str) -> None:
     with pytest.raises(InvalidRequest, match=reason), broker(security=security):
-        pytest.fail("it should not run")
+        pytest.fail("the broker must not start")
 
 
-def test_missing_library_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_dependency_error_names_the_extra(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(extras, "find_spec", lambda _: None)
     with pytest.raises(InvalidRequest, match=r"'testing' extra.*pip install .*'joserfc"):
         broker(security="SSL").__enter__()
 
 
 def test_broker_without_security_has_no_users() -> None:
-    with broker() as open_to_all, pytest.raises(InvalidRequest, match="security="):
-        open_to_all.client("alice")
+    with broker() as plaintext, pytest.raises(InvalidRequest, match="security="):
+        plaintext.client("alice")
 
 
-def test_login_needs_a_user_and_rights_need_a_resource() -> None:
+def test_client_and_allow_validate_their_arguments() -> None:
     with broker(security="SASL_PLAINTEXT") as secure:
         with pytest.raises(InvalidRequest, match="pass a user name"):
             secure.client()
@@ -46,13 +46,13 @@ def test_login_needs_a_user_and_rights_need_a_resource() -> None:
             secure.allow("alice", "LOOK", topic="a")
 
 
-def test_properties_match_the_java_client() -> None:
+def test_client_properties_use_java_format() -> None:
     users: Mapping[str, str] = {'a"b': "c\\d"}
     with broker(security=Security(users=users)) as secure:
-        told = secure.client('a"b').properties
-        authority = Path(told.pop("ssl.truststore.location"))
-        assert authority.exists()
-        assert told == {
+        properties = secure.client('a"b').properties
+        ca_file = Path(properties.pop("ssl.truststore.location"))
+        assert ca_file.exists()
+        assert properties == {
             "bootstrap.servers": secure.bootstrap_servers,
             "security.protocol": "SASL_SSL",
             "ssl.truststore.type": "PEM",
@@ -60,18 +60,18 @@ def test_properties_match_the_java_client() -> None:
             "sasl.jaas.config": "org.apache.kafka.common.security.scram.ScramLoginModule required "
             'username="a\\"b" password="c\\\\d";',
         }
-    assert not authority.exists()
+    assert not ca_file.exists()
 
 
 def test_users_are_restored_after_a_reset() -> None:
     with broker(security=Security(users={"alice": "secret"})) as secure:
         secure.set_password("bob", "hidden")
         secure.reset()
-        found: list[str] = []
-        while not found:
-            found = secure._thread.with_broker(names)
-        assert found == ["alice"]
+        users: list[str] = []
+        while not users:
+            users = secure._thread.with_broker(user_names)
+        assert users == ["alice"]
 
 
-async def names(running: Any) -> list[str]:
+async def user_names(running: Any) -> list[str]:
     return running.users.names()

@@ -1,4 +1,4 @@
-"""Faults that a test injects into its broker, as seen on the wire."""
+"""Tests for fault injection into the test broker, observed at the wire protocol level."""
 
 import asyncio
 import socket
@@ -32,16 +32,16 @@ TOO_LONG_S = 3600.0
 
 
 @pytest.fixture(scope="module")
-def shared() -> Iterator[RunningBroker]:
+def module_broker() -> Iterator[RunningBroker]:
     with broker() as running:
         yield running
 
 
 @pytest.fixture
-def kafka(shared: RunningBroker) -> Iterator[RunningBroker]:
-    shared.reset()
-    shared.create_topic("news")
-    yield shared
+def kafka(module_broker: RunningBroker) -> Iterator[RunningBroker]:
+    module_broker.reset()
+    module_broker.create_topic("news")
+    yield module_broker
     while CLIENTS:
         CLIENTS.pop().close()
 
@@ -51,33 +51,33 @@ CLIENTS: list["Client"] = []
 
 
 class Client:
-    """A connection."""
+    """A minimal blocking Kafka client with one connection."""
 
     def __init__(self, kafka: RunningBroker) -> None:
         host, _, port = kafka.bootstrap_servers.partition(":")
         self.socket = socket.create_connection((host, int(port)), timeout=WAIT_TIMEOUT_S)
-        self._answers = self.socket.makefile("rb")
+        self._reader = self.socket.makefile("rb")
         CLIENTS.append(self)
 
     def close(self) -> None:
-        self._answers.close()
+        self._reader.close()
         self.socket.close()
 
     def send(self, module: str, version: int, **values: Any) -> None:
         frame = request_frame(module, version, values)
         self.socket.sendall(len(frame).to_bytes(4, "big") + frame)
 
-    def answer(self, module: str, version: int) -> Entity:
-        size = self._answers.read(4)
+    def receive(self, module: str, version: int) -> Entity:
+        size = self._reader.read(4)
         assert size, "the connection was cut"
-        data = size + self._answers.read(int.from_bytes(size, "big"))
+        data = size + self._reader.read(int.from_bytes(size, "big"))
         return read_response(module, version, data)
 
-    def ask(self, module: str, version: int, **values: Any) -> Entity:
+    def request(self, module: str, version: int, **values: Any) -> Entity:
         self.send(module, version, **values)
-        return self.answer(module, version)
+        return self.receive(module, version)
 
-    def has_answer(self) -> bool:
+    def has_response(self) -> bool:
         self.socket.setblocking(False)
         try:
             return bool(self.socket.recv(1))
@@ -88,12 +88,12 @@ class Client:
 
     def is_cut(self) -> bool:
         try:
-            return self._answers.read(1) == b""
+            return self._reader.read(1) == b""
         except ConnectionResetError:
             return True
 
 
-def producing(topic: str = "news", acks: int = 1) -> dict[str, Any]:
+def produce_request(topic: str = "news", acks: int = 1) -> dict[str, Any]:
     data = {"index": 0, "records": batch_of()}
     return {
         "acks": acks,
@@ -102,13 +102,13 @@ def producing(topic: str = "news", acks: int = 1) -> dict[str, Any]:
     }
 
 
-def count(kafka: RunningBroker) -> int:
+def record_count(kafka: RunningBroker) -> int:
     return len(kafka.records("news"))
 
 
-def is_served(kafka: RunningBroker) -> bool:
-    """Send a request whose response proves that all earlier ones have arrived."""
-    return bool(Client(kafka).ask("metadata", 9, topics=None).brokers)
+def round_trip(kafka: RunningBroker) -> bool:
+    """Complete a Metadata request, so that the broker has time to read earlier requests."""
+    return bool(Client(kafka).request("metadata", 9, topics=None).brokers)
 
 
 _PARTITIONS = [{"name": "news", "partitions": [{"partition_index": 0}]}]
@@ -116,8 +116,8 @@ _PARTITIONS = [{"name": "news", "partitions": [{"partition_index": 0}]}]
 _PRODUCER = {"transactional_id": "t", "producer_id": 1, "producer_epoch": 0}
 _PRODUCER_V3 = {f"v3_and_below_{name}": value for name, value in _PRODUCER.items()}
 
-ASKED: dict[str, tuple[int, dict[str, Any]]] = {
-    "produce": (9, producing()),
+REQUESTS: dict[str, tuple[int, dict[str, Any]]] = {
+    "produce": (9, produce_request()),
     "fetch": (12, {"topics": [{"topic": "news", "partitions": [{"partition": 0}]}]}),
     "list_offsets": (7, {"topics": _PARTITIONS}),
     "offset_commit": (8, {"group_id": "g", "topics": _PARTITIONS}),
@@ -142,106 +142,108 @@ ASKED: dict[str, tuple[int, dict[str, Any]]] = {
 }
 
 
-def codes(values: Any) -> list[int]:
+def error_codes(values: Any) -> list[int]:
     """Return every error code in a response."""
     if isinstance(values, tuple):
-        return [code for value in values for code in codes(value)]
+        return [code for value in values for code in error_codes(value)]
     if not hasattr(values, "__slots__") or isinstance(values, int):
         return []
     fields = ("error_code", "partition_error_code")
-    own = [int(getattr(values, name)) for name in fields if hasattr(values, name)]
-    return own + [code for name in values.__slots__ for code in codes(getattr(values, name))]
+    direct_codes = [int(getattr(values, name)) for name in fields if hasattr(values, name)]
+    return direct_codes + [
+        code for name in values.__slots__ for code in error_codes(getattr(values, name))
+    ]
 
 
 @pytest.mark.parametrize("module", _SHAPES)
 def test_fail_returns_the_error_without_executing_the_request(
     kafka: RunningBroker, module: str
 ) -> None:
-    version, values = ASKED[module]
+    version, values = REQUESTS[module]
     client = Client(kafka)
     with kafka.fail(module.replace("_", ""), "NOT_COORDINATOR") as fault:
-        answer = client.ask(module, version, **values)
-    assert ErrorCode.not_coordinator in codes(answer)
+        receive = client.request(module, version, **values)
+    assert ErrorCode.not_coordinator in error_codes(receive)
     assert fault.hits == 1
-    assert count(kafka) == 0
-    later = codes(client.ask(module, version, **values))
-    assert later
-    assert ErrorCode.not_coordinator not in later
+    assert record_count(kafka) == 0
+    later_codes = error_codes(client.request(module, version, **values))
+    assert later_codes
+    assert ErrorCode.not_coordinator not in later_codes
 
 
-def test_fail_puts_the_error_where_each_version_expects_it(kafka: RunningBroker) -> None:
+def test_fail_supports_older_response_layout(kafka: RunningBroker) -> None:
     kafka.fail("FindCoordinator", "NOT_COORDINATOR")
-    answer = Client(kafka).ask("find_coordinator", 1, key="g", key_type=0)
-    assert answer.error_code == ErrorCode.not_coordinator
+    receive = Client(kafka).request("find_coordinator", 1, key="g", key_type=0)
+    assert receive.error_code == ErrorCode.not_coordinator
 
 
 def test_delay_executes_the_request_and_responds_late(kafka: RunningBroker) -> None:
     kafka.delay("Produce", 0.05)
-    assert not any(codes(Client(kafka).ask("produce", 9, **producing())))
+    assert not any(error_codes(Client(kafka).request("produce", 9, **produce_request())))
     slow = Client(kafka)
     kafka.delay("Produce", TOO_LONG_S)
-    slow.send("produce", 9, **producing())
-    while count(kafka) < 2:
-        assert is_served(kafka)
-    assert not slow.has_answer()
+    slow.send("produce", 9, **produce_request())
+    while record_count(kafka) < 2:
+        assert round_trip(kafka)
+    assert not slow.has_response()
 
 
-def test_drop_loses_the_request_and_all_that_follow_on_its_connection(
+def test_drop_discards_request_and_rest_of_connection(
     kafka: RunningBroker,
 ) -> None:
     fault = kafka.drop("Produce")
     client = Client(kafka)
-    client.send("produce", 9, **producing())
+    client.send("produce", 9, **produce_request())
     fault.wait()
-    client.send("produce", 9, **producing())
-    assert is_served(kafka)
-    assert not client.has_answer()
-    assert count(kafka) == 0
-    assert not any(codes(Client(kafka).ask("produce", 9, **producing())))
+    client.send("produce", 9, **produce_request())
+    assert round_trip(kafka)
+    assert not client.has_response()
+    assert record_count(kafka) == 0
+    assert not any(error_codes(Client(kafka).request("produce", 9, **produce_request())))
 
 
-def test_cut_closes_before_the_request_is_executed(kafka: RunningBroker) -> None:
+def test_cut_disconnects_before_executing_request(kafka: RunningBroker) -> None:
     kafka.cut("Produce", times=2)
     for _ in range(2):
         client = Client(kafka)
-        client.send("produce", 9, **producing())
+        client.send("produce", 9, **produce_request())
         assert client.is_cut()
-    assert count(kafka) == 0
-    assert not any(codes(Client(kafka).ask("produce", 9, **producing())))
+    assert record_count(kafka) == 0
+    assert not any(error_codes(Client(kafka).request("produce", 9, **produce_request())))
 
 
-def test_cut_before_reply_closes_after_the_request_is_executed(kafka: RunningBroker) -> None:
+def test_cut_before_reply_disconnects_after_executing_request(kafka: RunningBroker) -> None:
     fault = kafka.cut_before_reply("Produce")
     client = Client(kafka)
-    client.send("produce", 9, **producing())
+    client.send("produce", 9, **produce_request())
     assert client.is_cut()
     fault.wait()
-    assert count(kafka) == 1
+    assert record_count(kafka) == 1
 
 
-def test_paused_broker_takes_requests_and_answers_them_afterwards(kafka: RunningBroker) -> None:
+def test_paused_broker_answers_requests_after_resume(kafka: RunningBroker) -> None:
     client = Client(kafka)
     with kafka.paused():
-        client.send("produce", 9, **producing())
-        assert count(kafka) == 0
-        assert not client.has_answer()
-    assert not any(codes(client.answer("produce", 9)))
-    assert count(kafka) == 1
+        client.send("produce", 9, **produce_request())
+        assert record_count(kafka) == 0
+        assert not client.has_response()
+    assert not any(error_codes(client.receive("produce", 9)))
+    assert record_count(kafka) == 1
 
 
 def test_full_disk_rejects_writes_and_serves_reads(kafka: RunningBroker) -> None:
     kafka.append("news", [b"before"])
     client = Client(kafka)
     with kafka.full_disk():
-        answer = client.ask("produce", 9, **producing())
-        assert ErrorCode.kafka_storage_error in codes(answer)
-        fetching = {"partition": 0, "fetch_offset": 0, "partition_max_bytes": 1000}
-        answer = client.ask(
-            "fetch", 12, max_bytes=1000, topics=[{"topic": "news", "partitions": [fetching]}]
+        receive = client.request("produce", 9, **produce_request())
+        assert ErrorCode.kafka_storage_error in error_codes(receive)
+        partition = {"partition": 0, "fetch_offset": 0, "partition_max_bytes": 1000}
+        receive = client.request(
+            "fetch", 12, max_bytes=1000, topics=[{"topic": "news", "partitions": [partition]}]
         )
-        assert answer.responses[0].partitions[0].records
-    assert not any(codes(client.ask("produce", 9, **producing())))
-    assert count(kafka) == 2
+        assert receive.responses[0].partitions[0].records
+    assert not any(error_codes(client.request("produce", 9, **produce_request())))
+    assert record_count(kafka) == 2
 
 
 def test_faults_can_be_cleared_singly_or_together(kafka: RunningBroker) -> None:
@@ -250,10 +252,10 @@ def test_faults_can_be_cleared_singly_or_together(kafka: RunningBroker) -> None:
     kafka.cut("Produce", times=100).end()
     kafka.cut("Produce", times=100)
     kafka.clear_faults()
-    assert not any(codes(Client(kafka).ask("produce", 9, **producing())))
+    assert not any(error_codes(Client(kafka).request("produce", 9, **produce_request())))
 
 
-def test_fault_that_does_not_occur_in_time_raises(kafka: RunningBroker) -> None:
+def test_fault_wait_times_out(kafka: RunningBroker) -> None:
     with kafka.cut("JoinGroup") as fault, pytest.raises(TimeoutError, match="join_group"):
         fault.wait(timeout_s=0.01)
 
@@ -261,37 +263,37 @@ def test_fault_that_does_not_occur_in_time_raises(kafka: RunningBroker) -> None:
 @pytest.mark.parametrize(
     ("api", "error"), [("Teleport", "NONE"), ("Produce", "TOO_HOT"), ("ApiVersions", "NONE")]
 )
-def test_fault_that_cannot_happen_is_refused(kafka: RunningBroker, api: str, error: str) -> None:
+def test_invalid_fault_is_rejected(kafka: RunningBroker, api: str, error: str) -> None:
     with pytest.raises(InvalidRequest):
         kafka.fail(api, error)
 
 
 @on_virtual_time
 async def test_fast_path_resumes_when_no_delayed_request_is_pending() -> None:
-    frame = memoryview(request_frame("produce", 9, producing()))
+    frame = memoryview(request_frame("produce", 9, produce_request()))
     async with lone_broker() as broker:
         await broker.log.create_topic("news")
         faults = Faults()
         pending = accept(frame, broker.settings)
 
-        def takes_the_short_way() -> bool:
-            begun = faults.request_handler.begin(broker, PEER, pending)
-            if begun is not None:
-                begun.cancel()
-            return begun is not None
+        def uses_fast_path() -> bool:
+            future = faults.request_handler.begin(broker, PEER, pending)
+            if future is not None:
+                future.cancel()
+            return future is not None
 
-        assert takes_the_short_way()
+        assert uses_fast_path()
         faults.pause()
-        assert not takes_the_short_way()
+        assert not uses_fast_path()
         async with asyncio.TaskGroup() as tasks:
 
-            async def waiting() -> None:
+            async def answer_slowly() -> None:
                 await faults.request_handler.answer(broker, PEER, pending, ANSWER_BYTES_MAX)
 
-            task = tasks.create_task(waiting())
+            task = tasks.create_task(answer_slowly())
             await asyncio.sleep(1)
             faults.resume()
             assert faults.request_handler.begin(broker, PEER, pending) is None
             await task
             await faults.request_handler.answer(broker, PEER, pending, ANSWER_BYTES_MAX)
-        assert takes_the_short_way()
+        assert uses_fast_path()

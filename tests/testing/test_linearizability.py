@@ -1,4 +1,4 @@
-"""The linearizability checker, against examples and a brute-force search."""
+"""Test the linearizability checker with examples and against a brute-force search."""
 
 from itertools import permutations
 
@@ -16,16 +16,16 @@ from tidings.testing.contract.linearizability import (
 )
 
 
-def write(data: bytes, began: int, ended: int | None) -> Call:
-    return Call(f"write {data!r}", lambda _value: [data], began, ended)
+def write(data: bytes, start: int, end: int | None) -> Call:
+    return Call(f"write {data!r}", lambda _value: [data], start, end)
 
 
-def read(data: Value, began: int, ended: int | None) -> Call:
-    return Call(f"read {data!r}", only_if(lambda value: value == data), began, ended)
+def read(data: Value, start: int, end: int | None) -> Call:
+    return Call(f"read {data!r}", only_if(lambda value: value == data), start, end)
 
 
-def swap(old: Value, new: bytes, began: int, ended: int | None) -> Call:
-    return Call("swap", lambda value: [new] if value == old else [], began, ended)
+def swap(old: Value, new: bytes, start: int, end: int | None) -> Call:
+    return Call("swap", lambda value: [new] if value == old else [], start, end)
 
 
 @pytest.mark.parametrize(
@@ -63,11 +63,11 @@ def test_history_without_a_valid_order_is_not_linearizable(calls: list[Call]) ->
     assert not is_linearizable(calls)
 
 
-def explains(order: tuple[Call, ...]) -> bool:
-    """Whether this order of calls is a valid linearization."""
+def is_valid_order(order: tuple[Call, ...]) -> bool:
+    """Return whether this order of calls is a valid linearization."""
     value: Value = None
-    for place, call in enumerate(order):
-        if any(later.ended is not None and later.ended < call.began for later in order[place:]):
+    for index, call in enumerate(order):
+        if any(later.ended is not None and later.ended < call.began for later in order[index:]):
             return False
         values = call.transition(value)
         if not values:
@@ -76,16 +76,17 @@ def explains(order: tuple[Call, ...]) -> bool:
     return True
 
 
-def is_explained_by_some_order(calls: list[Call]) -> bool:
-    answered = [call for call in calls if call.ended is not None]
+def brute_force_linearizable(calls: list[Call]) -> bool:
+    completed = [call for call in calls if call.ended is not None]
     return any(
-        all(any(call is done for done in order) for call in answered) and explains(order)
-        for count in range(len(answered), len(calls) + 1)
+        all(any(call is ordered for ordered in order) for call in completed)
+        and is_valid_order(order)
+        for count in range(len(completed), len(calls) + 1)
         for order in permutations(calls, count)
     )
 
 
-def test_violation_is_shown_up_to_the_first_unexplainable_response() -> None:
+def test_first_breach_returns_shortest_invalid_prefix() -> None:
     calls = [
         read(b"a", 8, 9),
         write(b"a", 0, 1),
@@ -93,8 +94,8 @@ def test_violation_is_shown_up_to_the_first_unexplainable_response() -> None:
         read(None, 3, 4),
         write(b"a", 5, 7),
     ]
-    shown = [(call.began, call.ended) for call in first_breach(calls)]
-    assert shown == [(0, 1), (2, None), (3, 4)]
+    intervals = [(call.began, call.ended) for call in first_breach(calls)]
+    assert intervals == [(0, 1), (2, None), (3, 4)]
     assert first_breach(calls[1:3]) == []
 
 
@@ -105,17 +106,17 @@ data = st.sampled_from([b"a", b"b"])
 @st.composite
 def histories(draw: st.DrawFn) -> list[Call]:
     count = draw(st.integers(1, 4))
-    moments = draw(st.permutations(range(2 * count)))
+    times = draw(st.permutations(range(2 * count)))
     calls = []
-    for place in range(count):
-        began, ended = sorted(moments[2 * place : 2 * place + 2])
-        end = draw(st.sampled_from([ended, ended, None]))
+    for index in range(count):
+        start, end = sorted(times[2 * index : 2 * index + 2])
+        completion = draw(st.sampled_from([end, end, None]))
         calls.append(
             draw(
                 st.one_of(
-                    st.builds(write, data, st.just(began), st.just(end)),
-                    st.builds(read, values, st.just(began), st.just(end)),
-                    st.builds(swap, values, data, st.just(began), st.just(end)),
+                    st.builds(write, data, st.just(start), st.just(completion)),
+                    st.builds(read, values, st.just(start), st.just(completion)),
+                    st.builds(swap, values, data, st.just(start), st.just(completion)),
                 )
             )
         )
@@ -124,7 +125,7 @@ def histories(draw: st.DrawFn) -> list[Call]:
 
 @given(histories())
 def test_search_agrees_with_brute_force(calls: list[Call]) -> None:
-    assert is_linearizable(calls) == is_explained_by_some_order(calls)
+    assert is_linearizable(calls) == brute_force_linearizable(calls)
 
 
 def test_search_stops_at_its_step_limit(monkeypatch: pytest.MonkeyPatch) -> None:

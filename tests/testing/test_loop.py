@@ -20,17 +20,17 @@ def test_sleep_takes_virtual_time_only() -> None:
 
 def test_simultaneous_timers_run_in_creation_order() -> None:
     async def main() -> list[int]:
-        seen: list[int] = []
+        calls: list[int] = []
         loop = asyncio.get_running_loop()
         for number in range(5):
-            loop.call_later(1, seen.append, number)
+            loop.call_later(1, calls.append, number)
         await asyncio.sleep(1)
-        return seen
+        return calls
 
     assert run(main()) == [0, 1, 2, 3, 4]
 
 
-def test_timeout_cancels_what_takes_longer() -> None:
+def test_timeout_expires_in_virtual_time() -> None:
     async def main() -> float:
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(5):
@@ -40,18 +40,18 @@ def test_timeout_cancels_what_takes_longer() -> None:
     assert run(main()) == 5
 
 
-def test_cancelled_timer_does_not_move_the_clock_back_or_run() -> None:
+def test_cancelled_timer_does_not_run() -> None:
     async def main() -> list[str]:
-        seen: list[str] = []
-        timer = asyncio.get_running_loop().call_later(1, seen.append, "cancelled")
+        calls: list[str] = []
+        timer = asyncio.get_running_loop().call_later(1, calls.append, "cancelled")
         timer.cancel()
         await asyncio.sleep(2)
-        return seen
+        return calls
 
     assert run(main()) == []
 
 
-def test_deadlock_names_each_task_and_where_it_waits() -> None:
+def test_deadlock_error_shows_stack_of_each_task() -> None:
     async def takes(queue: asyncio.Queue[int]) -> None:
         await queue.get()
 
@@ -81,14 +81,14 @@ def test_livelock_is_an_error() -> None:
     loop.close()
 
 
-def test_tasks_that_ended_are_forgotten_and_the_others_cancelled() -> None:
-    ended: list[int] = []
+def test_pending_tasks_are_still_cancelled_after_task_list_pruning() -> None:
+    cancelled: list[int] = []
 
     async def left_behind(number: int) -> None:
         try:
             await asyncio.sleep(10)
         finally:
-            ended.append(number)
+            cancelled.append(number)
 
     async def main() -> None:
         loop = asyncio.get_running_loop()
@@ -98,27 +98,27 @@ def test_tasks_that_ended_are_forgotten_and_the_others_cancelled() -> None:
                 await loop.create_task(asyncio.sleep(0))
 
     run(main())
-    assert ended == [0, 1, 2]
+    assert cancelled == [0, 1, 2]
 
 
 def test_run_cancels_tasks_that_outlive_main() -> None:
-    seen: list[str] = []
+    events: list[str] = []
 
     async def left_behind() -> None:
         try:
             await asyncio.sleep(10)
         finally:
-            seen.append("ended")
+            events.append("ended")
 
     async def main() -> None:
         _ = asyncio.get_running_loop().create_task(left_behind())
         await asyncio.sleep(1)
 
     run(main())
-    assert seen == ["ended"]
+    assert events == ["ended"]
 
 
-def test_error_that_nobody_awaits_is_raised() -> None:
+def test_unhandled_callback_error_is_raised() -> None:
     async def main() -> None:
         asyncio.get_running_loop().call_soon(lambda: 1 // 0)
         await asyncio.sleep(1)
@@ -127,17 +127,17 @@ def test_error_that_nobody_awaits_is_raised() -> None:
         run(main())
 
 
-def test_threads_are_refused() -> None:
+def test_threads_are_not_supported() -> None:
     with pytest.raises(NotImplementedError):
         _ = new_loop().run_in_executor(None, print)
 
 
-def test_file_descriptors_are_refused() -> None:
+def test_file_descriptors_are_not_supported() -> None:
     with pytest.raises(NotImplementedError):
         new_loop().add_reader(0, print)
 
 
-def test_sockets_are_refused() -> None:
+def test_sockets_are_not_supported() -> None:
     async def main() -> None:
         await asyncio.open_connection("localhost", 1)
 
@@ -172,7 +172,7 @@ run(main())
 """
 
 
-def test_tasks_are_cancelled_in_the_same_order_in_every_process() -> None:
+def test_cancellation_order_is_independent_of_hash_seed() -> None:
     runs = [
         subprocess.run(
             [sys.executable, "-c", ORDER_OF_CANCELLATION],

@@ -1,4 +1,4 @@
-"""Idempotent producers of real clients outlive their topic, their broker and refusals."""
+"""Idempotent producers keep working across broker resets, topic deletion and errors."""
 
 import asyncio
 import threading
@@ -18,24 +18,24 @@ pytestmark = pytest.mark.real
 
 TOPIC = "orders"
 WAIT_TIMEOUT_S = 60.0
-COUNT = 20
-"""Records that are sent without waiting, each in a request of its own where the client can."""
+RECORD_COUNT = 20
+"""The number of records sent at once, each in its own request if the client allows."""
 
 T = TypeVar("T")
 
 
 class Sender(Protocol):
-    """A producer that outlives a test."""
+    """An idempotent producer of any client library."""
 
     def send(self, values: Sequence[bytes]) -> None:
-        """Send records without waiting in between; raise if one is not stored."""
+        """Send the records without waiting in between. Raise if any is not stored."""
 
     def close(self) -> None:
-        """End the producer."""
+        """Close the producer."""
 
 
 class Confluent:
-    """librdkafka."""
+    """A `Sender` that uses confluent-kafka."""
 
     def __init__(self, servers: str) -> None:
         self._errors: list[object] = []
@@ -51,24 +51,22 @@ class Confluent:
         )
 
     def send(self, values: Sequence[bytes]) -> None:
-        """See `Sender`."""
         for value in values:
-            self._producer.produce(TOPIC, value, on_delivery=self._note)
+            self._producer.produce(TOPIC, value, on_delivery=self._on_delivery)
         assert self._producer.flush(WAIT_TIMEOUT_S) == 0
-        lasting = [str(error) for error in self._errors if "TRANSPORT" not in repr(error)]
-        assert not [error for error in lasting if "brokers are down" not in error], lasting
+        errors = [str(error) for error in self._errors if "TRANSPORT" not in repr(error)]
+        assert not [error for error in errors if "brokers are down" not in error], errors
 
     def close(self) -> None:
-        """See `Sender`."""
         self._producer.close()
 
-    def _note(self, error: object, _: object) -> None:
+    def _on_delivery(self, error: object, _: object) -> None:
         if error is not None:
             self._errors.append(error)
 
 
 class KafkaPython:
-    """kafka-python."""
+    """A `Sender` that uses kafka-python."""
 
     def __init__(self, servers: str) -> None:
         self._producer = kafka.KafkaProducer(
@@ -76,17 +74,15 @@ class KafkaPython:
         )
 
     def send(self, values: Sequence[bytes]) -> None:
-        """See `Sender`."""
-        for sent in [self._producer.send(TOPIC, value) for value in values]:
-            sent.get(WAIT_TIMEOUT_S)
+        for future in [self._producer.send(TOPIC, value) for value in values]:
+            future.get(WAIT_TIMEOUT_S)
 
     def close(self) -> None:
-        """See `Sender`."""
         self._producer.close(WAIT_TIMEOUT_S)
 
 
 class Aiokafka:
-    """aiokafka, on an event loop of its own."""
+    """A `Sender` that uses aiokafka on its own event loop."""
 
     def __init__(self, servers: str) -> None:
         self._loop = asyncio.new_event_loop()
@@ -103,32 +99,30 @@ class Aiokafka:
         self._producer = self._run(start)
 
     def send(self, values: Sequence[bytes]) -> None:
-        """See `Sender`."""
 
         async def send() -> None:
-            for sent in [await self._producer.send(TOPIC, value) for value in values]:
-                await sent
+            for future in [await self._producer.send(TOPIC, value) for value in values]:
+                await future
 
         self._run(send)
 
     def close(self) -> None:
-        """See `Sender`."""
         self._run(self._producer.stop)
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join()
         self._loop.close()
 
-    def _run(self, act: Callable[[], Awaitable[T]]) -> T:
+    def _run(self, function: Callable[[], Awaitable[T]]) -> T:
         async def run() -> T:
-            return await act()
+            return await function()
 
         return asyncio.run_coroutine_threadsafe(run(), self._loop).result(WAIT_TIMEOUT_S)
 
 
 @pytest.fixture(scope="module")
 def running() -> Iterator[RunningBroker]:
-    with broker() as found:
-        yield found
+    with broker() as running_broker:
+        yield running_broker
 
 
 @pytest.fixture(params=[Confluent, KafkaPython, Aiokafka], ids=lambda kind: kind.__name__)
@@ -140,7 +134,7 @@ def sender(request: pytest.FixtureRequest, running: RunningBroker) -> Iterator[S
     sender.close()
 
 
-def numbers(count: int = COUNT) -> list[bytes]:
+def numbers(count: int = RECORD_COUNT) -> list[bytes]:
     return [b"%d" % number for number in range(count)]
 
 
@@ -149,12 +143,12 @@ def stored(kafka: RunningBroker) -> list[bytes | None]:
 
 
 @pytest.mark.parametrize("error", ["NOT_LEADER_OR_FOLLOWER", "REQUEST_TIMED_OUT"])
-def test_order_stays_though_the_very_first_batch_is_refused(
+def test_order_is_preserved_when_first_batch_is_rejected(
     running: RunningBroker, sender: Sender, error: str
 ) -> None:
-    refused = running.fail("Produce", error)
+    fault = running.fail("Produce", error)
     sender.send(numbers())
-    assert refused.hits == 1
+    assert fault.hits == 1
     assert stored(running) == numbers()
 
 

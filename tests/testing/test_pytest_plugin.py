@@ -1,4 +1,4 @@
-"""The pytest fixtures, tested in separate pytest runs."""
+"""Tests for the pytest fixtures, each in a separate pytest process."""
 
 import re
 import subprocess
@@ -41,7 +41,7 @@ def run_pytest(folder: Path, source: str, *options: str) -> str:
     # Disabling assertion rewriting saves most of the time, because it would cover all of Tidings.
     options = ("-p", "no:cacheprovider", "--assert", "plain", *options)
     command = [sys.executable, "-m", "pytest", *options, "test_it.py"]
-    done = subprocess.run(
+    result = subprocess.run(
         command,
         cwd=folder,
         capture_output=True,
@@ -49,8 +49,8 @@ def run_pytest(folder: Path, source: str, *options: str) -> str:
         check=False,
         timeout=WAIT_TIMEOUT_S,
     )
-    assert done.returncode == 0, done.stdout
-    return done.stdout
+    assert result.returncode == 0, result.stdout
+    return result.stdout
 
 
 @pytest.mark.parametrize("options", [(), ("-n", "2")], ids=["alone", "with xdist"])
@@ -58,21 +58,21 @@ def test_each_test_gets_an_empty_broker(tmp_path: Path, options: tuple[str, ...]
     assert "5 passed" in run_pytest(tmp_path, TESTS, *options)
 
 
-def test_examples_of_the_guides_pass(tmp_path: Path) -> None:
+def test_documentation_examples_pass(tmp_path: Path) -> None:
     text = "".join(guide.read_text() for guide in GUIDES)
     blocks = re.findall(r"^```python\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
-    # Those with trouble fail, as they should: see tests/testing/trouble.
+    # Examples with `kafka_trouble` fail on purpose; tests/testing/trouble runs them.
     tests = [block for block in blocks if "\ndef test_" in block and "kafka_trouble" not in block]
     assert len(tests) >= 4
     assert f"{len(tests)} passed" in run_pytest(tmp_path, "\n".join(tests))
 
 
-def test_plugin_imports_no_broker_before_a_test_wants_one() -> None:
+def test_plugin_imports_broker_lazily() -> None:
     program = (
         "import sys, tidings.testing.pytest_plugin\n"
         "print(sorted(name for name in sys.modules if name.startswith('tidings')))"
     )
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-c", program], capture_output=True, text=True, check=True
     )
-    assert done.stdout == "['tidings', 'tidings.testing', 'tidings.testing.pytest_plugin']\n"
+    assert result.stdout == "['tidings', 'tidings.testing', 'tidings.testing.pytest_plugin']\n"

@@ -1,4 +1,4 @@
-"""Transactions of a real client, as a test, the library and the command line see them."""
+"""Transactions of a real client, observed through the test broker and the command line."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -22,7 +22,7 @@ def kafka() -> Iterator[RunningBroker]:
         yield running
 
 
-def producer_of(kafka: RunningBroker, **settings: Any) -> Producer:
+def transactional_producer(kafka: RunningBroker, **settings: Any) -> Producer:
     producer = Producer(
         {"bootstrap.servers": kafka.bootstrap_servers, "transactional.id": "t", **settings}
     )
@@ -41,13 +41,13 @@ def run(kafka: RunningBroker, *arguments: str) -> str:
 
 
 def test_transactional_records_are_visible_after_the_commit(kafka: RunningBroker) -> None:
-    producer = producer_of(kafka)
-    for value, ends in ((b"1", True), (b"2", False), (b"3", True), (b"4", None)):
+    producer = transactional_producer(kafka)
+    for value, commits in ((b"1", True), (b"2", False), (b"3", True), (b"4", None)):
         producer.begin_transaction()
         producer.produce("news", value)
         assert producer.flush(WAIT_TIMEOUT_S) == 0
-        if ends is not None:
-            (producer.commit_transaction if ends else producer.abort_transaction)(WAIT_TIMEOUT_S)
+        if commits is not None:
+            (producer.commit_transaction if commits else producer.abort_transaction)(WAIT_TIMEOUT_S)
     assert values(kafka) == [b"1", b"3"]
     assert values(kafka, committed=False) == [b"1", b"2", b"3", b"4"]
     assert kafka.transactions() == {"t": "Ongoing"}
@@ -57,28 +57,28 @@ def test_transactional_records_are_visible_after_the_commit(kafka: RunningBroker
     assert values(kafka) == [b"1", b"3", b"4"]
 
 
-def test_commit_with_a_lost_response_happens_once(kafka: RunningBroker) -> None:
-    producer = producer_of(kafka)
+def test_commit_with_lost_response_is_applied_once(kafka: RunningBroker) -> None:
+    producer = transactional_producer(kafka)
     producer.begin_transaction()
     producer.produce("news", b"1")
-    lost = kafka.cut_before_reply("EndTxn")
+    fault = kafka.cut_before_reply("EndTxn")
     producer.commit_transaction(WAIT_TIMEOUT_S)
-    assert lost.hits == 1
+    assert fault.hits == 1
     assert values(kafka) == [b"1"]
-    # The record, and one marker.
+    # One record and one commit marker.
     assert kafka._thread.with_log(lambda log: log.offsets("news")) == {0: range(2)}
 
 
-def test_transaction_that_a_test_lets_fail_can_be_aborted(kafka: RunningBroker) -> None:
-    producer = producer_of(kafka)
+def test_transaction_can_be_aborted_after_injected_error(kafka: RunningBroker) -> None:
+    producer = transactional_producer(kafka)
     producer.begin_transaction()
     producer.produce("news", b"1")
     assert producer.flush(WAIT_TIMEOUT_S) == 0
     kafka.fail("AddPartitionsToTxn", "TOPIC_AUTHORIZATION_FAILED")
     producer.produce("other", b"1")
-    with pytest.raises(KafkaException) as caught:
+    with pytest.raises(KafkaException) as raised:
         producer.commit_transaction(WAIT_TIMEOUT_S)
-    assert caught.value.args[0].txn_requires_abort()
+    assert raised.value.args[0].txn_requires_abort()
     producer.abort_transaction(WAIT_TIMEOUT_S)
     producer.begin_transaction()
     producer.produce("news", b"2")
@@ -87,7 +87,7 @@ def test_transaction_that_a_test_lets_fail_can_be_aborted(kafka: RunningBroker) 
 
 
 def test_command_line_shows_and_aborts_transactions(kafka: RunningBroker) -> None:
-    producer = producer_of(kafka)
+    producer = transactional_producer(kafka)
     producer.begin_transaction()
     producer.produce("news", b"1")
     assert producer.flush(WAIT_TIMEOUT_S) == 0
@@ -98,16 +98,16 @@ def test_command_line_shows_and_aborts_transactions(kafka: RunningBroker) -> Non
     assert described.split()[-2:] == ["news", "0"]
     run(kafka, "transactions", "abort", "t")
     assert kafka.transactions() == {"t": "Empty"}
-    with pytest.raises(KafkaException) as caught:
+    with pytest.raises(KafkaException) as raised:
         producer.commit_transaction(WAIT_TIMEOUT_S)
-    assert caught.value.args[0].fatal()
+    assert raised.value.args[0].fatal()
     assert values(kafka) == []
 
 
-def test_abort_command_ignores_a_producer_without_a_transaction(
+def test_abort_command_ignores_producer_without_transaction(
     kafka: RunningBroker,
 ) -> None:
-    producer = producer_of(kafka)
+    producer = transactional_producer(kafka)
     assert "nothing was done" in run(kafka, "transactions", "abort", "t")
     producer.begin_transaction()
     producer.produce("news", b"1")

@@ -1,4 +1,4 @@
-"""The console, the REST proxy, the registry and the metrics survive a crash of their servers."""
+"""The console, REST proxy, schema registry and metrics recover when their HTTP servers crash."""
 
 import json
 import signal
@@ -38,7 +38,7 @@ def request(url: str, body: object = None) -> bytes:
         return reply.read()
 
 
-def use_all(urls: dict[str, str], offset: int) -> None:
+def check_services(urls: dict[str, str], offset: int) -> None:
     produced = request(f"{urls['rest_proxy']}/topics/news", {"records": [{"value": 1}]})
     assert json.loads(produced)["offsets"][0]["offset"] == offset
     assert b'"news"' in request(f"{urls['console']}/api/topics")
@@ -46,7 +46,7 @@ def use_all(urls: dict[str, str], offset: int) -> None:
     assert b"tidings_appended_records_total" in request(f"{urls['metrics']}/metrics")
 
 
-def test_services_restart_when_they_crash_idle_or_busy() -> None:
+def test_services_restart_after_crash_when_idle_or_busy() -> None:
     command = [sys.executable, str(ROOT / "tests/support/crashing_broker.py"), "serve"]
     with ExitStack() as stack:
         broker = stack.enter_context(subprocess.Popen([*command, *OPTIONS], stdout=subprocess.PIPE))
@@ -67,14 +67,14 @@ def test_services_restart_when_they_crash_idle_or_busy() -> None:
             await_servers()
 
         await_servers()
-        use_all(urls, 0)
+        check_services(urls, 0)
         crash_servers()
-        use_all(urls, 1)
+        check_services(urls, 1)
 
         request(f"{urls['rest_proxy']}/topics/idle", {"records": [{"value": 1}]})
         for url in urls.values():
             stack.enter_context(connect(url)).sendall(UNFINISHED_REQUEST)
         stack.enter_context(connect(urls["rest_proxy"])).sendall(LONG_POLL)
-        use_all(urls, 2)
+        check_services(urls, 2)
         crash_servers()
-        use_all(urls, 3)
+        check_services(urls, 3)

@@ -1,4 +1,4 @@
-"""The HTTP server: lazy loading, client limits and authentication."""
+"""Tests for the HTTP server: lazy loading, client limits and authentication."""
 
 import asyncio
 import socket
@@ -25,9 +25,9 @@ pytestmark = pytest.mark.real
 
 BODY_BYTES_MAX = 1000
 
-UNFINISHED = b"POST /count HTTP/1.1\r\nHost: localhost\r\nContent-Length: 5\r\n\r\n123"
+UNFINISHED_REQUEST = b"POST /count HTTP/1.1\r\nHost: localhost\r\nContent-Length: 5\r\n\r\n123"
 
-BROWSER = [(b"accept-language", b"en")]
+BROWSER_HEADERS = [(b"accept-language", b"en")]
 """A header that browsers send and programs do not."""
 
 
@@ -62,15 +62,15 @@ def application() -> Starlette:
 
 
 @asynccontextmanager
-async def served(**options) -> AsyncIterator[tuple[str, int]]:
-    listening = socket.create_server(("127.0.0.1", 0))
+async def running_server(**options) -> AsyncIterator[tuple[str, int]]:
+    listener = socket.create_server(("127.0.0.1", 0))
     options = {"make_application": application, "body_bytes_max": BODY_BYTES_MAX, **options}
-    async with serving(listening, **options):
-        yield listening.getsockname()
+    async with serving(listener, **options):
+        yield listener.getsockname()
 
 
-async def ask_on(address: tuple[str, int], request: bytes) -> bytes:
-    """Return everything that the server sends until it closes the connection."""
+async def exchange(address: tuple[str, int], request: bytes) -> bytes:
+    """Send a request, and return all bytes received until the server closes the connection."""
     reader, writer = await asyncio.open_connection(*address)
     try:
         writer.write(request)
@@ -81,10 +81,10 @@ async def ask_on(address: tuple[str, int], request: bytes) -> bytes:
         writer.close()
 
 
-def ask(request: bytes, **options) -> bytes:
+def serve_request(request: bytes, **options) -> bytes:
     async def main() -> bytes:
-        async with served(**options) as address:
-            return await ask_on(address, request)
+        async with running_server(**options) as address:
+            return await exchange(address, request)
 
     return asyncio.run(main())
 
@@ -94,8 +94,8 @@ def get(path: str, *headers: str) -> bytes:
     return "\r\n".join(lines).encode()
 
 
-def test_page_is_served_with_its_type_length_and_date() -> None:
-    head, body = ask(get("/hello?x=1")).split(b"\r\n\r\n")
+def test_response_has_content_type_length_and_date() -> None:
+    head, body = serve_request(get("/hello?x=1")).split(b"\r\n\r\n")
     assert body == b"hello None\n"
     assert head.startswith(b"HTTP/1.1 200 OK\r\n")
     assert b"content-length: 11" in head
@@ -105,7 +105,7 @@ def test_page_is_served_with_its_type_length_and_date() -> None:
 
 def test_sequential_requests_share_a_connection() -> None:
     first = b"GET /hello HTTP/1.1\r\nHost: localhost\r\n\r\n"
-    assert ask(first + get("/hello")).count(b"hello None\n") == 2
+    assert serve_request(first + get("/hello")).count(b"hello None\n") == 2
 
 
 @pytest.mark.parametrize(
@@ -121,31 +121,31 @@ def test_sequential_requests_share_a_connection() -> None:
     ids=["bytes", "other protocol", "long head", "long number", "long body", "allowed body"],
 )
 def test_invalid_http_request_gets_an_error(request_bytes: bytes, status: int) -> None:
-    assert ask(request_bytes).startswith(b"HTTP/1.1 %d " % status)
+    assert serve_request(request_bytes).startswith(b"HTTP/1.1 %d " % status)
 
 
 @pytest.mark.parametrize("request_bytes", [b"", b"GET /hello HT"])
 def test_idle_client_is_disconnected(request_bytes: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server, "TIMEOUT_S", 0.01)
-    assert ask(request_bytes) == b""
+    assert serve_request(request_bytes) == b""
 
 
-def test_client_that_does_not_send_the_body_gets_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_incomplete_body_times_out_with_408(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server, "BODY_TIMEOUT_S", 0.01)
     head = b"POST /count HTTP/1.0\r\nContent-Length: 5\r\n\r\n"
-    assert ask(head + b"1234").startswith(b"HTTP/1.1 408 ")
+    assert serve_request(head + b"1234").startswith(b"HTTP/1.1 408 ")
 
 
-def test_client_that_does_not_read_is_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_is_disconnected_when_it_stops_reading(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server, "TIMEOUT_S", 0.01)
 
     async def main() -> None:
-        made = application()
-        made.state.flood_ended = asyncio.Event()
-        async with served(make_application=lambda: made) as address:
+        app = application()
+        app.state.flood_ended = asyncio.Event()
+        async with running_server(make_application=lambda: app) as address:
             _, writer = await asyncio.open_connection(*address, limit=1)
             writer.write(get("/flood"))
-            await made.state.flood_ended.wait()
+            await app.state.flood_ended.wait()
             writer.close()
 
     asyncio.run(main())
@@ -153,13 +153,13 @@ def test_client_that_does_not_read_is_cut_off(monkeypatch: pytest.MonkeyPatch) -
 
 def test_shutdown_cancels_requests_in_progress(caplog: pytest.LogCaptureFixture) -> None:
     async def main() -> None:
-        made = application()
-        made.state.flood_ended = asyncio.Event()
-        async with served(make_application=lambda: made) as address:
+        app = application()
+        app.state.flood_ended = asyncio.Event()
+        async with running_server(make_application=lambda: app) as address:
             reader, writer = await asyncio.open_connection(*address)
             writer.write(get("/flood"))
             assert await reader.readline() == b"HTTP/1.1 200 OK\r\n"
-        assert made.state.flood_ended.is_set()
+        assert app.state.flood_ended.is_set()
         writer.close()
 
     asyncio.run(main())
@@ -167,42 +167,45 @@ def test_shutdown_cancels_requests_in_progress(caplog: pytest.LogCaptureFixture)
 
 
 @pytest.mark.parametrize(
-    "sent",
-    [b"", b"GET /hello HT", b"GET /hello HTTP/1.1\r\nHost: localhost\r\n\r\n", UNFINISHED],
+    "initial_bytes",
+    [b"", b"GET /hello HT", b"GET /hello HTTP/1.1\r\nHost: localhost\r\n\r\n", UNFINISHED_REQUEST],
     ids=["silent", "half a head", "idle", "half a body"],
 )
-def test_slow_clients_do_not_block_others(sent: bytes) -> None:
+def test_slow_clients_do_not_block_others(initial_bytes: bytes) -> None:
     async def main() -> None:
-        async with served() as address, AsyncExitStack() as waiting:
+        async with running_server() as address, AsyncExitStack() as stack:
             for _ in range(CONNECTIONS_MAX + 1):
                 reader, writer = await asyncio.open_connection(*address)
-                waiting.callback(writer.close)
-                writer.write(sent)
-                if sent.endswith(b"\r\n\r\n"):
+                stack.callback(writer.close)
+                writer.write(initial_bytes)
+                if initial_bytes.endswith(b"\r\n\r\n"):
                     await reader.readline()
-            assert (await ask_on(address, get("/hello"))).endswith(b"hello None\n")
-            # The last of them is still connected.
+            assert (await exchange(address, get("/hello"))).endswith(b"hello None\n")
+            # The newest slow client is still connected.
             assert not reader.at_eof()
 
     asyncio.run(main())
 
 
-def test_active_client_is_not_evicted_for_another() -> None:
+def test_connection_with_active_request_is_not_evicted() -> None:
     async def main() -> None:
-        made, ready = application(), asyncio.Event()
+        app, ready = application(), asyncio.Event()
 
         async def slow(_request: Request) -> PlainTextResponse:
             await ready.wait()
             return PlainTextResponse("slow\n")
 
-        made.add_route("/slow", slow)
-        async with served(make_application=lambda: made) as address, AsyncExitStack() as silent:
+        app.add_route("/slow", slow)
+        async with (
+            running_server(make_application=lambda: app) as address,
+            AsyncExitStack() as stack,
+        ):
             reader, writer = await asyncio.open_connection(*address)
             writer.write(get("/slow"))
             for _ in range(CONNECTIONS_MAX + 1):
                 _, other = await asyncio.open_connection(*address)
-                silent.callback(other.close)
-            assert (await ask_on(address, get("/hello"))).endswith(b"hello None\n")
+                stack.callback(other.close)
+            assert (await exchange(address, get("/hello"))).endswith(b"hello None\n")
             ready.set()
             assert (await reader.read()).endswith(b"slow\n")
             writer.close()
@@ -211,49 +214,49 @@ def test_active_client_is_not_evicted_for_another() -> None:
 
 
 def test_authentication_is_required_when_users_exist() -> None:
-    asked_from = []
+    client_addresses = []
 
     async def is_user(user: User, address: str) -> bool:
-        asked_from.append(address)
+        client_addresses.append(address)
         return user == ("ann", "se:cret")
 
-    def ask_as(user: str) -> bytes:
-        told = f"Authorization: Basic {b64encode(user.encode()).decode()}"
-        return ask(get("/hello", told), is_user=is_user)
+    def request_as(user: str) -> bytes:
+        header = f"Authorization: Basic {b64encode(user.encode()).decode()}"
+        return serve_request(get("/hello", header), is_user=is_user)
 
-    assert ask_as("ann:se:cret").endswith(b"hello User(name='ann', password='se:cret')\n")
-    for answer in (
-        ask_as("ann:secret"),
-        ask_as("ann"),
-        ask(get("/hello"), is_user=is_user),
-        ask(get("/hello", "Authorization: Basic ?"), is_user=is_user),
-        ask(get("/hello", "Authorization: Bearer YW5uOnNlOmNyZXQ="), is_user=is_user),
+    assert request_as("ann:se:cret").endswith(b"hello User(name='ann', password='se:cret')\n")
+    for response in (
+        request_as("ann:secret"),
+        request_as("ann"),
+        serve_request(get("/hello"), is_user=is_user),
+        serve_request(get("/hello", "Authorization: Basic ?"), is_user=is_user),
+        serve_request(get("/hello", "Authorization: Bearer YW5uOnNlOmNyZXQ="), is_user=is_user),
     ):
-        assert answer.startswith(b"HTTP/1.1 401 ")
-        assert b"\r\nwww-authenticate: Basic " in answer
-    assert asked_from == ["127.0.0.1"] * 2
+        assert response.startswith(b"HTTP/1.1 401 ")
+        assert b"\r\nwww-authenticate: Basic " in response
+    assert client_addresses == ["127.0.0.1"] * 2
 
 
 @pytest.mark.parametrize(
-    ("host", "reached", "others", "is_answered"),
+    ("host", "server_address", "headers", "is_allowed"),
     [
         ("localhost:8081", "127.0.0.1", [], True),
-        ("console.localhost", "127.0.0.1", BROWSER, True),
-        ("[::1]:80", "127.0.0.1", BROWSER, True),
-        ("10.0.0.1", "127.0.0.1", BROWSER, True),
-        ("known.example.", "127.0.0.1", BROWSER, True),
+        ("console.localhost", "127.0.0.1", BROWSER_HEADERS, True),
+        ("[::1]:80", "127.0.0.1", BROWSER_HEADERS, True),
+        ("10.0.0.1", "127.0.0.1", BROWSER_HEADERS, True),
+        ("known.example.", "127.0.0.1", BROWSER_HEADERS, True),
         ("host.docker.internal", "127.0.0.1", [], True),
         ("site.example", "127.0.0.1", [], False),
         ("site", "127.0.0.1", [], False),
         ("127.0.0.1.site.example", "127.0.0.1", [], False),
-        ("registry:8081", "10.0.0.1", BROWSER, True),
-        ("tidings.default.svc.cluster.local", "10.0.0.1", BROWSER, True),
+        ("registry:8081", "10.0.0.1", BROWSER_HEADERS, True),
+        ("tidings.default.svc.cluster.local", "10.0.0.1", BROWSER_HEADERS, True),
         ("log.example:8081", "10.0.0.1", [], True),
-        ("site.example:8081", "10.0.0.1", BROWSER, False),
+        ("site.example:8081", "10.0.0.1", BROWSER_HEADERS, False),
     ],
 )
 def test_dns_rebinding_is_rejected(
-    host: str, reached: str, others: list[tuple[bytes, bytes]], is_answered: bool
+    host: str, server_address: str, headers: list[tuple[bytes, bytes]], is_allowed: bool
 ) -> None:
     statuses = []
 
@@ -261,37 +264,37 @@ def test_dns_rebinding_is_rejected(
         scope = {
             "type": "http",
             "method": "GET",
-            "headers": [(b"host", host.encode()), *others],
+            "headers": [(b"host", host.encode()), *headers],
             "raw_path": b"/",
             "query_string": b"",
             "client": ("::ffff:10.0.0.2", 5000),
-            "server": (reached, 8081),
+            "server": (server_address, 8081),
         }
 
-        async def answer(scope, _receive, _send) -> None:
+        async def app(scope, _receive, _send) -> None:
             assert scope["client"] == ("10.0.0.2", 5000)
             statuses.append(200)
 
         async def send(message) -> None:
             statuses.append(message.get("status"))
 
-        await Guard(answer, None, ["Known.example"])(scope, None, send)
+        await Guard(app, None, ["Known.example"])(scope, None, send)
 
     asyncio.run(main())
-    assert statuses[0] == (200 if is_answered else 403)
+    assert statuses[0] == (200 if is_allowed else 403)
 
 
-def test_application_that_cannot_be_loaded_is_logged(
+def test_application_load_error_is_logged(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     def broken() -> Starlette:
         raise ImportError("no such library")
 
-    assert ask(get("/hello"), make_application=broken) == b""
+    assert serve_request(get("/hello"), make_application=broken) == b""
     assert "no such library" in caplog.text
 
 
-def test_nothing_is_loaded_before_the_first_client() -> None:
+def test_http_libraries_are_imported_on_first_connection() -> None:
     program = """
 import asyncio, socket, sys
 from tidings.web.lazy_server import serving
@@ -311,20 +314,20 @@ async def main():
 
 asyncio.run(main())
 """
-    ran = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-c", program], capture_output=True, text=True, check=True
     )
-    assert ran.stdout.splitlines() == ["[]", "HTTP/1.1 404 Not Found"], ran.stderr
+    assert result.stdout.splitlines() == ["[]", "HTTP/1.1 404 Not Found"], result.stderr
 
 
-def test_connection_is_usable_after_a_large_body_was_refused_and_discarded() -> None:
+def test_connection_is_reusable_after_oversized_body() -> None:
     size = 3_000_000
-    refused = b"POST /count HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n" % size
-    following = b"GET /hello HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
+    oversized = b"POST /count HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n" % size
+    next_request = b"GET /hello HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
 
     async def main() -> None:
-        async with served() as address:
-            responses = await ask_on(address, refused + bytes(size) + following)
+        async with running_server() as address:
+            responses = await exchange(address, oversized + bytes(size) + next_request)
         assert responses.startswith(b"HTTP/1.1 413")
         assert responses.endswith(b"hello None\n")
 

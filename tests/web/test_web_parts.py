@@ -1,4 +1,4 @@
-"""The ports on which a broker serves its HTTP services."""
+"""Tests for the ports on which a broker serves its HTTP services."""
 
 import asyncio
 import socket
@@ -20,7 +20,7 @@ pytestmark = pytest.mark.real
 
 
 def node_id_of(broker, _listeners):
-    """Return a factory of an application that reports the broker's node id."""
+    """Return a factory for an ASGI app that responds with the broker's node id."""
     return lambda: PlainTextResponse(f"node {broker.settings.node_id}")
 
 
@@ -28,13 +28,13 @@ def part(port: int = 0, **options) -> WebPart:
     return WebPart("page", "127.0.0.1", port, "--page-port", node_id_of, **options)
 
 
-def test_parts_answer_for_the_broker_each_on_its_port() -> None:
+def test_each_part_serves_on_its_own_port() -> None:
     async def main() -> None:
         settings = BrokerSettings(node_id=7, port=0)
         parts = listen_for([part(), part()._replace(name="other")])
         async with (
-            serving(new_memory(), settings, open_listeners(settings)) as at_work,
-            serving_parts(parts, at_work.broker, at_work.listening) as addresses,
+            serving(new_memory(), settings, open_listeners(settings)) as running,
+            serving_parts(parts, running.broker, running.listening) as addresses,
         ):
             assert list(addresses) == ["page", "other"]
             for address in addresses.values():
@@ -46,10 +46,10 @@ def test_parts_answer_for_the_broker_each_on_its_port() -> None:
     asyncio.run(main())
 
 
-def test_port_in_use_is_an_error_only_if_it_was_requested() -> None:
+def test_busy_port_is_an_error_only_when_requested_explicitly() -> None:
     with ExitStack() as stack:
-        taken = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
-        port = taken.getsockname()[1]
+        occupied = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+        port = occupied.getsockname()[1]
         (opened,) = listen_for([part(port, takes_any_port=True)])
         stack.enter_context(opened.socket)
         assert opened.socket.getsockname()[1] != port
@@ -57,8 +57,8 @@ def test_port_in_use_is_an_error_only_if_it_was_requested() -> None:
             listen_for([part(), part(port)])
 
 
-def test_part_that_fails_restarts_and_the_broker_keeps_running(monkeypatch) -> None:
-    """Its background task fails first, then its HTTP server."""
+def test_failed_part_restarts_while_broker_keeps_running(monkeypatch) -> None:
+    """The part's background task fails first, then its HTTP server."""
     monkeypatch.setattr(supervision, "RESTART_DELAY_S", 0)
     run_server, failures = HttpServer.run, []
 
@@ -82,8 +82,8 @@ def test_part_that_fails_restarts_and_the_broker_keeps_running(monkeypatch) -> N
         settings = BrokerSettings(node_id=7, port=0)
         parts = listen_for([part(beside=background)])
         async with (
-            serving(new_memory(), settings, open_listeners(settings)) as at_work,
-            serving_parts(parts, at_work.broker, at_work.listening) as addresses,
+            serving(new_memory(), settings, open_listeners(settings)) as running,
+            serving_parts(parts, running.broker, running.listening) as addresses,
         ):
             await restarted.wait()
             reader, writer = await asyncio.open_connection(*addresses["page"][:2])

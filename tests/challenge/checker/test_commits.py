@@ -28,7 +28,7 @@ def end_list(offset):
     return [("r", "ok", "list", {} if offset is None else {"k": offset})]
 
 
-def listed(offset):
+def list_offsets(offset):
     return BEGIN_LIST + end_list(offset)
 
 
@@ -44,18 +44,18 @@ def check(events):
 @pytest.mark.parametrize(
     "events",
     [
-        listed(None),
-        commit(0) + listed(0),
-        commit(5) + commit(2) + listed(5),
-        listed(None) + commit(5),
+        list_offsets(None),
+        commit(0) + list_offsets(0),
+        commit(5) + commit(2) + list_offsets(5),
+        list_offsets(None) + commit(5),
         BEGIN_LIST + commit(5) + end_list(None),
         BEGIN_LIST + commit(5) + end_list(5),
-        commit(2) + begin("b", 5) + listed(2) + end("b", 5),
-        commit(2) + begin("b", 5) + listed(5),
-        commit(5, "info") + listed(None) + listed(5),
-        commit(5, "fail") + listed(None),
-        transaction("ok", {"k": 3}) + listed(3),
-        transaction("info") + listed(3),
+        commit(2) + begin("b", 5) + list_offsets(2) + end("b", 5),
+        commit(2) + begin("b", 5) + list_offsets(5),
+        commit(5, "info") + list_offsets(None) + list_offsets(5),
+        commit(5, "fail") + list_offsets(None),
+        transaction("ok", {"k": 3}) + list_offsets(3),
+        transaction("info") + list_offsets(3),
         [*commit(5), *BEGIN_LIST, ("r", "info", "list", ["k"])],
     ],
 )
@@ -68,22 +68,22 @@ def test_correct_committed_offsets_are_valid(events):
 @pytest.mark.parametrize(
     ("events", "name", "evidence"),
     [
-        (commit(0) + listed(None), "lost-commit", [1, 3]),
-        (commit(2) + commit(5) + listed(2), "lost-commit", [3, 5]),
-        (commit(5) + listed(0), "lost-commit", [1, 3]),
-        (commit(5) + commit(9, "info") + listed(None), "lost-commit", [1, 5]),
-        (transaction("ok", {"k": 3}) + listed(None), "lost-commit", [1, 3]),
-        (commit(5) + commit(2) + listed(2), "rewound-commit", [1, 3, 5]),
-        (begin("b", 2) + commit(5) + end("b", 2) + listed(2), "rewound-commit", [2, 3, 5]),
-        (listed(0), "phantom-commit", [1]),
-        (listed(-1), "phantom-commit", [1]),
-        (commit(5) + listed(6), "phantom-commit", [3]),
-        (listed(5) + commit(5), "phantom-commit", [1]),
-        (commit(5, "fail") + listed(5), "phantom-commit", [3]),
-        (transaction("fail") + listed(3), "phantom-commit", [3]),
-        (transaction("ok", {"k": 3}) + listed(4), "phantom-commit", [3]),
-        (transaction("info") + listed(-1), "phantom-commit", [3]),
-        (listed(3) + transaction("info"), "phantom-commit", [1]),
+        (commit(0) + list_offsets(None), "lost-commit", [1, 3]),
+        (commit(2) + commit(5) + list_offsets(2), "lost-commit", [3, 5]),
+        (commit(5) + list_offsets(0), "lost-commit", [1, 3]),
+        (commit(5) + commit(9, "info") + list_offsets(None), "lost-commit", [1, 5]),
+        (transaction("ok", {"k": 3}) + list_offsets(None), "lost-commit", [1, 3]),
+        (commit(5) + commit(2) + list_offsets(2), "rewound-commit", [1, 3, 5]),
+        (begin("b", 2) + commit(5) + end("b", 2) + list_offsets(2), "rewound-commit", [2, 3, 5]),
+        (list_offsets(0), "phantom-commit", [1]),
+        (list_offsets(-1), "phantom-commit", [1]),
+        (commit(5) + list_offsets(6), "phantom-commit", [3]),
+        (list_offsets(5) + commit(5), "phantom-commit", [1]),
+        (commit(5, "fail") + list_offsets(5), "phantom-commit", [3]),
+        (transaction("fail") + list_offsets(3), "phantom-commit", [3]),
+        (transaction("ok", {"k": 3}) + list_offsets(4), "phantom-commit", [3]),
+        (transaction("info") + list_offsets(-1), "phantom-commit", [3]),
+        (list_offsets(3) + transaction("info"), "phantom-commit", [1]),
     ],
 )
 def test_wrong_committed_offsets_are_reported_with_evidence(events, name, evidence):
@@ -92,7 +92,7 @@ def test_wrong_committed_offsets_are_reported_with_evidence(events, name, eviden
     assert verdict.anomalies[name][0].event_indexes == evidence
 
 
-def test_unrequested_key_may_be_omitted():
+def test_offset_listing_may_omit_unrequested_key():
     assert check([*commit(5), ("r", "invoke", "list", ["j"]), *end_list(None)]).valid
 
 

@@ -13,24 +13,24 @@ from tidings.challenge.checker.verdict import Findings
 from tidings.types import Json
 
 
-def two_txns(first: list[Json], second: list[Json]) -> tuple[Recorded, list[int]]:
+def concurrent_txns(first: list[Json], second: list[Json]) -> tuple[Recorded, list[int]]:
     """Run concurrent transactions in processes 1 and 2; return their completions."""
     history = Recorded()
     history.invoke(1, "txn", [["poll"]])
     history.invoke(2, "txn", [["poll"]])
-    ends = [history.complete(1, first), history.complete(2, second)]
-    return history, ends
+    completions = [history.complete(1, first), history.complete(2, second)]
+    return history, completions
 
 
-def test_txns_that_polled_each_others_messages_are_g1c() -> None:
-    history, ends = two_txns(
+def test_txns_polling_each_others_messages_are_g1c() -> None:
+    history, completions = concurrent_txns(
         [sent("x", 1, 0), ["poll", {"y": [[0, 2]]}]], [sent("y", 2, 0), ["poll", {"x": [[0, 1]]}]]
     )
     verdict = check(history.events)
     assert verdict.anomaly_counts == {"G1c": 1, "PL-2-cycle-exists": 1}
     assert verdict.bad == ["G1c", "PL-2-cycle-exists"]
-    assert proof(verdict, "G1c") == ends
-    assert proof(verdict, "PL-2-cycle-exists") == ends
+    assert proof(verdict, "G1c") == completions
+    assert proof(verdict, "PL-2-cycle-exists") == completions
     assert verdict.anomalies["G1c"][0].sentence == (
         'event 2 sent message 1 to key "x", which event 3 polled; '
         'event 3 sent message 2 to key "y", which event 2 polled: a cycle'
@@ -38,17 +38,19 @@ def test_txns_that_polled_each_others_messages_are_g1c() -> None:
 
 
 def test_one_way_read_dependency_is_not_a_cycle() -> None:
-    history, _ = two_txns([sent("x", 1, 0)], [sent("y", 2, 0), ["poll", {"x": [[0, 1]]}]])
+    history, _ = concurrent_txns([sent("x", 1, 0)], [sent("y", 2, 0), ["poll", {"x": [[0, 1]]}]])
     history.poll(9, {"x": [(0, 1)], "y": [(0, 2)]})
     assert names_of(history) == []
 
 
-def test_operations_of_one_process_add_no_dependency() -> None:
-    own = ["poll", {"x": [[0, 1]], "y": [[0, 2]]}]
-    history, ends = two_txns([sent("x", 1, 0), sent("x", 3, 1), own], [sent("y", 2, 0), own])
+def test_reading_own_writes_adds_no_dependency() -> None:
+    poll_both = ["poll", {"x": [[0, 1]], "y": [[0, 2]]}]
+    history, completions = concurrent_txns(
+        [sent("x", 1, 0), sent("x", 3, 1), poll_both], [sent("y", 2, 0), poll_both]
+    )
     for ww_deps in (False, True):
         verdict = check(history.events, ww_deps=ww_deps)
-        assert proof(verdict, "G1c") == ends
+        assert proof(verdict, "G1c") == completions
         assert "G0" not in verdict.anomalies
 
 
@@ -82,7 +84,7 @@ def test_indeterminate_poll_before_the_send_is_not_a_cycle() -> None:
     assert names_of(history) == []
 
 
-def test_real_time_through_a_chain_of_txns_is_g1c_realtime() -> None:
+def test_realtime_cycle_through_txn_chain_is_g1c_realtime() -> None:
     history = Recorded()
     history.invoke(1, "txn", [["poll"]])
     poll = history.poll(2, {"y": [(0, 2)]})
@@ -93,8 +95,8 @@ def test_real_time_through_a_chain_of_txns_is_g1c_realtime() -> None:
     assert proof(verdict, "G1c-realtime") == [poll, send - 1, send, txn]
 
 
-def test_each_separate_cycle_is_reported() -> None:
-    history, _ = two_txns(
+def test_disjoint_cycles_are_all_reported() -> None:
+    history, _ = concurrent_txns(
         [sent("x", 1, 0), ["poll", {"y": [[0, 2]]}]], [sent("y", 2, 0), ["poll", {"x": [[0, 1]]}]]
     )
     history.poll(3, {"z": [(0, 1)]})
@@ -107,23 +109,25 @@ def test_each_separate_cycle_is_reported() -> None:
     ]
 
 
-def interleaved() -> tuple[Recorded, list[int]]:
-    """Return two transactions whose sends to x and y took opposite orders."""
-    history, ends = two_txns([sent("x", 1, 0), sent("y", 1, 1)], [sent("x", 2, 1), sent("y", 2, 0)])
+def interleaved_txns() -> tuple[Recorded, list[int]]:
+    """Return two transactions whose sends are in opposite order in keys x and y."""
+    history, completions = concurrent_txns(
+        [sent("x", 1, 0), sent("y", 1, 1)], [sent("x", 2, 1), sent("y", 2, 0)]
+    )
     history.poll(9, {"x": [(0, 1), (1, 2)], "y": [(0, 2), (1, 1)]})
-    return history, ends
+    return history, completions
 
 
 def test_sends_in_opposite_orders_are_g0_with_write_dependencies() -> None:
-    history, ends = interleaved()
+    history, completions = interleaved_txns()
     verdict = check(history.events, ww_deps=True)
     assert verdict.anomaly_counts == {"G0": 1, "PL-1-cycle-exists": 1}
-    assert proof(verdict, "G0") == ends
+    assert proof(verdict, "G0") == completions
     assert verdict.valid, "sends are not isolated"
 
 
 def test_sends_in_opposite_orders_are_valid_without_write_dependencies() -> None:
-    assert names_of(interleaved()[0]) == []
+    assert names_of(interleaved_txns()[0]) == []
 
 
 def test_send_ordered_before_a_completed_send_is_g0_realtime() -> None:
@@ -137,10 +141,12 @@ def test_send_ordered_before_a_completed_send_is_g0_realtime() -> None:
     assert verdict.valid
 
 
-def test_cycle_through_send_order_is_allowed_with_write_dependencies() -> None:
-    history, ends = two_txns([sent("x", 1, 0), ["poll", {"y": [[0, 2]]}]], [sent("x", 2, 1)])
-    txn = history.events[ends[1]]
-    history.events[ends[1]] = Event(
+def test_g1c_through_send_order_is_allowed_with_ww_deps() -> None:
+    history, completions = concurrent_txns(
+        [sent("x", 1, 0), ["poll", {"y": [[0, 2]]}]], [sent("x", 2, 1)]
+    )
+    txn = history.events[completions[1]]
+    history.events[completions[1]] = Event(
         index=txn.index,
         time=txn.time,
         type="ok",
@@ -157,22 +163,22 @@ def test_cycle_through_send_order_is_allowed_with_write_dependencies() -> None:
 
 @st.composite
 def histories(draw: st.DrawFn) -> list[Event]:
-    """Draw up to eight overlapping operations that send to, and poll from, keys at random.
+    """Draw up to eight overlapping operations that send and poll at random.
 
-    In half of the histories no operation does both.
+    In about half of the histories, no operation both sends and polls.
     """
     count = draw(st.integers(1, 8))
     mixed = draw(st.booleans())
-    moments = draw(st.permutations([process for process in range(count) for _ in range(2)]))
+    schedule = draw(st.permutations([process for process in range(count) for _ in range(2)]))
     history = Recorded()
     invoked: set[int] = set()
-    for process in moments:
+    for process in schedule:
         if process not in invoked:
             invoked.add(process)
             history.invoke(process, "txn", [["poll"]])
             continue
-        seen = draw(st.lists(st.integers(0, count - 1), max_size=2, unique=True))
-        polled = {str(sender): [[sender, sender]] for sender in seen}
+        senders = draw(st.lists(st.integers(0, count - 1), max_size=2, unique=True))
+        polled = {str(sender): [[sender, sender]] for sender in senders}
         value: Json = [["poll", polled]]
         if draw(st.booleans()):
             send = sent(str(process), process, process)
@@ -186,11 +192,11 @@ def test_cycles_match_a_naive_search(events: list[Event]) -> None:
     evidence = gather(read_operations(events))
     findings = Findings()
     check_cycles(evidence, findings, ww_deps=False)
-    assert sorted(findings.counts) == sorted(naive_names(evidence))
+    assert sorted(findings.counts) == sorted(naive_cycle_names(evidence))
 
 
-def naive_names(evidence: Evidence) -> set[str]:
-    """Name the cycles by comparing every operation with every other."""
+def naive_cycle_names(evidence: Evidence) -> set[str]:
+    """Classify the cycles by brute force, comparing all pairs of operations."""
     operations = evidence.operations
     wr = [(a, b) for a in operations for b in operations if a is not b and polled_from(a, b)]
     realtime = [
@@ -199,16 +205,16 @@ def naive_names(evidence: Evidence) -> set[str]:
         for b in operations
         if a.type == "ok" and a.completed_at < b.invoked_at
     ]
-    by_data = reach(wr)
-    by_all = reach(wr + realtime)
+    data_paths = transitive_closure(wr)
+    all_paths = transitive_closure(wr + realtime)
     names = set()
     for operation in operations:
-        group = [
-            other for other in operations if {(operation, other), (other, operation)} <= by_all
+        component = [
+            other for other in operations if {(operation, other), (other, operation)} <= all_paths
         ]
-        if group and any((member, member) in by_data for member in group):
+        if component and any((member, member) in data_paths for member in component):
             names |= {"G1c", "PL-2-cycle-exists"}
-        elif group:
+        elif component:
             names |= {"G1c-realtime", "strong-PL-2-cycle-exists"}
     return names
 
@@ -222,7 +228,7 @@ def polled_from(sender: Operation, reader: Operation) -> bool:
     )
 
 
-def reach(
+def transitive_closure(
     edges: list[tuple[Operation, Operation]],
 ) -> set[tuple[Operation, Operation]]:
     """Return the transitive closure of the edges."""

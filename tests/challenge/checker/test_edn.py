@@ -64,13 +64,13 @@ from tidings.types import Json
     ],
 )
 def test_edn_is_converted_to_json_values(text: str, value: Json) -> None:
-    read = read_edn(text)
-    assert read == value
-    assert type(read) is type(value)
+    parsed = read_edn(text)
+    assert parsed == value
+    assert type(parsed) is type(value)
 
 
 @pytest.mark.parametrize(
-    ("text", "complaint"),
+    ("text", "error_pattern"),
     [
         ("", "line 1, column 1: expected one value, found 0"),
         ("#_1", "expected one value, found 0"),
@@ -95,12 +95,12 @@ def test_edn_is_converted_to_json_values(text: str, value: Json) -> None:
         ("\x00", "invalid EDN"),
     ],
 )
-def test_invalid_edn_is_rejected_with_its_position(text: str, complaint: str) -> None:
-    with pytest.raises(InvalidRequest, match=complaint):
+def test_invalid_edn_is_rejected_with_its_position(text: str, error_pattern: str) -> None:
+    with pytest.raises(InvalidRequest, match=error_pattern):
         read_edn(text)
 
 
-def test_depth_is_bounded() -> None:
+def test_nesting_depth_is_limited() -> None:
     deepest: Json = read_edn("[" * NESTING_MAX + "]" * NESTING_MAX)
     assert isinstance(deepest, list)
     with pytest.raises(InvalidRequest, match="levels deep"):

@@ -39,7 +39,7 @@ LINE = b'{"index":0,"time":0,"type":"ok","process":0,"f":"poll"}\n'
 
 
 @pytest.mark.parametrize("name", ["history.jsonl", "history.jsonl.gz"])
-def test_history_survives_a_round_trip(tmp_path: Path, name: str) -> None:
+def test_history_round_trip(tmp_path: Path, name: str) -> None:
     save_history(tmp_path / name, EVENTS)
     assert load_history(str(tmp_path / name)) == EVENTS
 
@@ -48,19 +48,19 @@ def test_saving_a_history_is_deterministic(tmp_path: Path) -> None:
     save_history(tmp_path / "a.jsonl.gz", EVENTS)
     save_history(tmp_path / "a.jsonl.gz", EVENTS)
     first = (tmp_path / "a.jsonl.gz").read_bytes()
-    assert first[4:8] == bytes(4), "no time of writing in the header"
+    assert first[4:8] == bytes(4), "the gzip header must not contain a timestamp"
     assert gzip.decompress(first).count(b"\n") == len(EVENTS)
 
 
-def test_jepsens_edn_history_is_loaded(tmp_path: Path) -> None:
+def test_jepsen_edn_history_is_loaded(tmp_path: Path) -> None:
     (tmp_path / "history.edn").write_text(EDN)
     (tmp_path / "history.edn.gz").write_bytes(gzip.compress(EDN.encode()))
     assert load_history(tmp_path / "history.edn") == EVENTS
     assert load_history(tmp_path / "history.edn.gz") == EVENTS
 
 
-def test_event_may_continue_on_indented_lines(tmp_path: Path) -> None:
-    """As Clojure prints an exception."""
+def test_multiline_edn_event_is_loaded(tmp_path: Path) -> None:
+    """Clojure prints exceptions on several indented lines."""
     first, second, *others = EDN.splitlines(keepends=True)
     error = ', :exception #error {\n :cause "x"\n :via\n [{:type a.B\n   :at [c.D 0x1]}]}}'
     path = tmp_path / "history.edn"
@@ -70,21 +70,21 @@ def test_event_may_continue_on_indented_lines(tmp_path: Path) -> None:
     assert load_history(path) == EVENTS
 
 
-@pytest.mark.parametrize("between", ["\n; seen by hand\n#_ {:index 7}\n", "\r", " "])
-def test_comments_and_line_endings_follow_edn(tmp_path: Path, between: str) -> None:
+@pytest.mark.parametrize("separator", ["\n; seen by hand\n#_ {:index 7}\n", "\r", " "])
+def test_edn_comments_and_separators_are_accepted(tmp_path: Path, separator: str) -> None:
     path = tmp_path / "history.edn"
-    path.write_bytes(("; my run\n" + EDN.replace("\n", between)).encode())
+    path.write_bytes(("; my run\n" + EDN.replace("\n", separator)).encode())
     assert load_history(path) == EVENTS
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_history_loads_in_any_encoding(tmp_path: Path, encoding: str) -> None:
+def test_history_with_byte_order_mark_is_loaded(tmp_path: Path, encoding: str) -> None:
     path = tmp_path / "history.edn"
     path.write_bytes(EDN.replace("\n", "\r\n").encode(encoding))
     assert load_history(path) == EVENTS
 
 
-def test_history_is_found_in_the_folder_of_a_run(tmp_path: Path) -> None:
+def test_history_is_found_in_run_directory(tmp_path: Path) -> None:
     run = tmp_path / "store" / "20260101"
     run.mkdir(parents=True)
     (run.parent / "latest").symlink_to(run.name)
@@ -129,7 +129,7 @@ def test_invalid_json_event_is_rejected_with_file_and_line(tmp_path: Path, line:
 
 
 @pytest.mark.parametrize(
-    ("line", "complaint"),
+    ("line", "error_pattern"),
     [
         (EDN.splitlines()[0][:-9], "line 2: not an event of a history: line 1, column 1: "),
         ('{:index 0, :value [1 "}', "column 22: invalid EDN"),
@@ -141,17 +141,17 @@ def test_invalid_json_event_is_rejected_with_file_and_line(tmp_path: Path, line:
     ],
 )
 def test_invalid_edn_event_is_rejected_with_file_and_line(
-    tmp_path: Path, line: str, complaint: str
+    tmp_path: Path, line: str, error_pattern: str
 ) -> None:
     path = tmp_path / "history.edn"
     path.write_text(EDN.splitlines()[0] + "\n" + line)
-    with pytest.raises(InvalidRequest, match=complaint) as refused:
+    with pytest.raises(InvalidRequest, match=error_pattern) as raised:
         load_history(path)
-    assert "history.edn, line 2: " in str(refused.value)
-    assert "remove it" in str(refused.value)
+    assert "history.edn, line 2: " in str(raised.value)
+    assert "remove it" in str(raised.value)
 
 
-def test_file_of_another_kind_is_refused(tmp_path: Path) -> None:
+def test_unknown_file_extension_is_rejected(tmp_path: Path) -> None:
     for name in ("history.json", "history", "history.gz", "history.edn.xz"):
         with pytest.raises(InvalidRequest, match=r"the file name must end in \.jsonl"):
             load_history(tmp_path / name)
@@ -159,11 +159,11 @@ def test_file_of_another_kind_is_refused(tmp_path: Path) -> None:
         save_history(tmp_path / "history.edn", EVENTS)
 
 
-def test_file_that_cannot_be_read_is_refused(tmp_path: Path) -> None:
-    whole = gzip.compress(LINE * 100)
+def test_unreadable_file_is_rejected(tmp_path: Path) -> None:
+    compressed = gzip.compress(LINE * 100)
     (tmp_path / "text.jsonl.gz").write_bytes(LINE)
-    (tmp_path / "short.jsonl.gz").write_bytes(whole[: len(whole) // 2])
-    (tmp_path / "broken.jsonl.gz").write_bytes(whole[:12] + b"\xff\xff" + whole[14:])
+    (tmp_path / "short.jsonl.gz").write_bytes(compressed[: len(compressed) // 2])
+    (tmp_path / "broken.jsonl.gz").write_bytes(compressed[:12] + b"\xff\xff" + compressed[14:])
     for name in ("missing.jsonl", "text.jsonl.gz", "short.jsonl.gz", "broken.jsonl.gz"):
         with pytest.raises(InvalidRequest, match=rf"{name}: cannot be read"):
             load_history(tmp_path / name)
@@ -171,7 +171,7 @@ def test_file_that_cannot_be_read_is_refused(tmp_path: Path) -> None:
         save_history(tmp_path / "no" / "history.jsonl", EVENTS)
 
 
-def test_overlong_line_is_rejected_before_it_is_read(tmp_path: Path) -> None:
+def test_overlong_line_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "history.jsonl"
     with path.open("wb") as file:
         file.write(LINE)
@@ -181,7 +181,7 @@ def test_overlong_line_is_rejected_before_it_is_read(tmp_path: Path) -> None:
 
 
 @given(st.binary(max_size=200))
-def test_any_bytes_load_or_are_refused(
+def test_arbitrary_bytes_are_loaded_or_rejected(
     tmp_path_factory: pytest.TempPathFactory, data: bytes
 ) -> None:
     folder = tmp_path_factory.mktemp("histories")
@@ -191,7 +191,7 @@ def test_any_bytes_load_or_are_refused(
             load_history(folder / name)
 
 
-def test_rebalances_in_jepsens_history_are_loaded(tmp_path: Path) -> None:
+def test_jepsen_rebalance_log_is_loaded(tmp_path: Path) -> None:
     path = tmp_path / "history.edn"
     path.write_text(
         "{:index 1, :time 2, :type :ok, :process 0, :f :txn, :value [[:poll {}]], "
@@ -219,7 +219,7 @@ def test_rebalances_in_jepsens_history_are_loaded(tmp_path: Path) -> None:
         ),
     ],
 )
-def test_history_with_null_for_no_records_is_valid(tmp_path: Path, name: str, text: str) -> None:
+def test_null_poll_result_is_valid(tmp_path: Path, name: str, text: str) -> None:
     (tmp_path / name).write_text(text)
     verdict = check(load_history(tmp_path / name))
     assert (verdict.valid, verdict.tallies["poll"].ok) == (True, 1)

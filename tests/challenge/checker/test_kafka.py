@@ -1,4 +1,4 @@
-"""The overall verdict."""
+"""Tests for the overall verdict of the Kafka checker."""
 
 import pytest
 
@@ -45,7 +45,7 @@ def test_all_anomalies_are_counted_but_examples_are_limited() -> None:
     assert len(verdict.anomalies["phantom"]) == INSTANCES_MAX
 
 
-def test_negative_offset_is_checked_and_reported() -> None:
+def test_negative_offsets_are_valid_but_reported() -> None:
     history = Recorded()
     send = history.send(0, "k", 1, at=-1)
     poll = history.poll(1, {"k": [(-5, 1)]})
@@ -54,7 +54,7 @@ def test_negative_offset_is_checked_and_reported() -> None:
     assert verdict.unplaced_event_indexes == [send, poll]
 
 
-def test_record_with_a_negative_offset_is_still_unseen_if_nobody_polled_it() -> None:
+def test_unpolled_record_with_negative_offset_is_unseen() -> None:
     history = Recorded()
     send = history.send(0, "k", 1, at=-1)
     history.poll(1, {})

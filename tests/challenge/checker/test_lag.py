@@ -1,4 +1,4 @@
-"""Poll lag, which is a conservative estimate and never an anomaly."""
+"""Tests for poll lag, which is a conservative estimate and never an anomaly."""
 
 import pytest
 
@@ -23,7 +23,7 @@ def test_poll_of_the_newest_record_has_no_lag() -> None:
     assert lag_of(history) is None
 
 
-def test_empty_poll_lags_from_the_first_known_record() -> None:
+def test_empty_poll_lags_from_first_acknowledged_send() -> None:
     history = Recorded()
     history.assign(1, "k")
     acknowledged = history.send(0, "k", 1, at=0)
@@ -39,7 +39,7 @@ def test_empty_poll_lags_from_the_first_known_record() -> None:
     assert check(history.events).valid
 
 
-def test_poll_lags_from_the_next_known_record() -> None:
+def test_poll_lags_from_first_unread_record() -> None:
     history = Recorded()
     history.assign(1, "j", "k")
     history.send(0, "k", 1, at=0)
@@ -62,7 +62,7 @@ def test_unassigned_key_has_no_lag(f: str) -> None:
     assert lag_of(history) is None
 
 
-def test_poll_that_began_before_the_record_was_known_has_no_lag() -> None:
+def test_poll_invoked_before_acknowledgement_has_no_lag() -> None:
     history = Recorded()
     history.assign(1, "k")
     history.invoke(1, "poll", [["poll"]])
@@ -80,7 +80,7 @@ def test_only_successful_polls_have_lag() -> None:
     assert lag_of(history) is None
 
 
-def test_key_that_is_assigned_again_keeps_its_position() -> None:
+def test_reassigned_key_keeps_its_position() -> None:
     history = Recorded()
     history.assign(1, "k")
     history.send(0, "k", 1, at=0)
@@ -90,7 +90,7 @@ def test_key_that_is_assigned_again_keeps_its_position() -> None:
     assert lag_of(history) is None
 
 
-def test_failed_poll_makes_no_record_known() -> None:
+def test_records_of_failed_poll_cause_no_lag() -> None:
     history = Recorded()
     history.assign(1, "k")
     history.poll(2, {"k": [(0, 1)]}, ends="fail")

@@ -13,15 +13,17 @@ from tidings.errors import InvalidRequest
 from tidings.types import Json
 
 
-def completed(f: str, asked: Json, answered: Json, ends: Any = "ok") -> Recorded:
+def single_operation(
+    f: str, invoke_value: Json, completion_value: Json, ends: Any = "ok"
+) -> Recorded:
     history = Recorded()
-    history.invoke(3, f, asked)
-    history.complete(3, answered, ends=ends)
+    history.invoke(3, f, invoke_value)
+    history.complete(3, completion_value, ends=ends)
     return history
 
 
 @pytest.mark.parametrize(
-    ("polled", "complaint"),
+    ("polled", "error_pattern"),
     [
         ([["poll", {"k": [["0", 1]]}]], "the offset '0' is not an integer"),
         ([["poll", {"k": [[0.0, 1]]}]], "the offset 0.0 is not an integer"),
@@ -42,15 +44,15 @@ def completed(f: str, asked: Json, answered: Json, ends: Any = "ok") -> Recorded
         (7, "expected a list of micro-operations, not 7"),
     ],
 )
-def test_malformed_poll_is_rejected(polled: Json, complaint: str) -> None:
-    history = completed("poll", [["poll"]], polled)
-    with pytest.raises(InvalidRequest, match=complaint) as refused:
+def test_malformed_poll_is_rejected(polled: Json, error_pattern: str) -> None:
+    history = single_operation("poll", [["poll"]], polled)
+    with pytest.raises(InvalidRequest, match=error_pattern) as raised:
         check(history.events)
-    assert str(refused.value).startswith("event 1 (process 3, ok poll) cannot be checked: ")
+    assert str(raised.value).startswith("event 1 (process 3, ok poll) cannot be checked: ")
 
 
 @pytest.mark.parametrize(
-    ("sent", "complaint"),
+    ("sent", "error_pattern"),
     [
         ([["send", "k", 1]], r"1 is not \[offset, message\]"),
         ([["send", "k", [1, 2, 3]]], r"\[1, 2, 3\] is not \[offset, message\]"),
@@ -60,15 +62,15 @@ def test_malformed_poll_is_rejected(polled: Json, complaint: str) -> None:
         ([["send", ["k"], [0, 1]]], r"the key \['k'\] is neither a string nor an integer"),
     ],
 )
-def test_malformed_send_is_rejected(sent: Json, complaint: str) -> None:
-    history = completed("send", [["send", "k", 1]], sent)
-    with pytest.raises(InvalidRequest, match=complaint):
+def test_malformed_send_is_rejected(sent: Json, error_pattern: str) -> None:
+    history = single_operation("send", [["send", "k", 1]], sent)
+    with pytest.raises(InvalidRequest, match=error_pattern):
         check(history.events)
 
 
 def test_malformed_assign_is_rejected() -> None:
     with pytest.raises(InvalidRequest, match="expected a list of keys, not 'k'"):
-        check(completed("assign", "k", "k").events)
+        check(single_operation("assign", "k", "k").events)
 
 
 def nested(depth: int) -> Json:
@@ -79,33 +81,33 @@ def nested(depth: int) -> Json:
 
 
 @pytest.mark.parametrize("message", [nested(100_000), {(1, 2): 3}, object()], ids=type)
-def test_message_that_json_cannot_express_is_refused(message: Json) -> None:
-    history = completed("poll", [["poll"]], [["poll", {"k": [[0, message]]}]])
+def test_non_json_message_is_rejected(message: Json) -> None:
+    history = single_operation("poll", [["poll"]], [["poll", {"k": [[0, message]]}]])
     with pytest.raises(InvalidRequest, match="a message cannot be expressed in JSON"):
         check(history.events)
 
 
 def test_deeply_nested_value_is_rejected() -> None:
-    history = completed("poll", [["poll"]], [["poll", {"k": [nested(100_000)]}]])
+    history = single_operation("poll", [["poll"]], [["poll", {"k": [nested(100_000)]}]])
     with pytest.raises(InvalidRequest, match="nested too deeply to show"):
         check(history.events)
 
 
 @pytest.mark.parametrize("index", [0, 1])
-def test_event_index_that_does_not_ascend_is_refused(index: int) -> None:
-    history = completed("poll", [["poll"]], [["poll", {}]])
+def test_non_increasing_event_index_is_rejected(index: int) -> None:
+    history = single_operation("poll", [["poll"]], [["poll", {}]])
     repeated = msgspec.structs.replace(history.events[0], index=index)
     with pytest.raises(InvalidRequest, match=f"event {index} comes after event 1: indexes must"):
         check([*history.events, repeated])
 
 
-def test_completion_without_invocation_is_refused() -> None:
-    history = completed("poll", [["poll"]], [["poll", {}]])
+def test_completion_without_invocation_is_rejected() -> None:
+    history = single_operation("poll", [["poll"]], [["poll", {}]])
     with pytest.raises(InvalidRequest, match=r"event 1 .* has no pending operation"):
         check(history.events[1:])
 
 
-def test_second_invocation_of_a_busy_process_is_refused() -> None:
+def test_concurrent_invocations_by_one_process_are_rejected() -> None:
     history = Recorded()
     history.invoke(3, "poll", [["poll"]])
     history.invoke(3, "poll", [["poll"]])
@@ -130,7 +132,7 @@ def test_nemesis_events_are_not_validated() -> None:
     assert read_operations(events) == []
 
 
-def test_operation_that_never_completed_ends_as_info() -> None:
+def test_incomplete_operation_ends_as_info() -> None:
     history = Recorded()
     history.invoke(0, "send", [["send", "k", 1]])
     history.invoke(1, "poll", [["poll"]])
@@ -141,7 +143,7 @@ def test_operation_that_never_completed_ends_as_info() -> None:
     assert check(history.events).valid
 
 
-def test_completion_without_a_value_inherits_that_of_the_invocation() -> None:
+def test_completion_without_value_inherits_invocation_value() -> None:
     history = Recorded()
     history.invoke(0, "send", [["send", "k", 1]])
     history.events.append(Event(index=1, time=1, type="fail", process=0, f="send"))
@@ -158,13 +160,13 @@ def test_integer_keys_and_tuples_are_read_as_strings_and_lists() -> None:
 
 
 @pytest.mark.parametrize("ends", ["info", "fail"])
-def test_send_of_unknown_outcome_may_carry_its_offset(ends: Any) -> None:
-    history = completed("send", [["send", "k", 1]], [["send", "k", [4, 1]]], ends)
+def test_unacknowledged_send_may_carry_an_offset(ends: Any) -> None:
+    history = single_operation("send", [["send", "k", 1]], [["send", "k", [4, 1]]], ends)
     (operation,) = read_operations(history.events)
     assert (operation.sends["k"].offsets, operation.sends["k"].messages) == ([4], [1])
 
 
-def test_messages_that_differ_in_json_differ() -> None:
+def test_distinct_json_values_are_distinct_messages() -> None:
     history = Recorded()
     messages = [1, "1", 1.0, True, None, [1], {"a": 1}, "true", "[1]"]
     for offset, message in enumerate(messages):

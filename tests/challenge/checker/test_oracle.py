@@ -1,4 +1,4 @@
-"""Our checker gives the same verdicts as Jepsen's; see oracle/README.md."""
+"""The checker gives the same verdicts as Jepsen's; see oracle/README.md."""
 
 import lzma
 from pathlib import Path
@@ -41,20 +41,20 @@ def assert_agreement(history: list[Event], expected: Expected) -> None:
 
 
 @pytest.mark.parametrize("name", RUNS)
-def test_maelstrom_run_is_judged_as_by_jepsen(name: str) -> None:
+def test_maelstrom_run_verdict_matches_jepsen(name: str) -> None:
     assert_agreement(load_history(ORACLE / f"{name}.edn.gz"), RUNS[name])
 
 
 @pytest.mark.parametrize("expected", GENERATED, ids=lambda expected: expected.name)
-def test_generated_history_is_judged_as_by_jepsen(expected: Expected) -> None:
+def test_generated_history_verdict_matches_jepsen(expected: Expected) -> None:
     assert_agreement(expected.ops, expected)
 
 
 def test_oracle_covers_all_expected_histories_and_anomalies() -> None:
     assert len(RUNS) == 15
     assert len(GENERATED) == 393
-    found = {name for expected in GENERATED for name in expected.anomalies}
-    assert found == {
+    anomaly_names = {name for expected in GENERATED for name in expected.anomalies}
+    assert anomaly_names == {
         "G1a",
         "G1c",
         "G1c-realtime",
@@ -76,8 +76,8 @@ def test_oracle_covers_all_expected_histories_and_anomalies() -> None:
     }
 
 
-def test_every_reported_anomaly_refers_to_events_of_its_history() -> None:
-    checked = 0
+def test_anomalies_refer_to_events_in_the_history() -> None:
+    anomaly_count = 0
     for expected in GENERATED:
         verdict = check(expected.ops)
         indexes = {event.index for event in expected.ops}
@@ -86,5 +86,5 @@ def test_every_reported_anomaly_refers_to_events_of_its_history() -> None:
                 assert anomaly.name == name
                 assert anomaly.event_indexes, anomaly
                 assert indexes.issuperset(anomaly.event_indexes)
-                checked += 1
-    assert checked
+                anomaly_count += 1
+    assert anomaly_count

@@ -8,7 +8,7 @@ from tidings.challenge.checker.kafka import check
 from tidings.types import Json
 
 
-def only_or_unseen(history: Recorded, name: str) -> list[int]:
+def evidence_ignoring_unseen(history: Recorded, name: str) -> list[int]:
     """Return the evidence for an anomaly, allowing `unseen` as the only other one.
 
     Jepsen reports `unseen` when the final operation polls a key without acknowledged sends.
@@ -18,16 +18,16 @@ def only_or_unseen(history: Recorded, name: str) -> list[int]:
     return proof(verdict, name)
 
 
-def log_of_three() -> tuple[Recorded, list[int]]:
-    """Messages 1, 2, 3 at offsets 0, 1, 2 of key k, which process 9 has polled; and their sends."""
+def three_record_log() -> tuple[Recorded, list[int]]:
+    """Send messages 1, 2 and 3 to key k and poll them. Return the history and the sends."""
     history = Recorded()
     sends = [history.send(0, "k", offset + 1, at=offset) for offset in range(3)]
     history.poll(9, {"k": [(0, 1), (1, 2), (2, 3)]})
     return history, sends
 
 
-def test_poll_over_a_known_record_is_int_poll_skip() -> None:
-    history, sends = log_of_three()
+def test_gap_within_poll_is_int_poll_skip() -> None:
+    history, sends = three_record_log()
     poll = history.poll(1, {"k": [(0, 1), (2, 3)]})
     skip = only_anomaly(history, "int-poll-skip")
     assert skip.event_indexes == [poll, sends[1]]
@@ -45,13 +45,13 @@ def test_skipping_an_unobserved_offset_is_valid() -> None:
     assert names_of(history) == []
 
 
-def test_poll_over_records_of_several_polls_in_one_txn_is_int_poll_skip() -> None:
-    history, sends = log_of_three()
+def test_gap_between_polls_in_one_txn_is_int_poll_skip() -> None:
+    history, sends = three_record_log()
     txn = history.txn(1, ["poll", {"k": [[0, 1]]}], ["poll", {"k": [[2, 3]]}])
     assert only_anomaly(history, "int-poll-skip").event_indexes == [txn, sends[1]]
 
 
-def test_message_for_a_long_skip_lists_only_a_few_records() -> None:
+def test_long_skip_is_truncated_in_the_report() -> None:
     history = Recorded()
     for offset in range(100):
         history.send(0, "k", offset, at=offset)
@@ -62,31 +62,31 @@ def test_message_for_a_long_skip_lists_only_a_few_records() -> None:
     assert skip.offsets == list(range(1, 33))
 
 
-def test_poll_that_goes_back_is_int_nonmonotonic_poll() -> None:
-    history, sends = log_of_three()
+def test_descending_offsets_in_poll_are_int_nonmonotonic_poll() -> None:
+    history, sends = three_record_log()
     poll = history.poll(1, {"k": [(1, 2), (0, 1)]})
-    back = only_anomaly(history, "int-nonmonotonic-poll")
-    assert back.event_indexes == [poll, sends[1], sends[0]]
-    assert (back.offsets, back.messages) == ([1, 0], [2, 1])
+    anomaly = only_anomaly(history, "int-nonmonotonic-poll")
+    assert anomaly.event_indexes == [poll, sends[1], sends[0]]
+    assert (anomaly.offsets, anomaly.messages) == ([1, 0], [2, 1])
 
 
 def test_poll_of_the_same_record_twice_is_int_nonmonotonic_poll() -> None:
-    history, sends = log_of_three()
+    history, sends = three_record_log()
     poll = history.poll(1, {"k": [(1, 2), (1, 2)]})
-    back = only_anomaly(history, "int-nonmonotonic-poll")
-    assert back.event_indexes == [poll, sends[1]]
-    assert back.sentence.endswith("which is the same in the log")
+    anomaly = only_anomaly(history, "int-nonmonotonic-poll")
+    assert anomaly.event_indexes == [poll, sends[1]]
+    assert anomaly.sentence.endswith("which is the same in the log")
 
 
-def test_record_without_a_known_offset_is_not_a_regression() -> None:
-    history, _ = log_of_three()
+def test_record_with_unknown_offset_is_not_nonmonotonic() -> None:
+    history, _ = three_record_log()
     history.send(2, "k", 4, ends="info")
     history.poll(1, {"k": [(1, 2), (-1, 4)]})
     assert names_of(history) == []
 
 
-def test_poll_that_misses_a_record_since_the_last_poll_is_poll_skip() -> None:
-    history, sends = log_of_three()
+def test_gap_between_polls_is_poll_skip() -> None:
+    history, sends = three_record_log()
     first = history.poll(1, {"k": [(0, 1)]})
     second = history.poll(1, {"k": [(2, 3)]})
     skip = only_anomaly(history, "poll-skip")
@@ -95,7 +95,7 @@ def test_poll_that_misses_a_record_since_the_last_poll_is_poll_skip() -> None:
 
 
 def test_positions_are_tracked_per_process() -> None:
-    history, _ = log_of_three()
+    history, _ = three_record_log()
     history.poll(1, {"k": [(0, 1)]})
     history.poll(2, {"k": [(2, 3)]})
     assert names_of(history) == []
@@ -103,7 +103,7 @@ def test_positions_are_tracked_per_process() -> None:
 
 @pytest.mark.parametrize("ends", ["ok", "info"])
 def test_skip_after_unassigning_the_key_is_valid(ends: Json) -> None:
-    history, _ = log_of_three()
+    history, _ = three_record_log()
     history.poll(1, {"k": [(0, 1)]})
     history.assign(1, "other", ends=ends)
     history.assign(1, "k")
@@ -112,8 +112,8 @@ def test_skip_after_unassigning_the_key_is_valid(ends: Json) -> None:
 
 
 @pytest.mark.parametrize(("keys", "ends"), [(["other"], "fail"), (["other", "k"], "ok")])
-def test_skip_after_reassigning_a_held_key_is_poll_skip(keys: list[str], ends: Json) -> None:
-    history, _ = log_of_three()
+def test_skip_while_key_stays_assigned_is_poll_skip(keys: list[str], ends: Json) -> None:
+    history, _ = three_record_log()
     history.poll(1, {"k": [(0, 1)]})
     history.assign(1, *keys, ends=ends)
     history.poll(1, {"k": [(2, 3)]})
@@ -121,7 +121,7 @@ def test_skip_after_reassigning_a_held_key_is_poll_skip(keys: list[str], ends: J
 
 
 def test_indeterminate_poll_does_not_move_the_position() -> None:
-    history, _ = log_of_three()
+    history, _ = three_record_log()
     history.poll(1, {"k": [(0, 1)]})
     history.poll(1, {"k": [(1, 2)]}, ends="info")
     history.poll(1, {"k": [(1, 2)]})
@@ -129,7 +129,7 @@ def test_indeterminate_poll_does_not_move_the_position() -> None:
 
 
 def test_empty_result_for_a_key_resets_its_position() -> None:
-    history, _ = log_of_three()
+    history, _ = three_record_log()
     history.poll(1, {"k": [(0, 1)]})
     history.poll(1, {"k": []})
     history.poll(1, {"k": [(2, 3)]})
@@ -137,26 +137,26 @@ def test_empty_result_for_a_key_resets_its_position() -> None:
 
 
 def test_repeated_poll_is_nonmonotonic_poll() -> None:
-    history, sends = log_of_three()
+    history, sends = three_record_log()
     first = history.poll(1, {"k": [(0, 1), (1, 2)]})
     second = history.poll(1, {"k": [(1, 2)]})
-    back = only_anomaly(history, "nonmonotonic-poll")
-    assert back.event_indexes == [first, second, sends[1]]
+    anomaly = only_anomaly(history, "nonmonotonic-poll")
+    assert anomaly.event_indexes == [first, second, sends[1]]
 
 
 def test_advancing_poll_is_monotonic() -> None:
-    history, _ = log_of_three()
+    history, _ = three_record_log()
     history.poll(1, {"k": [(0, 1)]})
     history.poll(1, {})
     history.poll(1, {"k": [(1, 2), (2, 3)]})
     assert names_of(history) == []
 
 
-@pytest.mark.parametrize("again", [[(0, 1)], [(2, 3)]])
-def test_subscribers_may_skip_and_go_back_between_polls(again: Json) -> None:
-    history, _ = log_of_three()
+@pytest.mark.parametrize("second_poll", [[(0, 1)], [(2, 3)]])
+def test_subscriber_may_skip_and_rewind_between_polls(second_poll: Json) -> None:
+    history, _ = three_record_log()
     history.poll(1, {"k": [(0, 1)]})
-    history.poll(1, {"k": again})
+    history.poll(1, {"k": second_poll})
     verdict = check(history.events, sub_via=["subscribe"])
     assert len(verdict.anomalies) == 1
     assert verdict.valid
@@ -167,23 +167,23 @@ def test_poll_of_a_failed_send_is_g1a() -> None:
     history = Recorded()
     send = history.send(0, "k", 1, ends="fail")
     poll = history.poll(1, {"k": [(0, 1)]})
-    assert only_or_unseen(history, "G1a") == [send, poll]
+    assert evidence_ignoring_unseen(history, "G1a") == [send, poll]
 
 
 @pytest.mark.parametrize(("send_ends", "poll_ends"), [("info", "ok"), ("fail", "info")])
 def test_indeterminate_send_or_poll_is_not_g1a(send_ends: Json, poll_ends: Json) -> None:
-    history, _ = log_of_three()
+    history, _ = three_record_log()
     history.send(0, "k", 4, ends=send_ends)
     history.poll(1, {"k": [(3, 4)]}, ends=poll_ends)
     assert names_of(history) == []
 
 
-def test_poll_in_the_txn_that_sent_is_precommitted_read() -> None:
+def test_polling_own_uncommitted_send_is_precommitted_read() -> None:
     history = Recorded()
     txn = history.txn(1, sent("k", 1, 0), ["poll", {"k": [[0, 1]]}])
-    own = only_anomaly(history, "precommitted-read")
-    assert own.event_indexes == [txn]
-    assert (own.key, own.offsets, own.messages) == ("k", [0], [1])
+    anomaly = only_anomaly(history, "precommitted-read")
+    assert anomaly.event_indexes == [txn]
+    assert (anomaly.key, anomaly.offsets, anomaly.messages) == ("k", [0], [1])
 
 
 def test_poll_in_the_next_txn_is_not_a_precommitted_read() -> None:
@@ -208,13 +208,13 @@ def test_poll_of_an_unsent_message_is_phantom(message: Json) -> None:
 
 
 def test_poll_of_another_keys_message_is_phantom() -> None:
-    history, _ = log_of_three()
+    history, _ = three_record_log()
     poll = history.poll(1, {"other": [(0, 1)]})
-    assert only_or_unseen(history, "phantom") == [poll]
+    assert evidence_ignoring_unseen(history, "phantom") == [poll]
 
 
 @pytest.mark.parametrize("message", ["1", 1.5, True, None, [1, 2], {"b": 1, "a": [2]}])
-def test_any_json_message_that_was_sent_is_not_a_phantom(message: Json) -> None:
+def test_sent_json_value_is_not_a_phantom(message: Json) -> None:
     history = Recorded()
     history.send(0, "k", message, at=0)
     history.poll(1, {"k": [(0, message)]})
@@ -229,14 +229,14 @@ def test_message_with_reordered_fields_is_not_a_phantom() -> None:
 
 
 def test_message_of_an_incomplete_send_is_not_a_phantom() -> None:
-    history, _ = log_of_three()
+    history, _ = three_record_log()
     history.invoke(5, "send", [["send", "k", 4]])
     history.poll(1, {"k": [(3, 4)]})
     assert names_of(history) == []
 
 
-def test_rebalance_during_an_operation_permits_skips_and_regressions() -> None:
-    history, _ = log_of_three()
+def test_rebalance_during_txn_permits_skips_and_rewinds() -> None:
+    history, _ = three_record_log()
     history.txn(1, ["poll", {"k": [(1, 2)]}], ["poll", {"k": [(0, 1), (2, 3)]}])
     assert names_of(history) == ["int-nonmonotonic-poll", "int-poll-skip"]
     last = history.events[-1]
@@ -247,7 +247,7 @@ def test_rebalance_during_an_operation_permits_skips_and_regressions() -> None:
 
 
 def test_history_with_subscriptions_uses_subscriber_rules() -> None:
-    history, _ = log_of_three()
+    history, _ = three_record_log()
     history.invoke(1, "subscribe", ["k"])
     history.complete(1)
     history.poll(1, {"k": [(0, 1)]})

@@ -45,7 +45,7 @@ def test_message_at_two_offsets_is_duplicate() -> None:
     assert (duplicate.offsets, duplicate.messages) == ([0, 1], [1])
 
 
-def test_message_that_shares_one_of_its_two_offsets_is_duplicate() -> None:
+def test_message_at_two_offsets_with_conflict_is_duplicate() -> None:
     history = Recorded()
     history.send(0, "k", 1, at=0)
     history.send(1, "k", 2, at=1)
@@ -62,7 +62,7 @@ def test_same_message_in_two_keys_is_not_a_duplicate() -> None:
     assert names_of(history) == []
 
 
-def test_unpolled_message_below_the_highest_polled_offset_is_lost_write() -> None:
+def test_skipped_message_is_lost_write() -> None:
     history = Recorded()
     txn = history.txn(0, sent("k", 1, 0), sent("k", 2, 1), ends="info")
     history.send(3, "k", 9, at=2)
@@ -72,7 +72,7 @@ def test_unpolled_message_below_the_highest_polled_offset_is_lost_write() -> Non
     assert (lost.key, lost.offsets, lost.messages) == ("k", [0, 2], [1, 9])
 
 
-def test_acknowledged_message_that_was_lost_is_unseen_as_well() -> None:
+def test_lost_acknowledged_message_is_also_unseen() -> None:
     history = Recorded()
     send = history.send(0, "k", 1, at=0)
     history.send(0, "k", 2, at=1)
@@ -92,7 +92,7 @@ def test_indeterminate_send_is_not_a_lost_write(ends: Json) -> None:
     assert names_of(history) == []
 
 
-def test_message_above_the_highest_polled_is_unseen_but_not_lost() -> None:
+def test_unpolled_tail_is_unseen_but_not_lost() -> None:
     history = Recorded()
     history.send(0, "k", 1, at=0)
     send = history.send(0, "k", 2, at=1)
@@ -103,7 +103,7 @@ def test_message_above_the_highest_polled_is_unseen_but_not_lost() -> None:
 
 
 @pytest.mark.parametrize("ends", ["info", "fail"])
-def test_message_that_was_not_acknowledged_is_not_unseen(ends: Json) -> None:
+def test_unacknowledged_message_is_not_unseen(ends: Json) -> None:
     history = Recorded()
     history.send(0, "k", 1, at=0)
     history.send(0, "k", 2, ends=ends)
@@ -111,14 +111,14 @@ def test_message_that_was_not_acknowledged_is_not_unseen(ends: Json) -> None:
     assert names_of(history) == []
 
 
-def test_message_that_only_an_unknown_poll_returned_is_unseen() -> None:
+def test_message_seen_only_by_indeterminate_poll_is_unseen() -> None:
     history = Recorded()
     send = history.send(0, "k", 1, at=0)
     history.poll(8, {"k": [(0, 1)]}, ends="info")
     assert only_anomaly(history, "unseen").event_indexes == [send]
 
 
-def test_message_polled_before_its_send_was_acknowledged_is_not_unseen() -> None:
+def test_message_polled_before_acknowledgement_is_not_unseen() -> None:
     history = Recorded()
     history.invoke(0, "send", [["send", "k", 1]])
     history.poll(8, {"k": [(0, 1)]})
@@ -126,7 +126,7 @@ def test_message_polled_before_its_send_was_acknowledged_is_not_unseen() -> None
     assert names_of(history) == []
 
 
-def test_final_poll_of_a_key_without_acknowledged_sends_is_unseen_as_in_jepsen() -> None:
+def test_final_poll_without_acknowledged_sends_is_unseen_as_in_jepsen() -> None:
     history = Recorded()
     history.send(0, "k", 1, ends="info")
     poll = history.poll(8, {"k": [(0, 1)]})
@@ -144,7 +144,7 @@ def test_offset_of_a_failed_send_is_ignored() -> None:
 
 
 @pytest.mark.parametrize("ends", ["info", "fail"])
-def test_message_seen_only_by_an_indeterminate_poll_is_not_a_lost_write(ends: Json) -> None:
+def test_message_of_indeterminate_poll_is_not_a_lost_write(ends: Json) -> None:
     history = Recorded()
     history.send(0, "k", 1, ends=ends)
     history.send(1, "k", 2, at=1)
@@ -153,7 +153,7 @@ def test_message_seen_only_by_an_indeterminate_poll_is_not_a_lost_write(ends: Js
     assert names_of(history) == []
 
 
-def test_message_repeated_above_the_highest_polled_offset_is_not_a_lost_write() -> None:
+def test_duplicate_above_highest_polled_offset_is_not_a_lost_write() -> None:
     history = Recorded()
     history.send(0, "k", 1, at=0)
     history.send(1, "k", 2, at=1)
@@ -162,7 +162,7 @@ def test_message_repeated_above_the_highest_polled_offset_is_not_a_lost_write() 
     assert names_of(history) == ["duplicate", "unseen"]
 
 
-def test_message_polled_at_two_offsets_counts_at_the_first() -> None:
+def test_lost_write_check_uses_first_offset_of_duplicate() -> None:
     history = Recorded()
     history.send(0, "k", 1, at=0)
     history.send(1, "k", 2, at=1)

@@ -13,14 +13,14 @@ from tests.support.challenge.history_builders import (
 from tidings.challenge.checker.kafka import check
 from tidings.types import Json
 
-ALL_THREE: Polled = {"k": [(0, 1), (1, 2), (2, 3)]}
+ALL_RECORDS: Polled = {"k": [(0, 1), (1, 2), (2, 3)]}
 
 
-def test_sends_of_one_txn_with_another_record_in_between_are_int_send_skip() -> None:
+def test_record_between_sends_of_one_txn_is_int_send_skip() -> None:
     history = Recorded()
     other = history.send(0, "k", 2, at=1)
     txn = history.txn(1, sent("k", 1, 0), sent("k", 3, 2))
-    history.poll(9, ALL_THREE)
+    history.poll(9, ALL_RECORDS)
     verdict = check(history.events)
     assert verdict.anomaly_counts == {"int-send-skip": 1}
     assert proof(verdict, "int-send-skip") == [txn, other]
@@ -31,18 +31,18 @@ def test_adjacent_sends_of_one_txn_are_valid() -> None:
     history = Recorded()
     history.send(0, "k", 1, at=0)
     history.txn(1, sent("k", 2, 1), sent("k", 3, 2))
-    history.poll(9, ALL_THREE)
+    history.poll(9, ALL_RECORDS)
     assert names_of(history) == []
 
 
-def test_sends_of_one_txn_in_reverse_are_int_nonmonotonic_send() -> None:
+def test_reversed_sends_in_one_txn_are_int_nonmonotonic_send() -> None:
     history = Recorded()
     txn = history.txn(1, sent("k", 1, 1), sent("k", 2, 0))
     history.poll(9, {"k": [(0, 2), (1, 1)]})
-    back = only_anomaly(history, "int-nonmonotonic-send")
-    assert back.event_indexes == [txn]
-    assert back.offsets == [1, 0]
-    assert back.sentence == (
+    anomaly = only_anomaly(history, "int-nonmonotonic-send")
+    assert anomaly.event_indexes == [txn]
+    assert anomaly.offsets == [1, 0]
+    assert anomaly.sentence == (
         'process 1 sent to key "k": offset 1 (message 1), then offset 0 (message 2), '
         "which comes before it in the log"
     )
@@ -57,7 +57,7 @@ def test_reversed_sends_to_two_keys_are_valid() -> None:
 
 
 @pytest.mark.parametrize("ends", ["ok", "info"])
-def test_send_ordered_before_the_previous_send_is_nonmonotonic_send(ends: Json) -> None:
+def test_descending_send_offsets_are_nonmonotonic_send(ends: Json) -> None:
     history = Recorded()
     first = history.send(1, "k", 1, at=1)
     second = history.send(1, "k", 2, at=0, ends=ends)
@@ -78,7 +78,7 @@ def test_sends_interleaved_with_other_processes_are_monotonic() -> None:
     history.send(1, "k", 1, at=0)
     history.send(2, "k", 2, at=1)
     history.send(1, "k", 3, at=2)
-    history.poll(9, ALL_THREE)
+    history.poll(9, ALL_RECORDS)
     assert names_of(history) == []
 
 
@@ -108,7 +108,7 @@ def test_send_at_the_previous_offset_is_nonmonotonic_send() -> None:
     assert only_anomaly(history, "nonmonotonic-send").event_indexes == sends
 
 
-def test_send_is_compared_with_the_last_of_several_in_a_txn() -> None:
+def test_send_is_compared_with_last_send_of_previous_txn() -> None:
     history = Recorded()
     txn = history.txn(1, sent("k", 1, 0), sent("k", 2, 2))
     send = history.send(1, "k", 3, at=1)

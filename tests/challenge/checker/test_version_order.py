@@ -1,4 +1,4 @@
-"""The version order of a log: gaps are closed, and conflicts are resolved as in Jepsen."""
+"""Tests for the version order, which omits gaps and resolves conflicts as Jepsen does."""
 
 import pytest
 
@@ -13,7 +13,7 @@ def order_of(*batches: list[tuple[int, Message]]) -> VersionOrder:
     return order_log(log)
 
 
-def test_ranks_leave_out_gaps_and_unknown_offsets() -> None:
+def test_ranks_omit_gaps_and_unknown_offsets() -> None:
     order = order_of([(5, 50), (-1, 99)], [(2, 20), (1_000_000_000_000, 7)])
     assert order.offsets == [2, 5, 1_000_000_000_000]
     assert order.messages == [20, 50, 7]
@@ -22,7 +22,7 @@ def test_ranks_leave_out_gaps_and_unknown_offsets() -> None:
     assert order.delta(7, 20) == -2
 
 
-def test_delta_of_an_unknown_position_is_one() -> None:
+def test_rank_delta_defaults_to_one_for_unknown_message() -> None:
     order = order_of([(0, 1)])
     assert [order.delta(1, 99), order.delta(99, 1), order.delta(None, 1)] == [1, 1, 1]
 
@@ -40,7 +40,7 @@ def test_conflict_is_resolved_by_clojure_set_order(messages: tuple[int, ...], fi
         assert list(order.records()) == [(0, message) for message in ordered]
 
 
-def test_witness_is_the_event_that_showed_the_record_first() -> None:
+def test_witness_is_first_event_that_observed_the_record() -> None:
     order = order_of([(0, 1)], [(0, 1), (1, 2)], [(1, 3)], [(1, 3)])
     assert order.log.messages_at(0) == {1: 0}
     assert order.log.messages_at(1) == {2: 1, 3: 2}
@@ -48,6 +48,6 @@ def test_witness_is_the_event_that_showed_the_record_first() -> None:
     assert order.witness(1) == {2: 1, 3: 2}[int(str(order.messages[1]))]
 
 
-def test_message_at_two_offsets_is_ranked_at_the_last() -> None:
+def test_duplicate_message_is_ranked_at_its_last_offset() -> None:
     order = order_of([(0, 1), (1, 2), (2, 1)])
     assert order.rank_of == {1: 2, 2: 1}

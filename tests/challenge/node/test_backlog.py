@@ -1,4 +1,4 @@
-"""The age of lines that wait in a pipe, and the dropping of expired output."""
+"""Tests for the timestamps of buffered input and the expiry of queued output."""
 
 import asyncio
 import os
@@ -10,12 +10,12 @@ import pytest
 from tidings.challenge.node.client_clock import ClientClock
 from tidings.challenge.node.stdio import Input, Output
 
-LARGE = b"x" * 300_000 + b"\n"
-"""More than a pipe holds."""
+LARGE_LINE = b"x" * 300_000 + b"\n"
+"""A line that exceeds the pipe buffer."""
 
 
 class ManualClock:
-    """A manual clock. Advancing it simulates a paused process."""
+    """A clock that the test advances to simulate a paused process."""
 
     def __init__(self) -> None:
         self.time_s = 0.0
@@ -36,8 +36,8 @@ def pipe() -> Iterator[tuple[int, int]]:
         os.close(end)
 
 
-class Reading:
-    """A running `Input`. `sent_s` has the timestamp that it assigns to each line."""
+class PipeReader:
+    """An `Input` on a pipe. `sent_s` collects the timestamp that it assigns to each line."""
 
     def __init__(self, pipe: tuple[int, int]) -> None:
         self.clock = ManualClock()
@@ -45,59 +45,59 @@ class Reading:
         read_end, self._write_end = pipe
         output = Output(self._write_end, lambda: None, self.clock.now_s)
         self.input = Input(
-            read_end, self._take, lambda: None, output, now_s=self.clock.now_s, empty_at_s=0.0
+            read_end, self._on_line, lambda: None, output, now_s=self.clock.now_s, empty_at_s=0.0
         )
 
-    def _take(self, _: bytes, sent_s: float) -> None:
+    def _on_line(self, _: bytes, sent_s: float) -> None:
         self.sent_s.put_nowait(sent_s)
 
     def send(self, text: bytes) -> None:
         os.write(self._write_end, text)
 
 
-def test_input_buffered_during_a_pause_is_as_old_as_the_pause(
+def test_input_buffered_during_pause_is_dated_to_start_of_pause(
     pipe: tuple[int, int],
 ) -> None:
     async def main() -> None:
-        reading = Reading(pipe)
+        reader = PipeReader(pipe)
         async with asyncio.TaskGroup() as tasks:
-            task = tasks.create_task(reading.input.run())
+            task = tasks.create_task(reader.input.run())
             await asyncio.sleep(0)
-            reading.send(b"first\nsecond\n")
-            reading.clock.time_s = 7.0
-            assert [await reading.sent_s.get(), await reading.sent_s.get()] == [0.0, 0.0]
-            reading.send(b"third\n")
-            assert await reading.sent_s.get() == 7.0
+            reader.send(b"first\nsecond\n")
+            reader.clock.time_s = 7.0
+            assert [await reader.sent_s.get(), await reader.sent_s.get()] == [0.0, 0.0]
+            reader.send(b"third\n")
+            assert await reader.sent_s.get() == 7.0
             task.cancel()
 
     asyncio.run(main())
 
 
-def test_input_first_line_may_have_waited_since_the_process_began(pipe: tuple[int, int]) -> None:
+def test_first_input_line_is_dated_to_process_start(pipe: tuple[int, int]) -> None:
     async def main() -> None:
-        reading = Reading(pipe)
-        reading.send(b"init\n")
-        reading.clock.time_s = 7.0  # the design was imported
+        reader = PipeReader(pipe)
+        reader.send(b"init\n")
+        reader.clock.time_s = 7.0  # simulates a slow import of the design
         async with asyncio.TaskGroup() as tasks:
-            task = tasks.create_task(reading.input.run())
-            assert await reading.sent_s.get() == 0.0
+            task = tasks.create_task(reader.input.run())
+            assert await reader.sent_s.get() == 0.0
             task.cancel()
 
     asyncio.run(main())
 
 
-def test_input_line_after_a_long_silence_is_new(pipe: tuple[int, int]) -> None:
+def test_input_after_idle_period_is_dated_to_last_empty_check(pipe: tuple[int, int]) -> None:
     async def main() -> None:
-        reading = Reading(pipe)
+        reader = PipeReader(pipe)
         async with asyncio.TaskGroup() as tasks:
-            task = tasks.create_task(reading.input.run())
+            task = tasks.create_task(reader.input.run())
             await asyncio.sleep(0)
-            reading.clock.time_s = 100.0
-            reading.input.look()
-            reading.send(b"line\n")
-            reading.clock.time_s = 101.0
-            reading.input.look()
-            assert await reading.sent_s.get() == 100.0
+            reader.clock.time_s = 100.0
+            reader.input.look()
+            reader.send(b"line\n")
+            reader.clock.time_s = 101.0
+            reader.input.look()
+            assert await reader.sent_s.get() == 100.0
             task.cancel()
 
     asyncio.run(main())
@@ -119,7 +119,7 @@ def test_expired_output_is_not_written(pipe: tuple[int, int]) -> None:
     assert os.read(read_end, 100) == b"gossip\nlater answer\n"
 
 
-def test_partly_written_line_is_finished_and_later_lines_are_dropped(
+def test_partly_written_line_is_finished_after_expiry(
     pipe: tuple[int, int],
 ) -> None:
     read_end, write_end = pipe
@@ -128,7 +128,7 @@ def test_partly_written_line_is_finished_and_later_lines_are_dropped(
     async def main() -> bytes:
         output = Output(write_end, lambda: None, clock.now_s)
         output.write(b"first\n", 5.0)
-        output.write(LARGE, 5.0)
+        output.write(LARGE_LINE, 5.0)
         output.write(b"late\n", 5.0)
         output.write(b"gossip\n")
         await asyncio.sleep(0)
@@ -136,23 +136,23 @@ def test_partly_written_line_is_finished_and_later_lines_are_dropped(
         received = b""
         while not received.endswith(b"gossip\n"):
             if select.select([read_end], [], [], 0)[0]:
-                received += os.read(read_end, len(LARGE))
+                received += os.read(read_end, len(LARGE_LINE))
             await asyncio.sleep(0)
         return received
 
-    assert asyncio.run(main()) == b"first\n" + LARGE + b"gossip\n"
+    assert asyncio.run(main()) == b"first\n" + LARGE_LINE + b"gossip\n"
 
 
-def test_client_clock_counts_suspension_and_is_monotonic() -> None:
+def test_client_clock_is_monotonic_and_includes_suspend_time() -> None:
     loop_time, wall = ManualClock(), ManualClock()
     wall.time_s = 1_000_000.0
     clock = ClientClock(loop_time.now_s, wall)
-    began_s = clock.now_s()
+    start_s = clock.now_s()
     wall.time_s = 1_000_003.0
     loop_time.time_s = 3.0
-    assert clock.now_s() - began_s == pytest.approx(3)
-    wall.time_s += 3600  # the machine slept
-    assert clock.now_s() - began_s == pytest.approx(3603)
+    assert clock.now_s() - start_s == pytest.approx(3)
+    wall.time_s += 3600  # the machine was suspended
+    assert clock.now_s() - start_s == pytest.approx(3603)
     wall.time_s -= 7200  # the wall clock was set back
     loop_time.time_s += 1
-    assert clock.now_s() - began_s == pytest.approx(3604)
+    assert clock.now_s() - start_s == pytest.approx(3604)

@@ -1,6 +1,6 @@
-"""The designs under the kafka workload, in simulation, judged by the project's checker.
+"""Run each design under the kafka workload in simulation, and check its history.
 
-A run that fails is repeated by its seed: `simulate(design, seed, …)`.
+To reproduce a failure, call `simulate(design, seed, …)` with the same seed.
 """
 
 import asyncio
@@ -27,7 +27,7 @@ from tidings.challenge.workbench.settings import Fault, LatencyDistribution
 
 CORRECT = ["naive", "offset-list", "gossip"]
 SEEDS = range(3)
-SEEDS_THAT_LEAVE_NODES = (0, 1, 3)
+SEEDS_WITH_LIVE_NODE = (0, 1, 3)
 """Seeds in which kills and pauses always leave a node that can respond."""
 EXPONENTIAL = LatencyDistribution.EXPONENTIAL
 
@@ -35,8 +35,8 @@ EXPONENTIAL = LatencyDistribution.EXPONENTIAL
 def assert_valid(design: str, seed: int, *, ok_share: float, **conditions: Any) -> Outcome:
     """Assert that the run is valid, is not empty, and finished its final reads in time."""
     verdict, outcome = simulate(design, seed, **conditions)
-    found = [anomalies[0].sentence for anomalies in verdict.anomalies.values()]
-    assert verdict.valid, found
+    descriptions = [anomalies[0].sentence for anomalies in verdict.anomalies.values()]
+    assert verdict.valid, descriptions
     assert check_commits(outcome.commit_history).anomalies == {}
     sends, polls = verdict.tallies["send"], verdict.tallies["poll"]
     assert sends.ok > 20
@@ -74,12 +74,10 @@ def test_design_with_latency_and_partitions_is_valid(
     assert any(event.f == "start-partition" for event in outcome.history)
 
 
-@pytest.mark.parametrize("seed", SEEDS_THAT_LEAVE_NODES)
+@pytest.mark.parametrize("seed", SEEDS_WITH_LIVE_NODE)
 @pytest.mark.parametrize("latency_ms", [0, 10, 100])
 @pytest.mark.parametrize("design", CORRECT)
-def test_design_with_nodes_killed_and_paused_is_valid(
-    design: str, latency_ms: float, seed: int
-) -> None:
+def test_design_with_kills_and_pauses_is_valid(design: str, latency_ms: float, seed: int) -> None:
     outcome = assert_valid(
         design,
         seed,
@@ -94,7 +92,7 @@ def test_design_with_nodes_killed_and_paused_is_valid(
 
 
 @pytest.mark.parametrize("design", CORRECT)
-def test_design_contended_by_many_clients_mostly_succeeds_in_time(design: str) -> None:
+def test_design_under_contention_completes_most_sends(design: str) -> None:
     assert_valid(
         design,
         0,
@@ -115,34 +113,34 @@ def without_gossip(cluster: SimulatedCluster, message: Message) -> bool:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_gossip_design_without_gossip_is_valid(seed: int) -> None:
+def test_gossip_design_is_valid_with_peer_messages_dropped(seed: int) -> None:
     assert_valid(
         "gossip", seed, ok_share=0.97, node_count=5, latency_ms=10, intercept=without_gossip
     )
 
 
-def dies_before_writing(seed: int, *, share: float = 0.05) -> tuple[Intercept, list[str]]:
+def crash_before_write(seed: int, *, share: float = 0.05) -> tuple[Intercept, list[str]]:
     """Occasionally kill a node between allocating an offset and writing its record."""
     rng = Random(f"{seed}/deaths")
-    deaths: list[str] = []
+    crashes: list[str] = []
 
     def intercept(cluster: SimulatedCluster, message: Message) -> bool:
         body = msgspec.json.decode(message.body)
         if message.dest != "seq-kv" or body["type"] != "cas" or "msg" not in body["to"]:
             return True
         if asyncio.get_running_loop().time() < 8 and rng.random() < share:
-            deaths.append(message.src)
+            crashes.append(message.src)
             cluster.crash(message.src)
             return False
         return True
 
-    return intercept, deaths
+    return intercept, crashes
 
 
 @pytest.mark.parametrize("seed", range(6))
 @pytest.mark.parametrize("design", ["offset-list", "gossip"])
-def test_design_whose_writers_die_before_writing_is_valid(design: str, seed: int) -> None:
-    intercept, deaths = dies_before_writing(seed)
+def test_design_with_crashes_before_write_is_valid(design: str, seed: int) -> None:
+    intercept, crashes = crash_before_write(seed)
     assert_valid(
         design,
         seed,
@@ -155,7 +153,7 @@ def test_design_whose_writers_die_before_writing_is_valid(design: str, seed: int
         nemesis_interval_s=1,
         intercept=intercept,
     )
-    assert deaths
+    assert crashes
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -164,48 +162,47 @@ def test_local_index_on_one_node_is_valid(seed: int) -> None:
 
 
 @pytest.mark.parametrize("node_count", [2, 5])
-def test_local_index_on_several_nodes_skips_what_was_sent_to_another(node_count: int) -> None:
+def test_local_index_on_several_nodes_skips_records(node_count: int) -> None:
     verdict, _ = simulate("local-index", 0, node_count=node_count)
     assert not verdict.valid
     assert set(verdict.bad) & {"poll-skip", "int-poll-skip", "unseen"}
-    # It has no other anomalies.
     assert set(verdict.bad) <= {"poll-skip", "int-poll-skip", "unseen", "lost-write"}
 
 
-def plant_step_over_holes(monkeypatch: pytest.MonkeyPatch) -> None:
-    def found_ones(offsets: range, found: dict[int, Record]) -> list[tuple[int, Record]]:
-        return [(offset, found[offset]) for offset in offsets if offset in found]
+def plant_skip_holes(monkeypatch: pytest.MonkeyPatch) -> None:
+    def skip_holes(offsets: range, records: dict[int, Record]) -> list[tuple[int, Record]]:
+        return [(offset, records[offset]) for offset in offsets if offset in records]
 
-    monkeypatch.setattr(gossip, "gapless", found_ones)
+    monkeypatch.setattr(gossip, "gapless", skip_holes)
 
 
-def plant_settle_without_asking(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def settle(design: object, key: str, holes: list[int]) -> dict[int, Record]:
+def plant_fill_holes_unchecked(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def fill_holes(design: object, key: str, holes: list[int]) -> dict[int, Record]:
         del design, key
         return dict.fromkeys(holes, TOMBSTONE)
 
-    monkeypatch.setattr(gossip.Gossip, "_fill_holes", settle)
+    monkeypatch.setattr(gossip.Gossip, "_fill_holes", fill_holes)
     monkeypatch.setattr("tidings.challenge.node.offset_index.HOLE_TIMEOUT_S", 0.0)
 
 
-def plant_never_settle(monkeypatch: pytest.MonkeyPatch) -> None:
+def plant_never_fill_holes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tidings.challenge.node.offset_index.HOLE_TIMEOUT_S", 1e9)
 
 
 PLANTED: dict[str, tuple[str, Callable[[pytest.MonkeyPatch], None]]] = {
-    "a poll steps over what it cannot account for": ("gossip", plant_step_over_holes),
-    "a hole is taken for settled without asking": ("gossip", plant_settle_without_asking),
-    "a hole is never settled": ("gossip", plant_never_settle),
+    "poll skips holes": ("gossip", plant_skip_holes),
+    "holes are filled without checking the store": ("gossip", plant_fill_holes_unchecked),
+    "holes are never filled": ("gossip", plant_never_fill_holes),
 }
 
 
 @pytest.mark.parametrize("bug", PLANTED)
-def test_simulation_planted_bug_is_found(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simulation_detects_planted_bug(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
     design, plant = PLANTED[bug]
     plant(monkeypatch)
 
-    def is_found(seed: int) -> bool:
-        intercept, _ = dies_before_writing(seed, share=0.1)
+    def is_detected(seed: int) -> bool:
+        intercept, _ = crash_before_write(seed, share=0.1)
         verdict, _ = simulate(
             design,
             seed,
@@ -219,4 +216,4 @@ def test_simulation_planted_bug_is_found(bug: str, monkeypatch: pytest.MonkeyPat
         )
         return not verdict.valid
 
-    assert any(is_found(seed) for seed in range(30))
+    assert any(is_detected(seed) for seed in range(30))

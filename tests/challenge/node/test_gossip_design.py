@@ -1,4 +1,4 @@
-"""The `gossip` design: holes, tombstones, pruning, and lost messages."""
+"""Tests for the `gossip` design: holes, tombstones, pruning and lost messages."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -21,23 +21,23 @@ from tidings.challenge.node.offset_index import HOLE_TIMEOUT_S
 from tidings.challenge.node.polls import POLL_RECORDS_MAX
 
 TOMBSTONE = {"tombstone": True}
-SOON_S = 0.5
-"""Longer than gossip takes to reach the other nodes."""
+GOSSIP_DELAY_S = 0.5
+"""An upper bound on the time for gossip to reach the other nodes."""
 
 
 @asynccontextmanager
-async def nodes(count: int = 1) -> AsyncIterator[tuple[Services, list[Gossip]]]:
+async def gossip_cluster(count: int = 1) -> AsyncIterator[tuple[Services, list[Gossip]]]:
     services = Services()
     names = tuple(f"n{number}" for number in range(count))
     async with asyncio.TaskGroup() as tasks:
-        designs = [start(tasks, services, name, names) for name in names]
+        designs = [start_node(tasks, services, name, names) for name in names]
         await asyncio.sleep(0)
         yield services, [design for design, _ in designs]
         for _, task in designs:
             task.cancel()
 
 
-def start(
+def start_node(
     tasks: asyncio.TaskGroup, services: Services, name: str, names: tuple[str, ...]
 ) -> tuple[Gossip, asyncio.Task[None]]:
     network = ScriptedNetwork(services, name, names)
@@ -46,12 +46,12 @@ def start(
     return design, tasks.create_task(design.run())
 
 
-async def sent(design: Gossip, *messages: Any) -> list[int]:
+async def send_all(design: Gossip, *messages: Any) -> list[int]:
     return [await design.send("k", message) for message in messages]
 
 
-async def patiently_polled(design: Gossip, start_offset: int = 0) -> Any:
-    """Return the poll result after holes have become old enough to be filled."""
+async def poll_after_hole_timeout(design: Gossip, start_offset: int = 0) -> Any:
+    """Poll repeatedly until all holes have timed out, and return the last result."""
     await design.poll({"k": start_offset})
     await asyncio.sleep(PROBE_INTERVAL_S)
     await design.poll({"k": start_offset})
@@ -60,19 +60,19 @@ async def patiently_polled(design: Gossip, start_offset: int = 0) -> Any:
 
 
 @on_virtual_time
-async def test_gossip_send_is_stored_before_it_is_acknowledged() -> None:
-    async with nodes() as (services, [design]):
-        assert await sent(design, "a", {"b": None}) == [0, 1]
+async def test_send_is_stored_before_it_is_acknowledged() -> None:
+    async with gossip_cluster() as (services, [design]):
+        assert await send_all(design, "a", {"b": None}) == [0, 1]
         assert services.value("seq-kv", "k_0") == {"msg": "a"}
         assert services.value("seq-kv", "k_1") == {"msg": {"b": None}}
         assert services.value("lin-kv", "next_k") == 2
 
 
 @on_virtual_time
-async def test_gossip_hole_stops_a_poll_until_it_is_settled_with_a_tombstone() -> None:
-    async with nodes() as (services, [design]):
+async def test_hole_blocks_poll_until_filled_with_tombstone() -> None:
+    async with gossip_cluster() as (services, [design]):
         services.put("lin-kv", "next_k", 2)  # another node allocated 0 and 1, and died
-        assert await sent(design, "c") == [2]
+        assert await send_all(design, "c") == [2]
         assert await design.poll({"k": 0}) == {}
         await asyncio.sleep(HOLE_TIMEOUT_S - 0.3)
         assert await design.poll({"k": 0}) == {}
@@ -85,43 +85,43 @@ async def test_gossip_hole_stops_a_poll_until_it_is_settled_with_a_tombstone() -
 
 @on_virtual_time
 async def test_poll_stops_at_a_hole() -> None:
-    async with nodes() as (services, [design]):
-        await sent(design, "a", "b")
+    async with gossip_cluster() as (services, [design]):
+        await send_all(design, "a", "b")
         services.put("lin-kv", "next_k", 3)
-        await sent(design, "d")
+        await send_all(design, "d")
         assert await design.poll({"k": 0}) == {"k": [(0, "a"), (1, "b")]}
         assert await design.poll({"k": 2}) == {}
 
 
 @on_virtual_time
-async def test_gossip_record_that_appears_in_a_hole_is_not_skipped() -> None:
-    async with nodes() as (services, [design]):
+async def test_late_record_in_hole_is_not_skipped() -> None:
+    async with gossip_cluster() as (services, [design]):
         services.put("lin-kv", "next_k", 1)
-        await sent(design, "b")
+        await send_all(design, "b")
         assert await design.poll({"k": 0}) == {}
         services.put("seq-kv", "k_0", {"msg": "a"})
-        assert await patiently_polled(design) == [(0, "a"), (1, "b")]
+        assert await poll_after_hole_timeout(design) == [(0, "a"), (1, "b")]
         assert services.value("seq-kv", "k_0") == {"msg": "a"}
 
 
 @on_virtual_time
-async def test_poll_continues_past_a_run_of_tombstones() -> None:
-    async with nodes() as (services, [design]):
+async def test_poll_continues_past_consecutive_tombstones() -> None:
+    async with gossip_cluster() as (services, [design]):
         for offset in range(POLL_RECORDS_MAX + 1):
             services.put("seq-kv", f"k_{offset}", TOMBSTONE)
         services.put("lin-kv", "next_k", POLL_RECORDS_MAX + 1)
-        assert await patiently_polled(design) == []
+        assert await poll_after_hole_timeout(design) == []
         # Another node allocates the next offset, stores a record, and dies before gossiping.
         services.put("seq-kv", f"k_{POLL_RECORDS_MAX + 1}", {"msg": "a"})
         services.put("lin-kv", "next_k", POLL_RECORDS_MAX + 2)
-        assert await patiently_polled(design) == [(POLL_RECORDS_MAX + 1, "a")]
+        assert await poll_after_hole_timeout(design) == [(POLL_RECORDS_MAX + 1, "a")]
 
 
 @on_virtual_time
-async def test_gossip_writer_that_finds_a_tombstone_takes_a_new_offset() -> None:
-    async with nodes() as (services, [design]):
+async def test_send_retries_at_new_offset_after_tombstone() -> None:
+    async with gossip_cluster() as (services, [design]):
         services.put("seq-kv", "k_0", TOMBSTONE)
-        assert await sent(design, "a") == [1]
+        assert await send_all(design, "a") == [1]
         assert services.value("seq-kv", "k_0") == TOMBSTONE
         assert await design.poll({"k": 0}) == {"k": [(1, "a")]}
 
@@ -129,46 +129,46 @@ async def test_gossip_writer_that_finds_a_tombstone_takes_a_new_offset() -> None
 @pytest.mark.parametrize("loss", [Loss.REQUEST, Loss.REPLY])
 @pytest.mark.parametrize("service", ["lin-kv", "seq-kv"])
 @on_virtual_time
-async def test_gossip_swap_with_a_lost_response_stores_the_message_once(
+async def test_lost_cas_request_or_reply_does_not_duplicate_record(
     service: str, loss: Loss
 ) -> None:
-    async with nodes(2) as (services, [design, other]):
+    async with gossip_cluster(2) as (services, [design, other]):
         services.networks["n0"].lose = is_first(service, "cas", loss)
-        await sent(design, "a")
-        await sent(design, "b")
+        await send_all(design, "a")
+        await send_all(design, "b")
         for reader in (design, other):
-            messages = [message for _, message in await patiently_polled(reader)]
+            messages = [message for _, message in await poll_after_hole_timeout(reader)]
             assert messages == ["a", "b"]
 
 
 @on_virtual_time
 async def test_gossiped_record_is_polled_without_a_store_call() -> None:
-    async with nodes(2) as (services, [design, other]):
-        await sent(design, "a", "b")
-        await asyncio.sleep(SOON_S)
+    async with gossip_cluster(2) as (services, [design, other]):
+        await send_all(design, "a", "b")
+        await asyncio.sleep(GOSSIP_DELAY_S)
         services.networks["n1"].calls.clear()
         assert await other.poll({"k": 0}) == {"k": [(0, "a"), (1, "b")]}
         assert services.networks["n1"].calls == []
 
 
 @on_virtual_time
-async def test_gossip_that_is_lost_is_replaced_by_reads() -> None:
-    async with nodes(2) as (services, [design, other]):
+async def test_lost_gossip_is_recovered_by_reading_the_store() -> None:
+    async with gossip_cluster(2) as (services, [design, other]):
         services.networks["n1"].hears_peers = False
         assert await other.poll({"k": 0}) == {}
-        await sent(design, "a")
+        await send_all(design, "a")
         await asyncio.sleep(PROBE_INTERVAL_S)
-        await other.poll({"k": 0})  # finds the end of the key; its view may be stale
-        await asyncio.sleep(SOON_S)
+        await other.poll({"k": 0})  # learns the end offset; the view may be stale
+        await asyncio.sleep(GOSSIP_DELAY_S)
         assert await other.poll({"k": 0}) == {"k": [(0, "a")]}
 
 
 @on_virtual_time
 async def test_gossip_lost_in_a_partition_is_repaired_by_digests() -> None:
-    async with nodes(2) as (services, [design, other]):
+    async with gossip_cluster(2) as (services, [design, other]):
         services.networks["n1"].hears_peers = False
-        await sent(design, "a")
-        await asyncio.sleep(SOON_S)
+        await send_all(design, "a")
+        await asyncio.sleep(GOSSIP_DELAY_S)
         services.networks["n1"].hears_peers = True
         await asyncio.sleep(2 * DIGEST_INTERVAL_S)
         services.networks["n1"].calls.clear()
@@ -178,45 +178,45 @@ async def test_gossip_lost_in_a_partition_is_repaired_by_digests() -> None:
 
 
 @on_virtual_time
-async def test_gossip_digest_is_answered_with_the_missing_records() -> None:
-    async with nodes(2) as (services, [design, _]):
-        await sent(design, "a", "b")
-        sent_by = services.networks["n0"].sent
-        sent_by.clear()
+async def test_digest_from_lagging_peer_is_answered_with_end_offsets() -> None:
+    async with gossip_cluster(2) as (services, [design, _]):
+        await send_all(design, "a", "b")
+        outbox = services.networks["n0"].sent
+        outbox.clear()
         design.handle_message("n1", {"type": "gossip_digest", "ends": {"k": 1, "x": 4}})
         design.handle_message("n1", {"type": "gossip_digest", "ends": {"k": 2, "x": 4}})
-        assert sent_by == [("n1", {"type": "gossip", "ends": {"k": 2}})]
+        assert outbox == [("n1", {"type": "gossip", "ends": {"k": 2}})]
 
 
 @on_virtual_time
-async def test_gossip_restarted_with_empty_memory_returns_everything() -> None:
-    async with nodes() as (services, [design]), asyncio.TaskGroup() as tasks:
-        await sent(design, *range(20))
-        reborn, task = start(tasks, services, "n0", ("n0",))
-        await reborn.poll({"k": 0})  # refreshes its possibly stale view of seq-kv
-        await asyncio.sleep(SOON_S)
-        assert await reborn.poll({"k": 3}) == {"k": [(o, o) for o in range(3, 20)]}
+async def test_restarted_node_polls_records_from_the_store() -> None:
+    async with gossip_cluster() as (services, [design]), asyncio.TaskGroup() as tasks:
+        await send_all(design, *range(20))
+        restarted, task = start_node(tasks, services, "n0", ("n0",))
+        await restarted.poll({"k": 0})  # refreshes its possibly stale view of seq-kv
+        await asyncio.sleep(GOSSIP_DELAY_S)
+        assert await restarted.poll({"k": 3}) == {"k": [(o, o) for o in range(3, 20)]}
         task.cancel()
 
 
 @on_virtual_time
-async def test_gossip_commits_prune_every_index_and_a_poll_from_zero_still_finds_all() -> None:
-    async with nodes(2) as (_, [design, other]):
-        await sent(design, *range(50))
-        await asyncio.sleep(SOON_S)
+async def test_commit_prunes_indexes_without_losing_records() -> None:
+    async with gossip_cluster(2) as (_, [design, other]):
+        await send_all(design, *range(50))
+        await asyncio.sleep(GOSSIP_DELAY_S)
         assert [len(node._index("k")) for node in (design, other)] == [50, 50]
         await design.commit_offsets({"k": 47})
-        await asyncio.sleep(SOON_S)
+        await asyncio.sleep(GOSSIP_DELAY_S)
         assert [len(node._index("k")) for node in (design, other)] == [3, 3]
         assert await other.poll({"k": 0}) == {"k": [(o, o) for o in range(50)]}
         assert [len(node._index("k")) for node in (design, other)] == [3, 3]
 
 
 @on_virtual_time
-async def test_gossip_commit_beyond_the_end_prunes_no_future_record() -> None:
-    async with nodes() as (_, [design]):
+async def test_commit_beyond_end_offset_prunes_no_future_record() -> None:
+    async with gossip_cluster() as (_, [design]):
         await design.commit_offsets({"k": 2**62})
-        await sent(design, "a")
+        await send_all(design, "a")
         assert await design.poll({"k": 0}) == {"k": [(0, "a")]}
         assert await design.list_committed_offsets(["k", "x"]) == {"k": 2**62}
 
@@ -224,5 +224,7 @@ async def test_gossip_commit_beyond_the_end_prunes_no_future_record() -> None:
 @pytest.mark.parametrize("body", [{"type": "unknown"}, {"type": "gossip"}, {}])
 @on_virtual_time
 async def test_invalid_gossip_message_is_ignored(body: Body) -> None:
-    async with nodes() as (_, [design]):
+    async with gossip_cluster() as (services, [design]):
         design.handle_message("n9", body)
+        assert services.networks["n0"].sent == []
+        assert await design.poll({"k": 0}) == {}

@@ -1,4 +1,4 @@
-"""Group commit: how messages are batched, and how failed batches are reported."""
+"""Tests for group commit: batching of messages and reporting of failed batches."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
@@ -13,7 +13,7 @@ from tidings.challenge.node.group_commit import GroupCommit
 from tidings.errors import Indeterminate, TidingsError, Unavailable
 
 
-class Log:
+class SlowLog:
     """A log that takes one second per batch."""
 
     def __init__(self) -> None:
@@ -30,22 +30,22 @@ class Log:
 
 
 @asynccontextmanager
-async def gathering() -> AsyncIterator[tuple[Log, GroupCommit]]:
-    log = Log()
-    sends = GroupCommit(log.publish)
+async def running_group_commit() -> AsyncIterator[tuple[SlowLog, GroupCommit]]:
+    log = SlowLog()
+    batcher = GroupCommit(log.publish)
     async with asyncio.TaskGroup() as tasks:
-        running = tasks.create_task(sends.run())
-        yield log, sends
-        running.cancel()
+        task = tasks.create_task(batcher.run())
+        yield log, batcher
+        task.cancel()
 
 
-async def send_all(sends: GroupCommit, key: str, messages: Sequence[int]) -> list[Any]:
-    """Send at the same time; return each offset, or the failure."""
+async def send_all(batcher: GroupCommit, key: str, messages: Sequence[int]) -> list[Any]:
+    """Send the messages concurrently, and return the offset or exception of each."""
     results: dict[int, Any] = {}
 
     async def send(message: int) -> None:
         try:
-            results[message] = await sends.send(key, message)
+            results[message] = await batcher.send(key, message)
         except (TidingsError, ZeroDivisionError) as failure:
             results[message] = failure
 
@@ -56,22 +56,22 @@ async def send_all(sends: GroupCommit, key: str, messages: Sequence[int]) -> lis
 
 
 @on_virtual_time
-async def test_messages_that_arrive_during_a_batch_share_the_next_one() -> None:
-    async with gathering() as (log, sends), asyncio.TaskGroup() as tasks:
-        first = tasks.create_task(sends.send("k", 1))
+async def test_messages_sent_during_a_batch_share_the_next_batch() -> None:
+    async with running_group_commit() as (log, batcher), asyncio.TaskGroup() as tasks:
+        first = tasks.create_task(batcher.send("k", 1))
         await asyncio.sleep(0.5)
-        assert await send_all(sends, "k", [2, 3, 4]) == [20, 30, 40]
+        assert await send_all(batcher, "k", [2, 3, 4]) == [20, 30, 40]
         assert await first == 10
         assert log.batches == [("k", [1]), ("k", [2, 3, 4])]
         assert asyncio.get_running_loop().time() == 2.0
-        assert await sends.send("k", 5) == 50
+        assert await batcher.send("k", 5) == 50
 
 
 @on_virtual_time
-async def test_group_commit_keys_do_not_wait_for_each_other() -> None:
-    async with gathering() as (_, sends), asyncio.TaskGroup() as tasks:
+async def test_keys_are_published_concurrently() -> None:
+    async with running_group_commit() as (_, batcher), asyncio.TaskGroup() as tasks:
         for key in "abc":
-            tasks.create_task(sends.send(key, 1))
+            tasks.create_task(batcher.send(key, 1))
         await asyncio.sleep(0)
     assert asyncio.get_running_loop().time() == 1.0
 
@@ -79,41 +79,41 @@ async def test_group_commit_keys_do_not_wait_for_each_other() -> None:
 @pytest.mark.parametrize("failure", [Unavailable("no"), Indeterminate("?")])
 @on_virtual_time
 async def test_failed_batch_is_indeterminate(failure: Exception) -> None:
-    async with gathering() as (log, sends):
+    async with running_group_commit() as (log, batcher):
         log.failure = failure
-        results = await send_all(sends, "k", [1, 2])
+        results = await send_all(batcher, "k", [1, 2])
         assert [type(result) for result in results] == [Indeterminate, Indeterminate]
         log.failure = None
-        assert await sends.send("k", 3) == 30
+        assert await batcher.send("k", 3) == 30
 
 
 @on_virtual_time
-async def test_group_commit_unexpected_failure_reaches_the_senders_only() -> None:
-    async with gathering() as (log, sends):
+async def test_unexpected_error_fails_only_its_batch() -> None:
+    async with running_group_commit() as (log, batcher):
         log.failure = ZeroDivisionError()
-        assert await send_all(sends, "k", [1]) == [log.failure]
+        assert await send_all(batcher, "k", [1]) == [log.failure]
         log.failure = None
-        assert await sends.send("k", 2) == 20
+        assert await batcher.send("k", 2) == 20
 
 
 @on_virtual_time
 async def test_hung_batch_times_out_as_indeterminate() -> None:
-    async with gathering() as (log, sends):
+    async with running_group_commit() as (log, batcher):
         log.duration_s = 1e6
         with pytest.raises(Indeterminate):
-            await sends.send("k", 1)
+            await batcher.send("k", 1)
         assert asyncio.get_running_loop().time() == group_commit.PUBLISH_TIMEOUT_S
 
 
 @on_virtual_time
 async def test_message_cancelled_while_queued_is_not_published() -> None:
-    async with gathering() as (log, sends), asyncio.TaskGroup() as tasks:
-        tasks.create_task(sends.send("k", 1))
+    async with running_group_commit() as (log, batcher), asyncio.TaskGroup() as tasks:
+        tasks.create_task(batcher.send("k", 1))
         await asyncio.sleep(0.1)
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0.5):
-                await sends.send("k", 2)
-        assert await sends.send("k", 3) == 30
+                await batcher.send("k", 2)
+        assert await batcher.send("k", 3) == 30
         assert log.batches == [("k", [1]), ("k", [3])]
 
 
@@ -121,9 +121,9 @@ async def test_message_cancelled_while_queued_is_not_published() -> None:
 async def test_full_queue_rejects_messages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(group_commit, "PENDING_MESSAGES_MAX", 2)
     monkeypatch.setattr(group_commit, "BATCH_MESSAGES_MAX", 1)
-    async with gathering() as (log, sends):
-        results = await send_all(sends, "k", [1, 2, 3])
+    async with running_group_commit() as (log, batcher):
+        results = await send_all(batcher, "k", [1, 2, 3])
         assert results[:2] == [10, 20]
         assert isinstance(results[2], Unavailable)
         assert log.batches == [("k", [1]), ("k", [2])]
-        assert await sends.send("k", 4) == 40
+        assert await batcher.send("k", 4) == 40

@@ -1,4 +1,4 @@
-"""The message cost of the `journal` design with the challenge's parameters, on virtual time."""
+"""The message cost of the `journal` design with the challenge's parameters, in virtual time."""
 
 import pytest
 
@@ -9,7 +9,7 @@ HANDLING_S = 0.001
 
 
 @pytest.mark.parametrize(("node_count", "workers_per_node"), [(2, 2), (5, 4)])
-def test_journal_costs_at_most_one_message_an_operation(
+def test_journal_costs_at_most_one_message_per_operation(
     node_count: int, workers_per_node: int
 ) -> None:
     verdict, outcome = simulate(

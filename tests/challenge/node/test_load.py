@@ -1,4 +1,4 @@
-"""Loading designs by name, and design-specific options."""
+"""Tests for loading designs by name and for their options."""
 
 import pytest
 
@@ -12,6 +12,6 @@ def test_unknown_design_error_lists_the_available_designs() -> None:
 
 
 @pytest.mark.parametrize("name", [name for name in MODULES if name != "journal"])
-def test_load_refuses_to_turn_gossip_off_in_a_design_without_it(name: str) -> None:
+def test_no_gossip_option_requires_journal_design(name: str) -> None:
     with pytest.raises(InvalidRequest, match="requires the journal design"):
         load(name, gossip=False)

@@ -1,4 +1,4 @@
-"""The offset counter, the offset index, committed offsets, and the names of stored keys."""
+"""Tests for the offset counter, the offset index, committed offsets and storage key names."""
 
 import asyncio
 from random import Random
@@ -20,24 +20,24 @@ from tidings.challenge.node.offset_index import HOLE_TIMEOUT_S, OffsetIndex
 from tidings.errors import Indeterminate
 
 
-def calls_of(network: ScriptedNetwork) -> list[Any]:
+def call_types(network: ScriptedNetwork) -> list[Any]:
     return [body["type"] for _, body in network.calls]
 
 
 @on_virtual_time
-async def test_counter_right_guess_takes_one_call() -> None:
+async def test_counter_with_correct_guess_needs_one_call() -> None:
     network = ScriptedNetwork(Services())
     counter = OffsetCounter(network, Random(0))
     assert await counter.take("k", 3, guess=0) == range(3)
     assert await counter.take("k", 2, guess=3) == range(3, 5)
-    assert calls_of(network) == ["cas", "cas"]
+    assert call_types(network) == ["cas", "cas"]
     assert await counter.read("k") == 5
     assert await counter.read("other") == 0
 
 
 @pytest.mark.parametrize("guess", [0, 1, 9])
 @on_virtual_time
-async def test_counter_wrong_guess_is_corrected(guess: int) -> None:
+async def test_counter_recovers_from_wrong_guess(guess: int) -> None:
     services = Services()
     services.put("lin-kv", "next_k", 4)
     counter = OffsetCounter(ScriptedNetwork(services), Random(0))
@@ -46,34 +46,34 @@ async def test_counter_wrong_guess_is_corrected(guess: int) -> None:
 
 @pytest.mark.parametrize("loss", [Loss.REQUEST, Loss.REPLY])
 @on_virtual_time
-async def test_counter_nodes_never_take_the_same_offset(loss: Loss) -> None:
+async def test_counter_allocates_unique_offsets_across_nodes(loss: Loss) -> None:
     services = Services()
-    taken: list[int] = []
+    allocated: list[int] = []
 
-    async def take(number: int) -> None:
+    async def allocate(number: int) -> None:
         network = ScriptedNetwork(services, f"n{number}")
         network.lose = is_first("lin-kv", "cas", loss)
         counter = OffsetCounter(network, Random(number))
         for _ in range(3):
-            taken.extend(await counter.take("k", 2, guess=len(taken)))
+            allocated.extend(await counter.take("k", 2, guess=len(allocated)))
 
     async with asyncio.TaskGroup() as tasks:
         for number in range(4):
-            tasks.create_task(take(number))
-    assert len(taken) == len(set(taken)) == 24
+            tasks.create_task(allocate(number))
+    assert len(allocated) == len(set(allocated)) == 24
 
 
 @on_virtual_time
-async def test_committed_offsets_never_move_back() -> None:
+async def test_committed_offsets_never_decrease() -> None:
     services = Services()
-    one = CommittedOffsets(ScriptedNetwork(services, "n0"), Random(0))
-    other = CommittedOffsets(ScriptedNetwork(services, "n1"), Random(1))
-    await one.commit({"k": 7, "z": 0})
-    await other.commit({"k": 3})
-    assert await one.list(["k", "z", "unknown"]) == {"k": 7, "z": 0}
-    await other.commit({"k": 9})
-    await one.commit({"k": 8})
-    assert await other.list(["k"]) == {"k": 9}
+    first = CommittedOffsets(ScriptedNetwork(services, "n0"), Random(0))
+    second = CommittedOffsets(ScriptedNetwork(services, "n1"), Random(1))
+    await first.commit({"k": 7, "z": 0})
+    await second.commit({"k": 3})
+    assert await first.list(["k", "z", "unknown"]) == {"k": 7, "z": 0}
+    await second.commit({"k": 9})
+    await first.commit({"k": 8})
+    assert await second.list(["k"]) == {"k": 9}
     assert services.value("lin-kv", "co_k") == 9
 
 
@@ -83,7 +83,7 @@ async def test_each_new_committed_offset_costs_one_call() -> None:
     committed = CommittedOffsets(network, Random(0))
     for offset in (1, 2, 2, 1, 5):
         await committed.commit({"k": offset})
-    assert calls_of(network) == ["cas", "cas", "cas"]
+    assert call_types(network) == ["cas", "cas", "cas"]
 
 
 @pytest.mark.parametrize("loss", [Loss.REQUEST, Loss.REPLY])
@@ -97,7 +97,7 @@ async def test_committed_offset_survives_a_lost_response(loss: Loss) -> None:
 
 
 @on_virtual_time
-async def test_committed_offsets_of_which_one_fails_are_indeterminate() -> None:
+async def test_partly_failed_commit_is_indeterminate() -> None:
     network = ScriptedNetwork(Services())
 
     def lose(service: str, body: Body) -> Loss:
@@ -131,7 +131,7 @@ def test_each_missing_offset_has_its_own_timeout() -> None:
     assert index.overdue([2, 3], now=103.2) == [2, 3]
 
 
-def test_index_known_offset_is_never_overdue() -> None:
+def test_indexed_offset_is_never_overdue() -> None:
     index = OffsetIndex()
     index.add(0)
     index.add(3)
@@ -140,7 +140,7 @@ def test_index_known_offset_is_never_overdue() -> None:
     assert index.overdue([0], now=300) == []
 
 
-def test_index_pruned_offsets_are_forgotten_and_not_learnt_again() -> None:
+def test_pruned_offsets_cannot_be_added_again() -> None:
     index = OffsetIndex()
     for offset in (5, 1, 3, 3):
         index.add(offset)
@@ -165,19 +165,19 @@ def test_full_gossip_buffer_sends_only_end_offsets(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(gossip_buffer, "BUFFERED_RECORDS_MAX", 1)
-    gathered = GossipBuffer()
-    gathered.add_record("k", 4, {"msg": 1})
-    gathered.add_record("k", 5, {"msg": 2})
-    gathered.add_committed("k", 3)
-    gathered.add_committed("k", 2)
-    assert gathered.take() == {
+    buffer = GossipBuffer()
+    buffer.add_record("k", 4, {"msg": 1})
+    buffer.add_record("k", 5, {"msg": 2})
+    buffer.add_committed("k", 3)
+    buffer.add_committed("k", 2)
+    assert buffer.take() == {
         "records": {"k": [(4, {"msg": 1})]},
         "ends": {"k": 6},
         "committed": {"k": 3},
     }
-    assert gathered.take() == {}
-    gathered.add_record("k", 6, {"msg": 3})
-    assert gathered.take() == {"records": {"k": [(6, {"msg": 3})]}}
+    assert buffer.take() == {}
+    buffer.add_record("k", 6, {"msg": 3})
+    assert buffer.take() == {"records": {"k": [(6, {"msg": 3})]}}
 
 
 def test_cache_evicts_the_least_recently_used_entry() -> None:
@@ -191,14 +191,14 @@ def test_cache_evicts_the_least_recently_used_entry() -> None:
     assert len(cache) == 2
 
 
-hostile_keys = st.text(st.sampled_from("~olnce_01"), max_size=7) | st.text(max_size=4)
+tricky_keys = st.text(st.sampled_from("~olnce_01"), max_size=7) | st.text(max_size=4)
 
 
 @example("ol", "7", 7, 0)
 @example("nonce", "3", 3, 0)
 @example("nonce_n0", "n0", 0, 0)
 @example("ol", "~ol", 0, 0)
-@given(hostile_keys, hostile_keys, st.integers(0, 12), st.integers(0, 12))
+@given(tricky_keys, tricky_keys, st.integers(0, 12), st.integers(0, 12))
 def test_stored_key_names_are_distinct(
     key: str, other: str, offset: int, other_offset: int
 ) -> None:

@@ -10,19 +10,19 @@ from tidings.challenge.node.designs.journal import Journal
 from tidings.challenge.workbench.settings import Fault
 
 
-def test_poll_after_the_reply_to_a_send_returns_the_record(monkeypatch: pytest.MonkeyPatch) -> None:
-    found = []
+def test_poll_after_acknowledged_send_returns_the_record(monkeypatch: pytest.MonkeyPatch) -> None:
+    matches = []
     send = Journal.send
 
     async def send_and_poll(self: Journal, key: str, message: Any) -> int:
         offset = await send(self, key, message)
         polled = await self.poll({key: offset})
         first_offset, data = polled[key][0]
-        found.append((first_offset, msgspec.json.decode(data)) == (offset, message))
+        matches.append((first_offset, msgspec.json.decode(data)) == (offset, message))
         return offset
 
     monkeypatch.setattr(Journal, "send", send_and_poll)
     verdict, _ = simulate("journal", 1, latency_ms=10, faults=(Fault.PARTITION,), rate=50)
     assert verdict.valid
-    assert len(found) > 100
-    assert all(found)
+    assert len(matches) > 100
+    assert all(matches)

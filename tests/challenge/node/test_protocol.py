@@ -1,4 +1,4 @@
-"""Lines, messages, replies and errors, without any I/O."""
+"""Tests for the Maelstrom protocol: line splitting, messages, replies and error codes."""
 
 from typing import Any
 
@@ -47,17 +47,17 @@ def line(body: str) -> bytes:
 def test_splitter_is_independent_of_chunk_boundaries(
     parts: list[bytes], data: st.DataObject
 ) -> None:
-    whole = b"\n".join(parts)
-    cuts = sorted(data.draw(st.lists(st.integers(0, len(whole)))))
+    stream = b"\n".join(parts)
+    cuts = sorted(data.draw(st.lists(st.integers(0, len(stream)))))
     splitter = LineSplitter()
     lines = []
-    for start, end in zip([0, *cuts], [*cuts, len(whole)], strict=True):
-        lines += splitter.feed(whole[start:end])
+    for start, end in zip([0, *cuts], [*cuts, len(stream)], strict=True):
+        lines += splitter.feed(stream[start:end])
     lines.append(splitter.finish())
     assert [part for part in lines if part] == [part.strip() for part in parts if part.strip()]
 
 
-def test_splitter_line_too_long_is_dropped_and_the_next_one_kept() -> None:
+def test_splitter_drops_only_overlong_lines() -> None:
     splitter = LineSplitter(line_bytes_max=4)
     assert splitter.feed(b"ab") == []
     assert splitter.feed(b"cdefgh") == []
@@ -66,7 +66,7 @@ def test_splitter_line_too_long_is_dropped_and_the_next_one_kept() -> None:
 
 
 @given(any_json)
-def test_any_json_message_survives_a_round_trip(value: Any) -> None:
+def test_json_message_round_trip(value: Any) -> None:
     message = decode(encode("n1", "c1", {"type": "send", "msg": value}).strip())
     assert message == Message("n1", "c1", {"type": "send", "msg": value})
     assert repr(message.body["msg"]) == repr(value)
@@ -76,23 +76,23 @@ def test_any_json_message_survives_a_round_trip(value: Any) -> None:
     "text",
     [b"", b"{", b"[]", b"null", b"\xff", b'"src"', b'{"src":"c1","dest":"n1"}', b"[" * 100_000],
 )
-def test_line_that_is_not_a_message_is_malformed_and_gets_no_reply(text: bytes) -> None:
-    with pytest.raises(Malformed) as caught:
+def test_malformed_line_gets_no_reply(text: bytes) -> None:
+    with pytest.raises(Malformed) as raised:
         decode(text)
-    assert caught.value.request is None
+    assert raised.value.request is None
 
 
 @pytest.mark.parametrize("value", ["1e400", "1" * 5_000])
-def test_unrepresentable_number_in_a_request_names_that_request(value: str) -> None:
-    with pytest.raises(Malformed, match="out of range") as caught:
+def test_out_of_range_number_error_identifies_the_request(value: str) -> None:
+    with pytest.raises(Malformed, match="out of range") as raised:
         decode(line(f'{{"type":"send","msg_id":7,"key":"k","msg":{value}}}'))
-    assert caught.value.request == Header("c1", "n1", 7)
+    assert raised.value.request == Header("c1", "n1", 7)
 
 
-def test_unrepresentable_reply_gets_no_reply() -> None:
-    with pytest.raises(Malformed) as caught:
+def test_out_of_range_number_in_reply_gets_no_reply() -> None:
+    with pytest.raises(Malformed) as raised:
         decode(line('{"type":"read_ok","msg_id":7,"in_reply_to":1,"value":1e400}'))
-    assert caught.value.request is None
+    assert raised.value.request is None
 
 
 @pytest.mark.parametrize(
@@ -114,7 +114,7 @@ def test_request_needs_an_integer_msg_id_and_no_in_reply_to(body: str, is_reques
 
 
 @pytest.mark.parametrize(
-    ("shape", "body", "told"),
+    ("request_type", "body", "error_pattern"),
     [
         (Send, {"msg": 1}, "key"),
         (Send, {"key": "k"}, "msg"),
@@ -131,40 +131,44 @@ def test_request_needs_an_integer_msg_id_and_no_in_reply_to(body: str, is_reques
         (Init, {"node_id": "n1"}, "node_ids"),
     ],
 )
-def test_parse_error_names_the_invalid_field(shape: Any, body: dict[str, Any], told: str) -> None:
-    with pytest.raises(InvalidRequest, match=told):
-        parse(body, shape)
+def test_parse_error_names_the_invalid_field(
+    request_type: Any, body: dict[str, Any], error_pattern: str
+) -> None:
+    with pytest.raises(InvalidRequest, match=error_pattern):
+        parse(body, request_type)
 
 
-def test_parse_unknown_fields_and_empty_maps_are_accepted() -> None:
+def test_parse_accepts_unknown_fields_and_empty_maps() -> None:
     assert parse({"offsets": {}, "extra": 1}, Poll) == Poll({})
     assert parse({"key": "", "msg": None}, Send) == Send("", None)
 
 
-def test_error_codes_preserve_definiteness() -> None:
-    kinds = [
-        kind
-        for kind in vars(tidings.errors).values()
-        if isinstance(kind, type) and issubclass(kind, TidingsError) and kind is not TidingsError
+def test_definite_errors_map_to_definite_codes() -> None:
+    error_types = [
+        error_type
+        for error_type in vars(tidings.errors).values()
+        if isinstance(error_type, type)
+        and issubclass(error_type, TidingsError)
+        and error_type is not TidingsError
     ]
-    assert set(kinds) == set(CODE_OF_ERROR)
-    for kind in kinds:
-        assert CODE_OF_ERROR[kind].definite == kind.definite, kind
-        assert error_of(kind("why")) == {
+    assert set(error_types) == set(CODE_OF_ERROR)
+    for error_type in error_types:
+        assert CODE_OF_ERROR[error_type].definite == error_type.definite, error_type
+        assert error_of(error_type("why")) == {
             "type": "error",
-            "code": CODE_OF_ERROR[kind],
+            "code": CODE_OF_ERROR[error_type],
             "text": "why",
         }
 
 
-def test_errors_unknown_kind_is_indefinite() -> None:
-    class Strange(TidingsError):
+def test_unknown_error_type_maps_to_crash() -> None:
+    class UnknownError(TidingsError):
         pass
 
-    assert error_of(Strange("?"))["code"] == ErrorCode.CRASH
+    assert error_of(UnknownError("?"))["code"] == ErrorCode.CRASH
 
 
-def test_reply_matches_once_and_only_from_the_destination() -> None:
+def test_outstanding_call_matches_one_reply_from_its_destination() -> None:
     calls: OutstandingCalls[str] = OutstandingCalls()
     first, second = calls.open("lin-kv", "one"), calls.open("seq-kv", "two")
     assert first != second
@@ -175,7 +179,7 @@ def test_reply_matches_once_and_only_from_the_destination() -> None:
     assert calls.match("seq-kv", second) is None
 
 
-def test_calls_too_many_outstanding_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_calls_over_outstanding_limit_are_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(protocol, "CALLS_OUTSTANDING_MAX", 2)
     calls: OutstandingCalls[str] = OutstandingCalls()
     calls.open("lin-kv", "one")

@@ -1,4 +1,4 @@
-"""Records in seq-kv, and bounded concurrency."""
+"""Tests for reading records from seq-kv, and for bounded concurrency."""
 
 import asyncio
 
@@ -13,7 +13,7 @@ from tidings.errors import Indeterminate
 RECORD: Record = {"msg": 1}
 
 
-async def network_that_wrote() -> ScriptedNetwork:
+async def network_with_record() -> ScriptedNetwork:
     """Return a network whose view of seq-kv contains the record."""
     network = ScriptedNetwork(Services())
     assert await Records(network).create("k", 0, RECORD)
@@ -23,7 +23,7 @@ async def network_that_wrote() -> ScriptedNetwork:
 
 @on_virtual_time
 async def test_concurrent_reads_of_a_record_share_one_call() -> None:
-    network = await network_that_wrote()
+    network = await network_with_record()
     records = Records(network)
     async with asyncio.TaskGroup() as tasks:
         reads = [tasks.create_task(records.read("k", [0])) for _ in range(3)]
@@ -33,7 +33,7 @@ async def test_concurrent_reads_of_a_record_share_one_call() -> None:
 
 @on_virtual_time
 async def test_read_is_retried_after_a_shared_read_fails() -> None:
-    network = await network_that_wrote()
+    network = await network_with_record()
     network.lose = lambda *_: Loss.REPLY if len(network.calls) == 1 else Loss.NOTHING
     records = Records(network)
     async with asyncio.TaskGroup() as tasks:
@@ -49,20 +49,20 @@ async def _read_or_fail(records: Records) -> dict[int, Record] | None:
         return None
 
 
-@pytest.mark.parametrize(("count", "most"), [(0, 0), (3, 3), (10, 4)])
+@pytest.mark.parametrize(("count", "expected_peak"), [(0, 0), (3, 3), (10, 4)])
 @on_virtual_time
-async def test_each_item_is_processed_once_with_bounded_concurrency(count: int, most: int) -> None:
-    done: list[int] = []
-    under_way: set[int] = set()
+async def test_for_each_limits_concurrency(count: int, expected_peak: int) -> None:
+    processed: list[int] = []
+    in_flight: set[int] = set()
     counts: list[int] = [0]
 
-    async def act(item: int) -> None:
-        under_way.add(item)
-        counts.append(len(under_way))
+    async def process(item: int) -> None:
+        in_flight.add(item)
+        counts.append(len(in_flight))
         await asyncio.sleep(1)
-        under_way.remove(item)
-        done.append(item)
+        in_flight.remove(item)
+        processed.append(item)
 
-    await for_each(range(count), act, at_once=4)
-    assert sorted(done) == list(range(count))
-    assert max(counts) == most
+    await for_each(range(count), process, at_once=4)
+    assert sorted(processed) == list(range(count))
+    assert max(counts) == expected_peak

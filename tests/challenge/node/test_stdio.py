@@ -1,4 +1,4 @@
-"""Node processes: launchers, kinds of stdin, broken stdout, and signals."""
+"""Tests for node processes: launchers, stdin types, closed stdout and signals."""
 
 import os
 import signal
@@ -33,14 +33,14 @@ def command(design: str = "naive") -> list[str]:
 
 
 def output_of(text: bytes, *, arguments: list[str] | None = None) -> list[dict[str, Any]]:
-    done = subprocess.run(
+    result = subprocess.run(
         arguments or command(), input=text, capture_output=True, timeout=TIMEOUT_S, check=True
     )
-    return [msgspec.json.decode(line) for line in done.stdout.splitlines()]
+    return [msgspec.json.decode(line) for line in result.stdout.splitlines()]
 
 
 @contextmanager
-def process(stdin: int | IO[bytes] = subprocess.PIPE) -> Iterator[subprocess.Popen[bytes]]:
+def node_process(stdin: int | IO[bytes] = subprocess.PIPE) -> Iterator[subprocess.Popen[bytes]]:
     with subprocess.Popen(
         command(), stdin=stdin, stdout=subprocess.PIPE, stderr=subprocess.PIPE
     ) as node:
@@ -56,7 +56,7 @@ def first_reply(node: subprocess.Popen[bytes]) -> Any:
 
 
 @pytest.mark.parametrize("design", MODULES)
-def test_launcher_from_any_directory_and_through_a_link_answers_init(
+def test_launcher_works_through_symlink_in_any_directory(
     design: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if not (BIN.parent / ".venv").exists():
@@ -75,15 +75,15 @@ LAUNCHERS = [[BIN / "tidings-maelstrom"], [BIN / "tidings-maelstrom-gossip"]] + 
 
 
 @pytest.mark.parametrize("launcher", LAUNCHERS, ids=lambda words: str(words[-1])[-20:])
-def test_launcher_has_help_and_refuses_unknown_arguments(launcher: list[str]) -> None:
+def test_launcher_prints_help_and_rejects_unknown_arguments(launcher: list[str]) -> None:
     if not (BIN.parent / ".venv").exists():
         pytest.skip("launchers need `make setup`")
 
     def run(argument: str) -> tuple[int, str, str]:
-        done = subprocess.run(
+        result = subprocess.run(
             [*launcher, argument], capture_output=True, text=True, timeout=TIMEOUT_S, check=False
         )
-        return done.returncode, done.stdout, done.stderr
+        return result.returncode, result.stdout, result.stderr
 
     status, help_text, _ = run("--help")
     assert status == 0
@@ -96,51 +96,51 @@ def test_launcher_has_help_and_refuses_unknown_arguments(launcher: list[str]) ->
     )
 
 
-def test_launcher_without_its_environment_says_what_to_do(tmp_path: Path) -> None:
+def test_launcher_without_virtualenv_suggests_make(tmp_path: Path) -> None:
     launcher = tmp_path / "bin" / "tidings-maelstrom"
     launcher.parent.mkdir()
     launcher.write_bytes((BIN / "tidings-maelstrom").read_bytes())
     launcher.chmod(0o755)
-    done = subprocess.run([launcher], capture_output=True, timeout=TIMEOUT_S, check=False)
-    assert done.returncode == 2
-    assert b"make -C" in done.stderr
+    result = subprocess.run([launcher], capture_output=True, timeout=TIMEOUT_S, check=False)
+    assert result.returncode == 2
+    assert b"make -C" in result.stderr
 
 
 def test_process_exits_cleanly_when_stdin_is_a_file_or_empty(tmp_path: Path) -> None:
     (tmp_path / "in").write_bytes(INIT + SEND.strip())
-    with (tmp_path / "in").open("rb") as file, process(file) as node:
+    with (tmp_path / "in").open("rb") as file, node_process(file) as node:
         output, _ = node.communicate(timeout=TIMEOUT_S)
         assert node.returncode == 0
         assert msgspec.json.decode(output.splitlines()[0])["dest"] == "c0"
-    with process(subprocess.DEVNULL) as node:
+    with node_process(subprocess.DEVNULL) as node:
         assert node.communicate(timeout=TIMEOUT_S) == (b"", b"")
         assert node.returncode == 0
 
 
-def test_process_answers_when_stdin_is_a_socket() -> None:
-    ours, theirs = socket.socketpair()
-    with ours, theirs, process(theirs.fileno()) as node:
-        ours.sendall(INIT)
+def test_process_accepts_socket_as_stdin() -> None:
+    parent_end, child_end = socket.socketpair()
+    with parent_end, child_end, node_process(child_end.fileno()) as node:
+        parent_end.sendall(INIT)
         assert first_reply(node)["type"] == "init_ok"
-        ours.shutdown(socket.SHUT_WR)
+        parent_end.shutdown(socket.SHUT_WR)
         assert node.wait(TIMEOUT_S) == 0
 
 
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_process_exits_quietly_at_sigterm(number: signal.Signals) -> None:
-    with process() as node:
+@pytest.mark.parametrize("signum", [signal.SIGTERM, signal.SIGINT])
+def test_process_exits_quietly_on_signal(signum: signal.Signals) -> None:
+    with node_process() as node:
         assert node.stdin is not None
         node.stdin.write(INIT)
         node.stdin.flush()
         assert first_reply(node)["type"] == "init_ok"
-        node.send_signal(number)
+        node.send_signal(signum)
         assert node.wait(TIMEOUT_S) == 0
         assert node.stderr is not None
         assert node.stderr.read() == b""
 
 
-def test_process_whose_reader_has_gone_exits_quietly() -> None:
-    with process() as node:
+def test_process_exits_quietly_when_stdout_is_closed() -> None:
+    with node_process() as node:
         assert node.stdin is not None
         assert node.stdout is not None
         node.stdout.close()
@@ -170,19 +170,19 @@ def test_slow_reader_receives_every_line() -> None:
         assert node.wait(TIMEOUT_S) == 0
 
 
-def test_process_background_failure_exits_with_its_reason() -> None:
+def test_background_failure_exits_1_with_error_message() -> None:
     program = (
         "from tidings.challenge.node.designs.naive import Naive\n"
         "async def run(self): raise OSError('the disk is on fire')\n"
         "Naive.run = run\n"
         "from tidings.challenge.node.launch import naive; naive()\n"
     )
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-c", program],
         input=INIT,
         capture_output=True,
         timeout=TIMEOUT_S,
         check=False,
     )
-    assert done.returncode == 1
-    assert b"the disk is on fire" in done.stderr
+    assert result.returncode == 1
+    assert b"the disk is on fire" in result.stderr

@@ -1,4 +1,4 @@
-"""Transactions of the kafka workload: several sends and polls in one message."""
+"""Tests for the kafka workload's transactions, which combine sends and polls in one message."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -17,7 +17,7 @@ from tidings.errors import Unavailable
 KILLS = {"latency_ms": 10, "faults": (Fault.KILL,), "nemesis_interval_s": 2, "rate": 50}
 
 
-def judge(seed: int, **conditions: Any) -> Verdict:
+def simulate_transactions(seed: int, **conditions: Any) -> Verdict:
     verdict, _ = simulate("journal", seed, txn=True, **conditions)
     assert verdict.tallies["txn"].ok > 50
     return verdict
@@ -25,47 +25,51 @@ def judge(seed: int, **conditions: Any) -> Verdict:
 
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("conditions", [{}, KILLS, {**KILLS, "faults": (Fault.PARTITION,)}])
-def test_transactions_of_the_journal_are_valid(conditions: Any, seed: int) -> None:
+def test_journal_transactions_are_valid(conditions: Any, seed: int) -> None:
     verdict, outcome = simulate("journal", seed, txn=True, **conditions)
     assert verdict.tallies["txn"].ok > 50
     assert check_commits(outcome.commit_history).anomalies == {}
-    assert verdict.valid, [found[0].sentence for found in verdict.anomalies.values()]
+    assert verdict.valid, [anomalies[0].sentence for anomalies in verdict.anomalies.values()]
 
 
-async def transact_in_parts(
+async def transact_non_atomically(
     self: Journal, sends: Sequence[tuple[str, Any]], poll_count: int, offsets: Mapping[str, int]
 ) -> tuple[list[int], list[Polled]]:
     """Occasionally stop in the middle of a transaction, leaving it partly applied."""
     del offsets
-    placed: list[int] = []
+    sent_offsets: list[int] = []
     for key, message in sends:
-        if placed and message % 5 == 0:
+        if sent_offsets and message % 5 == 0:
             raise Unavailable("no more")
-        placed.append(await self.send(key, message))
-    return placed, [{}] * poll_count
+        sent_offsets.append(await self.send(key, message))
+    return sent_offsets, [{}] * poll_count
 
 
-def test_transaction_that_takes_effect_in_part_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Journal, "transact", transact_in_parts)
-    assert "G1a" in judge(0).bad
+def test_partly_applied_transaction_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Journal, "transact", transact_non_atomically)
+    assert "G1a" in simulate_transactions(0).bad
 
 
 async def transact_after_sending(
     self: Journal, sends: Sequence[tuple[str, Any]], poll_count: int, offsets: Mapping[str, int]
 ) -> tuple[list[int], list[Polled]]:
-    placed = [await self.send(*send) for send in sends]
-    return placed, [await self.poll(offsets), *({} for _ in range(poll_count - 1))][:poll_count]
+    sent_offsets = [await self.send(*send) for send in sends]
+    return sent_offsets, [await self.poll(offsets), *({} for _ in range(poll_count - 1))][
+        :poll_count
+    ]
 
 
-def test_transaction_that_polls_what_it_sent_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_transaction_reading_its_own_sends_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Journal, "transact", transact_after_sending)
-    assert "precommitted-read" in judge(0).bad
+    assert "precommitted-read" in simulate_transactions(0).bad
 
 
-def test_designs_with_transactions_are_marked() -> None:
+def test_transactional_list_matches_designs() -> None:
     for name, module in MODULES.items():
-        source = __import__(module, fromlist=["create"])
-        has = any(
-            "transact" in vars(each) for each in vars(source).values() if isinstance(each, type)
+        imported = __import__(module, fromlist=["create"])
+        has_transact = any(
+            "transact" in vars(member)
+            for member in vars(imported).values()
+            if isinstance(member, type)
         )
-        assert has == (name in TRANSACTIONAL), name
+        assert has_transact == (name in TRANSACTIONAL), name

@@ -1,4 +1,4 @@
-"""`tidings challenge` and `tidings check`, with real processes."""
+"""Tests for `tidings challenge` and `tidings check`, with real processes."""
 
 import json
 import signal
@@ -27,9 +27,9 @@ def ignore(_: str) -> None:
     """Discard progress updates."""
 
 
-def run_log(store: Path, *arguments: str) -> tuple[int, str]:
+def run_memory_log(store: Path, *arguments: str) -> tuple[int, str]:
     """Run the in-memory log briefly; return the exit status and the output."""
-    said: list[str] = []
+    lines: list[str] = []
     settings = make_settings(
         command=(sys.executable, str(NODES / "memory_log.py"), *arguments),
         store=store,
@@ -41,7 +41,7 @@ def run_log(store: Path, *arguments: str) -> tuple[int, str]:
         final_polls_s=1.0,
         seed=1,
     )
-    return challenge(settings, PlainDisplay(said.append, ignore)), "\n".join(said)
+    return challenge(settings, PlainDisplay(lines.append, ignore)), "\n".join(lines)
 
 
 def invoke(*arguments: str) -> Result:
@@ -49,8 +49,8 @@ def invoke(*arguments: str) -> Result:
 
 
 @pytest.mark.real
-def test_challenge_correct_log_is_valid(tmp_path: Path) -> None:
-    status, text = run_log(tmp_path)
+def test_correct_node_is_valid(tmp_path: Path) -> None:
+    status, text = run_memory_log(tmp_path)
     assert (status, text.splitlines()[-1]) == (0, "VALID")
     results: dict[str, Any] = json.loads((tmp_path / "results.json").read_text())
     assert results["valid"] is True
@@ -60,8 +60,8 @@ def test_challenge_correct_log_is_valid(tmp_path: Path) -> None:
 
 
 @pytest.mark.real
-def test_challenge_log_that_loses_writes_is_invalid(tmp_path: Path) -> None:
-    status, text = run_log(tmp_path, "10")
+def test_node_losing_writes_is_invalid(tmp_path: Path) -> None:
+    status, text = run_memory_log(tmp_path, "10")
     assert status == 1
     assert text.splitlines()[-1].startswith("INVALID: ")
     assert "lost-write" in text
@@ -69,15 +69,15 @@ def test_challenge_log_that_loses_writes_is_invalid(tmp_path: Path) -> None:
 
 
 @pytest.mark.real
-def test_check_of_the_saved_history_gives_the_same_verdict(tmp_path: Path) -> None:
-    status, text = run_log(tmp_path, "10")
-    said: list[str] = []
-    assert check_file(tmp_path / "history.jsonl", say=said.append) == status == 1
-    assert said[-1].splitlines()[-1] == text.splitlines()[-1]
+def test_check_of_saved_history_gives_same_verdict(tmp_path: Path) -> None:
+    status, text = run_memory_log(tmp_path, "10")
+    lines: list[str] = []
+    assert check_file(tmp_path / "history.jsonl", say=lines.append) == status == 1
+    assert lines[-1].splitlines()[-1] == text.splitlines()[-1]
 
 
 @pytest.mark.real
-def test_cli_challenge_valid_run_exits_0(tmp_path: Path) -> None:
+def test_valid_run_exits_0(tmp_path: Path) -> None:
     options = "--node-count 1 --concurrency 2n --time-limit 0.5 --rate 50 --recovery-time 0"
     result = subprocess.run(
         [
@@ -98,7 +98,7 @@ def test_cli_challenge_valid_run_exits_0(tmp_path: Path) -> None:
 
 
 @pytest.mark.real
-def test_cli_challenge_node_that_fails_exits_2(tmp_path: Path) -> None:
+def test_crashed_node_exits_2(tmp_path: Path) -> None:
     node = tmp_path / "node"
     node.write_text("#!/bin/sh\necho sorry >&2\nexit 1\n")
     node.chmod(0o755)
@@ -114,7 +114,7 @@ def test_cli_challenge_node_that_fails_exits_2(tmp_path: Path) -> None:
 
 
 @pytest.mark.real
-def test_cli_challenge_interrupt_judges_what_happened_and_exits_130(tmp_path: Path) -> None:
+def test_interrupt_saves_partial_history_and_exits_130(tmp_path: Path) -> None:
     command = [*CLI, "challenge", "--bin", str(NODES / "memory_log.py"), "--node-count", "1"]
     with subprocess.Popen(
         [*command, "--store", str(tmp_path)], stdout=subprocess.PIPE, text=True
@@ -130,7 +130,7 @@ def test_cli_challenge_interrupt_judges_what_happened_and_exits_130(tmp_path: Pa
     assert (tmp_path / "history.jsonl").exists()
 
 
-def test_cli_optimized_python_is_refused() -> None:
+def test_optimized_python_is_rejected() -> None:
     result = subprocess.run(
         [sys.executable, "-O", "-m", "tidings", "maelstrom"],
         capture_output=True,
@@ -158,13 +158,13 @@ def test_cli_optimized_python_is_refused() -> None:
         ("-- --verbose", "Add --bin"),
     ],
 )
-def test_cli_challenge_bad_option_exits_2_with_advice(options: str, advice: str) -> None:
+def test_invalid_option_exits_2_with_advice(options: str, advice: str) -> None:
     result = invoke("challenge", *options.split())
     assert result.exit_code == 2
     assert advice in result.output
 
 
-def test_cli_challenge_file_without_execute_permission_exits_2(tmp_path: Path) -> None:
+def test_non_executable_node_exits_2(tmp_path: Path) -> None:
     node = tmp_path / "node"
     node.write_text("#!/bin/sh\n")
     node.chmod(0o644)
@@ -173,7 +173,7 @@ def test_cli_challenge_file_without_execute_permission_exits_2(tmp_path: Path) -
     assert "chmod +x" in result.output
 
 
-def test_cli_challenge_store_that_cannot_be_created_exits_2(tmp_path: Path) -> None:
+def test_uncreatable_store_directory_exits_2(tmp_path: Path) -> None:
     blocked = tmp_path / "file"
     blocked.write_text("")
     result = invoke("challenge", "--store", str(blocked / "store"))
@@ -184,7 +184,7 @@ def test_cli_challenge_store_that_cannot_be_created_exits_2(tmp_path: Path) -> N
 @pytest.mark.parametrize(
     ("text", "node_count", "workers"), [("10", 5, 10), ("2n", 5, 10), ("1n", 3, 3), ("1", 3, 1)]
 )
-def test_cli_concurrency_is_absolute_or_per_node(text: str, node_count: int, workers: int) -> None:
+def test_concurrency_is_absolute_or_per_node(text: str, node_count: int, workers: int) -> None:
     assert options._concurrency(None, None, text)(node_count) == workers  # type: ignore[arg-type]
 
 
@@ -192,11 +192,11 @@ def test_cli_concurrency_is_absolute_or_per_node(text: str, node_count: int, wor
     ("text", "names"),
     [("none", ()), ("", ()), ("kill", ("kill",)), ("kill, pause,kill", ("kill", "pause"))],
 )
-def test_cli_nemesis_is_a_list_with_commas(text: str, names: tuple[str, ...]) -> None:
+def test_nemesis_option_is_comma_separated(text: str, names: tuple[str, ...]) -> None:
     assert options._faults(None, None, text) == names  # type: ignore[arg-type]
 
 
-def test_cli_check_of_an_invalid_history_exits_2(tmp_path: Path) -> None:
+def test_check_of_malformed_history_exits_2(tmp_path: Path) -> None:
     file = tmp_path / "history.jsonl"
     file.write_text("no event\n")
     result = invoke("check", str(file))
@@ -224,15 +224,15 @@ LIST_APPEND = """\
         (LIST_APPEND, "does not belong in a txn"),
     ],
 )
-def test_cli_check_of_another_workload_exits_2(tmp_path: Path, events: str, reason: str) -> None:
+def test_check_of_another_workload_exits_2(tmp_path: Path, events: str, reason: str) -> None:
     (tmp_path / "history.edn").write_text(events)
-    for written in (tmp_path, tmp_path / "history.edn"):
-        result = invoke("check", str(written))
+    for path in (tmp_path, tmp_path / "history.edn"):
+        result = invoke("check", str(path))
         assert result.exit_code == 2
         assert reason in " ".join(result.output.split())
 
 
-def test_cli_store_of_the_latest_run_is_named(
+def test_latest_symlink_points_to_newest_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -241,11 +241,11 @@ def test_cli_store_of_the_latest_run_is_named(
         assert (tmp_path / "store" / "latest").resolve() == store.resolve()
 
 
-def test_cli_prints_the_package_version() -> None:
+def test_version_option_prints_package_version() -> None:
     assert invoke("--version").output == f"tidings {tidings.__version__}\n"
 
 
-def test_cli_node_starts_without_the_workbench() -> None:
+def test_maelstrom_command_does_not_import_workbench() -> None:
     program = (
         "import sys, tidings.cli.maelstrom; print(sorted(m for m in sys.modules if 'tidings' in m))"
     )
@@ -255,22 +255,22 @@ def test_cli_node_starts_without_the_workbench() -> None:
 
 
 @pytest.mark.parametrize("option", [("--design", "gossip"), ("--compare", "journal,naive")])
-def test_transactions_require_a_design_that_supports_them(option: tuple[str, str]) -> None:
-    refused = invoke("challenge", "--txn", *option)
-    assert refused.exit_code == 2
-    assert "does not support transactions. Remove --txn." in refused.output
+def test_txn_option_requires_transactional_design(option: tuple[str, str]) -> None:
+    result = invoke("challenge", "--txn", *option)
+    assert result.exit_code == 2
+    assert "does not support transactions. Remove --txn." in result.output
 
 
-def test_check_finds_cycles_of_sends_on_request(tmp_path: Path) -> None:
+def test_check_reports_g0_only_with_ww_deps(tmp_path: Path) -> None:
     path = tmp_path / "history.jsonl"
-    pairs = [(0, "a", 0), (1, "a", 1), (1, "b", 0), (0, "b", 1)]
+    sends = [(0, "a", 0), (1, "a", 1), (1, "b", 0), (0, "b", 1)]
     events = []
     for kind in ("invoke", "ok"):
         for process in (0, 1):
             steps = [
                 ["send", key, [offset, process] if kind == "ok" else process]
-                for who, key, offset in pairs
-                if who == process
+                for sender, key, offset in sends
+                if sender == process
             ]
             event = {"index": len(events), "time": len(events), "type": kind}
             events.append({**event, "process": process, "f": "txn", "value": steps})

@@ -19,8 +19,8 @@ def send(key: str, message: int) -> Operation:
     return Operation("send", [["send", key, message]])
 
 
-def assign(*keys: str, **more: Any) -> Operation:
-    return Operation("assign", list(keys), **more)
+def assign(*keys: str, **options: Any) -> Operation:
+    return Operation("assign", list(keys), **options)
 
 
 def perform(
@@ -49,7 +49,7 @@ def error(code: int) -> Body:
     return {"type": "error", "code": code, "text": "no"}
 
 
-def test_client_send_learns_its_offset() -> None:
+def test_send_completion_has_offset() -> None:
     [completion], _ = perform(replies(send={"type": "send_ok", "offset": 7}), send("k", 3))
     assert completion == Completion("ok", [["send", "k", [7, 3]]])
 
@@ -66,7 +66,7 @@ def test_poll_commits_its_records_before_it_completes() -> None:
     assert log.committed == {"k": 1}
 
 
-def test_client_poll_reports_the_records_as_lists() -> None:
+def test_poll_completion_has_records_as_lists() -> None:
     log = Log()
     completions, _ = perform(log.handle, send("k", 1), assign("k"), POLL)
     assert completions[-1].value == [["poll", {"k": [[0, 1]]}]]
@@ -78,7 +78,7 @@ def test_poll_without_an_assignment_requests_no_keys() -> None:
     assert requests == [{"type": "poll", "offsets": {}}]
 
 
-def test_client_poll_advances_past_holes() -> None:
+def test_poll_advances_past_holes() -> None:
     node = replies(
         poll={"type": "poll_ok", "msgs": {"k": [[3, "a"], [8, "b"]], "empty": []}},
         commit_offsets={"type": "commit_offsets_ok"},
@@ -89,7 +89,7 @@ def test_client_poll_advances_past_holes() -> None:
     assert requests[3] == {"type": "poll", "offsets": {"k": 9, "empty": 0}}
 
 
-def test_client_assign_keeps_held_offsets_and_starts_new_keys_at_zero() -> None:
+def test_assign_keeps_positions_and_starts_new_keys_at_zero() -> None:
     log = Log()
     log.messages = {"held": [1, 2], "new": [1], "committed": [1, 2, 3]}
     log.committed = {"committed": 2}
@@ -98,14 +98,14 @@ def test_client_assign_keeps_held_offsets_and_starts_new_keys_at_zero() -> None:
     assert requests[-2] == {"type": "poll", "offsets": {"held": 2, "committed": 0, "new": 0}}
 
 
-def test_client_assign_forgets_keys_that_are_no_longer_assigned() -> None:
+def test_assign_drops_unassigned_keys() -> None:
     log = Log()
     log.messages = {"a": [1, 2]}
     _, requests = perform(log.handle, assign("a"), POLL, assign("b"), POLL)
     assert requests[-1] == {"type": "poll", "offsets": {"b": 0}}
 
 
-def test_client_assign_from_the_beginning_sends_no_request() -> None:
+def test_assign_with_seek_to_beginning_sends_no_request() -> None:
     log = Log()
     log.committed = {"a": 9}
     [completion, _], requests = perform(log.handle, assign("a", seek_to_beginning=True), POLL)
@@ -113,20 +113,20 @@ def test_client_assign_from_the_beginning_sends_no_request() -> None:
     assert requests == [{"type": "poll", "offsets": {"a": 0}}]
 
 
-def test_client_crash_is_info_and_sends_no_request() -> None:
+def test_crash_is_info_and_sends_no_request() -> None:
     [completion], requests = perform(Log().handle, Operation("crash"))
     assert completion == Completion("info", None)
     assert requests == []
 
 
 @pytest.mark.parametrize("code", sorted(DEFINITE_ERRORS))
-def test_client_definite_error_is_a_failure(code: int) -> None:
+def test_definite_error_is_fail(code: int) -> None:
     [completion], _ = perform(replies(send=error(code)), send("k", 1))
     assert completion == Completion("fail", [["send", "k", 1]], f"error {code}: no")
 
 
 @pytest.mark.parametrize("code", [0, 13, 1000, 99])
-def test_client_indefinite_error_is_info(code: int) -> None:
+def test_indefinite_error_is_info(code: int) -> None:
     [completion], _ = perform(replies(send=error(code)), send("k", 1))
     assert completion.type == "info"
 
@@ -144,25 +144,25 @@ def test_timeout_is_info() -> None:
     assert completion == Completion("info", [["send", "k", 1]], "send: no reply in time")
 
 
-@pytest.mark.parametrize("answer", [None, error(0), error(11)])
-def test_client_assign_that_times_out_or_gets_an_error_is_a_failure(answer: Body | None) -> None:
-    [completion], _ = perform(replies(list_committed_offsets=answer), assign("k"))
+@pytest.mark.parametrize("reply", [None, error(0), error(11)])
+def test_assign_fails_on_timeout_or_error(reply: Body | None) -> None:
+    [completion], _ = perform(replies(list_committed_offsets=reply), assign("k"))
     assert completion.type == "fail"
 
 
-def test_client_failed_assign_keeps_what_was_assigned() -> None:
-    answers = iter([{"type": "list_committed_offsets_ok", "offsets": {"a": 4}}, error(0)])
+def test_failed_assign_keeps_previous_assignment() -> None:
+    responses = iter([{"type": "list_committed_offsets_ok", "offsets": {"a": 4}}, error(0)])
     requests: list[Body] = []
 
     def node(body: Body) -> Body:
         requests.append(body)
-        return {"type": "poll_ok", "msgs": {}} if body["type"] == "poll" else next(answers)
+        return {"type": "poll_ok", "msgs": {}} if body["type"] == "poll" else next(responses)
 
     perform(node, assign("a"), assign("b"), POLL)
     assert requests[-1]["offsets"] == {"a": 0}
 
 
-def test_poll_whose_commit_fails_keeps_its_records_but_is_not_ok() -> None:
+def test_poll_with_failed_commit_fails_but_advances_position() -> None:
     node = replies(
         poll={"type": "poll_ok", "msgs": {"k": [[0, 1]]}},
         commit_offsets=error(11),
@@ -186,7 +186,7 @@ def test_poll_whose_commit_fails_keeps_its_records_but_is_not_ok() -> None:
     ],
 )
 @on_virtual_time
-async def test_client_invalid_reply_is_counted_with_advice(reply: Body, advice: str) -> None:
+async def test_invalid_reply_is_counted_with_advice(reply: Body, advice: str) -> None:
     network = make_network()
     FakeNode(network, "n0", replies(poll=reply))
     client = KafkaClient(Connection(network, "n0", network.diagnostics), timeout_s=TIMEOUT_S)
@@ -197,7 +197,7 @@ async def test_client_invalid_reply_is_counted_with_advice(reply: Body, advice: 
 
 
 @on_virtual_time
-async def test_client_offset_too_large_for_maelstrom_is_reported() -> None:
+async def test_offset_too_large_for_maelstrom_is_reported() -> None:
     network = make_network()
     FakeNode(network, "n0", replies(send={"type": "send_ok", "offset": 10**15}))
     client = KafkaClient(Connection(network, "n0", network.diagnostics), timeout_s=TIMEOUT_S)
@@ -205,19 +205,19 @@ async def test_client_offset_too_large_for_maelstrom_is_reported() -> None:
     assert "Count offsets from 0" in network.diagnostics.errors[0].advice
 
 
-def test_client_reply_to_an_earlier_request_is_ignored() -> None:
+def test_late_reply_to_earlier_request_is_ignored() -> None:
     """The first reply arrives after its timeout, while the second request is pending."""
 
     async def main() -> list[Completion]:
         network = make_network()
 
-        def answer(body: Body) -> Body | None:
+        def handle(body: Body) -> Body | None:
             if body["msg"] == 1:
                 return None
             node.reply("c0", {"type": "send_ok", "offset": 1, "in_reply_to": 1})
             return {"type": "send_ok", "offset": 2}
 
-        node = FakeNode(network, "n0", answer)
+        node = FakeNode(network, "n0", handle)
         client = KafkaClient(Connection(network, "n0"), timeout_s=TIMEOUT_S)
         return [await client.perform(send("k", 1)), await client.perform(send("k", 2))]
 
@@ -236,25 +236,29 @@ async def test_closed_connection_rejects_messages() -> None:
         node.reply("c0", {"type": "init_ok", "in_reply_to": 1})
 
 
-def test_client_transaction_is_one_message_and_moves_its_offsets() -> None:
+def test_transaction_is_one_request_and_advances_positions() -> None:
     steps = [["send", "k", 5], ["poll"], ["send", "j", 6]]
-    done = [["send", "k", [9, 5]], ["poll", {"k": [[0, 1], [1, 2]]}], ["send", "j", [0, 6]]]
+    completed_steps = [
+        ["send", "k", [9, 5]],
+        ["poll", {"k": [[0, 1], [1, 2]]}],
+        ["send", "j", [0, 6]],
+    ]
     node = replies(
-        txn={"type": "txn_ok", "txn": done},
+        txn={"type": "txn_ok", "txn": completed_steps},
         poll={"type": "poll_ok", "msgs": {}},
         list_committed_offsets={"type": "list_committed_offsets_ok", "offsets": {}},
     )
     completions, requests = perform(node, assign("k"), Operation("txn", steps), POLL)
-    assert completions[1] == Completion("ok", done)
+    assert completions[1] == Completion("ok", completed_steps)
     assert requests[1:] == [
         {"type": "txn", "txn": steps, "offsets": {"k": 0}},
         {"type": "poll", "offsets": {"k": 2}},
     ]
 
 
-@pytest.mark.parametrize("done", [[], [["send", "k", [9, 6]]], [["poll", {}]]])
-def test_client_transaction_with_other_steps_in_its_reply_is_info(done: Any) -> None:
-    node = replies(txn={"type": "txn_ok", "txn": done})
+@pytest.mark.parametrize("completed_steps", [[], [["send", "k", [9, 6]]], [["poll", {}]]])
+def test_transaction_reply_with_different_steps_is_info(completed_steps: Any) -> None:
+    node = replies(txn={"type": "txn_ok", "txn": completed_steps})
     [completion], _ = perform(node, Operation("txn", [["send", "k", 5]]))
     assert completion.type == "info"
     assert "a different transaction" in str(completion.error)

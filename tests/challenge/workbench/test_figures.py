@@ -53,7 +53,7 @@ def test_failure_reasons_are_sorted_by_frequency() -> None:
     assert list(measure(HISTORY).errors.items()) == [("no reply in time", 2), ("error 11: busy", 1)]
 
 
-def test_quantiles_are_values_that_occurred() -> None:
+def test_quantiles_are_not_interpolated() -> None:
     assert quantiles([float(n) for n in range(100, 0, -1)]) == {
         "p50": 50,
         "p95": 95,

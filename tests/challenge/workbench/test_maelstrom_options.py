@@ -1,4 +1,4 @@
-"""Options that people copy from Maelstrom's documentation."""
+"""`tidings challenge` accepts the options in Maelstrom's documentation."""
 
 import json
 import subprocess
@@ -19,7 +19,7 @@ MEMORY_LOG = ROOT / "tests/support/challenge/nodes/memory_log.py"
 CLI = (sys.executable, "-m", "tidings")
 
 
-COPIED = (
+MAELSTROM_OPTIONS = (
     "--nodes n1 --no-ssh --username root --password secret --strict-host-key-checking "
     "--ssh-private-key key --leave-db-running --logging-json --topology tree4 "
     "--consistency-models serializable --availability 0.5 --test-count 1 --log-net-send "
@@ -28,27 +28,32 @@ COPIED = (
 
 
 @pytest.mark.real
-def test_cli_challenge_takes_the_options_of_maelstrom(tmp_path: Path) -> None:
-    short = "--concurrency 2n --time-limit 0.5 --rate 50 --recovery-time 0"
+def test_maelstrom_options_are_accepted(tmp_path: Path) -> None:
+    short_run = "--concurrency 2n --time-limit 0.5 --rate 50 --recovery-time 0"
     command = [*CLI, "challenge", "--bin", MEMORY_LOG, "--store", tmp_path]
     result = subprocess.run(
-        [*command, *short.split(), *COPIED.split()], capture_output=True, text=True, check=False
+        [*command, *short_run.split(), *MAELSTROM_OPTIONS.split()],
+        capture_output=True,
+        text=True,
+        check=False,
     )
     assert result.returncode == 0, result.stdout + result.stderr
     assert (tmp_path / "node-logs" / "n1.log").exists()
-    shown = [line.split(" ", 1) for line in result.stderr.splitlines()]
-    assert {word for word, _ in shown} == {"send", "recv"}
-    assert json.loads(shown[0][1])["body"]["type"] == "init"
+    log_lines = [line.split(" ", 1) for line in result.stderr.splitlines()]
+    assert {direction for direction, _ in log_lines} == {"send", "recv"}
+    assert json.loads(log_lines[0][1])["body"]["type"] == "init"
 
 
 @pytest.mark.real
-def test_cli_challenge_test_count_repeats_until_a_run_is_invalid(tmp_path: Path) -> None:
+def test_repeated_runs_stop_at_first_invalid_run(tmp_path: Path) -> None:
     options = "--node-count 1 --time-limit 0.3 --rate 50 --recovery-time 0 --test-count 3 --seed 7"
     command = [*CLI, "challenge", *options.split(), "--bin", str(MEMORY_LOG)]
 
-    def run(store: Path, *more: str) -> int:
-        done = subprocess.run([*command, "--store", store, *more], capture_output=True, check=False)
-        return done.returncode
+    def run(store: Path, *arguments: str) -> int:
+        process = subprocess.run(
+            [*command, "--store", store, *arguments], capture_output=True, check=False
+        )
+        return process.returncode
 
     assert run(tmp_path / "good") == 0
     results = [
@@ -71,29 +76,32 @@ def test_nodes_are_named_as_in_maelstrom(arguments: Any, names: tuple[str, ...])
     assert name_nodes(*arguments) == names
 
 
-def test_nodes_can_be_named_in_a_file(tmp_path: Path) -> None:
+def test_node_names_are_read_from_file(tmp_path: Path) -> None:
     file = tmp_path / "nodes"
     file.write_text("a\n  b \n\n")
     assert name_nodes(None, (), None, file) == ("a", "b")
 
 
 @pytest.mark.parametrize("names", ["", "a,,b", "a,a", "../a", "c1", "lin-kv", "a b", "a" * 64])
-def test_node_name_that_cannot_work_is_refused(names: str) -> None:
+def test_invalid_node_name_is_rejected(names: str) -> None:
     with pytest.raises(click.UsageError):
         name_nodes(None, (), names, None)
 
 
 def test_availability_below_the_minimum_invalidates_the_run() -> None:
-    event = {"process": 0, "f": "send", "value": [["send", "k", 1]]}
-    done = {"process": 0, "f": "send", "value": [["send", "k", [0, 1]]]}
+    send = {"process": 0, "f": "send", "value": [["send", "k", 1]]}
+    acknowledgement = {"process": 0, "f": "send", "value": [["send", "k", [0, 1]]]}
     crash: dict[str, Any] = {"process": 0, "f": "crash"}
     events = [
-        Event(index=place, time=place, type=kind, **what)
-        for place, (kind, what) in enumerate(
-            [("invoke", event), ("ok", done), ("invoke", crash), ("info", crash)]
+        Event(index=index, time=index, type=kind, **fields)
+        for index, (kind, fields) in enumerate(
+            [("invoke", send), ("ok", acknowledgement), ("invoke", crash), ("info", crash)]
         )
     ]
     verdict = check(events)
-    found = reasons(verdict)
-    assert reasons(verdict, 0.5) == found
-    assert reasons(verdict, 0.51) == [*found, "50.00% of all operations succeeded, below 51.00%"]
+    base_reasons = reasons(verdict)
+    assert reasons(verdict, 0.5) == base_reasons
+    assert reasons(verdict, 0.51) == [
+        *base_reasons,
+        "50.00% of all operations succeeded, below 51.00%",
+    ]

@@ -48,8 +48,8 @@ def test_message_log_includes_lost_and_in_flight_messages(tmp_path: Path) -> Non
     log.sent(message("under way"))
     log.close()
     messages = list(read_messages(tmp_path / "m.gz"))
-    assert [found.arrived for found in messages] == [None, None]
-    assert [found.id for found in messages] == [1, 2]
+    assert [logged.arrived for logged in messages] == [None, None]
+    assert [logged.id for logged in messages] == [1, 2]
 
 
 def test_message_log_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -65,7 +65,7 @@ def test_message_log_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
 @pytest.mark.parametrize(
     "content", [b"no gzip", gzip.compress(b"no message\n")], ids=["no gzip", "no message"]
 )
-def test_invalid_message_log_is_refused(tmp_path: Path, content: bytes) -> None:
+def test_invalid_message_log_is_rejected(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "m.gz").write_bytes(content)
     with pytest.raises(InvalidRequest, match="cannot read the messages"):
         list(read_messages(tmp_path / "m.gz"))

@@ -10,49 +10,49 @@ from tidings.challenge.workbench.settings import Fault
 from tidings.testing.loop import run
 from tidings.types import Json
 
-SPELLS = [
+SCHEDULE = [
     PlannedFault(1.0, 3.0, "first"),
     PlannedFault(4.0, 9.0, "second"),
     PlannedFault(20.0, 30.0, "third"),
 ]
 
 
-class Steps:
+class FakeNemesis:
     """A fake fault that records its calls and their times."""
 
     def __init__(self) -> None:
-        self.kept: list[tuple[float, Json]] = []
+        self.calls: list[tuple[float, Json]] = []
 
     async def begin(self, target: Json) -> None:
-        self.kept.append((asyncio.get_running_loop().time(), target))
+        self.calls.append((asyncio.get_running_loop().time(), target))
 
     async def end(self) -> None:
-        self.kept.append((asyncio.get_running_loop().time(), "end"))
+        self.calls.append((asyncio.get_running_loop().time(), "end"))
 
 
-def haunted(duration_s: float) -> list[tuple[float, Json]]:
-    async def main() -> Steps:
-        steps, over = Steps(), asyncio.Event()
+def run_schedule(duration_s: float) -> list[tuple[float, Json]]:
+    async def main() -> FakeNemesis:
+        nemesis, finished = FakeNemesis(), asyncio.Event()
         started_s = asyncio.get_running_loop().time()
         async with asyncio.TaskGroup() as group:
-            group.create_task(run_nemesis(steps, SPELLS, started_s, over))
+            group.create_task(run_nemesis(nemesis, SCHEDULE, started_s, finished))
             await asyncio.sleep(duration_s)
-            over.set()
-        return steps
+            finished.set()
+        return nemesis
 
-    return run(main()).kept
+    return run(main()).calls
 
 
 def test_faults_follow_the_schedule() -> None:
-    assert haunted(15.0) == [(1.0, "first"), (3.0, "end"), (4.0, "second"), (9.0, "end")]
+    assert run_schedule(15.0) == [(1.0, "first"), (3.0, "end"), (4.0, "second"), (9.0, "end")]
 
 
 def test_active_fault_is_healed_when_operations_end() -> None:
-    assert haunted(5.0)[-2:] == [(4.0, "second"), (5.0, "end")]
+    assert run_schedule(5.0)[-2:] == [(4.0, "second"), (5.0, "end")]
 
 
-def test_fault_that_never_started_is_not_healed() -> None:
-    assert haunted(0.5) == []
+def test_unstarted_fault_is_not_healed() -> None:
+    assert run_schedule(0.5) == []
 
 
 @pytest.mark.parametrize(
@@ -69,26 +69,29 @@ def test_fault_that_never_started_is_not_healed() -> None:
 def test_nemesis_records_its_actions_and_their_targets(
     fault: Fault, target: Json, names: tuple[str, str]
 ) -> None:
-    notes: list[tuple[str, Json]] = []
+    actions: list[tuple[str, Json]] = []
 
     async def main() -> None:
         network = make_network()
         cluster = FakeCluster(make_settings(node_count=2), network, lambda _: Log().handle)
         await cluster.start()
         nemesis = make_nemesis(
-            fault, network=network, cluster=cluster, note=lambda f, value: notes.append((f, value))
+            fault,
+            network=network,
+            cluster=cluster,
+            note=lambda f, value: actions.append((f, value)),
         )
         await nemesis.begin(target)
         await nemesis.end()
         assert cluster.in_state(NodeState.RUNNING) == ["n0", "n1"]
 
     run(main())
-    assert [name for name, _ in notes] == list(names)
-    assert notes[0][1] == target
+    assert [name for name, _ in actions] == list(names)
+    assert actions[0][1] == target
 
 
-def test_nemesis_skips_a_node_that_is_already_down() -> None:
-    notes: list[tuple[str, Json]] = []
+def test_nemesis_skips_stopped_node() -> None:
+    actions: list[tuple[str, Json]] = []
 
     async def main() -> None:
         network = make_network()
@@ -96,10 +99,10 @@ def test_nemesis_skips_a_node_that_is_already_down() -> None:
         await cluster.start()
         await cluster.kill("n1")
         pause = make_nemesis(
-            Fault.PAUSE, network=network, cluster=cluster, note=lambda f, v: notes.append((f, v))
+            Fault.PAUSE, network=network, cluster=cluster, note=lambda f, v: actions.append((f, v))
         )
         await pause.begin(["n1", "n2"])
         assert cluster.states["n1"] is NodeState.DOWN
 
     run(main())
-    assert notes == [("pause", ["n2"])]
+    assert actions == [("pause", ["n2"])]

@@ -37,8 +37,8 @@ class Clock:
                 function(*arguments)
 
 
-class World:
-    """A network with three nodes, a client and lin-kv, which records delivered messages."""
+class Harness:
+    """A network of three nodes, one client and lin-kv. Records the delivered messages."""
 
     def __init__(
         self,
@@ -60,7 +60,7 @@ class World:
         self.client = self.network.attach_client(self.receive)
 
     def start(self, node_id: str) -> None:
-        # Each access creates a new bound method, which counts as a new incarnation.
+        # `self.receive` is a new object each time, so the network sees a restarted node.
         self.network.attach_node(node_id, self.receive)
 
     def receive(self, message: Message) -> None:
@@ -71,51 +71,51 @@ class World:
 
 
 READ = {"type": "read", "key": "k", "msg_id": 7}
-ABSENT = {"type": "error", "code": 20, "text": "key does not exist", "in_reply_to": 7}
+KEY_NOT_FOUND = {"type": "error", "code": 20, "text": "key does not exist", "in_reply_to": 7}
 
 
-def test_network_message_between_nodes_is_delayed_by_the_latency() -> None:
-    world = World()
-    world.send("n0", "n1", text="hello")
-    assert world.arrived == []
-    assert [delay_s for delay_s, _, _ in world.clock.due] == [MEAN_MS / 1000]
-    world.clock.run()
-    assert world.arrived == [("n1", {"text": "hello"})]
+def test_message_between_nodes_is_delayed() -> None:
+    harness = Harness()
+    harness.send("n0", "n1", text="hello")
+    assert harness.arrived == []
+    assert [delay_s for delay_s, _, _ in harness.clock.due] == [MEAN_MS / 1000]
+    harness.clock.run()
+    assert harness.arrived == [("n1", {"text": "hello"})]
 
 
-def test_network_message_of_a_client_is_never_delayed() -> None:
-    world = World()
-    world.send(world.client, "n0", text="request")
-    world.send("n0", world.client, text="reply")
-    assert world.arrived == [("n0", {"text": "request"}), (world.client, {"text": "reply"})]
-    assert world.clock.due == []
+def test_client_messages_are_never_delayed() -> None:
+    harness = Harness()
+    harness.send(harness.client, "n0", text="request")
+    harness.send("n0", harness.client, text="reply")
+    assert harness.arrived == [("n0", {"text": "request"}), (harness.client, {"text": "reply"})]
+    assert harness.clock.due == []
 
 
-def test_network_without_latency_needs_no_timer() -> None:
-    world = World(mean_ms=0)
-    world.send("n0", "n1", text="hello")
-    world.send("n0", "lin-kv", **READ)
-    assert world.arrived == [("n1", {"text": "hello"}), ("n0", ABSENT)]
-    assert world.clock.due == []
+def test_zero_latency_needs_no_timer() -> None:
+    harness = Harness(mean_ms=0)
+    harness.send("n0", "n1", text="hello")
+    harness.send("n0", "lin-kv", **READ)
+    assert harness.arrived == [("n1", {"text": "hello"}), ("n0", KEY_NOT_FOUND)]
+    assert harness.clock.due == []
 
 
-def test_network_service_is_delayed_both_ways_and_executes_on_arrival() -> None:
-    world = World()
-    world.send("n0", "lin-kv", **READ)
-    [(_, serve, arguments)] = world.clock.due
-    world.clock.due.clear()
+def test_service_request_and_reply_are_both_delayed() -> None:
+    harness = Harness()
+    harness.send("n0", "lin-kv", **READ)
+    [(_, serve, arguments)] = harness.clock.due
+    harness.clock.due.clear()
     serve(*arguments)
-    assert world.arrived == []
-    world.clock.run()
-    assert world.arrived == [("n0", ABSENT)]
+    assert harness.arrived == []
+    harness.clock.run()
+    assert harness.arrived == [("n0", KEY_NOT_FOUND)]
 
 
 def test_variable_latency_reorders_messages() -> None:
-    world = World(distribution=LatencyDistribution.EXPONENTIAL)
+    harness = Harness(distribution=LatencyDistribution.EXPONENTIAL)
     for number in range(20):
-        world.send("n0", "n1", number=number)
-    world.clock.run()
-    numbers = [body["number"] for _, body in world.arrived]
+        harness.send("n0", "n1", number=number)
+    harness.clock.run()
+    numbers = [body["number"] for _, body in harness.arrived]
     assert sorted(numbers) == list(range(20))
     assert numbers != sorted(numbers)
 
@@ -128,99 +128,99 @@ def test_latency_has_the_requested_mean(distribution: LatencyDistribution) -> No
     assert min(draws) >= 0
 
 
-def test_latency_uniform_stays_below_twice_the_mean() -> None:
+def test_uniform_latency_stays_below_twice_the_mean() -> None:
     latency = Latency(Random(4), LatencyDistribution.UNIFORM, MEAN_MS)
     assert max(latency.draw_s() for _ in range(4000)) <= 2 * MEAN_MS / 1000
 
 
-def delays_of(world: World) -> list[float]:
-    return [delay_s for delay_s, _, _ in world.clock.due]
+def delays_of(harness: Harness) -> list[float]:
+    return [delay_s for delay_s, _, _ in harness.clock.due]
 
 
-def test_network_slow_multiplies_latency_until_undone() -> None:
-    world = World()
+def test_slow_fault_multiplies_latency_until_healed() -> None:
+    harness = Harness()
     for factor in (10, 1):
-        world.network.slow(factor)
-        world.send("n0", "n1")
-    assert delays_of(world) == pytest.approx([10 * MEAN_MS / 1000, MEAN_MS / 1000])
+        harness.network.slow(factor)
+        harness.send("n0", "n1")
+    assert delays_of(harness) == pytest.approx([10 * MEAN_MS / 1000, MEAN_MS / 1000])
 
 
 def test_slow_fault_also_applies_without_base_latency() -> None:
-    world = World(mean_ms=0)
-    world.network.slow(3)
-    world.send("n0", "n1")
-    assert delays_of(world) == pytest.approx([3 * SLOW_LATENCY_MIN_S])
+    harness = Harness(mean_ms=0)
+    harness.network.slow(3)
+    harness.send("n0", "n1")
+    assert delays_of(harness) == pytest.approx([3 * SLOW_LATENCY_MIN_S])
 
 
-def test_network_drops_the_requested_fraction_until_healed() -> None:
-    world = World()
-    world.network.lose(0.5)
+def test_loss_fault_drops_given_fraction_until_healed() -> None:
+    harness = Harness()
+    harness.network.lose(0.5)
     for _ in range(400):
-        world.send("n0", "n1")
-    world.clock.run()
-    assert 150 < len(world.arrived) < 250
-    assert world.network.traffic.lost == 400 - len(world.arrived)
-    world.network.lose(0)
-    world.arrived.clear()
+        harness.send("n0", "n1")
+    harness.clock.run()
+    assert 150 < len(harness.arrived) < 250
+    assert harness.network.traffic.lost == 400 - len(harness.arrived)
+    harness.network.lose(0)
+    harness.arrived.clear()
     for _ in range(100):
-        world.send("n0", "n1")
-    world.clock.run()
-    assert len(world.arrived) == 100
+        harness.send("n0", "n1")
+    harness.clock.run()
+    assert len(harness.arrived) == 100
 
 
 def test_client_messages_are_never_dropped() -> None:
-    world = World()
-    world.network.lose(1.0)
-    world.send(world.client, "n0", text="request")
-    world.send("n0", world.client, text="reply")
-    world.send("n0", "lin-kv", **READ)
-    world.clock.run()
-    assert [dest for dest, _ in world.arrived] == ["n0", world.client]
+    harness = Harness()
+    harness.network.lose(1.0)
+    harness.send(harness.client, "n0", text="request")
+    harness.send("n0", harness.client, text="reply")
+    harness.send("n0", "lin-kv", **READ)
+    harness.clock.run()
+    assert [dest for dest, _ in harness.arrived] == ["n0", harness.client]
 
 
-def test_network_duplicates_messages_between_nodes_only_and_counts_them_once() -> None:
-    world = World()
-    world.network.duplicate(1.0)
-    world.send("n0", "n1", text="twice")
-    world.send(world.client, "n0", text="once")
-    world.send("n1", "lin-kv", **READ)
-    world.clock.run()
-    assert Counter(dest for dest, _ in world.arrived) == {"n1": 3, "n0": 1}
-    assert world.network.traffic.by_peer == {"nodes": 1, "lin-kv": 2}
-    world.network.duplicate(0)
-    world.send("n0", "n1")
-    assert len(world.clock.due) == 1
+def test_duplicate_fault_affects_only_messages_between_nodes() -> None:
+    harness = Harness()
+    harness.network.duplicate(1.0)
+    harness.send("n0", "n1", text="twice")
+    harness.send(harness.client, "n0", text="once")
+    harness.send("n1", "lin-kv", **READ)
+    harness.clock.run()
+    assert Counter(dest for dest, _ in harness.arrived) == {"n1": 3, "n0": 1}
+    assert harness.network.traffic.by_peer == {"nodes": 1, "lin-kv": 2}
+    harness.network.duplicate(0)
+    harness.send("n0", "n1")
+    assert len(harness.clock.due) == 1
 
 
-class KeepingTap:
+class RecordingTap:
     """Records the outcome of each message."""
 
     def __init__(self) -> None:
-        self.fates: list[str] = []
+        self.outcomes: list[str] = []
 
     def sent(self, message: Message) -> int:
-        self.fates.append(f"{message.src} to {message.dest}")
-        return len(self.fates) - 1
+        self.outcomes.append(f"{message.src} to {message.dest}")
+        return len(self.outcomes) - 1
 
     def arrived(self, number: int) -> None:
-        self.fates[number] += " arrived"
+        self.outcomes[number] += " arrived"
 
     def lost(self, number: int) -> None:
-        self.fates[number] += " lost"
+        self.outcomes[number] += " lost"
 
 
 def test_tap_receives_the_outcome_of_every_message() -> None:
-    tap = KeepingTap()
-    world = World(tap=tap)
-    world.network.partition({"n1": ["n0"]})
-    world.send("n0", "n1")
-    world.send("n1", "n0")
-    world.send("n1", "lin-kv", **READ)
-    world.send(world.client, "n2")
-    world.network.detach_node("n2")
-    world.send(world.client, "n2")
-    world.clock.run()
-    assert tap.fates == [
+    tap = RecordingTap()
+    harness = Harness(tap=tap)
+    harness.network.partition({"n1": ["n0"]})
+    harness.send("n0", "n1")
+    harness.send("n1", "n0")
+    harness.send("n1", "lin-kv", **READ)
+    harness.send(harness.client, "n2")
+    harness.network.detach_node("n2")
+    harness.send(harness.client, "n2")
+    harness.clock.run()
+    assert tap.outcomes == [
         "n0 to n1 lost",
         "n1 to n0 arrived",
         "n1 to lin-kv arrived",
@@ -231,83 +231,83 @@ def test_tap_receives_the_outcome_of_every_message() -> None:
 
 
 def test_partition_drops_in_flight_messages() -> None:
-    world = World()
-    world.send("n0", "n1", text="under way")
-    world.network.partition({"n1": ["n0"]})
-    world.send("n1", "n0", text="the other way")
-    world.send("n2", "n1", text="from a third")
-    world.clock.run()
-    assert world.arrived == [("n0", {"text": "the other way"}), ("n1", {"text": "from a third"})]
-    world.network.partition({})
-    world.send("n0", "n1", text="healed")
-    world.clock.run()
-    assert world.arrived[-1] == ("n1", {"text": "healed"})
+    harness = Harness()
+    harness.send("n0", "n1", text="under way")
+    harness.network.partition({"n1": ["n0"]})
+    harness.send("n1", "n0", text="the other way")
+    harness.send("n2", "n1", text="from a third")
+    harness.clock.run()
+    assert harness.arrived == [("n0", {"text": "the other way"}), ("n1", {"text": "from a third"})]
+    harness.network.partition({})
+    harness.send("n0", "n1", text="healed")
+    harness.clock.run()
+    assert harness.arrived[-1] == ("n1", {"text": "healed"})
 
 
 def test_partition_does_not_affect_services_or_clients() -> None:
-    world = World()
-    world.network.partition({node: ["n0", "n1", "n2"] for node in ("n0", "n1", "n2")})
-    world.send("n0", "lin-kv", **READ)
-    world.send(world.client, "n0", text="request")
-    world.clock.run()
-    assert world.arrived == [("n0", {"text": "request"}), ("n0", ABSENT)]
+    harness = Harness()
+    harness.network.partition({node: ["n0", "n1", "n2"] for node in ("n0", "n1", "n2")})
+    harness.send("n0", "lin-kv", **READ)
+    harness.send(harness.client, "n0", text="request")
+    harness.clock.run()
+    assert harness.arrived == [("n0", {"text": "request"}), ("n0", KEY_NOT_FOUND)]
 
 
 def test_killed_node_loses_its_in_flight_messages() -> None:
-    world = World()
-    world.send("n0", "n1", text="for the old one")
-    world.send("n1", "lin-kv", **READ)
-    world.network.detach_node("n1")
-    world.start("n1")
-    world.send("n0", "n1", text="for the new one")
-    world.clock.run()
-    assert world.arrived == [("n1", {"text": "for the new one"})]
-    assert world.network.traffic.lost == 2
+    harness = Harness()
+    harness.send("n0", "n1", text="for the old one")
+    harness.send("n1", "lin-kv", **READ)
+    harness.network.detach_node("n1")
+    harness.start("n1")
+    harness.send("n0", "n1", text="for the new one")
+    harness.clock.run()
+    assert harness.arrived == [("n1", {"text": "for the new one"})]
+    assert harness.network.traffic.lost == 2
 
 
 def test_stopped_node_receives_nothing() -> None:
-    world = World()
-    world.network.detach_node("n1")
-    world.send("n0", "n1")
-    world.send(world.client, "n1")
-    world.clock.run()
-    assert world.arrived == []
-    assert world.network.traffic.lost == 2
+    harness = Harness()
+    harness.network.detach_node("n1")
+    harness.send("n0", "n1")
+    harness.send(harness.client, "n1")
+    harness.clock.run()
+    assert harness.arrived == []
+    assert harness.network.traffic.lost == 2
 
 
-def test_network_message_to_a_closed_client_is_an_error_and_does_not_count() -> None:
-    world = World()
-    world.network.detach_client(world.client)
-    with pytest.raises(ClientClosed, match=world.client):
-        world.send("n0", world.client, text="late reply")
-    assert world.arrived == []
-    assert world.network.traffic.total == 0
-    assert world.network.attach_client(world.receive) != world.client
+def test_message_to_closed_client_raises_and_is_not_counted() -> None:
+    harness = Harness()
+    harness.network.detach_client(harness.client)
+    with pytest.raises(ClientClosed, match=harness.client):
+        harness.send("n0", harness.client, text="late reply")
+    assert harness.arrived == []
+    assert harness.network.traffic.total == 0
+    assert harness.network.attach_client(harness.receive) != harness.client
 
 
-def test_network_unknown_destination_is_an_error() -> None:
+def test_unknown_destination_raises() -> None:
     with pytest.raises(UnknownAddress, match="n9"):
-        World().send("n0", "n9")
+        Harness().send("n0", "n9")
 
 
-def test_network_unknown_source_is_an_error() -> None:
+def test_unknown_source_raises() -> None:
     with pytest.raises(UnknownAddress, match="n9") as raised:
-        World().send("n9", "n0")
+        Harness().send("n9", "n0")
     assert raised.value.field == "src"
 
 
-def test_network_message_from_a_closed_client_is_an_error() -> None:
-    world = World()
-    world.network.detach_client(world.client)
-    with pytest.raises(ClientClosed, match=world.client):
-        world.send(world.client, "n0")
+def test_message_from_closed_client_raises() -> None:
+    harness = Harness()
+    harness.network.detach_client(harness.client)
+    with pytest.raises(ClientClosed, match=harness.client):
+        harness.send(harness.client, "n0")
 
 
-def test_network_service_replies_to_a_client_that_is_the_source() -> None:
-    world = World()
-    world.send(world.client, "lin-kv", **READ)
-    assert world.arrived == [(world.client, ABSENT)]
-    assert (world.network.traffic.clients, world.network.traffic.servers) == (2, 0)
+def test_service_replies_to_client_directly() -> None:
+    harness = Harness()
+    harness.send(harness.client, "lin-kv", **READ)
+    assert harness.arrived == [(harness.client, KEY_NOT_FOUND)]
+    assert (harness.network.traffic.clients, harness.network.traffic.servers) == (2, 0)
 
 
 @pytest.mark.parametrize(
@@ -319,24 +319,24 @@ def test_network_service_replies_to_a_client_that_is_the_source() -> None:
         ({"type": "cas", "key": "k", "to": 1, "msg_id": 1}, 1, 'a cas without "from"'),
     ],
 )
-def test_network_invalid_request_to_a_service_is_reported(
+def test_invalid_service_request_is_reported(
     body: dict[str, Any], replies: int, problem: str
 ) -> None:
-    world = World(mean_ms=0)
-    world.send("n0", "lin-kv", **body)
-    [error] = world.network.diagnostics.errors
-    assert (len(world.arrived), error.problem) == (replies, f"sent lin-kv {problem}")
+    harness = Harness(mean_ms=0)
+    harness.send("n0", "lin-kv", **body)
+    [error] = harness.network.diagnostics.errors
+    assert (len(harness.arrived), error.problem) == (replies, f"sent lin-kv {problem}")
     assert msgspec.json.decode(error.line)["body"] == body
 
 
 def test_traffic_counts_each_message_once_by_category() -> None:
-    world = World(mean_ms=0)
-    world.send(world.client, "n0")
-    world.send("n0", "n1")
-    world.send("n1", "n0")
-    world.send("n0", "lin-kv", **READ)
-    world.send("n0", world.client)
-    traffic = world.network.traffic
+    harness = Harness(mean_ms=0)
+    harness.send(harness.client, "n0")
+    harness.send("n0", "n1")
+    harness.send("n1", "n0")
+    harness.send("n0", "lin-kv", **READ)
+    harness.send("n0", harness.client)
+    traffic = harness.network.traffic
     assert traffic.clients == 2
     assert traffic.by_peer == {"nodes": 2, "lin-kv": 2}
     assert (traffic.servers, traffic.total) == (4, 6)

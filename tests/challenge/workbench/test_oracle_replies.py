@@ -32,7 +32,7 @@ COMMIT_OK = b'{"src":"n0","dest":"c0","body":{"type":"commit_offsets_ok","in_rep
 
 
 async def reply_with(op, line):
-    """Return the observations in the oracle's format, the requests and the protocol errors."""
+    """Reply to `op` with `line`. Return the observations, requests and protocol errors."""
     network = make_network(services={"lin-kv": LinKV()})
     requests, refusals = [], []
 

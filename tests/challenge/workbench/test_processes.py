@@ -50,7 +50,7 @@ def run_command(store: Path, command: tuple[str, ...], **changes: object) -> Out
     settings = make_settings(command=command, store=store, **values)
 
     async def main() -> Outcome:
-        return await run(settings, display=NOBODY, interrupt=asyncio.Event())
+        return await run(settings, display=SILENT_DISPLAY, interrupt=asyncio.Event())
 
     return asyncio.run(main())
 
@@ -59,7 +59,7 @@ def _ignore(_: str) -> None:
     """Discard progress updates."""
 
 
-NOBODY = PlainDisplay(_ignore, _ignore)
+SILENT_DISPLAY = PlainDisplay(_ignore, _ignore)
 
 
 def failure_of(store: Path, command: tuple[str, ...]) -> str:
@@ -68,8 +68,8 @@ def failure_of(store: Path, command: tuple[str, ...]) -> str:
     return outcome.failure
 
 
-def has_ended(pid: int) -> bool:
-    """Whether the process exits within ten seconds."""
+def exits_soon(pid: int) -> bool:
+    """Return whether the process exits within ten seconds."""
     try:
         descriptor = os.pidfd_open(pid)
     except ProcessLookupError:
@@ -80,7 +80,7 @@ def has_ended(pid: int) -> bool:
         os.close(descriptor)
 
 
-def test_node_that_exits_at_once_is_reported_with_its_stderr(tmp_path: Path) -> None:
+def test_immediate_exit_is_reported_with_stderr(tmp_path: Path) -> None:
     command = shell_node(tmp_path, "echo no config found >&2", "exit 3")
     failure = failure_of(tmp_path, command)
     assert "node n0 exited unexpectedly with status 3" in failure
@@ -88,13 +88,13 @@ def test_node_that_exits_at_once_is_reported_with_its_stderr(tmp_path: Path) -> 
     assert "no config found" in (tmp_path / "node-logs" / "n0.log").read_text()
 
 
-def test_node_that_dies_of_a_signal_is_reported_by_its_name(tmp_path: Path) -> None:
+def test_fatal_signal_is_reported_by_name(tmp_path: Path) -> None:
     failure = failure_of(tmp_path, shell_node(tmp_path, "kill -SEGV $$"))
     assert "exited unexpectedly with signal SIGSEGV" in failure
     assert "It printed nothing to stderr." in failure
 
 
-def test_node_that_exits_later_is_reported(tmp_path: Path) -> None:
+def test_exit_after_init_is_reported(tmp_path: Path) -> None:
     command = shell_node(tmp_path, "read init", INIT_OK, "read request", "exit 0")
     assert "exited unexpectedly with status 0" in failure_of(tmp_path, command)
 
@@ -112,33 +112,27 @@ def test_node_that_exits_later_is_reported(tmp_path: Path) -> None:
         ('{"src":"n1","dest":"n0","body":{}}', 'whose "src" does not exist'),
     ],
 )
-def test_node_that_prints_garbage_is_reported_with_the_line(
-    tmp_path: Path, line: str, reason: str
-) -> None:
+def test_malformed_output_is_reported_with_the_line(tmp_path: Path, line: str, reason: str) -> None:
     failure = failure_of(tmp_path, shell_node(tmp_path, f"echo '{line}'", "exec cat >/dev/null"))
     assert reason in failure
     assert line in failure
     assert "stderr" in failure
 
 
-def test_node_that_prints_an_endless_line_is_reported(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_overlong_output_line_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(processes, "LINE_BYTES_MAX", 1000)
     command = shell_node(tmp_path, "head -c 2000 /dev/zero", "exec cat >/dev/null")
     assert "a line of more than 1000 bytes" in failure_of(tmp_path, command)
 
 
-def test_node_that_never_answers_init_is_reported(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_init_timeout_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cluster_module, "INIT_TIMEOUT_S", 0.2)
     failure = failure_of(tmp_path, shell_node(tmp_path, "echo waiting >&2", "exec cat >/dev/null"))
     assert "n0 did not answer its init with init_ok: no reply in time" in failure
     assert "waiting" in failure
 
 
-def test_node_that_refuses_init_is_reported(tmp_path: Path) -> None:
+def test_init_error_is_reported(tmp_path: Path) -> None:
     reply = INIT_OK.replace('"init_ok"', '"error","code":11,"text":"not today"')
     failure = failure_of(tmp_path, shell_node(tmp_path, "read init", reply, "exec cat >/dev/null"))
     assert "did not answer its init with init_ok: error 11: not today" in failure
@@ -147,13 +141,13 @@ def test_node_that_refuses_init_is_reported(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "mode"), [("#!/bin/sh\n", 0o644), ("#!/no/such/interpreter\n", 0o755)]
 )
-def test_node_that_cannot_be_executed_is_reported(tmp_path: Path, text: str, mode: int) -> None:
+def test_exec_failure_is_reported(tmp_path: Path, text: str, mode: int) -> None:
     failure = failure_of(tmp_path, write_node(tmp_path, text, mode))
     assert "node n0 did not start" in failure
     assert "--bin must name an executable file" in failure
 
 
-def test_node_that_ignores_sigterm_is_killed_with_its_children(
+def test_node_ignoring_sigterm_is_killed_with_its_children(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(processes, "TERMINATION_S", 0.1)
@@ -170,16 +164,16 @@ def test_node_that_ignores_sigterm_is_killed_with_its_children(
     assert outcome.failure is None
     pids = [int(pid) for pid in (tmp_path / "pids").read_text().split()]
     assert pids
-    assert all(has_ended(pid) for pid in pids)
+    assert all(exits_soon(pid) for pid in pids)
 
 
 def test_children_are_killed_when_their_node_exits(tmp_path: Path) -> None:
     command = shell_node(tmp_path, "sleep 1000 &", f"echo $! > {tmp_path}/pids", "exit 1")
     assert "exited unexpectedly with status 1" in failure_of(tmp_path, command)
-    assert has_ended(int((tmp_path / "pids").read_text()))
+    assert exits_soon(int((tmp_path / "pids").read_text()))
 
 
-def test_interrupted_run_ends_its_nodes_and_keeps_the_history(tmp_path: Path) -> None:
+def test_interrupted_run_stops_early_and_keeps_history(tmp_path: Path) -> None:
     settings = make_settings(
         command=MEMORY_LOG, store=tmp_path, node_count=2, concurrency=2, rate=200.0
     )
@@ -202,7 +196,7 @@ def test_interrupted_run_ends_its_nodes_and_keeps_the_history(tmp_path: Path) ->
     assert 0 < outcome.main_phase_s < settings.time_limit_s
 
 
-def test_node_that_answers_a_closed_client_is_muted(
+def test_node_is_muted_after_replying_to_closed_client(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(runner, "CLIENT_TIMEOUT_S", 0.2)
@@ -219,8 +213,8 @@ def test_node_that_answers_a_closed_client_is_muted(
     [muted] = [event for event in outcome.history if event.process == "nemesis"]
     assert (muted.f, muted.value) == ("start-mute", ["n0"])
     assert [event.f for event in outcome.history if event.type == "ok"] == []
-    [said] = muted_lines(outcome.history)
-    assert "n0 replied to c" in said
+    [description] = muted_lines(outcome.history)
+    assert "n0 replied to c" in description
     [error] = outcome.protocol_errors
     assert "closed client" in error.problem
     assert '"in_reply_to": 1' in error.line
@@ -230,8 +224,8 @@ def test_muted_node_is_unmuted_after_a_restart(tmp_path: Path) -> None:
     async def main() -> None:
         settings = make_settings(command=MEMORY_LOG, store=tmp_path, node_count=1)
         cluster = Cluster(settings, make_network(), None)
-        told: list[list[str]] = []
-        cluster.on_muted = lambda: told.append(list(cluster.muted))
+        muted_snapshots: list[list[str]] = []
+        cluster.on_muted = lambda: muted_snapshots.append(list(cluster.muted))
         try:
             await cluster.start()
             cluster.mute("n0", "c7")
@@ -239,17 +233,17 @@ def test_muted_node_is_unmuted_after_a_restart(tmp_path: Path) -> None:
             await cluster.start()
         finally:
             await cluster.stop()
-        assert told == [["n0"], []]
+        assert muted_snapshots == [["n0"], []]
 
     asyncio.run(main())
 
 
 @pytest.mark.parametrize("fault", [Fault.KILL, Fault.PAUSE])
-def test_real_nodes_answer_again_after_a_fault(
+def test_nodes_respond_again_after_fault(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: Fault
 ) -> None:
-    """The nodes store nothing, so the test checks only that each responds again."""
-    if fault is Fault.KILL:  # after a longer pause, a node would answer closed clients
+    """The nodes keep no durable state, so the history itself is not checked."""
+    if fault is Fault.KILL:  # a paused node would miss this timeout and be muted
         monkeypatch.setattr(runner, "CLIENT_TIMEOUT_S", 1.0)
     outcome = run_command(
         tmp_path,
@@ -262,18 +256,18 @@ def test_real_nodes_answer_again_after_a_fault(
         final_polls_s=1.0,
     )
     assert outcome.failure is None
-    steps = [event for event in outcome.history if event.process == "nemesis"]
-    assert len(steps) >= 2
-    answered = {
+    nemesis_events = [event for event in outcome.history if event.process == "nemesis"]
+    assert len(nemesis_events) >= 2
+    responding_nodes = {
         int(event.process) % 2
-        for event in outcome.history[steps[-1].index + 1 :]
+        for event in outcome.history[nemesis_events[-1].index + 1 :]
         if event.f == "poll" and event.type == "ok"
     }
-    assert answered == {0, 1}
+    assert responding_nodes == {0, 1}
 
 
-def test_stderr_is_echoed_under_the_name_of_its_node(tmp_path: Path) -> None:
-    heard: list[str] = []
+def test_stderr_is_echoed_with_node_name_prefix(tmp_path: Path) -> None:
+    echoed: list[str] = []
     command = shell_node(tmp_path, "echo hello >&2", "read init", INIT_OK, "exec cat >/dev/null")
     settings = make_settings(
         command=command,
@@ -289,15 +283,15 @@ def test_stderr_is_echoed_under_the_name_of_its_node(tmp_path: Path) -> None:
     async def main() -> Outcome:
         return await run(
             settings,
-            display=PlainDisplay(_ignore, heard.append),
+            display=PlainDisplay(_ignore, echoed.append),
             interrupt=asyncio.Event(),
         )
 
     assert asyncio.run(main()).failure is None
-    assert heard == ["n0: hello"]
+    assert echoed == ["n0: hello"]
 
 
-def test_signal_to_a_process_that_is_gone_is_harmless() -> None:
+def test_signalling_exited_process_does_not_raise() -> None:
     pid = os.posix_spawn("/bin/true", ["true"], {})
     os.waitpid(pid, 0)
     signal_group(pid, signal.SIGKILL)

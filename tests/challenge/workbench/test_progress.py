@@ -17,10 +17,10 @@ from tidings.challenge.workbench.network import Traffic
 from tidings.challenge.workbench.progress import Progress, status_line
 from tidings.testing.loop import run
 
-FAULT: Any = ("nemesis", "info", "start-partition", {"n0": ["n1"], "n1": []})
+PARTITIONED: Any = ("nemesis", "info", "start-partition", {"n0": ["n1"], "n1": []})
 HEALED: Any = ("nemesis", "info", "stop-partition", None)
 KILLED: Any = ("nemesis", "info", "kill", ["n1", "n2"])
-SKIP = [
+SKIPPING_OPERATIONS = [
     *sent(0, "k", 0, 1),
     *sent(0, "k", 1, 2),
     *sent(0, "k", 2, 3),
@@ -35,7 +35,7 @@ def progress_of(events: list[Event], traffic: Traffic | None = None) -> Progress
     return progress
 
 
-def shown(events: list[Event]) -> str:
+def render_text(events: list[Event]) -> str:
     console = Console(file=io.StringIO(), width=100)
     progress = progress_of(events)
     console.print(render(progress.at(events[-1].time / 1e9), progress.settings))
@@ -43,8 +43,8 @@ def shown(events: list[Event]) -> str:
     return console.file.getvalue()
 
 
-def test_progress_sums_up_operations_latencies_and_messages() -> None:
-    snapshot = progress_of(history(*SKIP), Traffic(by_peer={"nodes": 6})).at(7.0)
+def test_progress_summarizes_operations_latencies_and_messages() -> None:
+    snapshot = progress_of(history(*SKIPPING_OPERATIONS), Traffic(by_peer={"nodes": 6})).at(7.0)
     assert snapshot.operations == 4
     assert snapshot.tallies["send"] == {"ok": 3, "fail": 0, "info": 0}
     assert snapshot.latencies_ms["p50"] == 1000
@@ -52,13 +52,13 @@ def test_progress_sums_up_operations_latencies_and_messages() -> None:
 
 
 def test_progress_rate_covers_the_most_recent_seconds() -> None:
-    progress = progress_of(history(*SKIP))
-    assert progress.at(7.0).rate == 3 / 5  # those that ended at 3, 5 and 7 s
+    progress = progress_of(history(*SKIPPING_OPERATIONS))
+    assert progress.at(7.0).rate == 3 / 5  # the operations that completed at 3, 5 and 7 s
     assert progress.at(100.0).rate == 0
 
 
 def test_progress_lists_the_active_faults() -> None:
-    progress = progress_of(history(FAULT, KILLED))
+    progress = progress_of(history(PARTITIONED, KILLED))
     assert progress.at(2.0).faults == {"partition": "n0 cannot hear n1", "kill": "n1 n2"}
     for event in history(HEALED, ("nemesis", "info", "start", ["n1"])):  # type: ignore[arg-type]
         progress.observe(event)
@@ -66,35 +66,35 @@ def test_progress_lists_the_active_faults() -> None:
 
 
 def test_progress_describes_anomalies_on_each_display() -> None:
-    events = history(*SKIP, FAULT)
+    events = history(*SKIPPING_OPERATIONS, PARTITIONED)
     line = status_line(progress_of(events).at(8.0))
-    for text in (line, shown(events)):
+    for text in (line, render_text(events)):
         assert "1 int-poll-skip" in text
         assert "partition" in text
-    assert "none so far" in shown(history(*SKIP[:2]))
+    assert "none so far" in render_text(history(*SKIPPING_OPERATIONS[:2]))
 
 
 def test_plain_display_prints_periodic_progress() -> None:
-    said: list[str] = []
-    display = PlainDisplay(said.append, said.append)
+    lines: list[str] = []
+    display = PlainDisplay(lines.append, lines.append)
     display.begin(make_settings(), Traffic())
-    for event in history(*SKIP * 3):
+    for event in history(*SKIPPING_OPERATIONS * 3):
         display.observe(event)
     display.end()
-    assert [line.split()[0] for line in said] == ["5.0", "10.0", "15.0", "20.0"]
+    assert [line.split()[0] for line in lines] == ["5.0", "10.0", "15.0", "20.0"]
 
 
 def test_progress_without_a_terminal_is_plain_text() -> None:
     assert isinstance(make_display(print, print), PlainDisplay)
 
 
-def test_live_display_leaves_only_the_messages_on_exit() -> None:
+def test_live_display_prints_messages_and_anomalies() -> None:
     out = io.StringIO()
     display = LiveDisplay(Console(file=out, force_terminal=True, width=100))
 
     async def main() -> None:
         display.begin(make_settings(), Traffic())
-        for event in history(*SKIP):
+        for event in history(*SKIPPING_OPERATIONS):
             display.observe(event)
         display.say("something happened")
         await asyncio.sleep(1)

@@ -1,4 +1,4 @@
-"""The report in a real browser: Chromium, headless."""
+"""Tests for the HTML report in headless Chromium."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,8 +15,8 @@ pytestmark = pytest.mark.real
 
 @pytest.fixture(scope="module")
 def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
-    with Browser(find_browser(), tmp_path_factory.mktemp("profile")) as started:
-        yield started
+    with Browser(find_browser(), tmp_path_factory.mktemp("profile")) as instance:
+        yield instance
 
 
 @pytest.fixture(scope="module")
@@ -26,7 +26,7 @@ def report(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder / "report.html"
 
 
-DRAWN = """new Promise((resolve) => {
+WAIT_FOR_DIAGRAM = """new Promise((resolve) => {
   const isDrawn = () => document.querySelector(".message") !== null;
   const look = () => (isDrawn() ? resolve(true) : requestAnimationFrame(look));
   look();
@@ -34,40 +34,40 @@ DRAWN = """new Promise((resolve) => {
 """Resolves when the message diagram is drawn."""
 
 
-def opened(browser: Browser, report: Path, **look: object) -> Browser:
-    browser.look(**look)  # type: ignore[arg-type]
+def open_report(browser: Browser, report: Path, **appearance: object) -> Browser:
+    browser.look(**appearance)  # type: ignore[arg-type]
     browser.open(report)
-    assert browser.run(DRAWN)
+    assert browser.run(WAIT_FOR_DIAGRAM)
     return browser
 
 
 @pytest.mark.parametrize("dark", [False, True])
 @pytest.mark.parametrize("width", [390, 1200])
-def test_report_loads_without_errors_and_requests(
+def test_report_loads_without_errors_or_network_requests(
     browser: Browser, report: Path, width: int, *, dark: bool
 ) -> None:
-    page = opened(browser, report, width=width, dark=dark)
+    page = open_report(browser, report, width=width, dark=dark)
     assert page.complaints() == []
     assert page.requests() == []
 
 
 @pytest.mark.parametrize("width", [390, 1200])
-def test_report_verdict_is_visible_at_once(browser: Browser, report: Path, width: int) -> None:
-    page = opened(browser, report, width=width)
+def test_verdict_is_visible_without_scrolling(browser: Browser, report: Path, width: int) -> None:
+    page = open_report(browser, report, width=width)
     assert page.run("document.getElementById('verdict').textContent") == "Invalid"
     bottom = page.run("document.getElementById('verdict').getBoundingClientRect().bottom")
     assert 0 < bottom < 400
 
 
 def test_report_fits_a_narrow_screen(browser: Browser, report: Path) -> None:
-    page = opened(browser, report, width=360)
+    page = open_report(browser, report, width=360)
     assert page.run("document.documentElement.scrollWidth") <= 360
 
 
 def test_report_follows_the_dark_color_scheme(browser: Browser, report: Path) -> None:
     brightness = "getComputedStyle(document.body).backgroundColor.match(/\\d+/g).map(Number)"
-    light = opened(browser, report, dark=False).run(brightness)
-    dark = opened(browser, report, dark=True).run(brightness)
+    light = open_report(browser, report, dark=False).run(brightness)
+    dark = open_report(browser, report, dark=True).run(brightness)
     assert min(light[:3]) > 200
     assert max(dark[:3]) < 60
 
@@ -76,8 +76,8 @@ CLICK = "document.querySelectorAll('.message')[{}].dispatchEvent(new Event('clic
 BODY = "document.querySelector('#body pre').textContent"
 
 
-def test_report_click_on_a_message_shows_its_body(browser: Browser, report: Path) -> None:
-    page = opened(browser, report)
+def test_clicking_a_message_shows_its_body(browser: Browser, report: Path) -> None:
+    page = open_report(browser, report)
     page.run(CLICK.format(1))
     assert '"msg": 1' in page.run(BODY)
     assert EVIL in page.run(BODY).replace('\\"', '"')
@@ -85,8 +85,8 @@ def test_report_click_on_a_message_shows_its_body(browser: Browser, report: Path
     assert page.run("document.querySelectorAll('.message.chosen').length") == 1
 
 
-def test_report_message_can_be_chosen_with_the_keyboard(browser: Browser, report: Path) -> None:
-    page = opened(browser, report)
+def test_message_can_be_selected_with_keyboard(browser: Browser, report: Path) -> None:
+    page = open_report(browser, report)
     page.run(
         "document.querySelectorAll('.message')[2]"
         ".dispatchEvent(new KeyboardEvent('keydown', {key: 'Enter'}))"
@@ -95,7 +95,7 @@ def test_report_message_can_be_chosen_with_the_keyboard(browser: Browser, report
 
 
 def test_report_diagram_shows_the_selected_window(browser: Browser, report: Path) -> None:
-    page = opened(browser, report)
+    page = open_report(browser, report)
     count = "document.querySelectorAll('.message').length"
     assert page.run(count) == 6  # one every 10 ms in the first 50 ms, inclusive
     page.run("show(0.2, 0.4)")
@@ -107,13 +107,13 @@ def test_report_diagram_shows_the_selected_window(browser: Browser, report: Path
     assert page.run(f"update().then(() => {count})") == 1
 
 
-def test_report_story_leads_to_its_messages(browser: Browser, report: Path) -> None:
-    page = opened(browser, report)
+def test_anomaly_button_moves_diagram_to_its_time_window(browser: Browser, report: Path) -> None:
+    page = open_report(browser, report)
     page.run("document.querySelector('button.window').click()")
     assert page.run("Number(document.getElementById('from').value)") > 4
 
 
-def test_report_shows_the_key_that_is_chosen(browser: Browser, report: Path) -> None:
-    page = opened(browser, report)
-    shown = "[...document.querySelectorAll('.keychart')].filter(c => !c.hidden).length"
-    assert page.run(shown) == 1
+def test_report_shows_one_key_chart_at_a_time(browser: Browser, report: Path) -> None:
+    page = open_report(browser, report)
+    visible_charts = "[...document.querySelectorAll('.keychart')].filter(c => !c.hidden).length"
+    assert page.run(visible_charts) == 1

@@ -33,13 +33,13 @@ from tidings.web.markup import Markup, join, tag
 
 
 def test_tag_escapes_text_and_attributes_but_not_nested_markup() -> None:
-    made = tag("a", "<b>", Markup("<i></i>"), href='"', class_="x", data_key="k", hidden=None)
-    assert made == '<a href="&quot;" class="x" data-key="k">&lt;b&gt;<i></i></a>'
+    markup = tag("a", "<b>", Markup("<i></i>"), href='"', class_="x", data_key="k", hidden=None)
+    assert markup == '<a href="&quot;" class="x" data-key="k">&lt;b&gt;<i></i></a>'
     assert join("&", tag("p")) == "&amp;<p></p>"
 
 
 @pytest.mark.parametrize("duration_s", [0.001, 0.9, 20, 61, 3600, 10**6])
-def test_bins_cover_any_duration_in_a_bounded_number(duration_s: float) -> None:
+def test_bin_count_is_bounded_for_any_duration(duration_s: float) -> None:
     bins = cut(duration_s)
     assert bins.count <= BINS_MAX + 1
     assert bins.end_s > duration_s
@@ -47,28 +47,28 @@ def test_bins_cover_any_duration_in_a_bounded_number(duration_s: float) -> None:
     assert bins.index_of(-1) == 0
 
 
-def test_rates_count_successes_by_operation_and_all_failures_together() -> None:
+def test_rates_split_successes_by_operation_and_pool_failures() -> None:
     failed: Any = [(0, "invoke", "send", [["send", "k", 9]]), (0, "fail", "send", None)]
     crash: Any = [(1, "invoke", "crash", None), (1, "info", "crash", None)]
     run = record(history(*sent(0, "k", 0, 1), *failed, *crash, *polled(1, {"k": [[0, 1]]})))
     bins = cut(run.duration_s)
-    found = {
+    totals = {
         name: sum(values) * bins.width_s for name, values in rates(run.operations, bins).items()
     }
-    assert found == pytest.approx({"send": 1, "poll": 1, "not ok": 1})
+    assert totals == pytest.approx({"send": 1, "poll": 1, "not ok": 1})
 
 
 def test_latencies_are_grouped_by_operation_bin_and_row() -> None:
     run = record(SKIPPING)
-    found = latencies(run.operations, cut(run.duration_s))
-    assert [ms for ms in found.p50_ms["poll"] if ms is not None] == [1000.0]
-    assert sum(sum(rows) for rows in found.heat) == 4
+    binned = latencies(run.operations, cut(run.duration_s))
+    assert [ms for ms in binned.p50_ms["poll"] if ms is not None] == [1000.0]
+    assert sum(sum(rows) for rows in binned.heat) == 4
     assert latency_row(0.001) == 0
     assert latency_row(10**9) == LATENCY_ROWS - 1
     assert latency_row(1) < latency_row(10) < latency_row(100)
 
 
-def test_lags_are_the_worst_of_each_bin() -> None:
+def test_lag_chart_keeps_maximum_of_each_bin() -> None:
     assign: Any = [(1, "invoke", "assign", ["k"]), (1, "ok", "assign", ["k"])]
     run = record(history(*assign, *sent(0, "k", 0, 1), *polled(1, {"k": []})))
     lags = worst_lags(run.operations, cut(run.duration_s))
@@ -98,7 +98,7 @@ def test_fault_periods_handle_duplicate_maelstrom_events() -> None:
     ]
 
 
-def test_scale_puts_values_between_its_edges() -> None:
+def test_scale_maps_values_to_pixel_positions() -> None:
     scale = linear([0, 5.0, None, 10.0])
     assert scale.y(0) > scale.y(5) > scale.y(10)
     assert scale.y(-3) == scale.y(0)
@@ -107,27 +107,27 @@ def test_scale_puts_values_between_its_edges() -> None:
     assert log.y(1) - log.y(10) == pytest.approx(log.y(10) - log.y(100))
 
 
-@pytest.mark.parametrize(("rough", "step"), [(0.3, 0.5), (1, 1), (7, 10), (23, 50)])
-def test_ticks_are_round(rough: float, step: float) -> None:
-    assert round_step(rough) == pytest.approx(step)
+@pytest.mark.parametrize(("raw_step", "step"), [(0.3, 0.5), (1, 1), (7, 10), (23, 50)])
+def test_tick_step_is_rounded_up(raw_step: float, step: float) -> None:
+    assert round_step(raw_step) == pytest.approx(step)
 
 
 def test_charts_shade_fault_periods_and_leave_gaps_without_data() -> None:
     run = record(SKIPPING)
     bins = cut(run.duration_s)
     faults = find_fault_periods(run.history, run.duration_s)
-    values = [1.0 if place % 10 < 5 else None for place in range(bins.count)]
-    drawn = lines_chart("a label", "/s", bins, {"send": values}, faults)
-    assert drawn.count('class="band f-partition"') == 1
-    assert drawn.count("<polyline") == bins.count // 10
-    assert drawn.count("<circle") == 1  # for the isolated last bin
-    assert 'aria-label="a label"' in drawn
-    assert drawn.count('class="tip"') == bins.count
+    values = [1.0 if index % 10 < 5 else None for index in range(bins.count)]
+    markup = lines_chart("a label", "/s", bins, {"send": values}, faults)
+    assert markup.count('class="band f-partition"') == 1
+    assert markup.count("<polyline") == bins.count // 10
+    assert markup.count("<circle") == 1  # for the isolated last bin
+    assert 'aria-label="a label"' in markup
+    assert markup.count('class="tip"') == bins.count
     heat = latency_chart(latencies(run.operations, bins), bins, faults)
     assert heat.count('class="heat"') == 4
 
 
-def test_offsets_are_tracked_for_keys_with_anomalies_first() -> None:
+def test_key_tracks_contain_send_and_poll_offsets() -> None:
     busy = [op for n in range(9) for op in sent(0, f"busy{n % 3}", n, n)]
     run = record([*history(*busy, *sent(0, "k", 0, 1))])
     assert list(track_keys(run))[:3] == ["busy0", "busy1", "busy2"]
@@ -136,20 +136,20 @@ def test_offsets_are_tracked_for_keys_with_anomalies_first() -> None:
     assert [offset for _, offset in tracks["k"].fronts["all clients"]] == [2]
 
 
-def test_offsets_section_draws_a_bounded_number_of_keys_and_shows_one() -> None:
+def test_offsets_section_limits_keys_and_shows_one() -> None:
     run = record(history(*(op for n in range(40) for op in sent(0, f"k{n}", 0, n))))
-    drawn = offsets_section(run, [])
-    assert drawn.count('class="keychart"') == KEYS_MAX
-    assert drawn.count("hidden=") == KEYS_MAX - 1
+    markup = offsets_section(run, [])
+    assert markup.count('class="keychart"') == KEYS_MAX
+    assert markup.count("hidden=") == KEYS_MAX - 1
 
 
-def test_offsets_span_is_twice_the_lifetime_of_a_key() -> None:
+def test_offsets_chart_span_scales_with_key_lifetime() -> None:
     begin_s, end_s = span_s(track_keys(record(SKIPPING))["k"])
     assert begin_s <= 1.0
     assert end_s == pytest.approx(begin_s + 3 * 5.0)
 
 
-def test_thinning_is_bounded_and_keeps_the_last_point() -> None:
+def test_downsampling_is_bounded_and_keeps_last_point() -> None:
     assert thin([1, 2]) == [1, 2]
     assert len(thin(range(10_000))) == POINTS_MAX
     assert thin(range(10_000))[-1] == 9999

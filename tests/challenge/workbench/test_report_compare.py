@@ -36,7 +36,7 @@ def test_comparison_shows_verdicts_and_figures_side_by_side(tmp_path: Path) -> N
     assert len(head) == len(first) == len(second)
 
 
-def test_comparison_page_draws_a_line_for_each_run_and_links_to_its_report() -> None:
+def test_comparison_page_plots_and_links_each_run() -> None:
     runs = [replace(record(GOOD), name="good"), replace(record(SKIPPING), name="bad")]
     page = render_comparison([summarize(run) for run in runs], 7)
     assert 'href="good/report.html"' in page
@@ -46,8 +46,8 @@ def test_comparison_page_draws_a_line_for_each_run_and_links_to_its_report() -> 
 
 
 @pytest.mark.real
-def test_compare_uses_one_seed_and_returns_the_worst_status(tmp_path: Path) -> None:
-    said: list[str] = []
+def test_compare_returns_the_worst_exit_status(tmp_path: Path) -> None:
+    lines: list[str] = []
     runs = []
     for name, arguments in (("forgetful", ("5",)), ("careful", ())):
         (tmp_path / name).mkdir()
@@ -65,10 +65,10 @@ def test_compare_uses_one_seed_and_returns_the_worst_status(tmp_path: Path) -> N
                 seed=3,
             )
         )
-    assert compare(runs, tmp_path, PlainDisplay(said.append, said.append)) == 1
+    assert compare(runs, tmp_path, PlainDisplay(lines.append, lines.append)) == 1
     assert (tmp_path / COMPARISON).exists()
     assert (tmp_path / "careful" / "report.html").exists()
-    assert "forgetful is INVALID" in said[-1]
+    assert "forgetful is INVALID" in lines[-1]
 
 
 @pytest.mark.parametrize(
@@ -78,19 +78,19 @@ def test_compare_uses_one_seed_and_returns_the_worst_status(tmp_path: Path) -> N
         ("--compare journal --bin /bin/true", "mutually exclusive"),
     ],
 )
-def test_cli_compare_bad_option_exits_2_with_advice(options: str, advice: str) -> None:
+def test_compare_with_invalid_option_exits_2_with_advice(options: str, advice: str) -> None:
     result = CliRunner().invoke(cli.main, ["challenge", *options.split()])
     assert result.exit_code == 2
     assert advice in result.output
 
 
-def test_cli_compare_gives_designs_and_files_distinct_names(tmp_path: Path) -> None:
+def test_compare_gives_designs_and_files_distinct_names(tmp_path: Path) -> None:
     for folder in ("a", "b"):
         (tmp_path / folder).mkdir()
         (tmp_path / folder / "node").write_text("#!/bin/sh\n")
         (tmp_path / folder / "node").chmod(0o755)
     text = f"journal,{tmp_path}/a/node,{tmp_path}/b/node"
-    found = options._compared(None, None, text)  # type: ignore[arg-type]
-    assert list(found) == ["journal", "node", "node-3"]
-    assert found["node-3"] == (str(tmp_path / "b" / "node"),)
-    assert found["journal"][-2:] == ("--design", "journal")
+    commands = options._compared(None, None, text)  # type: ignore[arg-type]
+    assert list(commands) == ["journal", "node", "node-3"]
+    assert commands["node-3"] == (str(tmp_path / "b" / "node"),)
+    assert commands["journal"][-2:] == ("--design", "journal")

@@ -28,8 +28,8 @@ def message(sent_us: int, *, text: str = "", lost: bool = False, dest: str = "n1
     )
 
 
-def unpack(packed: PackedMessages, place: int) -> list[list[object]]:
-    data = packed.parts[place].data
+def unpack(packed: PackedMessages, index: int) -> list[list[object]]:
+    data = packed.parts[index].data
     assert data is not None
     rows: list[list[object]] = msgspec.json.decode(gzip.decompress(b64decode(data)))
     return rows
@@ -55,14 +55,14 @@ def test_pack_splits_messages_into_parts_with_time_ranges() -> None:
     ]
 
 
-def test_full_pack_keeps_the_most_relevant_messages(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_oversized_pack_keeps_messages_near_anomalies(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(packing, "PACKED_BYTES_MAX", 20_000)
-    everything = [message(number * 1000) for number in range(10 * PART_MESSAGES)]
-    packed = pack(everything, [(7.5, 7.6)])
-    kept = [place for place, part in enumerate(packed.parts) if part.data is not None]
-    assert 7 in kept
-    assert len(kept) < 10
-    assert packed.kept == len(kept) * PART_MESSAGES
+    messages = [message(number * 1000) for number in range(10 * PART_MESSAGES)]
+    packed = pack(messages, [(7.5, 7.6)])
+    kept_parts = [index for index, part in enumerate(packed.parts) if part.data is not None]
+    assert 7 in kept_parts
+    assert len(kept_parts) < 10
+    assert packed.kept == len(kept_parts) * PART_MESSAGES
     assert sum(len(part.data or "") for part in packed.parts) <= 20_000
 
 
@@ -72,14 +72,14 @@ def test_pack_truncates_long_bodies() -> None:
 
 
 def test_message_rates_are_counted_by_category_and_loss() -> None:
-    found = message_rates(
+    rates_by_peer = message_rates(
         [message(0), message(1, dest="c7", lost=True), message(2, dest="seq-kv"), message(-5)],
         cut(1.0),
     )
-    totals = {name: round(sum(rates) * 0.05) for name, rates in found.items()}
+    totals = {name: round(sum(rates) * 0.05) for name, rates in rates_by_peer.items()}
     assert totals == {"clients": 1, "lost": 1, "nodes": 1, "seq-kv": 1}
 
 
-def test_peer_of_a_reply_is_the_service_that_sent_it() -> None:
+def test_peer_of_service_reply_is_the_service() -> None:
     reply = LoggedMessage(id=0, sent=0, src="lin-kv", dest="n0", body=msgspec.Raw(b"{}"))
     assert peer_of(reply) == "lin-kv"

@@ -16,7 +16,7 @@ from tidings.challenge.workbench.report.load import RESULTS, load_record
 from tidings.challenge.workbench.report.page import duration, render_report
 from tidings.errors import InvalidRequest
 
-VOID = ("meta", "link", "img", "input", "br", "hr")
+VOID_ELEMENTS = ("meta", "link", "img", "input", "br", "hr")
 
 
 def test_report_starts_with_the_verdict(tmp_path: Path) -> None:
@@ -34,14 +34,14 @@ def test_report_of_a_valid_run_has_no_anomalies() -> None:
 
 
 def test_report_shows_when_and_why_a_node_was_muted() -> None:
-    why = "n0 replied to c3 after that client was closed"
+    reason = "n0 replied to c3 after that client was closed"
     muted = Event(
         index=4, time=7 * 10**9, type="info", process="nemesis", f="start-mute", value=["n0"]
     )
     events = history(*sent(0, "k", 0, 1), *polled(1, {"k": [[0, 1]]}))
-    page = render_report(record([*events, msgspec.structs.replace(muted, error=why)]))
-    assert f"From 7.0 s on: {why}." in page
-    assert page.index(why) < page.index("Operations")
+    page = render_report(record([*events, msgspec.structs.replace(muted, error=reason)]))
+    assert f"From 7.0 s on: {reason}." in page
+    assert page.index(reason) < page.index("Operations")
     assert "f-mute" in page
 
 
@@ -59,23 +59,23 @@ def test_report_tags_are_closed_in_order(tmp_path: Path) -> None:
     for closes, name in re.findall(r"<(/?)([a-z][a-z0-9]*)\b[^>]*>", page):
         if closes:
             assert open_tags.pop() == name
-        elif name not in VOID:
+        elif name not in VOID_ELEMENTS:
             open_tags.append(name)
     assert open_tags == []
 
 
-def test_report_shows_hostile_text_as_text(tmp_path: Path) -> None:
-    bad: list[Any] = [
+def test_report_escapes_keys_and_values(tmp_path: Path) -> None:
+    operations: list[Any] = [
         (0, "invoke", "send", [["send", EVIL, EVIL]]),
         (0, "fail", "send", [["send", EVIL, EVIL]]),
         *polled(1, {EVIL: [[0, EVIL]]}),
     ]
-    page = render_report(load_record(store_run(tmp_path, history(*bad))))
+    page = render_report(load_record(store_run(tmp_path, history(*operations))))
     assert "G1a" in page
     assert "<img" not in page
 
 
-def test_report_name_in_a_message_cannot_end_its_script(tmp_path: Path) -> None:
+def test_report_escapes_node_names_in_embedded_script(tmp_path: Path) -> None:
     path = store_run(tmp_path)
     log = MessageLog(tmp_path / MESSAGES, lambda: 0.0)
     log.begin()
@@ -95,14 +95,14 @@ def test_empty_run_has_a_report() -> None:
     assert "</html>" in render_report(record([]))
 
 
-def test_report_of_an_interrupted_run_says_so(tmp_path: Path) -> None:
+def test_report_marks_interrupted_run(tmp_path: Path) -> None:
     path = store_run(tmp_path)
     results = (tmp_path / RESULTS).read_text().replace("{", '{"interrupted":true,', 1)
     (tmp_path / RESULTS).write_text(results)
     assert "Interrupted: the verdict covers only" in render_report(load_record(path))
 
 
-def test_invalid_results_file_is_refused(tmp_path: Path) -> None:
+def test_invalid_results_file_is_rejected(tmp_path: Path) -> None:
     path = store_run(tmp_path)
     (tmp_path / RESULTS).write_text("[]")
     with pytest.raises(InvalidRequest, match="invalid results file"):
@@ -110,13 +110,13 @@ def test_invalid_results_file_is_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("time_ms", "told"), [(0.44, "0.4 ms"), (999, "999.0 ms"), (1250, "1.25 s")]
+    ("time_ms", "expected"), [(0.44, "0.4 ms"), (999, "999.0 ms"), (1250, "1.25 s")]
 )
-def test_duration_uses_a_suitable_unit(time_ms: float, told: str) -> None:
-    assert duration(time_ms) == told
+def test_duration_uses_a_suitable_unit(time_ms: float, expected: str) -> None:
+    assert duration(time_ms) == expected
 
 
-def test_cli_check_writes_a_report(tmp_path: Path) -> None:
+def test_check_command_writes_report(tmp_path: Path) -> None:
     save_history(tmp_path / "mine.jsonl", SKIPPING)
     report = tmp_path / "out.html"
     arguments = ["check", str(tmp_path / "mine.jsonl"), "--report", str(report)]
@@ -126,7 +126,7 @@ def test_cli_check_writes_a_report(tmp_path: Path) -> None:
     assert "mine.jsonl" in report.read_text()
 
 
-def test_cli_check_reports_on_a_history_of_jepsen(tmp_path: Path) -> None:
+def test_check_command_writes_report_for_jepsen_history(tmp_path: Path) -> None:
     edn = tmp_path / "history.edn"
     edn.write_text(
         '{:index 0, :time 0, :type :invoke, :process 0, :f :send, :value [[:send "k" 1]]}\n'

@@ -1,4 +1,4 @@
-"""Whole runs on virtual time, with nodes that are functions."""
+"""Complete runs in virtual time, with handler functions in place of node processes."""
 
 import asyncio
 from collections import Counter
@@ -25,7 +25,7 @@ from tidings.challenge.workbench.settings import CLIENT_TIMEOUT_S, Fault
 from tidings.challenge.workbench.summary import muted_lines
 from tidings.testing.loop import run
 
-SHORT: dict[str, Any] = {
+SHORT_RUN: dict[str, Any] = {
     "node_count": 3,
     "concurrency": 6,
     "rate": 100.0,
@@ -35,7 +35,7 @@ SHORT: dict[str, Any] = {
 
 
 def run_fakes(make_handler: Callable[[str], Handler], **changes: Any) -> Outcome:
-    settings = make_settings(**{**SHORT, **changes})
+    settings = make_settings(**{**SHORT_RUN, **changes})
 
     async def main() -> Outcome:
         network = make_network()
@@ -52,17 +52,17 @@ def run_fake(handler: Handler, **changes: Any) -> Outcome:
 
 
 @cache
-def plain_run() -> Outcome:
-    """A run without faults on a correct log."""
+def baseline_run() -> Outcome:
+    """Return the outcome of a run with correct nodes and no faults."""
     return run_fake(Log().handle)
 
 
-def clients_events(outcome: Outcome) -> list[Event]:
+def client_events(outcome: Outcome) -> list[Event]:
     return [event for event in outcome.history if event.process != "nemesis"]
 
 
-def test_run_on_a_correct_log_is_valid_and_complete() -> None:
-    outcome = plain_run()
+def test_run_with_correct_nodes_is_valid_and_complete() -> None:
+    outcome = baseline_run()
     verdict = check(outcome.history)
     assert verdict.valid, verdict.anomalies
     tallies = verdict.tallies
@@ -73,20 +73,20 @@ def test_run_on_a_correct_log_is_valid_and_complete() -> None:
     assert [event.index for event in outcome.history] == list(range(len(outcome.history)))
 
 
-def test_run_reaches_the_rate_and_keeps_the_time_limit() -> None:
-    outcome = plain_run()
+def test_run_matches_rate_and_time_limit() -> None:
+    outcome = baseline_run()
     assert outcome.main_phase_s == pytest.approx(10.0)
     assert outcome.main_phase_operations == pytest.approx(1000, rel=0.1)
 
 
-def test_quiet_period_has_no_operations_and_precedes_final_polls() -> None:
-    outcome = plain_run()
+def test_quiet_period_precedes_final_polls() -> None:
+    outcome = baseline_run()
     times_s = [event.time / 1e9 for event in outcome.history]
-    gap_s, resumed = max(
-        (later - earlier, place) for place, (earlier, later) in enumerate(pairwise(times_s), 1)
+    gap_s, resume_index = max(
+        (later - earlier, index) for index, (earlier, later) in enumerate(pairwise(times_s), 1)
     )
     assert gap_s == pytest.approx(10.0, abs=0.1)
-    final = outcome.history[resumed:]
+    final = outcome.history[resume_index:]
     completed = [event for event in final if event.type != "invoke"]
     kinds = Counter(event.f for event in completed)
     assert kinds.keys() == {"crash", "assign", "poll"}
@@ -97,21 +97,21 @@ def test_quiet_period_has_no_operations_and_precedes_final_polls() -> None:
 def test_final_polls_give_up_on_lost_records() -> None:
     log = Log()
 
-    def forgetful(body: Body) -> Body:
+    def drop_key_from_polls(body: Body) -> Body:
         reply = log.handle(body)
         if body["type"] == "poll":
             reply["msgs"].pop("3", None)
         return reply
 
-    outcome = run_fake(forgetful, final_polls_s=10.0)
+    outcome = run_fake(drop_key_from_polls, final_polls_s=10.0)
     assert check(outcome.history).bad == ["unseen"]
     last_s = outcome.history[-1].time / 1e9
     assert last_s == pytest.approx(10.0 + 10.0 + 10.0, abs=1.0)
 
 
-def test_run_worker_has_one_operation_in_flight() -> None:
+def test_worker_has_at_most_one_operation_in_flight() -> None:
     in_flight: Counter[int | str] = Counter()
-    events = clients_events(plain_run())
+    events = client_events(baseline_run())
     assert events
     for event in events:
         in_flight[event.process] += 1 if event.type == "invoke" else -1
@@ -119,62 +119,62 @@ def test_run_worker_has_one_operation_in_flight() -> None:
 
 
 def test_worker_continues_as_a_new_process_after_info() -> None:
-    ended: set[int | str] = set()
-    events = clients_events(plain_run())
+    retired_processes: set[int | str] = set()
+    events = client_events(baseline_run())
     for event in events:
-        assert event.process not in ended
+        assert event.process not in retired_processes
         if event.type == "info":
-            ended.add(event.process)
-    workers = {int(event.process) % SHORT["concurrency"] for event in events}
-    assert workers == set(range(SHORT["concurrency"]))
+            retired_processes.add(event.process)
+    workers = {int(event.process) % SHORT_RUN["concurrency"] for event in events}
+    assert workers == set(range(SHORT_RUN["concurrency"]))
 
 
-def test_clients_of_a_silent_node_time_out() -> None:
+def test_unanswered_sends_time_out() -> None:
     log = Log()
 
-    def deaf(body: Body) -> Body | None:
+    def drop_sends(body: Body) -> Body | None:
         return None if body["type"] == "send" and body["key"] == "9" else log.handle(body)
 
-    events = clients_events(run_fake(deaf, rate=20.0))
-    began: dict[int | str, int] = {}
+    events = client_events(run_fake(drop_sends, rate=20.0))
+    invoke_times: dict[int | str, int] = {}
     waits_s = []
     for event in events:
         if event.type == "invoke":
-            began[event.process] = event.time
+            invoke_times[event.process] = event.time
         elif event.f == "send" and event.type == "info":
             assert event.value[0][1] == "9"
-            waits_s.append((event.time - began[event.process]) / 1e9)
+            waits_s.append((event.time - invoke_times[event.process]) / 1e9)
     assert waits_s
     assert waits_s == pytest.approx([CLIENT_TIMEOUT_S] * len(waits_s))
 
 
-def test_timed_out_client_is_closed_when_its_worker_continues(
+def test_timed_out_client_stays_open_until_next_operation(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """As in Jepsen, a reply between the timeout and the close is late but harmless."""
     log = Log()
-    closed: list[float] = []
+    close_times: list[float] = []
     detach = Network.detach_client
 
-    def note(network: Network, name: str) -> None:
-        closed.append(asyncio.get_running_loop().time())
+    def record_close(network: Network, name: str) -> None:
+        close_times.append(asyncio.get_running_loop().time())
         detach(network, name)
 
-    def deaf(body: Body) -> Body | None:
+    def drop_sends(body: Body) -> Body | None:
         return None if body["type"] == "send" else log.handle(body)
 
-    monkeypatch.setattr(Network, "detach_client", note)
-    events = clients_events(run_fake(deaf, rate=1.0))
-    begun = {event.time / 1e9 for event in events if event.type == "invoke"}
-    ended = {event.time / 1e9 for event in events if event.type == "info"}
-    assert closed
-    for time_s in closed:
-        assert min(abs(time_s - begin_s) for begin_s in begun) < 1e-6
-    assert not ended & set(closed)
+    monkeypatch.setattr(Network, "detach_client", record_close)
+    events = client_events(run_fake(drop_sends, rate=1.0))
+    invoke_times = {event.time / 1e9 for event in events if event.type == "invoke"}
+    timeout_times = {event.time / 1e9 for event in events if event.type == "info"}
+    assert close_times
+    for time_s in close_times:
+        assert min(abs(time_s - begin_s) for begin_s in invoke_times) < 1e-6
+    assert not timeout_times & set(close_times)
 
 
-def test_run_notes_each_muted_node_once_with_its_reason() -> None:
-    settings = make_settings(**{**SHORT, "time_limit_s": 5.0})
+def test_muted_nodes_are_recorded_once_with_reason() -> None:
+    settings = make_settings(**{**SHORT_RUN, "time_limit_s": 5.0})
 
     async def main() -> Outcome:
         loop = asyncio.get_running_loop()
@@ -190,17 +190,17 @@ def test_run_notes_each_muted_node_once_with_its_reason() -> None:
 
     history = run(main()).history
     muted = [(event.f, event.value) for event in history if event.process == "nemesis"]
-    begins, ends = "start-mute", ("stop-mute", None)
+    start, stop = "start-mute", ("stop-mute", None)
     assert muted == [
-        (begins, ["n0"]),
-        ends,
-        (begins, ["n0", "n2"]),
-        ends,
-        (begins, ["n2"]),
-        ends,
+        (start, ["n0"]),
+        stop,
+        (start, ["n0", "n2"]),
+        stop,
+        (start, ["n2"]),
+        stop,
     ]
-    said = list(muted_lines(history))
-    assert [line.split(": ")[1].split(" after")[0] for line in said] == [
+    lines = list(muted_lines(history))
+    assert [line.split(": ")[1].split(" after")[0] for line in lines] == [
         "n0 replied to c0",
         "n2 replied to c7",
     ]
@@ -211,8 +211,8 @@ def test_each_worker_uses_one_node() -> None:
     log = Log()
 
     def make_handler(node_id: str) -> Handler:
-        own = {"type": "send_ok", "offset": int(node_id[1:])}
-        return lambda body: own if body["type"] == "send" else log.handle(body)
+        reply = {"type": "send_ok", "offset": int(node_id[1:])}
+        return lambda body: reply if body["type"] == "send" else log.handle(body)
 
     sends = [
         event
@@ -222,17 +222,17 @@ def test_each_worker_uses_one_node() -> None:
     assert sends
     for event in sends:
         offset = event.value[0][2][0]
-        assert offset == int(event.process) % SHORT["concurrency"] % SHORT["node_count"]
+        assert offset == int(event.process) % SHORT_RUN["concurrency"] % SHORT_RUN["node_count"]
 
 
-def test_run_rate_zero_only_waits() -> None:
+def test_zero_rate_generates_no_operations() -> None:
     outcome = run_fake(Log().handle, rate=0.0)
     assert outcome.main_phase_operations == 0
     assert outcome.main_phase_s == pytest.approx(10.0)
     assert outcome.history == []
 
 
-def test_run_with_every_fault_is_valid_and_ends_healed() -> None:
+def test_run_with_all_faults_is_valid_and_ends_healed() -> None:
     faults = tuple(Fault)
     outcome = run_fake(Log().handle, faults=faults, nemesis_interval_s=2.0)
     assert check(outcome.history).valid
@@ -246,13 +246,13 @@ def test_run_with_every_fault_is_valid_and_ends_healed() -> None:
         ("start-duplicate", "stop-duplicate"),
     ):
         assert steps[begin] == steps[end] > 1
-    info = [
-        event for event in clients_events(outcome) if event.type == "info" and event.f == "send"
+    indeterminate_sends = [
+        event for event in client_events(outcome) if event.type == "info" and event.f == "send"
     ]
-    assert info
+    assert indeterminate_sends
 
 
-def test_run_same_seed_gives_the_same_history() -> None:
+def test_same_seed_gives_same_history() -> None:
     first = run_fake(Log().handle, seed=5, faults=(Fault.KILL,), time_limit_s=3.0)
     second = run_fake(Log().handle, seed=5, faults=(Fault.KILL,), time_limit_s=3.0)
     other = run_fake(Log().handle, seed=6, faults=(Fault.KILL,), time_limit_s=3.0)
@@ -260,14 +260,14 @@ def test_run_same_seed_gives_the_same_history() -> None:
     assert first.history != other.history
 
 
-def test_run_waits_for_operations_in_flight_before_the_quiet_time() -> None:
+def test_run_completes_all_operations_in_flight() -> None:
     log = Log()
 
-    def deaf(body: Body) -> Body | None:
+    def drop_sends(body: Body) -> Body | None:
         return None if body["type"] == "send" else log.handle(body)
 
     open_processes: set[int | str] = set()
-    for event in run_fake(deaf, rate=5.0).history:
+    for event in run_fake(drop_sends, rate=5.0).history:
         (open_processes.add if event.type == "invoke" else open_processes.discard)(event.process)
     assert open_processes == set()
 
@@ -277,27 +277,27 @@ def sends_and_faults(outcome: Outcome) -> tuple[list[Any], list[Any]]:
     return sends, [(e.f, e.value) for e in outcome.history if e.process == "nemesis"]
 
 
-def test_same_seed_gives_the_same_operations_and_faults_for_any_replies() -> None:
+def test_operations_and_faults_do_not_depend_on_replies() -> None:
     log, other = Log(), Log()
 
-    def slow_to_learn(body: Body) -> Body:
+    def return_empty_polls(body: Body) -> Body:
         reply = other.handle(body)
         if body["type"] == "poll":
             reply["msgs"] = {}
         return reply
 
     faults = (Fault.PARTITION, Fault.LOSS)
-    first, then = (
-        sends_and_faults(run_fake(h, seed=5, faults=faults, nemesis_interval_s=1.0))
-        for h in (log.handle, slow_to_learn)
+    first, second = (
+        sends_and_faults(run_fake(handler, seed=5, faults=faults, nemesis_interval_s=1.0))
+        for handler in (log.handle, return_empty_polls)
     )
-    assert first[1] == then[1]
-    shared = min(len(first[0]), len(then[0]))
-    assert shared > 300
-    assert first[0][:shared] == then[0][:shared]
+    assert first[1] == second[1]
+    common_length = min(len(first[0]), len(second[0]))
+    assert common_length > 300
+    assert first[0][:common_length] == second[0][:common_length]
 
 
-def test_run_on_a_log_that_drops_committed_records_has_poll_skips() -> None:
+def test_dropping_committed_records_causes_poll_skips() -> None:
     log = Log()
 
     def handle(body: Body) -> Body:

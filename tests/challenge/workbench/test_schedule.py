@@ -17,7 +17,7 @@ def test_fault_targets_range_from_one_node_to_all() -> None:
 
 
 @pytest.mark.parametrize("fault", Fault)
-def test_schedule_follows_from_the_seed_alone(fault: Fault) -> None:
+def test_schedule_is_determined_by_seed(fault: Fault) -> None:
     def plan(seed: int) -> object:
         return plan_fault(fault, make_settings(seed=seed, time_limit_s=200.0))
 
@@ -26,7 +26,7 @@ def test_schedule_follows_from_the_seed_alone(fault: Fault) -> None:
 
 
 @pytest.mark.parametrize("fault", Fault)
-def test_scheduled_faults_do_not_overlap_and_start_in_time(fault: Fault) -> None:
+def test_faults_do_not_overlap_and_start_before_time_limit(fault: Fault) -> None:
     periods = plan_fault(fault, make_settings(time_limit_s=200.0, nemesis_interval_s=2.0))
     times_s = [time_s for period in periods for time_s in (period.begin_s, period.end_s)]
     assert all(before <= after for before, after in pairwise(times_s))
@@ -48,7 +48,7 @@ def test_schedule_uses_only_the_requested_partition_kinds() -> None:
         assert sorted(len(senders) for senders in period.target.values()) == [1, 1, 1, 1, 4]
 
 
-def test_schedule_mixes_all_kinds_of_partitions_by_default() -> None:
+def test_schedule_mixes_partition_kinds_by_default() -> None:
     periods = plan_fault(Fault.PARTITION, make_settings(time_limit_s=2000.0, node_count=5))
     shapes = {
         tuple(sorted(len(senders) for senders in period.target.values())) for period in periods
@@ -56,7 +56,7 @@ def test_schedule_mixes_all_kinds_of_partitions_by_default() -> None:
     assert {(1, 1, 1, 1, 4), (2, 2, 2, 3, 3), (0, 2, 2, 2, 2), (2, 2, 2, 2, 2)} <= shapes
 
 
-def test_schedule_of_two_nodes_draws_only_partitions_that_cut_them() -> None:
+def test_two_node_schedule_has_only_effective_partitions() -> None:
     settings = make_settings(time_limit_s=1000.0, node_count=2)
     periods = plan_fault(Fault.PARTITION, settings)
     assert periods

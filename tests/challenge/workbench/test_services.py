@@ -26,11 +26,11 @@ def write(key: Any, value: Any) -> Body:
     return {"type": "write", "key": key, "value": value}
 
 
-def cas(key: Any, old: Any, new: Any, **more: Any) -> Body:
-    return {"type": "cas", "key": key, "from": old, "to": new, **more}
+def cas(key: Any, old: Any, new: Any, **fields: Any) -> Body:
+    return {"type": "cas", "key": key, "from": old, "to": new, **fields}
 
 
-def code(reply: Body) -> int:
+def error_code(reply: Body) -> int:
     assert reply["type"] == "error", reply
     assert isinstance(reply["text"], str)
     return int(reply["code"])
@@ -43,51 +43,51 @@ def seq_kv(seed: int = 0, states_max: int = STATES_MAX) -> SeqKV:
 SERVICES = [LinKV, seq_kv, lambda: LwwKV(Random(0))]
 
 
-# Semantics that all stores share, with a single client
+# Single-client semantics that all stores share.
 
 
-@pytest.mark.parametrize("make", [LinKV, seq_kv])
-def test_kv_written_key_is_read_by_its_writer(make: Any) -> None:
-    service = make()
+@pytest.mark.parametrize("create_service", [LinKV, seq_kv])
+def test_kv_client_reads_its_own_write(create_service: Any) -> None:
+    service = create_service()
     assert service.handle("n0", write("k", [1])) == {"type": "write_ok"}
     assert service.handle("n0", read("k")) == {"type": "read_ok", "value": [1]}
 
 
-@pytest.mark.parametrize("make", SERVICES)
-def test_kv_missing_key_is_error_20(make: Any) -> None:
-    assert code(make().handle("n0", read("k"))) == 20
-    assert code(make().handle("n0", cas("k", 1, 2))) == 20
+@pytest.mark.parametrize("create_service", SERVICES)
+def test_kv_missing_key_is_error_20(create_service: Any) -> None:
+    assert error_code(create_service().handle("n0", read("k"))) == 20
+    assert error_code(create_service().handle("n0", cas("k", 1, 2))) == 20
 
 
-@pytest.mark.parametrize("make", [LinKV, seq_kv])
-def test_kv_cas_sets_only_the_expected_value(make: Any) -> None:
-    service = make()
+@pytest.mark.parametrize("create_service", [LinKV, seq_kv])
+def test_kv_cas_succeeds_only_with_expected_value(create_service: Any) -> None:
+    service = create_service()
     service.handle("n0", write("k", 1))
     assert service.handle("n0", cas("k", 1, 2)) == {"type": "cas_ok"}
-    refusal = service.handle("n0", cas("k", 1, 3))
-    assert code(refusal) == 22
-    assert refusal["text"] == "current value 2 is not 1"
+    reply = service.handle("n0", cas("k", 1, 3))
+    assert error_code(reply) == 22
+    assert reply["text"] == "current value 2 is not 1"
     assert service.handle("n0", read("k"))["value"] == 2
 
 
-@pytest.mark.parametrize("make", [LinKV, seq_kv])
-def test_cas_with_create_flag_creates_a_missing_key_for_any_expected_value(make: Any) -> None:
-    service = make()
+@pytest.mark.parametrize("create_service", [LinKV, seq_kv])
+def test_cas_with_create_flag_creates_missing_key(create_service: Any) -> None:
+    service = create_service()
     created = service.handle("n0", cas("k", "anything", 2, create_if_not_exists=True))
     assert created == {"type": "cas_ok"}
     assert service.handle("n0", read("k"))["value"] == 2
-    again = service.handle("n0", cas("k", "anything", 3, create_if_not_exists=True))
-    assert code(again) == 22
+    second_reply = service.handle("n0", cas("k", "anything", 3, create_if_not_exists=True))
+    assert error_code(second_reply) == 22
 
 
 def test_lww_kv_cas_never_creates() -> None:
     service = LwwKV(Random(0))
-    assert code(service.handle("n0", cas("k", None, 2, create_if_not_exists=True))) == 20
+    assert error_code(service.handle("n0", cas("k", None, 2, create_if_not_exists=True))) == 20
 
 
-@pytest.mark.parametrize("make", [LinKV, seq_kv])
-def test_kv_null_is_a_value(make: Any) -> None:
-    service = make()
+@pytest.mark.parametrize("create_service", [LinKV, seq_kv])
+def test_kv_null_is_a_value(create_service: Any) -> None:
+    service = create_service()
     service.handle("n0", write("k", None))
     assert service.handle("n0", read("k")) == {"type": "read_ok", "value": None}
     assert service.handle("n0", cas("k", None, 1)) == {"type": "cas_ok"}
@@ -100,7 +100,7 @@ def test_kv_null_is_a_value(make: Any) -> None:
 def test_values_of_different_types_are_unequal(stored: Any, expected: Any) -> None:
     service = LinKV()
     service.handle("n0", write("k", stored))
-    assert code(service.handle("n0", cas("k", expected, "new"))) == 22
+    assert error_code(service.handle("n0", cas("k", expected, "new"))) == 22
     assert service.handle("n0", cas("k", stored, "new")) == {"type": "cas_ok"}
 
 
@@ -115,16 +115,16 @@ def test_object_equality_ignores_key_order() -> None:
 def test_distinct_keys_do_not_collide() -> None:
     service = LinKV()
     keys: list[Any] = [1, 1.0, True, "1", None, "null", [1], "[1]", "\0001", "\0", {}, [], ""]
-    for place, key in enumerate(keys):
-        service.handle("n0", write(key, place))
+    for index, key in enumerate(keys):
+        service.handle("n0", write(key, index))
     assert [service.handle("n0", read(key))["value"] for key in keys] == list(range(len(keys)))
 
 
-@pytest.mark.parametrize("make", SERVICES)
+@pytest.mark.parametrize("create_service", SERVICES)
 @pytest.mark.parametrize("body", [{"type": "append", "key": "k"}, {"type": ["read"]}, {"key": "k"}])
-def test_kv_request_of_an_unknown_type_is_unsupported(make: Any, body: Body) -> None:
+def test_kv_unknown_request_type_is_unsupported(create_service: Any, body: Body) -> None:
     with pytest.raises(UnsupportedRequest):
-        make().handle("n0", body)
+        create_service().handle("n0", body)
 
 
 def test_kv_missing_field_is_null() -> None:
@@ -140,14 +140,14 @@ def test_kv_create_flag_is_true_unless_null_or_false(flag: Any, creates: bool) -
     assert (reply["type"] == "cas_ok") == creates
 
 
-def test_kv_failed_cas_shows_the_values_as_maelstrom_does() -> None:
+def test_kv_cas_error_text_matches_maelstrom() -> None:
     service = LinKV()
     service.handle("n0", write("k", [1, 'x\n"é', None, True, 1.5, {"a": 1, "b": []}]))
     text = 'current value [1 "x\\n\\"é" nil true 1.5 {"a" 1, "b" []}] is not "z"'
     assert service.handle("n0", cas("k", "z", 1))["text"] == text
 
 
-def test_lin_tso_timestamps_count_up() -> None:
+def test_lin_tso_timestamps_increase() -> None:
     service = LinTSO()
     replies = [service.handle("n0", {"type": "ts"}) for _ in range(3)]
     assert [reply["ts"] for reply in replies] == [0, 1, 2]
@@ -155,10 +155,10 @@ def test_lin_tso_timestamps_count_up() -> None:
         service.handle("n0", {"type": "read"})
 
 
-# seq-kv's staleness.
+# Stale reads in seq-kv.
 
 
-def counted_up(service: Service, count: int) -> None:
+def write_sequence(service: Service, count: int) -> None:
     for number in range(1, count + 1):
         service.handle("writer", write("k", number))
 
@@ -167,49 +167,49 @@ def test_seq_kv_reader_eventually_sees_the_newest_state() -> None:
     first_replies = []
     for seed in range(50):
         service = seq_kv(seed)
-        counted_up(service, 10)
-        seen = [service.handle("reader", read("k")) for _ in range(100)]
-        assert seen[-1] == {"type": "read_ok", "value": 10}
-        first_replies.append(seen[0])
-    assert any(reply.get("value") != 10 for reply in first_replies), "it may be stale at first"
+        write_sequence(service, 10)
+        replies = [service.handle("reader", read("k")) for _ in range(100)]
+        assert replies[-1] == {"type": "read_ok", "value": 10}
+        first_replies.append(replies[0])
+    assert any(reply.get("value") != 10 for reply in first_replies), "no first read was stale"
 
 
-def test_seq_kv_stale_read_reaches_every_kept_state_and_none_older() -> None:
-    seen = set()
+def test_seq_kv_stale_reads_cover_exactly_the_retained_states() -> None:
+    values = set()
     for seed in range(400):
         service = seq_kv(seed)
-        counted_up(service, 40)
-        seen.add(service.handle("reader", read("k"))["value"])
-    assert seen == set(range(40 - STATES_MAX + 1, 41))
+        write_sequence(service, 40)
+        values.add(service.handle("reader", read("k"))["value"])
+    assert values == set(range(40 - STATES_MAX + 1, 41))
 
 
-def test_seq_kv_writer_sees_the_newest_state() -> None:
+def test_seq_kv_write_refreshes_the_clients_view() -> None:
     service = seq_kv()
-    counted_up(service, 50)
+    write_sequence(service, 50)
     service.handle("reader", write("nonce", 1))
     assert service.handle("reader", read("k"))["value"] == 50
 
 
 def test_seq_kv_cas_can_fail_on_a_stale_state() -> None:
-    """The reader sees the latest state or the previous one, and expects neither value."""
+    """The cas expects the newest value, but may run against the previous state."""
     replies = []
     for seed in range(50):
         service = seq_kv(seed, states_max=2)
-        counted_up(service, 10)
+        write_sequence(service, 10)
         replies.append(service.handle("reader", cas("k", 10, 11)))
-    assert {code(reply) for reply in replies if reply["type"] == "error"} == {22}
+    assert {error_code(reply) for reply in replies if reply["type"] == "error"} == {22}
     assert {reply["type"] for reply in replies} == {"error", "cas_ok"}
 
 
-def test_seq_kv_cas_that_matches_a_stale_state_is_decided_by_the_newest() -> None:
+def test_seq_kv_cas_with_stale_expected_value_fails() -> None:
     service = seq_kv(states_max=2)
-    counted_up(service, 10)
-    assert code(service.handle("reader", cas("k", 9, 99))) == 22
+    write_sequence(service, 10)
+    assert error_code(service.handle("reader", cas("k", 9, 99))) == 22
     assert service.handle("reader", read("k"))["value"] == 10
 
 
-def test_seq_kv_no_op_write_on_a_stale_state_stays_in_the_past() -> None:
-    """Maelstrom's own example: the write may be ordered before the other client's cas."""
+def test_seq_kv_no_op_write_can_be_ordered_in_the_past() -> None:
+    """Maelstrom's own example: the repeated write may be ordered before the other client's."""
     values = set()
     for seed in range(50):
         service = seq_kv(seed)
@@ -223,7 +223,7 @@ def test_seq_kv_no_op_write_on_a_stale_state_stays_in_the_past() -> None:
 
 def test_seq_kv_discards_unreachable_versions() -> None:
     service = seq_kv()
-    counted_up(service, 1000)
+    write_sequence(service, 1000)
     for number in range(STATES_MAX):
         service.handle("writer", write(f"other-{number}", 0))
     assert len(service._versions["k"]) == 1
@@ -231,7 +231,7 @@ def test_seq_kv_discards_unreachable_versions() -> None:
 
 
 class SeqModel:
-    """A model of Maelstrom's seq-kv, with a list of whole states and a lower bound per client."""
+    """A model of Maelstrom's seq-kv, with all past states and each client's last seen one."""
 
     def __init__(self, rng: Random, states_max: int) -> None:
         self.rng, self.states_max = rng, states_max
@@ -278,7 +278,7 @@ def test_seq_kv_matches_the_model(
 
 @settings(max_examples=50, deadline=None)
 @given(reads=st.lists(st.sampled_from(["r0", "r1", None]), max_size=200), seed=st.integers(0, 1000))
-def test_seq_kv_no_client_goes_back_or_falls_behind_32_states(
+def test_seq_kv_reads_are_monotonic_with_bounded_staleness(
     reads: list[str | None], seed: int
 ) -> None:
     service = seq_kv(seed)
@@ -295,7 +295,7 @@ def test_seq_kv_no_client_goes_back_or_falls_behind_32_states(
         last_seen[reader] = value
 
 
-# lww-kv.
+# Divergence in lww-kv.
 
 
 def test_lww_kv_replicas_never_converge() -> None:

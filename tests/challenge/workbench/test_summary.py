@@ -36,20 +36,20 @@ def polled(process: int, records: dict[str, Any]) -> list[tuple[int, EventType, 
     return [(process, "invoke", "poll", [["poll"]]), (process, "ok", "poll", [["poll", records]])]
 
 
-LOST = history(
+LOST_WRITE_HISTORY = history(
     *(op for offset in range(30) for op in sent(0, "k", offset, offset + 1)),
     *polled(1, {"k": [[o, o + 1] for o in range(30) if o != 20], "other": []}),
 )
 
 
 def test_summary_reports_a_valid_history() -> None:
-    good = history(*sent(0, "k", 0, 1), *polled(1, {"k": [[0, 1]]}))
-    verdict = check(good)
+    events = history(*sent(0, "k", 0, 1), *polled(1, {"k": [[0, 1]]}))
+    verdict = check(events)
     assert verdict_line(reasons(verdict)) == "VALID"
-    assert join(anomaly_lines(verdict, good)) == ""
+    assert join(anomaly_lines(verdict, events)) == ""
 
 
-def test_run_without_any_success_of_one_operation_is_invalid() -> None:
+def test_run_without_successful_send_is_invalid() -> None:
     send: tuple[int, EventType, str, Any] = (0, "invoke", "send", [["send", "k", 1]])
     failed = history(send, (0, "fail", "send", [["send", "k", 1]]), *polled(1, {}))
     verdict = check(failed)
@@ -57,7 +57,7 @@ def test_run_without_any_success_of_one_operation_is_invalid() -> None:
     assert verdict_line(reasons(verdict)) == "INVALID: no send succeeded"
 
 
-def test_summary_crashes_need_not_succeed() -> None:
+def test_crash_operations_need_not_succeed() -> None:
     crash: tuple[int, EventType, str, Any] = (0, "invoke", "crash", None)
     verdict = check(
         history(crash, (0, "info", "crash", None), *sent(1, "k", 0, 1), *polled(1, {"k": [[0, 1]]}))
@@ -65,18 +65,18 @@ def test_summary_crashes_need_not_succeed() -> None:
     assert verdict_line(reasons(verdict)) == "VALID"
 
 
-def test_summary_lost_write_is_shown_with_the_operations_that_prove_it() -> None:
-    verdict = check(LOST)
+def test_lost_write_is_shown_with_its_evidence() -> None:
+    verdict = check(LOST_WRITE_HISTORY)
     assert "INVALID" in verdict_line(reasons(verdict))
     assert "1 lost-write" in verdict_line(reasons(verdict))
-    text = join(anomaly_lines(verdict, LOST))
+    text = join(anomaly_lines(verdict, LOST_WRITE_HISTORY))
     assert "lost-write: 1 found" in text
     assert '[["send","k",[20,21]]]' in text
     assert "process 0" in text
 
 
-def test_summary_poll_shows_the_records_around_the_anomaly_only() -> None:
-    text = join(anomaly_lines(check(LOST), LOST))
+def test_poll_evidence_shows_only_records_near_the_anomaly() -> None:
+    text = join(anomaly_lines(check(LOST_WRITE_HISTORY), LOST_WRITE_HISTORY))
     polls = [line for line in text.splitlines() if '"poll"' in line]
     assert polls
     for line in polls:
@@ -85,28 +85,28 @@ def test_summary_poll_shows_the_records_around_the_anomaly_only() -> None:
         assert "[29,30]" in line or "[21,22]" in line
 
 
-def test_summary_shows_a_bounded_number_of_instances() -> None:
-    many = history(*(op for offset in range(50) for op in sent(0, "k", offset, offset)))
-    verdict = check(many)
-    text = join(anomaly_lines(verdict, many))
+def test_summary_limits_examples_per_anomaly() -> None:
+    events = history(*(op for offset in range(50) for op in sent(0, "k", offset, offset)))
+    verdict = check(events)
+    text = join(anomaly_lines(verdict, events))
     assert text.count("acknowledged but never polled") == INSTANCES_SHOWN
     assert f"… and {50 - INSTANCES_SHOWN} more" in text
 
 
-def test_summary_lines_of_events_are_bounded() -> None:
+def test_long_event_lines_are_truncated() -> None:
     message = "x" * 10_000
-    big = history(
+    events = history(
         (0, "invoke", "send", [["send", "k", message]]),
         (0, "ok", "send", [["send", "k", [0, message]]]),
     )
-    lines = join(anomaly_lines(check(big), big)).splitlines()
+    lines = join(anomaly_lines(check(events), events)).splitlines()
     event_lines = [line for line in lines if "[[" in line]
     assert event_lines
     assert all(len(line) < VALUE_CHARS + 80 for line in event_lines)
 
 
 def test_summary_figures_are_aligned() -> None:
-    lines = list(figure_lines(measure(LOST)))
+    lines = list(figure_lines(measure(LOST_WRITE_HISTORY)))
     assert lines[0].split() == ["ok", "fail", "info", "available", "p50", "p95", "p99", "max"]
     assert lines[1].split()[:5] == ["send", "30", "0", "0", "100.00%"]
     assert len({len(line) for line in lines[1:]}) == 1

@@ -1,4 +1,4 @@
-"""The starter node as a real process, unchanged and with the mistakes that people make."""
+"""Run the starter node as a real process, both unchanged and with common mistakes."""
 
 import json
 import sys
@@ -15,8 +15,8 @@ from tidings.errors import InvalidRequest
 pytestmark = pytest.mark.real
 
 STARTER = ROOT / "examples" / "starter_node.py"
-REPLY = "    # Stdout is for messages only"
-"""The point in the starter node at which the reply is complete."""
+REPLY_MARKER = "    # Stdout is for messages only"
+"""The source line in the starter node that precedes writing the reply."""
 
 POLL_REPLY = "{key: records for key, records in msgs.items() if records}"
 
@@ -46,12 +46,12 @@ def run_starter(store, *edits, **changes):
 
 
 def before_reply(statement):
-    return REPLY, f"    {statement}\n{REPLY}"
+    return REPLY_MARKER, f"    {statement}\n{REPLY_MARKER}"
 
 
 @pytest.fixture(autouse=True)
 def long_drain(monkeypatch):
-    """The nodes exit at the end of their input, so this only matters on a busy machine."""
+    """Allow for a busy machine. The nodes exit at end of input, so this adds no delay."""
     monkeypatch.setattr(processes, "DRAIN_S", 60.0)
 
 
@@ -68,7 +68,7 @@ def test_starter_skips_records_in_5b(tmp_path):
     assert "poll-skip" in output.splitlines()[-1]
 
 
-def test_node_that_forwards_requests_as_the_client_is_valid(tmp_path):
+def test_forwarding_requests_with_client_as_source_is_valid(tmp_path):
     forward = """\
     if body["type"] != "init" and node.index:
         print(json.dumps({**request, "dest": "n0"}), flush=True)
@@ -79,7 +79,7 @@ def test_node_that_forwards_requests_as_the_client_is_valid(tmp_path):
     assert "protocol error" not in output
 
 
-def test_node_that_writes_null_for_no_records_is_valid(tmp_path):
+def test_null_for_empty_poll_result_is_valid(tmp_path):
     edit = (POLL_REPLY, "{key: records or None for key, records in msgs.items()}")
     assert run_starter(tmp_path, edit)[0] == 0
 
@@ -98,14 +98,14 @@ def test_empty_key_is_reported_only_if_it_stays_empty(tmp_path, reply, is_report
     assert ("n0 returned a key that never got a record" in output) == is_reported
 
 
-def test_node_that_invents_keys_and_wraps_messages_is_invalid(tmp_path):
+def test_invented_keys_and_messages_are_phantoms(tmp_path):
     edit = (POLL_REPLY, '{"other": [[0, {"msg": [1]}]]}')
     status, output = run_starter(tmp_path, edit, final_polls_s=0.2)
     assert status == 1
     assert "phantom" in output.splitlines()[-1]
 
 
-def test_node_that_forgets_commits_is_reported_but_valid(tmp_path):
+def test_lost_commits_are_reported_but_valid_by_default(tmp_path):
     status, output = run_starter(tmp_path, FORGET_COMMITS)
     *_, commits, verdict = output.splitlines()
     assert (status, verdict) == (0, "VALID")
@@ -120,7 +120,7 @@ def test_node_that_forgets_commits_is_reported_but_valid(tmp_path):
         check_file(tmp_path, say=lines.append, strict_commits=True)
 
 
-def test_node_that_forgets_commits_is_invalid_with_strict_commits(tmp_path):
+def test_lost_commits_are_invalid_with_strict_commits(tmp_path):
     status, output = run_starter(tmp_path, FORGET_COMMITS, strict_commits=True)
     assert status == 1
     assert "lost-commit" in output.splitlines()[-1]
@@ -128,7 +128,7 @@ def test_node_that_forgets_commits_is_invalid_with_strict_commits(tmp_path):
     assert check_file(tmp_path, say=[].append) == 1
 
 
-def test_node_that_crashes_in_the_audit_keeps_its_verdict(tmp_path, monkeypatch):
+def test_crash_during_commit_audit_does_not_change_verdict(tmp_path, monkeypatch):
     audit = runner.Run.audit_commits
 
     async def audit_with_crash(self):
@@ -192,7 +192,7 @@ def test_unflushed_later_reply_is_explained(tmp_path, monkeypatch, edit, problem
     assert problem in output
 
 
-def test_reply_whose_addresses_are_not_swapped_is_shown(tmp_path):
+def test_reply_with_unswapped_addresses_is_explained(tmp_path):
     edit = ('"src": request["dest"], "dest": request["src"]', "**request")
     status, output = run_starter(tmp_path, edit)
     assert status == 2

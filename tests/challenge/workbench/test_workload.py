@@ -38,14 +38,14 @@ def sends(operations: list[Operation]) -> list[tuple[str, int]]:
     return [(op.value[0][1], op.value[0][2]) for op in operations if op.f == "send"]
 
 
-def test_workload_half_sends_half_polls() -> None:
+def test_workload_is_half_sends_and_half_polls() -> None:
     kinds = Counter(operation.f for operation in generate(make_workload(), 4000))
     assert kinds["send"] == pytest.approx(2000, rel=0.1)
     assert kinds["poll"] == pytest.approx(2000, rel=0.1)
     assert kinds["assign"] == pytest.approx(4000 / 64, rel=0.3)
 
 
-def test_workload_messages_of_a_key_count_from_1_to_the_limit() -> None:
+def test_messages_per_key_count_from_1_to_the_limit() -> None:
     by_key: dict[str, list[int]] = {}
     for key, message in sends(generate(make_workload(max_writes_per_key=5), 2000)):
         by_key.setdefault(key, []).append(message)
@@ -55,7 +55,7 @@ def test_workload_messages_of_a_key_count_from_1_to_the_limit() -> None:
         assert messages == list(range(1, len(messages) + 1))
 
 
-def test_workload_key_is_twice_as_popular_as_the_one_before() -> None:
+def test_key_frequencies_grow_exponentially() -> None:
     counts = Counter(
         key for key, _ in sends(generate(make_workload(max_writes_per_key=10**6), 40000))
     )
@@ -64,15 +64,15 @@ def test_workload_key_is_twice_as_popular_as_the_one_before() -> None:
         assert counts[str(key + 1)] / counts[str(key)] == pytest.approx(2, rel=0.25)
 
 
-def test_workload_is_independent_of_client_crashes() -> None:
-    calm, hectic = make_workload(), make_workload()
-    asked = [calm.next_operation(-1.0) for _ in range(500)]
-    among_crashes = (hectic.next_operation(float(number)) for number in range(10_000))
-    also_asked = [operation for operation in among_crashes if operation.f != "crash"]
-    assert asked == also_asked[:500]
+def test_crashes_do_not_change_operation_sequence() -> None:
+    without_crashes, with_crashes = make_workload(), make_workload()
+    expected = [without_crashes.next_operation(-1.0) for _ in range(500)]
+    operations = (with_crashes.next_operation(float(number)) for number in range(10_000))
+    actual = [operation for operation in operations if operation.f != "crash"]
+    assert expected == actual[:500]
 
 
-def test_workload_retired_key_is_replaced_by_a_new_one() -> None:
+def test_retired_key_is_replaced() -> None:
     workload = make_workload(max_writes_per_key=1)
     keys = [key for key, _ in sends(generate(workload, 400))]
     assert len(set(keys)) == len(keys)
@@ -83,14 +83,14 @@ def test_assign_precedes_the_first_operation_on_a_key() -> None:
     operations = generate(make_workload(), 4000)
     assigns = [i for i, operation in enumerate(operations) if operation.f == "assign"]
     assert assigns
-    for place in assigns:
-        [key] = operations[place].value
-        following = next(op for op in operations[place:] if op.f != "assign")
+    for index in assigns:
+        [key] = operations[index].value
+        following = next(op for op in operations[index:] if op.f != "assign")
         if following.f == "send":
             assert following.value[0][1] == key
 
 
-def test_a_third_of_assigns_include_unpolled_keys() -> None:
+def test_one_third_of_assigns_include_unpolled_keys() -> None:
     workload = make_workload()
     workload.observe(sent("901", 5))
     workload.observe(sent("902", 5))
@@ -109,7 +109,7 @@ def test_partly_polled_key_stays_unseen() -> None:
     assert workload._sent == {"901": 5}
 
 
-def test_workload_learns_only_from_successful_operations() -> None:
+def test_workload_ignores_unsuccessful_operations() -> None:
     workload = make_workload()
     workload.observe(event("send", [["send", "901", 1]], "info"))
     workload.observe(event("poll", [["poll"]], "fail"))
@@ -131,12 +131,12 @@ def test_crash_interval_is_independent_of_the_rate() -> None:
     assert kinds["crash"] == pytest.approx(seconds * CONCURRENCY / CRASH_INTERVAL_S, rel=0.15)
 
 
-def test_workload_same_seed_gives_the_same_operations() -> None:
+def test_same_seed_gives_same_operations() -> None:
     assert generate(make_workload(7), 500) == generate(make_workload(7), 500)
     assert generate(make_workload(7), 500) != generate(make_workload(8), 500)
 
 
-def test_final_polls_restart_on_all_keys() -> None:
+def test_final_polls_start_with_crash_and_assign_all_keys() -> None:
     polls = FinalPolls({"1": 4, "2": 0})
     crash, assign = polls.opening
     assert crash.f == "crash"
@@ -153,7 +153,7 @@ def test_final_polls_are_done_once_every_target_is_reached() -> None:
     assert polls.is_done
 
 
-def test_final_polls_without_targets_are_done_at_once() -> None:
+def test_final_polls_without_targets_are_done_immediately() -> None:
     assert FinalPolls({}).is_done
 
 
@@ -175,7 +175,7 @@ def test_transactional_workload_mixes_sends_and_polls() -> None:
     assert all(messages == list(range(1, len(messages) + 1)) for messages in by_key.values())
 
 
-def test_workload_learns_from_each_step_of_a_transaction() -> None:
+def test_workload_tracks_offsets_from_every_transaction_step() -> None:
     workload = make_workload()
     steps = [
         ["send", "901", [5, 1]],

@@ -1,4 +1,4 @@
-"""The image's scripts, run without a container."""
+"""Tests for the container image's scripts, run without a container."""
 
 import json
 import os
@@ -12,7 +12,7 @@ from tidings.cli.image.scripts import install_scripts
 
 
 @pytest.mark.real
-def test_entry_point_serves_with_kafka_variables_and_is_healthy_until_it_stops(tmp_path):
+def test_entry_point_runs_broker_from_kafka_variables(tmp_path):
     install_scripts(tmp_path)
     ready_file = tmp_path / "ready.json"
     environment = {

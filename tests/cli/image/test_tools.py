@@ -1,4 +1,4 @@
-"""The stand-ins for Kafka's tools."""
+"""Tests for the replacements of Kafka's command-line tools."""
 
 import pytest
 from click.testing import CliRunner
@@ -14,7 +14,7 @@ def kafka(fresh_kafka):
 
 @pytest.fixture
 def tool(kafka):
-    """Run a command line. Return its standard output, or its errors if `status` is not 0."""
+    """Run a command line. Return stdout, or stderr if the expected `status` is not 0."""
 
     def run(command, *, status=0, stdin=None):
         name, *arguments = command.split()
@@ -119,7 +119,7 @@ def test_health_checks_report_the_cluster(tool, kafka):
     assert "Expected 2 brokers" in tool("cub kafka-ready 2 0", status=1)
 
 
-def test_misused_options_are_rejected(tool):
+def test_invalid_option_combinations_exit_2(tool):
     for command, cause in {
         "kafka-topics --list --delete": "exactly one",
         "kafka-topics --create --topic a --if-exists": "--if-exists",

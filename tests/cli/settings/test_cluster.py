@@ -1,4 +1,4 @@
-"""Cluster settings, and the errors for inconsistent ones."""
+"""Tests for cluster settings and their validation."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -18,19 +18,19 @@ POSTGRES = "postgres://user:word@host/database?sslmode=disable"
 SECRET = "a secret of some more than 16 bytes"
 
 
-class Started(NamedTuple):
+class ServeArguments(NamedTuple):
     settings: BrokerSettings
     place: Path | ClusterPlace | None
 
 
 class Command:
-    """The `tidings serve` command without a real broker."""
+    """Runs `tidings serve` and records its settings instead of starting a broker."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        self._started: list[Started] = []
+        self._started: list[ServeArguments] = []
 
         def run(settings: BrokerSettings, place: Path | ClusterPlace | None, **_: object) -> None:
-            self._started.append(Started(settings, place))
+            self._started.append(ServeArguments(settings, place))
 
         monkeypatch.setattr(serve, "run", run)
 
@@ -44,7 +44,7 @@ class Command:
         assert isinstance(place, ClusterPlace)
         return place
 
-    def refused(self, *options: str, variables: Mapping[str, str] | None = None) -> str:
+    def usage_error(self, *options: str, variables: Mapping[str, str] | None = None) -> str:
         result = self(*options, variables=variables)
         assert result.exit_code == 2, result.output
         assert not self._started
@@ -64,15 +64,13 @@ def command(monkeypatch: pytest.MonkeyPatch) -> Command:
         ["--store", "postgres://user:word@[::1/database"],
     ],
 )
-def test_malformed_url_is_refused_without_showing_its_password(
-    command: Command, options: list[str]
-) -> None:
-    said = command.refused(*options)
-    assert "The URL of a store is malformed" in said
-    assert "word" not in said
+def test_malformed_url_error_hides_password(command: Command, options: list[str]) -> None:
+    message = command.usage_error(*options)
+    assert "The URL of a store is malformed" in message
+    assert "word" not in message
 
 
-def test_two_stores_make_a_cluster(command: Command) -> None:
+def test_order_and_blobs_options_configure_a_cluster(command: Command) -> None:
     place = command.place("--order", ORDER, "--blobs", BLOBS)
     assert (place.order, place.blobs, place.node_id, place.secret) == (ORDER, BLOBS, None, None)
 
@@ -85,26 +83,26 @@ def test_two_stores_make_a_cluster(command: Command) -> None:
         (["--store", POSTGRES, "--pipelined-requests-max", "16"], 16),
     ],
 )
-def test_cluster_pipelines_more_by_default(
+def test_cluster_has_higher_default_pipelining_limit(
     command: Command, options: list[str], expected: int
 ) -> None:
     assert command(*options).exit_code == 0
     assert command._started.pop().settings.pipelined_requests_max == expected
 
 
-def test_postgres_is_both_stores(command: Command) -> None:
+def test_postgres_store_serves_as_order_and_blob_store(command: Command) -> None:
     place = command.place("--store", POSTGRES)
     assert place.order == place.blobs == POSTGRES
 
 
-def test_stores_are_named_without_credentials(command: Command) -> None:
+def test_store_description_omits_credentials(command: Command) -> None:
     place = command.place("--order", ORDER, "--blobs", BLOBS)
     assert str(place) == "etcd://one:2379,two:2379 and s3://bucket/path"
     assert str(command.place("--store", POSTGRES)) == "postgres://host/database"
     assert "word" not in repr(place)
 
 
-def test_every_cluster_setting_can_be_given(command: Command, tmp_path: Path) -> None:
+def test_all_cluster_options_are_applied(command: Command, tmp_path: Path) -> None:
     file = tmp_path / "secret"
     file.write_text(f"{SECRET}\n")
     options = ["--order", ORDER, "--blobs", BLOBS, "--node-id", "1", "--rack", "r"]
@@ -116,19 +114,19 @@ def test_every_cluster_setting_can_be_given(command: Command, tmp_path: Path) ->
     assert SECRET not in repr(place)
 
 
-def test_secret_can_be_an_environment_variable(command: Command) -> None:
+def test_cluster_secret_is_read_from_environment(command: Command) -> None:
     variables = {"TIDINGS_CLUSTER_SECRET": SECRET}
     assert command.place("--store", POSTGRES, variables=variables).secret == SECRET.encode()
 
 
-def test_cluster_can_be_set_by_environment_variables(command: Command) -> None:
+def test_cluster_settings_are_read_from_environment(command: Command) -> None:
     variables = {"TIDINGS_SERVE_STORE": POSTGRES, "TIDINGS_SERVE_NODE_ID": "7"}
     place = command.place(variables=variables)
     assert (place.order, place.node_id) == (POSTGRES, 7)
 
 
 @pytest.mark.parametrize(
-    ("options", "told"),
+    ("options", "expected_error"),
     [
         (["--order", ORDER], "Add --blobs"),
         (["--blobs", BLOBS], "Add --order"),
@@ -145,18 +143,18 @@ def test_cluster_can_be_set_by_environment_variables(command: Command) -> None:
     ],
 )
 def test_inconsistent_settings_are_rejected(
-    command: Command, options: list[str], told: str
+    command: Command, options: list[str], expected_error: str
 ) -> None:
-    assert told in command.refused(*options)
+    assert expected_error in command.usage_error(*options)
 
 
-def test_secret_that_is_too_short_is_refused_without_showing_it(command: Command) -> None:
-    said = command.refused("--store", POSTGRES, variables={"TIDINGS_CLUSTER_SECRET": "tiny"})
-    assert "needs at least 16" in said
-    assert "tiny" not in said
+def test_short_secret_is_rejected_without_being_shown(command: Command) -> None:
+    message = command.usage_error("--store", POSTGRES, variables={"TIDINGS_CLUSTER_SECRET": "tiny"})
+    assert "needs at least 16" in message
+    assert "tiny" not in message
 
 
-def test_broker_on_all_addresses_needs_an_advertised_one() -> None:
+def test_wildcard_host_requires_advertised_address() -> None:
     options = ["--store", "postgres://127.0.0.1:1/x", "--host", "0.0.0.0"]
     result = CliRunner().invoke(main, ["serve", *options])
     assert result.exit_code == 2

@@ -1,4 +1,4 @@
-"""The settings of public Compose files. `make image` runs the same files on a Docker engine."""
+"""Settings from public Compose files. `make image` runs the same files with Docker."""
 
 import os
 
@@ -10,7 +10,7 @@ from tidings.cli.settings.kafka import cluster_signs
 
 
 @pytest.mark.parametrize("case", COMPOSE_FILES)
-def test_compose_file_gives_the_broker_that_its_author_meant(monkeypatch, tmp_path, case):
+def test_compose_file_yields_expected_settings(monkeypatch, tmp_path, case):
     monkeypatch.setattr(cluster_signs, "_is_on_network", case.get("siblings", []).__contains__)
     monkeypatch.setattr(os.path, "ismount", lambda path: str(path) in case.get("volumes", {}))
     command = Command(monkeypatch, tmp_path / "unused")

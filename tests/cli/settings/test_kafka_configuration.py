@@ -1,4 +1,4 @@
-"""`tidings serve` with Kafka's server.properties and the variables of Kafka's images."""
+"""Tests for `tidings serve` with server.properties and the variables of Kafka's images."""
 
 import os
 import shutil
@@ -38,14 +38,14 @@ def addresses(settings):
     ]
 
 
-def test_variables_are_read_only_on_request(command):
+def test_kafka_environment_can_be_disabled(command):
     variables = {"KAFKA_NUM_PARTITIONS": "3"}
     assert command.started(variables=variables).settings.num_partitions == 3
     settings, _ = command.started("--no-kafka-environment", variables=variables)
     assert (settings.num_partitions, settings.host) == (1, "127.0.0.1")
 
 
-def test_precedence_is_option_own_variable_bitnami_variable_plain_variable_file(command):
+def test_configuration_sources_override_in_documented_order(command):
     file = "num.partitions=1\ngroup.max.size=1\nmax.connections=1\nnode.id=1\nlog.retention.ms=1"
     variables = {
         **dict.fromkeys(["KAFKA_GROUP_MAX_SIZE", "KAFKA_MAX_CONNECTIONS", "KAFKA_NODE_ID"], "2"),
@@ -119,7 +119,7 @@ def test_precedence_is_option_own_variable_bitnami_variable_plain_variable_file(
         ),
     ],
 )
-def test_broker_has_the_same_listeners_as_kafka(command, variables, expected):
+def test_listeners_match_kafka(command, variables, expected):
     assert addresses(command.started(variables=variables).settings) == expected
 
 
@@ -151,7 +151,7 @@ def test_ignored_settings_are_logged_once_without_their_values(command):
     ]
 
 
-def test_users_come_from_a_property_a_jaas_file_and_bitnami_variables(command, tmp_path):
+def test_users_are_read_from_property_jaas_file_or_bitnami_variables(command, tmp_path):
     inline = f'{PLAIN} username="broker" password="x" user_ann="a;b//c" user_bob=b;'
     variables = {**SASL, "KAFKA_LISTENER_NAME_SASL__PLAINTEXT_PLAIN_SASL_JAAS_CONFIG": inline}
     users = (("ann", "a;b//c"), ("bob", "b"))
@@ -169,7 +169,7 @@ def test_users_come_from_a_property_a_jaas_file_and_bitnami_variables(command, t
     assert command.started(variables=variables).settings.login.first_users == users
 
 
-def test_bitnami_users_may_be_separated_by_semicolons_and_have_no_default(command):
+def test_bitnami_users_accept_semicolons_and_have_no_default(command):
     variables = {"KAFKA_CFG_LISTENERS": "SASL_PLAINTEXT://:9092"}
     assert "default user has no effect" in command(variables=variables).stderr
     variables |= {"KAFKA_CLIENT_USERS": "ann;bob", "KAFKA_CLIENT_PASSWORDS": "a;b"}
@@ -177,7 +177,7 @@ def test_bitnami_users_may_be_separated_by_semicolons_and_have_no_default(comman
     assert users == (("ann", "a"), ("bob", "b"))
 
 
-def test_keystores_are_found_in_the_folder_of_secrets(command, tmp_path, monkeypatch):
+def test_keystores_are_found_in_secrets_directory(command, tmp_path, monkeypatch):
     secrets = Path(shutil.copytree(KEYSTORES, tmp_path / "secrets"))
     (secrets / "key").write_text("keystore\n")
     (secrets / "trust").write_text("truststore\n")
@@ -200,9 +200,7 @@ def test_keystores_are_found_in_the_folder_of_secrets(command, tmp_path, monkeyp
     assert (tls.client_auth, tls.client_authorities_password) == (ClientAuth.REQUIRED, "truststore")
 
 
-def test_bitnami_certificates_require_client_certificates_by_default(
-    command, tmp_path, monkeypatch
-):
+def test_bitnami_tls_requires_client_certificates_by_default(command, tmp_path, monkeypatch):
     for name in ("keystore.pem", "keystore.key", "truststore.pem"):
         (tmp_path / f"kafka.{name}").touch()
     monkeypatch.setattr(environment, "BITNAMI_CERTIFICATES", (tmp_path,))
@@ -262,7 +260,7 @@ def test_acls_apply_only_with_an_authorizer(command):
         ({}, "KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://_{HOSTNAME_COMMAND}:9092"),
     ],
 )
-def test_setting_that_cannot_be_honored_is_rejected_by_name(command, base, variable, value):
+def test_unsupported_setting_is_rejected_by_name(command, base, variable, value):
     message = command.refused(variables={**base, variable: value})
     assert variable in message
     assert "hunter2" not in message
@@ -278,7 +276,7 @@ def test_listeners_with_different_users_are_rejected(command):
     assert "A, B have different users" in command.refused(variables=variables)
 
 
-def test_security_settings_that_affect_no_client_are_ignored(command):
+def test_security_settings_without_client_impact_are_ignored(command):
     variables = {
         "KAFKA_LISTENERS": "PLAINTEXT://:9092,CONTROLLER://:9093",
         "KAFKA_CONTROLLER_LISTENER_NAMES": "CONTROLLER",
@@ -289,7 +287,7 @@ def test_security_settings_that_affect_no_client_are_ignored(command):
     assert settings.every_listener == (ListenerSettings("", "0.0.0.0", 9092),)
 
 
-def test_single_broker_may_keep_the_default_replica_counts_of_unused_features(command):
+def test_single_broker_accepts_default_transaction_log_replication(command):
     variables = {
         "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR": "1",
         "KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR": "3",
@@ -304,7 +302,7 @@ def test_cluster_configuration_is_accepted_with_a_shared_store(command):
     assert place.node_id == 2
 
 
-def test_data_goes_into_the_log_directory_or_the_working_directory(command, tmp_path):
+def test_data_is_stored_in_log_dirs_or_working_directory(command, tmp_path):
     variables = {"KAFKA_LOG_DIRS": f"{tmp_path},/elsewhere"}
     assert command.started(variables=variables).data == tmp_path / "tidings-data"
     assert command.started("--data", "here", variables=variables).data == Path("here")
@@ -314,7 +312,7 @@ def test_data_goes_into_the_log_directory_or_the_working_directory(command, tmp_
 
 @pytest.fixture
 def mount(monkeypatch, tmp_path):
-    """Move the images' volumes below `tmp_path`, and return a function that mounts one."""
+    """Relocate the images' volumes under `tmp_path`. Return a function that mounts one."""
     volumes = {f"{tmp_path}{volume}": f"{tmp_path}{folder}" for volume, folder in VOLUMES.items()}
     mounted = set()
     monkeypatch.setattr(data_folder, "VOLUMES", volumes)
@@ -335,7 +333,7 @@ def mount(monkeypatch, tmp_path):
         ("/tmp/kraft-combined-logs", "tmp/kraft-combined-logs"),
     ],
 )
-def test_data_goes_into_the_volume_of_each_image(command, mount, tmp_path, volume, folder):
+def test_data_is_stored_in_mounted_image_volume(command, mount, tmp_path, volume, folder):
     mount(volume)
     assert command.started().data == tmp_path / folder / "tidings-data"
 
@@ -357,7 +355,7 @@ def test_volume_with_kafka_data_in_a_subfolder_is_rejected(command, mount, tmp_p
 
 
 @pytest.mark.parametrize(
-    ("host", "zookeeper", "is_refused"),
+    ("host", "zookeeper", "is_rejected"),
     [
         ("kafka2", "zookeeper:2181", True),
         ("kafka2", "zoo2:2181,zoo1:2181", True),
@@ -368,15 +366,15 @@ def test_volume_with_kafka_data_in_a_subfolder_is_rejected(command, mount, tmp_p
         ("kafka", "zookeeper:2181", False),
     ],
 )
-def test_broker_with_a_sibling_on_its_zookeeper_is_refused(command, host, zookeeper, is_refused):
+def test_standalone_broker_sharing_zookeeper_is_rejected(command, host, zookeeper, is_rejected):
     variables = {
         "KAFKA_BROKER_ID": "2",
         "KAFKA_ZOOKEEPER_CONNECT": zookeeper,
         "KAFKA_ADVERTISED_LISTENERS": f"PLAINTEXT://{host}:9092",
     }
     result = command(variables=variables)
-    assert result.exit_code == (2 if is_refused else 0)
-    assert ("another broker" if is_refused else "broker 2 runs alone") in result.stderr
+    assert result.exit_code == (2 if is_rejected else 0)
+    assert ("another broker" if is_rejected else "broker 2 runs alone") in result.stderr
 
 
 @pytest.mark.parametrize(
@@ -392,7 +390,7 @@ def test_broker_with_a_sibling_on_its_zookeeper_is_refused(command, host, zookee
         ),
     ],
 )
-def test_topics_are_declared(command, variables, policy):
+def test_create_topics_variable_declares_topics(command, variables, policy):
     assert command.started(variables=variables).settings.declared_topics == (
         DeclaredTopic("a", 5, 1, ()),
         DeclaredTopic("b", 2, 1, (("cleanup.policy", policy),)),
@@ -410,7 +408,7 @@ def test_topics_are_declared(command, variables, policy):
         ("HOSTNAME_COMMAND", "echo hunter2"),
     ],
 )
-def test_ignored_setting_that_changes_behavior_gets_its_own_warning(command, variable, value):
+def test_ignored_behavioral_setting_gets_separate_warning(command, variable, value):
     log = command(variables={variable: value, "KAFKA_HEAP_OPTS": "-Xmx1g"}).stderr
     (warning,) = (line for line in log.splitlines() if "WARNING" in line.upper())
     assert f"{variable} has no effect" in warning
@@ -418,7 +416,7 @@ def test_ignored_setting_that_changes_behavior_gets_its_own_warning(command, var
     assert "hunter2" not in log
 
 
-def test_published_ports_are_expected_in_a_container_but_not_in_a_pod(command):
+def test_container_network_is_assumed_except_in_kubernetes(command):
     outside = {"KUBERNETES_SERVICE_HOST": None}
     assert command.started(variables=outside).settings.container_network is not None
     pod = {"KUBERNETES_SERVICE_HOST": "10.0.0.1"}
@@ -450,5 +448,5 @@ def test_invalid_topic_default_is_rejected(command, value):
         ("max.connections.per.ip.overrides=[::1]:7", "connections_per_ip_overrides", "[::1]:7"),
     ],
 )
-def test_unusual_value_that_kafka_accepts_starts_the_broker(command, line, field, value):
+def test_edge_values_valid_in_kafka_are_accepted(command, line, field, value):
     assert getattr(command.started(file=line).settings, field) == value

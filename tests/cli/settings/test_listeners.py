@@ -1,4 +1,4 @@
-"""Per-listener settings, and inline certificates."""
+"""Tests for per-listener settings and inline certificates."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -12,28 +12,28 @@ from tidings.protocol.security.settings import MECHANISMS, ClientAuth, PemText
 
 __all__ = ["command"]
 
-TWO = "INSIDE=SSL://h:1,out-side=SASL_SSL://h:2"
+TWO_LISTENERS = "INSIDE=SSL://h:1,out-side=SASL_SSL://h:2"
 
 
 @pytest.fixture
-def issue(tmp_path: Path) -> Callable[[str], str]:
-    """Writes a certificate with its key, and returns the file."""
+def issue_certificate(tmp_path: Path) -> Callable[[str], str]:
+    """Return a function that writes a certificate and its key, and returns the path."""
     authority = trustme.CA()
 
-    def issue(name: str) -> str:
+    def issue_certificate(name: str) -> str:
         file = tmp_path / f"{name}.pem"
         file.write_bytes(authority.issue_cert(name).private_key_and_cert_chain_pem.bytes())
         return str(file)
 
-    return issue
+    return issue_certificate
 
 
-def summary(settings: BrokerSettings) -> list[object]:
+def listener_differences(settings: BrokerSettings) -> list[object]:
     """Return the settings in which the two listeners differ."""
     inside, outside = settings.listeners
     tls = settings.tls_of(inside), settings.tls_of(outside)
     return [
-        *[(str(each.certificate), each.client_auth) for each in tls if each is not None],
+        *[(str(config.certificate), config.client_auth) for config in tls if config is not None],
         settings.login_of(inside).mechanisms == settings.login.mechanisms,
         settings.login_of(outside).mechanisms,
         settings.login_of(outside).reauth_ms_max,
@@ -41,28 +41,48 @@ def summary(settings: BrokerSettings) -> list[object]:
 
 
 def test_listener_settings_work_as_option_variable_and_file_entry(
-    command: Command, issue: Callable[[str], str]
+    command: Command, issue_certificate: Callable[[str], str]
 ) -> None:
-    shared, own = issue("shared"), issue("own")
-    expected = [(shared, ClientAuth.REQUIRED), (own, ClientAuth.NONE), True, ("PLAIN",), 60_000]
-    base = ["--listen", TWO, "--ssl-keystore-location", shared, "--ssl-client-auth", "required"]
-    told = {
-        "ssl.keystore.location": own,
+    default_certificate, listener_certificate = (
+        issue_certificate("shared"),
+        issue_certificate("own"),
+    )
+    expected = [
+        (default_certificate, ClientAuth.REQUIRED),
+        (listener_certificate, ClientAuth.NONE),
+        True,
+        ("PLAIN",),
+        60_000,
+    ]
+    base = [
+        "--listen",
+        TWO_LISTENERS,
+        "--ssl-keystore-location",
+        default_certificate,
+        "--ssl-client-auth",
+        "required",
+    ]
+    overrides = {
+        "ssl.keystore.location": listener_certificate,
         "sasl.enabled.mechanisms": "plain",
         "connections.max.reauth.ms": "1m",
     }
 
-    def spelled(start: str, mark: str) -> dict[str, str]:
-        return {start + name.replace(".", mark): value for name, value in told.items()}
+    def with_spelling(prefix: str, separator: str) -> dict[str, str]:
+        return {prefix + name.replace(".", separator): value for name, value in overrides.items()}
 
-    options = spelled("--listener-name-out-side-", "-")
-    dotted = spelled("--listener.name.out-side.", ".")
+    options = with_spelling("--listener-name-out-side-", "-")
+    dotted = with_spelling("--listener.name.out-side.", ".")
     variables = {
         name.upper(): value
-        for name, value in spelled("tidings_serve_listener_name_out_side_", "_").items()
+        for name, value in with_spelling("tidings_serve_listener_name_out_side_", "_").items()
     }
-    lines = "\n".join(f'{n} = "{v}"' for n, v in spelled("listener.name.out-side.", ".").items())
-    flat = "\n".join(f'{n} = "{v}"' for n, v in spelled("listener_name_out_side_", "_").items())
+    lines = "\n".join(
+        f'{n} = "{v}"' for n, v in with_spelling("listener.name.out-side.", ".").items()
+    )
+    flat = "\n".join(
+        f'{n} = "{v}"' for n, v in with_spelling("listener_name_out_side_", "_").items()
+    )
     for settings, _ in (
         command.started(*base, *[word for pair in options.items() for word in pair]),
         command.started(*base, *[f"{name}={value}" for name, value in dotted.items()]),
@@ -70,7 +90,7 @@ def test_listener_settings_work_as_option_variable_and_file_entry(
         command.started(*base, file=lines),
         command.started(*base, file=flat),
     ):
-        assert summary(settings) == expected
+        assert listener_differences(settings) == expected
 
 
 def test_listener_option_overrides_its_variable(command: Command) -> None:
@@ -86,14 +106,14 @@ def test_listener_option_overrides_its_variable(command: Command) -> None:
         assert settings.login_of(settings.listeners[0]).reauth_ms_max == expected
 
 
-def test_sasl_listener_requires_client_certificates_only_by_its_own_setting(
-    command: Command, issue: Callable[[str], str]
+def test_sasl_listener_ignores_global_ssl_client_auth(
+    command: Command, issue_certificate: Callable[[str], str]
 ) -> None:
-    base = ["--listen", "SASL_SSL://h:2", "--ssl-keystore-location", issue("broker")]
-    own = ["--listener-name-sasl_ssl-ssl-client-auth", "required"]
+    base = ["--listen", "SASL_SSL://h:2", "--ssl-keystore-location", issue_certificate("broker")]
+    listener_option = ["--listener-name-sasl_ssl-ssl-client-auth", "required"]
     for options, expected in (
         (["--ssl-client-auth", "required"], ClientAuth.NONE),
-        (own, ClientAuth.REQUIRED),
+        (listener_option, ClientAuth.REQUIRED),
     ):
         settings, _ = command.started(*base, *options)
         tls = settings.tls_of(settings.listeners[0])
@@ -101,20 +121,20 @@ def test_sasl_listener_requires_client_certificates_only_by_its_own_setting(
         assert tls.client_auth is expected
 
 
-def test_listener_may_be_the_only_one_with_a_certificate(
-    command: Command, issue: Callable[[str], str]
+def test_listener_certificate_works_without_global_one(
+    command: Command, issue_certificate: Callable[[str], str]
 ) -> None:
-    own = issue("own")
+    certificate = issue_certificate("own")
     settings, _ = command.started(
-        "--listen", "a=SASL_SSL://h:2", "--listener-name-a-ssl-keystore-location", own
+        "--listen", "a=SASL_SSL://h:2", "--listener-name-a-ssl-keystore-location", certificate
     )
     assert settings.tls is None
     assert settings.own_tls is not None
-    assert str(settings.own_tls.certificate) == own
+    assert str(settings.own_tls.certificate) == certificate
 
 
 @pytest.mark.parametrize(
-    ("words", "reason"),
+    ("options", "reason"),
     [
         (
             ["--listener-name-b-ssl-client-auth", "none"],
@@ -126,16 +146,16 @@ def test_listener_may_be_the_only_one_with_a_certificate(
         (["--listener-name-a-sasl-oauthbearer-expected-issuer", "x"], "requires a key set"),
     ],
 )
-def test_invalid_setting_of_a_listener_is_refused(
-    command: Command, words: list[str], reason: str
+def test_invalid_listener_setting_is_rejected(
+    command: Command, options: list[str], reason: str
 ) -> None:
-    assert reason in " ".join(command.refused("--listen", "a=SASL_SSL://h:1", *words).split())
+    assert reason in " ".join(command.refused("--listen", "a=SASL_SSL://h:1", *options).split())
 
 
 def test_certificates_and_keys_can_be_inline_values(
-    command: Command, issue: Callable[[str], str]
+    command: Command, issue_certificate: Callable[[str], str]
 ) -> None:
-    text = Path(issue("broker")).read_text()
+    text = Path(issue_certificate("broker")).read_text()
     key, chain = text.split("-----BEGIN CERTIFICATE", 1)
     chain = f"-----BEGIN CERTIFICATE{chain}"
     names = ("KEYSTORE_KEY", "KEYSTORE_CERTIFICATE_CHAIN", "TRUSTSTORE_CERTIFICATES")
@@ -145,32 +165,32 @@ def test_certificates_and_keys_can_be_inline_values(
     assert settings.tls is not None
     assert settings.tls.key == PemText(key.strip(), "--ssl-keystore-key")
     assert "PRIVATE" not in repr(settings)
-    said = command.refused("--ssl-keystore-location", issue("b"), variables=variables)
-    assert "conflict" in " ".join(said.split())
+    message = command.refused(
+        "--ssl-keystore-location", issue_certificate("b"), variables=variables
+    )
+    assert "conflict" in " ".join(message.split())
     assert "does not contain PEM data" in command.refused("--ssl-keystore-key", "secret")
-    said = command.refused("--ssl-key-password", "x")
-    assert "requires a private key" in " ".join(said.split())
+    message = command.refused("--ssl-key-password", "x")
+    assert "requires a private key" in " ".join(message.split())
 
 
-def test_listener_may_be_for_tokens_only_or_for_passwords_only(
-    command: Command, tmp_path: Path
-) -> None:
+def test_sasl_mechanisms_can_differ_per_listener(command: Command, tmp_path: Path) -> None:
     keys = tmp_path / "keys.json"
     keys.touch()
-    found = "--sasl-oauthbearer-jwks-endpoint-url", str(keys)
+    jwks_option = "--sasl-oauthbearer-jwks-endpoint-url", str(keys)
     listeners = ",".join(f"{name}=SASL_PLAINTEXT://h:{port}" for port, name in enumerate("abc", 1))
     settings, _ = command.started(
-        *("--listen", listeners, *found),
+        *("--listen", listeners, *jwks_option),
         *("--listener-name-a-sasl-enabled-mechanisms", "oauthbearer"),
         *("--listener-name-b-sasl-enabled-mechanisms", "PLAIN"),
     )
-    offered = [settings.login_of(each) for each in settings.listeners]
-    assert [(each.mechanisms, each.tokens is not None) for each in offered] == [
+    logins = [settings.login_of(item) for item in settings.listeners]
+    assert [(item.mechanisms, item.tokens is not None) for item in logins] == [
         ((), True),
         (("PLAIN",), False),
         (MECHANISMS, True),
     ]
-    only = command.started("--sasl-enabled-mechanisms", "OAUTHBEARER", *found).settings.login
-    assert only.mechanisms == ()
-    said = command.refused("--sasl-enabled-mechanisms", "OAUTHBEARER")
-    assert "Add --sasl-oauthbearer-jwks-endpoint-url" in " ".join(said.split())
+    login = command.started("--sasl-enabled-mechanisms", "OAUTHBEARER", *jwks_option).settings.login
+    assert login.mechanisms == ()
+    message = command.refused("--sasl-enabled-mechanisms", "OAUTHBEARER")
+    assert "Add --sasl-oauthbearer-jwks-endpoint-url" in " ".join(message.split())

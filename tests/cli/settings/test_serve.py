@@ -1,4 +1,4 @@
-"""The sources of `tidings serve` settings, and the errors for invalid ones."""
+"""Tests for the sources and validation of `tidings serve` settings."""
 
 import dataclasses
 from pathlib import Path
@@ -16,11 +16,11 @@ def command(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Command:
     return Command(monkeypatch, tmp_path / "tidings.toml")
 
 
-def test_serve_without_options_has_the_defaults(command: Command) -> None:
+def test_serve_without_options_uses_defaults(command: Command) -> None:
     assert command.started() == (BrokerSettings(), Path("tidings-data"))
 
 
-def test_option_overrides_environment_which_overrides_file(command: Command) -> None:
+def test_option_overrides_environment_and_environment_overrides_file(command: Command) -> None:
     file = "port = 1\npartitions = 2\nretention_ms = 3\nauto_create = false"
     variables = {"TIDINGS_SERVE_PORT": "4", "TIDINGS_SERVE_PARTITIONS": "5"}
     settings, _ = command.started("--port", "6", file=file, variables=variables)
@@ -28,7 +28,7 @@ def test_option_overrides_environment_which_overrides_file(command: Command) -> 
     assert not settings.auto_create_topics
 
 
-def test_environment_names_the_file(command: Command, tmp_path: Path) -> None:
+def test_config_file_path_is_read_from_environment(command: Command, tmp_path: Path) -> None:
     file = tmp_path / "other.toml"
     file.write_text('data = "there"')
     assert command.started(variables={"TIDINGS_SERVE_CONFIG": str(file)}).data == Path("there")
@@ -63,7 +63,7 @@ def test_every_broker_setting_can_be_changed(command: Command) -> None:
             case ():
                 lines.append(f'{key} = "User:admin"')
             case other:
-                pytest.fail(f"nobody says how to change {other}")
+                pytest.fail(f"add a case that changes the default {other}")
     lines += [f'ssl_keystore_location = "{__file__}"', "connections_max_reauth_ms = 1"]
     settings, _ = command.started(file="\n".join(lines))
     # Disabling the unnamed listener has its own test.
@@ -74,16 +74,18 @@ def test_every_broker_setting_can_be_changed(command: Command) -> None:
         assert getattr(settings, name) != default, name
 
 
-def test_super_users_require_a_login_listener(command: Command) -> None:
-    told = ["--super-users", "User:CN=admin,O=us; User:ops"]
-    text = command.refused(*told)
+def test_super_users_require_authenticating_listener(command: Command) -> None:
+    options = ["--super-users", "User:CN=admin,O=us; User:ops"]
+    text = command.refused(*options)
     assert "no listener authenticates clients" in text
-    assert command.started(*told, "--allow-everyone-if-no-acl-found").settings.super_users == (
+    assert command.started(*options, "--allow-everyone-if-no-acl-found").settings.super_users == (
         "User:CN=admin,O=us",
         "User:ops",
     )
     assert command.started("--super-users", "User:ANONYMOUS").settings.super_users
-    assert command.started(*told, "--listen", "inside=SASL_PLAINTEXT://:9093").settings.super_users
+    assert command.started(
+        *options, "--listen", "inside=SASL_PLAINTEXT://:9093"
+    ).settings.super_users
     assert "'admin' is not a principal. Use User:NAME" in command.refused("--super-users", "admin")
 
 
@@ -100,15 +102,15 @@ def test_listeners_have_names_and_advertised_addresses(command: Command) -> None
     assert vpn == ListenerSettings("vpn", "::1", 0)
 
 
-@pytest.mark.parametrize("written", ["127.0.0.2:7", "PLAINTEXT://127.0.0.2:7", " 127.0.0.2:7"])
-def test_listener_without_a_name_replaces_host_and_port(command: Command, written: str) -> None:
-    settings, _ = command.started("--listen", written)
+@pytest.mark.parametrize("spelling", ["127.0.0.2:7", "PLAINTEXT://127.0.0.2:7", " 127.0.0.2:7"])
+def test_unnamed_listener_sets_host_and_port(command: Command, spelling: str) -> None:
+    settings, _ = command.started("--listen", spelling)
     assert settings == BrokerSettings(host="127.0.0.2", port=7)
-    assert command.started("--listen", written, "--port", "7").settings == settings
-    assert "conflict" in command.refused("--listen", written, "--port", "8")
-    over_file = command.started("--listen", written, file='host = "::1"\nport = 8').settings
+    assert command.started("--listen", spelling, "--port", "7").settings == settings
+    assert "conflict" in command.refused("--listen", spelling, "--port", "8")
+    over_file = command.started("--listen", spelling, file='host = "::1"\nport = 8').settings
     assert over_file == settings
-    under_option = command.started("--port", "8", file=f'listen = "{written}"').settings
+    under_option = command.started("--port", "8", file=f'listen = "{spelling}"').settings
     assert under_option == BrokerSettings(host="127.0.0.2", port=8)
 
 
@@ -121,12 +123,12 @@ def test_listeners_accept_kafka_syntax(command: Command) -> None:
     assert settings.listeners == (ListenerSettings("EXTERNAL", "0.0.0.0", 9094, "localhost", 9094),)
 
 
-def test_listeners_have_protocols(command: Command) -> None:
-    written = "PLAINTEXT://:9093,SASL_SSL://:9094,vpn=ssl://[::1]:7,INSIDE://:8,OTHER://:9"
+def test_listener_protocols_come_from_scheme_or_protocol_map(command: Command) -> None:
+    spelling = "PLAINTEXT://:9093,SASL_SSL://:9094,vpn=ssl://[::1]:7,INSIDE://:8,OTHER://:9"
     protocols = [*PROTOCOLS, "PLAINTEXT:PLAINTEXT,INSIDE:SASL_PLAINTEXT,OTHER:PLAINTEXT,NONE:SSL"]
-    settings, _ = command.started("--listen", written, *protocols)
+    settings, _ = command.started("--listen", spelling, *protocols)
     assert (settings.has_unnamed_listener, settings.port) == (True, 9093)
-    assert {each.name: each.protocol for each in settings.listeners} == {
+    assert {listener.name: listener.protocol for listener in settings.listeners} == {
         "SASL_SSL": "SASL_SSL",
         "vpn": "SSL",
         "INSIDE": "SASL_PLAINTEXT",
@@ -134,13 +136,17 @@ def test_listeners_have_protocols(command: Command) -> None:
     }
 
 
-def test_secure_listeners_close_the_default_plain_one(command: Command) -> None:
+def test_secure_listener_disables_default_plaintext_listener(command: Command) -> None:
     secure = ["--listen", "SASL_SSL://0.0.0.0:9094"]
     settings, _ = command.started(*secure, "--advertise", "log.example:7")
-    (only,) = settings.every_listener
-    assert (only.name, only.port, only.advertised_host) == ("SASL_SSL", 9094, "log.example")
-    for wanted in (["--port", "9092"], ["--host", "127.0.0.1"]):
-        assert len(command.started(*secure, *wanted).settings.every_listener) == 2
+    (listener,) = settings.every_listener
+    assert (listener.name, listener.port, listener.advertised_host) == (
+        "SASL_SSL",
+        9094,
+        "log.example",
+    )
+    for explicit in (["--port", "9092"], ["--host", "127.0.0.1"]):
+        assert len(command.started(*secure, *explicit).settings.every_listener) == 2
     assert len(command.started("--listen", "SSL://h:1,127.0.0.1:9").settings.every_listener) == 2
     assert len(command.started("--listen", "inside=h:1").settings.every_listener) == 2
 
@@ -157,8 +163,8 @@ def test_certificate_and_key_come_from_files(command: Command, tmp_path: Path) -
         "--ssl-client-auth": "required",
         "--ssl-principal-mapping-rules": "RULE:CN=(.*)/$1/",
     }
-    told = [str(word) for pair in options.items() for word in pair]
-    assert command.started(*told).settings.tls == TlsSettings(
+    arguments = [str(word) for pair in options.items() for word in pair]
+    assert command.started(*arguments).settings.tls == TlsSettings(
         files["both"],
         files["key"],
         "secret",
@@ -180,32 +186,34 @@ def test_initial_users_come_from_a_file_or_a_variable(command: Command, tmp_path
     assert command.started(*secure, variables=variables).settings.login.first_users == users
     assert "there is no SASL listener" in " ".join(command.refused(variables=variables).split())
     file.write_text("admin:x\nsecret")
-    said = command.refused("--users-file", str(file))
-    assert "Line 2 of" in said
-    assert "secret" not in said
+    message = command.refused("--users-file", str(file))
+    assert "Line 2 of" in message
+    assert "secret" not in message
     file.write_text("admin:x\nadmin:y")
     assert "repeats a user" in command.refused("--users-file", str(file))
     file.write_text(f"{'a' * 1001}:x")
     assert "longer than 1000 characters" in command.refused("--users-file", str(file))
 
 
-def test_token_settings_name_a_key_set(command: Command, tmp_path: Path) -> None:
+def test_oauthbearer_settings_require_jwks_url(command: Command, tmp_path: Path) -> None:
     file = tmp_path / "keys.json"
     file.touch()
     url = "https://id.example/keys"
-    keys = "--sasl-oauthbearer-jwks-endpoint-url"
-    assert command.started(keys, str(file)).settings.login.tokens == TokenSettings(str(file))
-    assert command.started(keys, file.as_uri()).settings.login.tokens == TokenSettings(str(file))
-    more = ["--sasl-oauthbearer-expected-issuer", "us"]
-    more += ["--sasl-oauthbearer-expected-audience", "log, x"]
-    more += ["--sasl-oauthbearer-sub-claim-name", "name"]
-    tokens = command.started(keys, url, *more).settings.login.tokens
+    jwks_option = "--sasl-oauthbearer-jwks-endpoint-url"
+    assert command.started(jwks_option, str(file)).settings.login.tokens == TokenSettings(str(file))
+    assert command.started(jwks_option, file.as_uri()).settings.login.tokens == TokenSettings(
+        str(file)
+    )
+    options = ["--sasl-oauthbearer-expected-issuer", "us"]
+    options += ["--sasl-oauthbearer-expected-audience", "log, x"]
+    options += ["--sasl-oauthbearer-sub-claim-name", "name"]
+    tokens = command.started(jwks_option, url, *options).settings.login.tokens
     assert tokens == TokenSettings(url, "us", ("log", "x"), "name")
-    assert "Add --sasl-oauthbearer-jwks-endpoint-url" in " ".join(command.refused(*more).split())
+    assert "Add --sasl-oauthbearer-jwks-endpoint-url" in " ".join(command.refused(*options).split())
 
 
 @pytest.mark.parametrize(
-    "written",
+    "spelling",
     [
         "0.0.0.0:9092",
         "[::]:9092",
@@ -223,8 +231,8 @@ def test_token_settings_name_a_key_set(command: Command, tmp_path: Path) -> None
         ":9092",
     ],
 )
-def test_unusable_advertised_address_is_rejected(command: Command, written: str) -> None:
-    assert "Invalid value for --advertise" in command.refused("--advertise", written)
+def test_unusable_advertised_address_is_rejected(command: Command, spelling: str) -> None:
+    assert "Invalid value for --advertise" in command.refused("--advertise", spelling)
 
 
 def test_listeners_can_be_set_by_environment_and_file(command: Command) -> None:
@@ -237,7 +245,7 @@ def test_listeners_can_be_set_by_environment_and_file(command: Command) -> None:
 
 
 @pytest.mark.parametrize(
-    ("options", "told"),
+    ("options", "expected_error"),
     [
         (["--listen", "a=nowhere"], "'nowhere' is not an address"),
         (["--listen", "a b=h:1"], "'a b=h:1' must start with a listener name"),
@@ -257,17 +265,19 @@ def test_listeners_can_be_set_by_environment_and_file(command: Command) -> None:
         ([*PROTOCOLS, "SSL:PLAINTEXT"], "named SSL cannot use the protocol PLAINTEXT"),
     ],
 )
-def test_invalid_listeners_are_refused(command: Command, options: list[str], told: str) -> None:
-    assert told in " ".join(command.refused(*options).split())
+def test_invalid_listeners_are_rejected(
+    command: Command, options: list[str], expected_error: str
+) -> None:
+    assert expected_error in " ".join(command.refused(*options).split())
 
 
-def test_every_setting_has_a_variable(command: Command) -> None:
+def test_every_setting_has_an_environment_variable(command: Command) -> None:
     bad = {"data": __file__, "ready_file": str(Path(__file__).parent)}
     for setting in SERVE_SETTINGS:
         if setting.key not in ("host", "rack"):
             value = bad.get(setting.key, "§")
-            said = command.refused(variables={setting.variable: value})
-            assert f"{setting.variable} in the environment" in said
+            message = command.refused(variables={setting.variable: value})
+            assert f"{setting.variable} in the environment" in message
 
 
 def test_empty_variable_counts_as_unset(command: Command) -> None:
@@ -275,16 +285,18 @@ def test_empty_variable_counts_as_unset(command: Command) -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "nearest"),
+    ("name", "suggestion"),
     [("TIDINGS_SERVE_PROT", "TIDINGS_SERVE_PORT"), ("TIDINGS_SERVE_ZZZ", "--help lists all")],
 )
-def test_unknown_variable_is_refused(command: Command, name: str, nearest: str) -> None:
-    said = command.refused(variables={name: "1"})
-    assert f"{name} in the environment is not a setting. " in said
-    assert nearest in said
+def test_unknown_variable_is_rejected_with_suggestion(
+    command: Command, name: str, suggestion: str
+) -> None:
+    message = command.refused(variables={name: "1"})
+    assert f"{name} in the environment is not a setting. " in message
+    assert suggestion in message
 
 
-def variables_of_kubernetes(service: str, port_name: str) -> dict[str, str]:
+def kubernetes_variables(service: str, port_name: str) -> dict[str, str]:
     """Return the variables that Kubernetes injects for a Service of this name."""
     name = service.upper().replace("-", "_")
     url = "tcp://10.0.0.1:9092"
@@ -311,11 +323,11 @@ def variables_of_kubernetes(service: str, port_name: str) -> dict[str, str]:
     ],
 )
 def test_kubernetes_service_variables_are_ignored(command: Command, service: str) -> None:
-    variables = variables_of_kubernetes(service, "kafka")
+    variables = kubernetes_variables(service, "kafka")
     assert command.started(variables=variables) == (BrokerSettings(), Path("tidings-data"))
 
 
-def test_settings_accept_common_spellings(command: Command) -> None:
+def test_settings_accept_units_quotes_and_any_case(command: Command) -> None:
     variables = {
         "TIDINGS_SERVE_PORT": '"19092"',
         "TIDINGS_SERVE_RETENTION_MS": "7d",
@@ -348,7 +360,7 @@ def test_settings_accept_common_spellings(command: Command) -> None:
 
 
 @pytest.mark.parametrize(
-    ("options", "told"),
+    ("options", "expected_error"),
     [
         (["--memory-bytes-max", "64M"], "write 64MB for powers of 1000 or 64MiB"),
         (["--memory-bytes-max", "64 potatoes"], "is not a size"),
@@ -358,26 +370,26 @@ def test_settings_accept_common_spellings(command: Command) -> None:
         (["--log-level", "loud"], "'loud' is not one of"),
     ],
 )
-def test_ambiguous_or_invalid_value_is_refused(
-    command: Command, options: list[str], told: str
+def test_ambiguous_or_invalid_value_is_rejected(
+    command: Command, options: list[str], expected_error: str
 ) -> None:
-    assert told in " ".join(command.refused(*options).split())
+    assert expected_error in " ".join(command.refused(*options).split())
 
 
 @pytest.mark.parametrize("quote", ["", "'", '"'])
-def test_data_folder_may_be_in_the_home_folder(
+def test_data_path_expands_tilde(
     command: Command, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, quote: str
 ) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))
-    written = f"{quote}~/records{quote}"
-    assert command.started("--data", written).data == tmp_path / "records"
-    assert command.started(variables={"TIDINGS_SERVE_DATA": written}).data == tmp_path / "records"
-    assert command.started(file=f"data = '''{written}'''").data == tmp_path / "records"
+    spelling = f"{quote}~/records{quote}"
+    assert command.started("--data", spelling).data == tmp_path / "records"
+    assert command.started(variables={"TIDINGS_SERVE_DATA": spelling}).data == tmp_path / "records"
+    assert command.started(file=f"data = '''{spelling}'''").data == tmp_path / "records"
 
 
-def test_data_may_be_in_memory(command: Command) -> None:
-    for written in ("memory:", ":memory:"):
-        assert command.started("--data", written).data is None
+def test_data_option_accepts_memory_spellings(command: Command) -> None:
+    for spelling in ("memory:", ":memory:"):
+        assert command.started("--data", spelling).data is None
 
 
 @pytest.mark.parametrize(
@@ -399,9 +411,9 @@ def test_data_may_be_in_memory(command: Command) -> None:
         ("group_consumer_session_timeout_ms = 5_000", "removed between two heartbeats"),
     ],
 )
-def test_invalid_line_of_a_file_is_reported(command: Command, file: str, expected: str) -> None:
-    said = " ".join(command.refused(file=file).split())
-    assert expected in said
+def test_invalid_config_file_line_is_reported(command: Command, file: str, expected: str) -> None:
+    message = " ".join(command.refused(file=file).split())
+    assert expected in message
 
 
 def test_invalid_option_is_reported_by_name(command: Command) -> None:
@@ -409,9 +421,9 @@ def test_invalid_option_is_reported_by_name(command: Command) -> None:
 
 
 def test_memory_and_data_folder_are_mutually_exclusive(command: Command) -> None:
-    said = command.refused("--data", "there", file="memory = true")
-    assert "memory in " in said
-    assert "--data conflict" in " ".join(said.split())
-    there = command.started("--data", "there", "--no-memory", file="memory = true")
-    assert there.data == Path("there")
+    message = command.refused("--data", "there", file="memory = true")
+    assert "memory in " in message
+    assert "--data conflict" in " ".join(message.split())
+    started = command.started("--data", "there", "--no-memory", file="memory = true")
+    assert started.data == Path("there")
     assert command.started("--memory").data is None

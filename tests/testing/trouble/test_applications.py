@@ -1,4 +1,4 @@
-"""The applications in Python, with little trouble; `make trouble` runs all, and with more."""
+"""Run the Python sample applications under light trouble. `make trouble` runs the full set."""
 
 import pytest
 
@@ -14,15 +14,17 @@ NEED_TROUBLE = {
     "ignores_failed_deliveries",
     "keeps_its_batch_over_a_rebalance",
 }
-"""Their mistakes do no harm without it."""
+"""Applications whose bugs show only under trouble."""
 
-PLAIN = [each for each in PYTHON if each.mistake and each.name not in NEED_TROUBLE]
-RIGHT = [each for each in PYTHON if not each.mistake]
+FAIL_WITHOUT_TROUBLE = [
+    sample for sample in PYTHON if sample.mistake and sample.name not in NEED_TROUBLE
+]
+CORRECT = [sample for sample in PYTHON if not sample.mistake]
 
 
 @pytest.fixture(scope="module")
 def kafka():
-    """A broker whose trouble does not concern other tests."""
+    """A separate broker, so that its trouble does not affect other tests."""
     with tidings.testing.broker() as running:
         yield running
 
@@ -31,15 +33,15 @@ def _name(application):
     return f"{application.client}-{application.name}"
 
 
-@pytest.mark.parametrize("application", PLAIN, ids=_name)
-def test_mistake_that_needs_no_trouble_is_found_without_any(kafka, application, monkeypatch):
+@pytest.mark.parametrize("application", FAIL_WITHOUT_TROUBLE, ids=_name)
+def test_unconditional_bug_is_found_without_trouble(kafka, application, monkeypatch):
     monkeypatch.setattr(idle_detection, "COMMIT_TIMEOUT_S", 1.0)
     verdict = run(kafka, application, Plan(0))
     # An application that never started would have unprocessed records too.
     assert verdict.counts.keys() - {Breach.UNPROCESSED}, str(verdict)
 
 
-@pytest.mark.parametrize("application", RIGHT, ids=_name)
+@pytest.mark.parametrize("application", CORRECT, ids=_name)
 def test_correct_application_keeps_its_promise_under_trouble(kafka, application):
     verdict = run(kafka, application, Plan(11))
     assert verdict.is_kept, str(verdict)

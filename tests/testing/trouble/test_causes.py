@@ -1,4 +1,4 @@
-"""Failures are grouped by cause, and saved as JUnit XML."""
+"""Tests for grouping failures by cause and for JUnit XML output."""
 
 from pathlib import Path
 from xml.etree import ElementTree as ET
@@ -17,7 +17,7 @@ def run(plan: Plan) -> Run[None]:
     return Run(plan, any(event.kind != "harmless" for event in events), events, None)
 
 
-def test_first_bug_does_not_hide_another_in_the_same_run() -> None:
+def test_two_causes_in_one_run_are_both_reported() -> None:
     causes = group_by_cause([run(Plan(seed)) for seed in SEEDS], run, Search(run, float).shrink)
     assert [(cause.kinds, cause.seeds) for cause in causes] == [
         ({"kill"}, [1, 2, 3]),
@@ -25,7 +25,7 @@ def test_first_bug_does_not_hide_another_in_the_same_run() -> None:
     ]
 
 
-def test_junit_file_is_valid_whatever_the_application_printed(tmp_path: Path) -> None:
+def test_junit_file_is_valid_with_control_characters_in_output(tmp_path: Path) -> None:
     path = tmp_path / "new" / "results.xml"
     write_junit(path, [Case("seed 0", 1), Case("seed 1", 2, "<lost>", "\x1b[1m]]>\0\udc80")])
     suite = ET.parse(path).find("testsuite")

@@ -1,4 +1,4 @@
-"""`tidings trouble`: runs of a command in any language."""
+"""Tests for `tidings trouble`, which runs an application in any language as a subprocess."""
 
 import itertools
 import os
@@ -50,7 +50,7 @@ while True:
     if order is not None and not order.error():
         STEP
 """
-"""It never exits by itself, except when a commit fails."""
+"""A service template. It exits on its own only if a commit fails."""
 
 PRODUCER = """
 import os, confluent_kafka
@@ -73,7 +73,7 @@ def invoke(folder: Path, *arguments: str) -> Result:
     return CliRunner().invoke(main, ["trouble", "--output", str(folder / "runs"), *arguments])
 
 
-def serve(
+def run_service(
     folder: Path, *options: str, step="write(order); commit(order)", setup="", is_idempotent=True
 ) -> Result:
     """Run the service with two orders of one customer."""
@@ -81,14 +81,23 @@ def serve(
     source = SERVICE.replace("IDEMPOTENT", str(is_idempotent)).replace("SETUP", setup)
     service.write_text(source.replace("STEP", step))
     orders.write_text('{"id": 1, "customer": "ada"}\n{"id": 2, "customer": "ada"}\n')
-    promised = ["--source", "orders", "--sink", "invoices", "--key", "id", "--input", str(orders)]
+    promise_options = [
+        "--source",
+        "orders",
+        "--sink",
+        "invoices",
+        "--key",
+        "id",
+        "--input",
+        str(orders),
+    ]
     command = ["--variable", "MY_KAFKA", "--", sys.executable, str(service)]
-    return invoke(folder, *promised, *options, *command)
+    return invoke(folder, *promise_options, *options, *command)
 
 
-def test_broken_promise_is_reported_with_its_rate_advice_and_replay_command(tmp_path) -> None:
+def test_broken_promise_report_has_rate_advice_and_replay_command(tmp_path) -> None:
     with forced(kind_named("lost acknowledgement")):
-        result = serve(tmp_path, "--runs", "2", "--once", is_idempotent=False)
+        result = run_service(tmp_path, "--runs", "2", "--once", is_idempotent=False)
     assert result.exit_code == 1, result.output
     assert re.search(r"repeated: id 1 .* has 2 outputs", result.output)
     assert "the producer wrote it again" in result.output
@@ -102,9 +111,9 @@ def test_broken_promise_is_reported_with_its_rate_advice_and_replay_command(tmp_
     assert f"tidings trouble {replay[2]}" in (tmp_path / "runs" / "report.html").read_text()
 
 
-def test_application_that_exits_after_a_rejected_commit_is_restarted(tmp_path: Path) -> None:
+def test_application_is_restarted_after_rejected_commit(tmp_path: Path) -> None:
     with forced(kind_named("rebalance")):
-        result = serve(tmp_path, "--seed", "1")
+        result = run_service(tmp_path, "--seed", "1")
     assert result.exit_code == 0, result.output
     assert "restarted after 1 exit" in result.output
     assert "was restarted in 1 run, first in run-1.log" in result.output
@@ -123,11 +132,11 @@ def test_application_that_exits_after_a_rejected_commit_is_restarted(tmp_path: P
     ],
     ids=["crash", "no restart", "early exit", "hang", "loss"],
 )
-def test_crash_hang_and_loss_are_told_apart(
+def test_crash_hang_and_loss_are_distinguished(
     *, tmp_path, monkeypatch, step, options, outcome, violation, starts
 ) -> None:
     monkeypatch.setattr(idle_detection, "COMMIT_TIMEOUT_S", 0.2)
-    result = serve(tmp_path, *options, step=step)
+    result = run_service(tmp_path, *options, step=step)
     assert result.exit_code == 1
     assert f" s: {outcome}\n" in result.output
     assert violation in result.output
@@ -135,7 +144,7 @@ def test_crash_hang_and_loss_are_told_apart(
     assert (tmp_path / "runs" / "run-1.log").read_text().count("started") == starts
 
 
-def test_late_input_reveals_a_consumer_that_stopped_reading(tmp_path, monkeypatch) -> None:
+def test_late_input_detects_consumer_that_stopped_reading(tmp_path, monkeypatch) -> None:
     # Late input must wait for the commit, however long that takes.
     monkeypatch.setattr(supervisor, "PAUSE_TIMEOUT_S", EXIT_TIMEOUT_S)
     setup = (
@@ -149,17 +158,17 @@ def test_late_input_reveals_a_consumer_that_stopped_reading(tmp_path, monkeypatc
         "sys.exit()"
     )
     with forced(kind_named("late input")):
-        result = serve(tmp_path, "--seed", "1", "--no-restart", setup=setup)
+        result = run_service(tmp_path, "--seed", "1", "--no-restart", setup=setup)
     assert "1. orders got its last records only when the application had become" in result.output
     assert "unprocessed: id 2" in result.output
     assert "id 1" not in result.output
 
 
-def test_late_input_follows_the_rebalance_of_an_idle_group(tmp_path, monkeypatch) -> None:
+def test_late_input_is_produced_after_idle_group_rebalances(tmp_path, monkeypatch) -> None:
     monkeypatch.setattr(supervisor, "PAUSE_TIMEOUT_S", EXIT_TIMEOUT_S)
     step = "print('offset', order.offset(), flush=True); write(order); commit(order)"
     with forced(kind_named("late input"), kind_named("second member", at=At.IDLE)):
-        result = serve(tmp_path, "--seed", "1", step=step)
+        result = run_service(tmp_path, "--seed", "1", step=step)
     assert "occurred: late input (1), second member (1)." in result.output
     log = (tmp_path / "runs" / "run-1.log").read_text()
     assert re.match(r"started\noffset 0\n(revoked\n)+offset 1\n", log), log
@@ -168,34 +177,34 @@ def test_late_input_follows_the_rebalance_of_an_idle_group(tmp_path, monkeypatch
 def test_batch_job_gets_no_late_input(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr(supervisor, "QUIET_S", EXIT_TIMEOUT_S)
     setup = "for order in consumer.consume(2, 60): write(order); commit(order)\nsys.exit()"
-    result = serve(tmp_path, "--runs", "2", "--only", "late-input", setup=setup)
+    result = run_service(tmp_path, "--runs", "2", "--only", "late-input", setup=setup)
     assert "No trouble could happen" in result.output
 
 
-def test_member_that_never_rejoins_is_reported_as_hung(tmp_path: Path, monkeypatch) -> None:
+def test_member_failing_to_rejoin_is_reported_as_hung(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr(Trouble, "is_rejoin_overdue", True)
     monkeypatch.setattr(supervisor, "WORK_TIMEOUT_S", 0.1)
-    result = serve(tmp_path, "--runs", "1")
+    result = run_service(tmp_path, "--runs", "1")
     assert " s: hung in a rebalance\n" in result.output
     assert "kept repeating its commit" in result.output
 
 
 def test_order_is_judged_by_the_input_key(tmp_path: Path) -> None:
     setup = "for order in reversed(consumer.consume(2, 60)): write(order)"
-    result = serve(tmp_path, "--runs", "1", "--input-key", "customer", setup=setup)
+    result = run_service(tmp_path, "--runs", "1", "--input-key", "customer", setup=setup)
     assert "out of order: id 2" in result.output
 
 
-def test_application_that_deduplicates_in_memory_fails_when_it_is_killed(tmp_path: Path) -> None:
+def test_in_memory_deduplication_fails_after_kill(tmp_path: Path) -> None:
     step = "order.value() in seen or (seen.add(order.value()), write(order))"
     with forced(kind_named("killed application")):
-        result = serve(tmp_path, "--seed", "1", "--once", setup="seen = set()", step=step)
+        result = run_service(tmp_path, "--seed", "1", "--once", setup="seen = set()", step=step)
     assert "the application was killed after record 0 of invoices was" in result.output
     assert "repeated: id 1" in result.output
     assert "its session timed out" in (tmp_path / "runs" / "report.html").read_text()
 
 
-def test_stop_sends_one_sigterm_and_spares_children_until_their_parent_exits(tmp_path) -> None:
+def test_stop_sends_one_sigterm_to_parent_process_only(tmp_path) -> None:
     setup = (
         "import subprocess\n"
         "worker = subprocess.Popen(['sleep', '60'])\n"
@@ -208,13 +217,13 @@ def test_stop_sends_one_sigterm_and_spares_children_until_their_parent_exits(tmp
         "signal.signal(signal.SIGTERM, stop)"
     )
     with forced(kind_named("stopped application")):
-        result = serve(tmp_path, "--seed", "1", setup=setup)
+        result = run_service(tmp_path, "--seed", "1", setup=setup)
     assert result.exit_code == 0, result.output
     log = (tmp_path / "runs" / "run-1.log").read_text()
     assert re.findall(r"signals.*", log) == ["signals: 1 worker: None"] * 2
 
 
-def test_idle_timeout_depends_on_the_work_that_is_left() -> None:
+def test_idle_timeout_depends_on_remaining_work() -> None:
     recorder = Recorder(map(float, itertools.count()).__next__)
 
     def timeout_after(what: What, topic: str, offset: int) -> float | None:
@@ -245,14 +254,14 @@ def test_repeating_the_same_commit_or_fetch_is_not_progress() -> None:
     assert recorder.steps == 4
 
 
-def test_command_that_prints_endlessly_is_stopped(tmp_path, monkeypatch) -> None:
+def test_command_is_stopped_at_output_limit(tmp_path, monkeypatch) -> None:
     monkeypatch.setattr(supervisor, "OUTPUT_BYTES_MAX", 1000)
     result = invoke(tmp_path, "--", "sh", "-c", "seq 1000; exec sleep 60")
     assert "stopped after 1 GiB of output" in result.output
     assert "\n  1000\n" in result.output
 
 
-def test_run_ends_only_when_all_its_processes_have(tmp_path: Path) -> None:
+def test_run_waits_for_all_child_processes(tmp_path: Path) -> None:
     # The shell exits at once. Its child takes a while, and has no connection.
     child = "trap 'sleep 0.5; touch ended; exit' TERM; touch ready; while :; do sleep 0.01; done"
     script = f"cd {tmp_path}; sh -c {shlex.quote(child)} & until [ -e ready ]; do sleep 0.01; done"
@@ -260,7 +269,7 @@ def test_run_ends_only_when_all_its_processes_have(tmp_path: Path) -> None:
     assert (tmp_path / "ended").exists()
 
 
-def test_command_ends_with_the_process_that_runs_it(tmp_path: Path) -> None:
+def test_sigterm_interrupts_the_run_and_exits_130(tmp_path: Path) -> None:
     arguments = ["-m", "tidings", "trouble", "--", "sh", "-c", "echo > ready; exec sleep 60"]
     os.mkfifo(tmp_path / "ready")
     with subprocess.Popen(
@@ -310,7 +319,7 @@ PROMISE = ["--source", "order", "--sink", "invoices"]
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_exit_status_says_how_the_runs_ended(tmp_path, arguments, status, message) -> None:
+def test_exit_status_reflects_outcome(tmp_path, arguments, status, message) -> None:
     result = invoke(tmp_path, *arguments)
     assert message in result.output
     assert result.exit_code == status

@@ -1,4 +1,4 @@
-"""Fetches under injected trouble: bounded waits and record visibility."""
+"""Tests for the bounded wait of fetches under trouble."""
 
 import asyncio
 import random
@@ -13,7 +13,7 @@ from tidings.testing.clock import SimClock
 from tidings.testing.loop import run
 from tidings.testing.trouble import fetches
 
-ASKED = SimpleNamespace(
+FETCH_REQUEST = SimpleNamespace(
     topics=[
         SimpleNamespace(topic="orders", partitions=[SimpleNamespace(partition=0, fetch_offset=1)])
     ],
@@ -21,21 +21,21 @@ ASKED = SimpleNamespace(
 )
 
 
-def test_fetch_waits_for_a_record_or_for_the_time_limit() -> None:
+def test_fetch_waits_for_a_record_or_the_time_limit() -> None:
     async def main() -> None:
         loop = asyncio.get_running_loop()
         clock = SimClock(loop.time)
         async with in_memory() as storage, running(storage, clock, random.Random(1)) as log:
             await log.create_topic("orders")
             await log.append("orders", b"apples")
-            begun_s = loop.time()
-            assert not await fetches.wait_for_records(log._log, ASKED)
-            assert loop.time() - begun_s == pytest.approx(fetches.WAIT_MAX_S)
+            start_s = loop.time()
+            assert not await fetches.wait_for_records(log._log, FETCH_REQUEST)
+            assert loop.time() - start_s == pytest.approx(fetches.WAIT_MAX_S)
             async with asyncio.TaskGroup() as tasks:
-                waiting = tasks.create_task(fetches.wait_for_records(log._log, ASKED))
+                task = tasks.create_task(fetches.wait_for_records(log._log, FETCH_REQUEST))
                 await asyncio.sleep(0)
                 await log.append("orders", b"pears")
-            assert waiting.result()
-            assert loop.time() - begun_s < 2 * fetches.WAIT_MAX_S
+            assert task.result()
+            assert loop.time() - start_s < 2 * fetches.WAIT_MAX_S
 
     run(main())

@@ -1,4 +1,4 @@
-"""Trouble looks on the wire as it does with Apache Kafka, and happens only where Kafka allows."""
+"""Injected trouble matches Apache Kafka on the wire, and occurs only where it could in Kafka."""
 
 import socket
 from collections.abc import Iterator
@@ -52,7 +52,7 @@ def kafka() -> Iterator[RunningBroker]:
         yield running
 
 
-def start(kafka: RunningBroker, scope: Scope = UNLIMITED, partitions=1, **configs: str) -> str:
+def start_run(kafka: RunningBroker, scope: Scope = UNLIMITED, partitions=1, **configs: str) -> str:
     """Start a run with the topic `orders`; return the address of its leader."""
     kafka.begin_trouble(Plan(1), scope=scope)
     kafka.reset()
@@ -61,33 +61,39 @@ def start(kafka: RunningBroker, scope: Scope = UNLIMITED, partitions=1, **config
     return leader_of(kafka.bootstrap_servers, "orders")[0]
 
 
-def test_new_leader_has_a_higher_epoch_and_the_old_one_refuses(kafka: RunningBroker) -> None:
+def test_leader_change_bumps_epoch_and_old_leader_rejects_requests(kafka: RunningBroker) -> None:
     with forced(NEW_LEADER, position=2):
-        old = start(kafka)
-        assert produce(old, "orders", batch_of(b"1")) == {0: 0}
-        assert produce(old, "orders", batch_of(b"2")) == {0: ErrorCode.not_leader_or_follower}
-        new, epoch = leader_of(old, "orders")
-        assert (new != old, epoch) == (True, 1)
-        assert produce(old, "orders", batch_of(b"2")) == {0: ErrorCode.not_leader_or_follower}
-        assert produce(new, "orders", batch_of(b"2")) == {0: 0}
+        old_leader = start_run(kafka)
+        assert produce(old_leader, "orders", batch_of(b"1")) == {0: 0}
+        assert produce(old_leader, "orders", batch_of(b"2")) == {
+            0: ErrorCode.not_leader_or_follower
+        }
+        new_leader, epoch = leader_of(old_leader, "orders")
+        assert (new_leader != old_leader, epoch) == (True, 1)
+        assert produce(old_leader, "orders", batch_of(b"2")) == {
+            0: ErrorCode.not_leader_or_follower
+        }
+        assert produce(new_leader, "orders", batch_of(b"2")) == {0: 0}
 
-        refused = fetch(old, "orders")
-        assert refused.error_code == ErrorCode.not_leader_or_follower
-        assert (bytes(refused.records), refused.high_watermark) == (b"", -1)
-        assert fetch(new, "orders", epoch=0).error_code == ErrorCode.fenced_leader_epoch
-        assert fetch(new, "orders", epoch=2).error_code == ErrorCode.unknown_leader_epoch
-        batches = batches_of(bytes(fetch(new, "orders", epoch=1).records))
+        response = fetch(old_leader, "orders")
+        assert response.error_code == ErrorCode.not_leader_or_follower
+        assert (bytes(response.records), response.high_watermark) == (b"", -1)
+        assert fetch(new_leader, "orders", epoch=0).error_code == ErrorCode.fenced_leader_epoch
+        assert fetch(new_leader, "orders", epoch=2).error_code == ErrorCode.unknown_leader_epoch
+        batches = batches_of(bytes(fetch(new_leader, "orders", epoch=1).records))
         assert [read_header(batch).leader_epoch for _, batch in batches] == [0, 1]
 
-        def end_of(epoch: int) -> tuple[int, int]:
+        def epoch_end(epoch: int) -> tuple[int, int]:
             partitions = [{"current_leader_epoch": 1, "leader_epoch": epoch}]
             topics = [{"topic": "orders", "partitions": partitions}]
-            (entry,) = call(new, "offset_for_leader_epoch", 3, topics=topics).topics[0].partitions
+            (entry,) = (
+                call(new_leader, "offset_for_leader_epoch", 3, topics=topics).topics[0].partitions
+            )
             return entry.leader_epoch, entry.end_offset
 
-        assert [end_of(epoch) for epoch in range(3)] == [(0, 1), (1, 2), (-1, -1)]
+        assert [epoch_end(epoch) for epoch in range(3)] == [(0, 1), (1, 2), (-1, -1)]
         topics = [{"name": "orders", "partitions": [{"current_leader_epoch": 1, "timestamp": -1}]}]
-        (latest,) = call(new, "list_offsets", 5, topics=topics).topics[0].partitions
+        (latest,) = call(new_leader, "list_offsets", 5, topics=topics).topics[0].partitions
         assert (latest.offset, latest.leader_epoch) == (2, 1)
 
         kafka.restart()
@@ -101,9 +107,9 @@ def test_new_leader_has_a_higher_epoch_and_the_old_one_refuses(kafka: RunningBro
         ("unconfirmed write", "REQUEST_TIMED_OUT", [b"1", b"2"]),
     ],
 )
-def test_error_hits_one_partition_of_a_request(kafka, name, variant, stored) -> None:
+def test_error_affects_one_partition_of_a_request(kafka, name, variant, stored) -> None:
     with forced(kind_named(name, variant)):
-        address = start(kafka, partitions=2)
+        address = start_run(kafka, partitions=2)
         kafka.record()
         codes = produce(address, "orders", batch_of(b"1"), batch_of(b"2"))
     assert codes == {0: ErrorCode[variant.lower()], 1: 0}
@@ -125,11 +131,11 @@ def test_error_hits_one_partition_of_a_request(kafka, name, variant, stored) -> 
         ("new leader", "UNKNOWN_TOPIC_ID", {}, {}),
     ],
 )
-def test_error_that_kafka_would_not_return_is_not_injected(
+def test_error_impossible_in_kafka_is_not_injected(
     kafka, name, variant, request_fields, configs
 ) -> None:
     with forced(kind_named(name, variant)):
-        address = start(kafka, **configs)
+        address = start_run(kafka, **configs)
         assert produce(address, "orders", batch_of(b"1"), **request_fields) == {0: 0}
     assert kafka.trouble() == []
 
@@ -137,7 +143,7 @@ def test_error_that_kafka_would_not_return_is_not_injected(
 @pytest.mark.parametrize(("lag_ms", "count"), [("0", 1), ("604800000", 4)])
 def test_compaction_respects_the_minimum_lag(kafka, lag_ms, count) -> None:
     with forced(kind_named("just compacted")):
-        address = start(kafka, cleanup_policy="compact", min_compaction_lag_ms=lag_ms)
+        address = start_run(kafka, cleanup_policy="compact", min_compaction_lag_ms=lag_ms)
         for number in range(4):
             kafka.append("orders", [NewRecord(b"%d" % number, key=b"apples")])
         batches = batches_of(bytes(fetch(address, "orders").records))
@@ -148,7 +154,7 @@ def test_compaction_respects_the_minimum_lag(kafka, lag_ms, count) -> None:
 @pytest.mark.parametrize("is_forced", [False, True])
 def test_small_fetch_returns_one_batch(kafka: RunningBroker, is_forced: bool) -> None:
     with forced(*[kind_named("small batches")] * is_forced):
-        address = start(kafka)
+        address = start_run(kafka)
         for value in (b"1", b"2"):
             kafka.append("orders", [value])
         batches = list(batches_of(bytes(fetch(address, "orders").records)))
@@ -156,23 +162,23 @@ def test_small_fetch_returns_one_batch(kafka: RunningBroker, is_forced: bool) ->
 
 
 @pytest.mark.parametrize(("known_bugs", "offset_count"), [(False, 1), (True, 2)])
-def test_empty_batch_spans_several_offsets_only_for_known_bugs(kafka, known_bugs, offset_count):
+def test_multi_offset_empty_batch_requires_known_bugs_option(kafka, known_bugs, offset_count):
     with forced(kind_named("empty batches")):
-        address = start(kafka, Scope(triggers_known_bugs=known_bugs))
+        address = start_run(kafka, Scope(triggers_known_bugs=known_bugs))
         Feeder(kafka.thread, [Input("orders", [(b"key", b"value")] * 4)])
         batches = batches_of(bytes(fetch(address, "orders").records))
     (empty,) = [header for _, batch in batches if not (header := read_header(batch)).record_count]
     assert empty.last_offset_delta + 1 == offset_count
 
 
-def test_request_behind_a_lost_one_is_lost_too(kafka: RunningBroker) -> None:
+def test_request_pipelined_after_cut_request_is_lost(kafka: RunningBroker) -> None:
     def frame(value: bytes) -> bytes:
         topics = [{"name": "orders", "partition_data": [{"records": batch_of(value)}]}]
         request = frame_of("produce", 8, "app", {"acks": -1, "topic_data": topics})
         return len(request).to_bytes(4) + request
 
     with forced(kind_named("cut connection")):
-        address = start(kafka)
+        address = start_run(kafka)
         host, _, port = address.partition(":")
         with socket.create_connection((host, int(port)), TIMEOUT_S) as connection:
             connection.sendall(frame(b"1") + frame(b"2"))
@@ -182,7 +188,7 @@ def test_request_behind_a_lost_one_is_lost_too(kafka: RunningBroker) -> None:
 
 
 def join(address: str) -> dict[str, object]:
-    """Become the only member of the group; return the fields that identify the member."""
+    """Join the group as its only member, and return the fields that identify the member."""
     joined = call(address, "join_group", 3, **JOIN)
     member = {"group_id": "billing", "member_id": joined.member_id}
     member["generation_id"] = joined.generation_id
@@ -198,18 +204,18 @@ def join(address: str) -> dict[str, object]:
         ("COORDINATOR_LOAD_IN_PROGRESS", UNLIMITED, False),
     ],
 )
-def test_heartbeat_is_spared_by_an_exemption_or_a_loading_coordinator(
+def test_heartbeat_error_skips_exempt_group_and_loading_coordinator(
     kafka, variant, scope, is_rejected
 ) -> None:
     with forced(kind_named("refused group request", variant, At.HEARTBEAT)):
-        address = start(kafka, scope)
+        address = start_run(kafka, scope)
         response = call(address, "heartbeat", 2, **join(address))
     assert bool(response.error_code) == is_rejected
 
 
-def test_restart_can_fail_the_first_retry_too(kafka: RunningBroker) -> None:
+def test_broker_restart_can_also_fail_first_retry(kafka: RunningBroker) -> None:
     with forced(kind_named("restarted broker", "fails retry: True")):
-        address = start(kafka)
+        address = start_run(kafka)
         for _ in range(2):
             with pytest.raises(EOFError):
                 produce(address, "orders", batch_of(b"1"))
@@ -217,13 +223,13 @@ def test_restart_can_fail_the_first_retry_too(kafka: RunningBroker) -> None:
     assert len(kafka.records("orders")) == 2
 
 
-def test_old_coordinator_keeps_refusing(kafka: RunningBroker) -> None:
+def test_old_coordinator_keeps_returning_not_coordinator(kafka: RunningBroker) -> None:
     def coordinator() -> str:
         node = call(kafka.bootstrap_servers, "find_coordinator", 2, key="billing")
         return f"{node.host}:{node.port}"
 
     with forced(kind_named("moved coordinator", at=At.JOIN)):
-        start(kafka)
+        start_run(kafka)
         old = coordinator()
         codes = [call(old, "join_group", 3, **JOIN).error_code for _ in range(2)]
         assert codes == [ErrorCode.not_coordinator] * 2
@@ -235,26 +241,26 @@ def test_old_coordinator_keeps_refusing(kafka: RunningBroker) -> None:
 
 
 @pytest.mark.parametrize(
-    ("software", "scope", "is_refused"),
+    ("software", "scope", "is_rejected"),
     [
         ("sarama", UNLIMITED, True),
         ("librdkafka", UNLIMITED, False),
         ("librdkafka", Scope(triggers_known_bugs=True), True),
     ],
 )
-def test_error_that_hangs_librdkafka_is_opt_in(kafka, software, scope, is_refused) -> None:
+def test_librdkafka_hang_trigger_is_opt_in(kafka, software, scope, is_rejected) -> None:
     with forced(kind_named("moved coordinator", at=At.OFFSET_FETCH)):
-        address = start(kafka, scope)
+        address = start_run(kafka, scope)
         call(address, "api_versions", 3, client_software_name=software, client_software_version="2")
         call(address, "join_group", 3, **JOIN)
         response = call(address, "offset_fetch", 5, group_id="billing", topics=[])
-    assert bool(response.error_code) == is_refused
+    assert bool(response.error_code) == is_rejected
 
 
-def test_lost_commit_has_no_effect_and_its_member_is_removed(kafka: RunningBroker) -> None:
+def test_lost_commit_is_not_applied_and_member_is_removed(kafka: RunningBroker) -> None:
     topics = [{"name": "orders", "partitions": [{"committed_offset": 1}]}]
     with forced(kind_named("lost commit")):
-        address = start(kafka)
+        address = start_run(kafka)
         member = join(address)
         commit = {**member, "generation_id_or_member_epoch": member["generation_id"]}
         with pytest.raises(EOFError):
@@ -263,9 +269,9 @@ def test_lost_commit_has_no_effect_and_its_member_is_removed(kafka: RunningBroke
     assert kafka.committed("billing", "orders") == {}
 
 
-def test_batch_does_not_overtake_one_that_was_rejected_as_corrupt(kafka) -> None:
+def test_batch_cannot_overtake_batch_rejected_as_corrupt(kafka) -> None:
     with forced(kind_named("refused write", "CORRUPT_MESSAGE")):
-        address = start(kafka)
+        address = start_run(kafka)
         software = {"client_software_name": "apache-kafka-java", "client_software_version": "4"}
         call(address, "api_versions", 3, **software)
         batches = [batch_of(b"%d" % sequence, (7, 0, sequence)) for sequence in (0, 1, 0, 1)]
@@ -277,7 +283,7 @@ def test_batch_does_not_overtake_one_that_was_rejected_as_corrupt(kafka) -> None
 def test_evicted_fetch_session_rejects_the_next_incremental_fetch(kafka) -> None:
     topics = [{"topic": "orders", "partitions": [{"partition_max_bytes": 2**20}]}]
     with forced(kind_named("evicted fetch session")):
-        address = start(kafka)
+        address = start_run(kafka)
         kafka.append("orders", [b"1"])
         session_id = call(address, "fetch", 11, session_epoch=0, topics=topics).session_id
         rejected = call(address, "fetch", 11, session_id=session_id, session_epoch=1)
@@ -296,7 +302,7 @@ def test_evicted_fetch_session_rejects_the_next_incremental_fetch(kafka) -> None
         pytest.param(2, 11, Scope(triggers_known_bugs=True), True, id="KafkaJS, known bugs"),
     ],
 )
-def test_seeds_with_empty_batches_are_chosen_only_for_clients_that_can_read_them(
+def test_empty_batches_are_chosen_only_for_compatible_clients(
     kafka, handshake_version, fetch_version, scope, is_chosen
 ) -> None:
     def write_input(plan: Plan) -> list[str]:
@@ -315,9 +321,9 @@ def test_seeds_with_empty_batches_are_chosen_only_for_clients_that_can_read_them
 
 
 @pytest.mark.parametrize(("step", "is_overdue"), [(0, True), (1, False)], ids=["idle", "busy"])
-def test_member_that_repeats_its_commit_instead_of_rejoining_is_overdue(kafka, step, is_overdue):
+def test_repeating_commit_instead_of_rejoining_marks_member_overdue(kafka, step, is_overdue):
     with forced(), patch.object(injector, "asyncio", AsyncMock()) as clock:
-        address = start(kafka)
+        address = start_run(kafka)
         member = join(address)
         with ThreadPoolExecutor() as pool:
             pool.submit(call, address, "join_group", 3, **JOIN)
@@ -333,9 +339,9 @@ def test_member_that_repeats_its_commit_instead_of_rejoining_is_overdue(kafka, s
     assert (was_overdue, kafka.thread.trouble.is_rejoin_overdue) == (is_overdue, False)
 
 
-def test_group_does_not_wait_for_a_member_that_came_back_as_a_new_one(kafka) -> None:
+def test_member_id_is_dropped_after_client_rejoins_as_new_member(kafka) -> None:
     with forced(kind_named("cut join")):
-        address = start(kafka)
+        address = start_run(kafka)
         member_id = call(address, "join_group", 5, **JOIN).member_id
         with pytest.raises(EOFError):
             call(address, "join_group", 5, **JOIN, member_id=member_id)
@@ -352,24 +358,24 @@ def test_group_does_not_wait_for_a_member_that_came_back_as_a_new_one(kafka) -> 
         Scope(excluded_kinds=frozenset({"new leader"})),
     ],
 )
-def test_scope_keeps_trouble_away(kafka: RunningBroker, scope: Scope) -> None:
+def test_scope_exemptions_prevent_trouble(kafka: RunningBroker, scope: Scope) -> None:
     with forced(NEW_LEADER):
-        assert produce(start(kafka, scope), "orders", batch_of(b"1")) == {0: 0}
+        assert produce(start_run(kafka, scope), "orders", batch_of(b"1")) == {0: 0}
     assert kafka.trouble() == []
 
 
 def test_exempt_client_is_served_by_the_old_leader(kafka: RunningBroker) -> None:
     with forced(NEW_LEADER):
-        old = start(kafka, Scope(exempt_clients=("test",)))
+        old = start_run(kafka, Scope(exempt_clients=("test",)))
         with kafka.without_trouble():
             assert produce(old, "orders", batch_of(b"1")) == {0: 0}
         assert produce(old, "orders", batch_of(b"2")) == {0: ErrorCode.not_leader_or_follower}
         assert produce(old, "orders", batch_of(b"3"), client_id="test") == {0: 0}
 
 
-def test_history_tells_a_retry_from_a_reused_sequence_number(kafka: RunningBroker) -> None:
+def test_history_distinguishes_retry_from_reused_sequence_number(kafka: RunningBroker) -> None:
     with forced():
-        address = start(kafka)
+        address = start_run(kafka)
         recorder = kafka.record()
         for value in (b"first", b"first", b"other"):
             assert produce(address, "orders", batch_of(value, (7, 0, 0))) == {0: 0}
@@ -389,10 +395,10 @@ def test_history_tells_a_retry_from_a_reused_sequence_number(kafka: RunningBroke
         ("cut connection", [(-1, -1, -1), (-1, -1, -1)], ""),
     ],
 )
-def test_advice_follows_from_what_the_producer_did(kafka, name, producers, advice) -> None:
+def test_advice_depends_on_producer_retry_behavior(kafka, name, producers, advice) -> None:
     first, *retries = producers
     with forced(kind_named(name)):
-        address = start(kafka)
+        address = start_run(kafka)
         with pytest.raises(EOFError):
             produce(address, "orders", batch_of(b"1", first))
         for producer in retries:

@@ -1,4 +1,4 @@
-"""The examples in the pages on trouble. `make trouble` runs the one for Spring."""
+"""Run the examples in the trouble documentation. `make trouble` runs the Spring example."""
 
 import re
 import shlex
@@ -87,7 +87,7 @@ def python_block(page: str, word: str) -> str:
     return block
 
 
-def test_suite_that_used_testcontainers_passes_with_trouble(tmp_path: Path) -> None:
+def test_testcontainers_example_passes_with_trouble(tmp_path: Path) -> None:
     tests = python_block(PAGE, "def bootstrap_servers") + CONTAINER_SUITE
     report = run_pytest(tmp_path, "--kafka-trouble=2", tests=tests)
     assert "1 passed" in report
@@ -103,7 +103,7 @@ def test_supervised_process_is_killed_and_restarted(tmp_path: Path) -> None:
     assert "Kafka trouble that occurred: killed application" in report
 
 
-def test_suite_that_used_compose_passes_with_trouble(tmp_path: Path, monkeypatch) -> None:
+def test_compose_example_passes_with_trouble(tmp_path: Path, monkeypatch) -> None:
     port = str(free_port())
     (tmp_path / "tests").mkdir()
     (tmp_path / "tests" / "test_orders.py").write_text(COMPOSE_SUITE.replace("PORT", port))
@@ -118,7 +118,7 @@ def test_suite_that_used_compose_passes_with_trouble(tmp_path: Path, monkeypatch
     assert "seed 1, 1 event" in result.output
 
 
-def test_command_for_a_database_finds_a_marker_that_is_written_first(tmp_path, monkeypatch) -> None:
+def test_database_example_detects_marker_written_before_invoice(tmp_path, monkeypatch) -> None:
     page = (ROOT / "docs" / "trouble.md").read_text().replace("\\\n", "")
     (line,) = re.findall(r"^tidings trouble (.* --relay .*)", page, re.MULTILINE)
     monkeypatch.chdir(tmp_path)

@@ -1,4 +1,4 @@
-"""The JUnit XML report."""
+"""Tests for the JUnit XML report."""
 
 from xml.etree.ElementTree import parse
 

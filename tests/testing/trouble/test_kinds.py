@@ -1,4 +1,4 @@
-"""Each kind of trouble happens to real clients, and a correct application survives it."""
+"""Inject each kind of trouble into real clients, and check that correct applications survive."""
 
 import asyncio
 from collections.abc import Iterator
@@ -30,7 +30,7 @@ DUPLICATING = {
     "unconfirmed write",
     "rebalance",
 }
-"""After these, an application without idempotence or transactions writes a record twice."""
+"""Kinds that cause duplicate writes in an application without idempotence or transactions."""
 
 TESTED_SEPARATELY = {
     *(kind.name for kind in INPUT_KINDS),
@@ -59,12 +59,12 @@ def kafka() -> Iterator[RunningBroker]:
         yield running
 
 
-def restart(kafka: RunningBroker) -> None:
+def start_run(kafka: RunningBroker) -> None:
     kafka.begin_trouble(Plan(1), scope=Scope(triggers_known_bugs=True))
     kafka.reset()
 
 
-def consumer_of(kafka: RunningBroker, **settings: object) -> Consumer:
+def create_consumer(kafka: RunningBroker, **settings: object) -> Consumer:
     return Consumer(
         {
             "bootstrap.servers": kafka.bootstrap_servers,
@@ -98,11 +98,11 @@ def test_correct_application_survives_each_kind(kafka: RunningBroker, name: str)
 )
 def test_second_member_takes_a_partition_and_returns_it(kafka, settings, revoked_count) -> None:
     with forced(kind_named("second member", at=At.COMMIT)):
-        restart(kafka)
+        start_run(kafka)
         kafka.create_topic("orders", partitions=2)
         kafka.append("orders", ORDERS, partition=0)
         recorder = kafka.record()
-        consumer = consumer_of(kafka, **settings)
+        consumer = create_consumer(kafka, **settings)
         changes, losses = [], []
         consumer.subscribe(
             ["orders"],
@@ -116,18 +116,18 @@ def test_second_member_takes_a_partition_and_returns_it(kafka, settings, revoked
             assert recorder.now() < TIMEOUT_S, changes
         assert (min(changes), losses) == (-revoked_count, [])
         consumer.close()
-    visit = [event.what for event in recorder.events if event.client == "second member"]
-    assert visit == [What.JOINED, What.LEFT]
+    member_events = [event.what for event in recorder.events if event.client == "second member"]
+    assert member_events == [What.JOINED, What.LEFT]
 
 
-def test_second_member_holds_a_write_until_the_application_has_noticed(kafka, monkeypatch) -> None:
+def test_produce_is_held_until_heartbeat_reports_rebalance(kafka, monkeypatch) -> None:
     monkeypatch.setattr(second_member, "HEARTBEAT_MAX_S", TIMEOUT_S)
     with forced(kind_named("second member", at=At.PRODUCE)):
-        restart(kafka)
+        start_run(kafka)
         kafka.create_topic("orders")
         kafka.append("orders", ORDERS)
         recorder = kafka.record()
-        consumer = consumer_of(kafka, heartbeat_interval_ms=500)
+        consumer = create_consumer(kafka, heartbeat_interval_ms=500)
         consumer.subscribe(["orders"])
         assert consumer.poll(TIMEOUT_S) is not None
         producer = Producer({"bootstrap.servers": kafka.bootstrap_servers})
@@ -140,12 +140,12 @@ def test_second_member_holds_a_write_until_the_application_has_noticed(kafka, mo
     assert "Heartbeat: REBALANCE_IN_PROGRESS" in [event.words for event in before_write]
 
 
-def test_member_of_the_new_protocol_loses_its_partitions_amid_records(kafka) -> None:
+def test_consumer_protocol_member_loses_partitions_mid_stream(kafka) -> None:
     with forced(kind_named("rebalance amid records")):
-        restart(kafka)
+        start_run(kafka)
         kafka.create_topic("orders")
         kafka.append("orders", ORDERS)
-        consumer = consumer_of(kafka, group_protocol="consumer")
+        consumer = create_consumer(kafka, group_protocol="consumer")
         lost: list[TopicPartition] = []
         consumer.subscribe(["orders"], on_lost=lambda _, partitions: lost.extend(partitions))
         offsets: list[int] = []
@@ -157,9 +157,9 @@ def test_member_of_the_new_protocol_loses_its_partitions_amid_records(kafka) -> 
     assert [event.kind for event in kafka.trouble()] == ["rebalance amid records"]
 
 
-def test_transaction_that_timed_out_cannot_commit(kafka: RunningBroker) -> None:
+def test_timed_out_transaction_cannot_commit(kafka: RunningBroker) -> None:
     with forced(kind_named("transaction timeout", at=At.END)):
-        restart(kafka)
+        start_run(kafka)
         settings = {"transactional.id": "billing", "log_level": 0}
         producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, **settings})
         producer.init_transactions(TIMEOUT_S)
@@ -179,14 +179,14 @@ def test_transaction_that_timed_out_cannot_commit(kafka: RunningBroker) -> None:
 def test_every_input_layout_has_the_same_committed_records(kafka, layout) -> None:
     records = [(b"%d" % (number % 3), b"%d" % number) for number in range(10)]
     with forced(*layout, kind_named("small batches")):
-        restart(kafka)
+        start_run(kafka)
         Feeder(kafka.thread, [Input("orders", records)])
-        consumer = consumer_of(kafka)
+        consumer = create_consumer(kafka)
         consumer.assign([TopicPartition("orders", 0, 0)])
         received = consumer.consume(len(records), TIMEOUT_S)
         consumer.close()
     assert [(record.key(), record.value()) for record in received] == records
-    assert received[-1].offset() >= len(records), "there are no gaps"
+    assert received[-1].offset() >= len(records), "the layout must leave offset gaps"
     names = [kind.name for kind in layout]
     assert [event.kind for event in kafka.trouble()] == [*names, "small batches"]
     has_aborted = len(kafka.records("orders", committed=False)) > len(records)
@@ -195,14 +195,14 @@ def test_every_input_layout_has_the_same_committed_records(kafka, layout) -> Non
 
 def test_input_without_keys_is_never_compacted(kafka: RunningBroker) -> None:
     with forced(kind_named("compacted input")):
-        restart(kafka)
+        start_run(kafka)
         Feeder(kafka.thread, [Input("orders", [(None, order) for order in ORDERS], 2)])
     assert [record.offset for record in kafka.records("orders")] == [0, 1, 2] * 2
 
 
 def test_producer_with_acks_0_does_not_notice_a_loss(kafka: RunningBroker) -> None:
     with forced(kind_named("unnoticed loss"), position=2):
-        restart(kafka)
+        start_run(kafka)
         recorder = kafka.record()
         producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, "acks": 0})
         for order in ORDERS:
@@ -219,19 +219,19 @@ def test_producer_with_acks_0_does_not_notice_a_loss(kafka: RunningBroker) -> No
     assert all("acks=0" in event.words for event in written)
 
 
-def test_fault_of_a_test_counts_even_if_trouble_came_first(kafka: RunningBroker) -> None:
+def test_explicit_fault_is_counted_along_with_trouble(kafka: RunningBroker) -> None:
     with forced(kind_named("lost acknowledgement")):
-        restart(kafka)
-        lost = kafka.cut_before_reply("Produce", times=4)
+        start_run(kafka)
+        fault = kafka.cut_before_reply("Produce", times=4)
         producer = Producer({"bootstrap.servers": kafka.bootstrap_servers})
         for _ in range(4):
             producer.produce("orders", b"apples")
             producer.flush()
-    assert lost.hits == 4
+    assert fault.hits == 4
     assert kafka.trouble()
 
 
-def test_producer_that_outlives_a_reset_accepts_the_lower_epoch(kafka: RunningBroker) -> None:
+def test_producer_accepts_lower_leader_epoch_after_reset(kafka: RunningBroker) -> None:
     producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, "log_level": 0})
     with forced(kind_named("new leader")):
         for plan in (Plan(1), BASELINE):
@@ -243,8 +243,8 @@ def test_producer_that_outlives_a_reset_accepts_the_lower_epoch(kafka: RunningBr
             assert len(kafka.records("orders")) == 1
 
 
-def write_three(kafka: RunningBroker, plan: Plan) -> list:
-    """Run a program that only produces; return its events."""
+def produce_three(kafka: RunningBroker, plan: Plan) -> list:
+    """Produce three records under the plan, and return the trouble events."""
     kafka.begin_trouble(plan)
     kafka.reset()
     backoffs = {"reconnect.backoff.ms": 1, "retry.backoff.ms": 1, "log_level": 0}
@@ -256,30 +256,32 @@ def write_three(kafka: RunningBroker, plan: Plan) -> list:
     return kafka.trouble()
 
 
-def test_every_seed_chosen_from_the_baseline_causes_trouble_and_together_all_kinds(kafka) -> None:
-    assert write_three(kafka, BASELINE) == []
+def test_chosen_seeds_all_cause_trouble_and_cover_all_kinds(kafka) -> None:
+    assert produce_three(kafka, BASELINE) == []
     possible = {kind.name for entry in kafka.opportunities() for kind in entry.kinds}
-    runs = [write_three(kafka, Plan(seed)) for seed in choose_seeds(kafka.opportunities(), 8)]
+    runs = [produce_three(kafka, Plan(seed)) for seed in choose_seeds(kafka.opportunities(), 8)]
     assert len(runs) == 8
     assert all(runs)
     assert {event.kind for events in runs for event in events} == possible
 
 
-def test_seed_repeats_its_events_and_a_plan_selects_among_them(kafka: RunningBroker) -> None:
+def test_seed_replays_its_events_and_plan_selects_a_subset(kafka: RunningBroker) -> None:
     seed, events = next(
-        (seed, events) for seed in range(1, 9) if len(events := write_three(kafka, Plan(seed))) > 1
+        (seed, events)
+        for seed in range(1, 9)
+        if len(events := produce_three(kafka, Plan(seed))) > 1
     )
-    assert [event[:2] for event in write_three(kafka, Plan(seed))] == [
+    assert [event[:2] for event in produce_three(kafka, Plan(seed))] == [
         event[:2] for event in events
     ]
-    (only,) = write_three(kafka, read_plan(f"{seed}:{events[-1].name}"))
-    assert only[:2] == events[-1][:2]
+    (selected,) = produce_three(kafka, read_plan(f"{seed}:{events[-1].name}"))
+    assert selected[:2] == events[-1][:2]
 
 
-def test_paced_and_late_input_preserve_key_order_with_added_partitions(kafka) -> None:
+def test_staged_input_keeps_key_order_with_added_partitions(kafka) -> None:
     records = [(b"%d" % (number % 5), b"%02d" % number) for number in range(20)]
     with forced(*map(kind_named, ("more partitions", "paced input", "late input"))):
-        restart(kafka)
+        start_run(kafka)
         feeder = Feeder(kafka.thread, [Input("orders", records, may_add_partitions=True)])
     counts = [len(kafka.records("orders"))]
     for write in (feeder.pace, feeder.finish):
@@ -292,9 +294,9 @@ def test_paced_and_late_input_preserve_key_order_with_added_partitions(kafka) ->
     assert by_key == sorted(records)
 
 
-def test_partition_count_that_the_user_chose_is_kept(kafka: RunningBroker) -> None:
+def test_explicit_partition_count_is_kept(kafka: RunningBroker) -> None:
     with forced(kind_named("more partitions")):
-        restart(kafka)
+        start_run(kafka)
         Feeder(kafka.thread, [Input("orders", [(None, order) for order in ORDERS], 2)])
     assert {record.partition for record in kafka.records("orders")} == {0, 1}
 
@@ -302,7 +304,7 @@ def test_partition_count_that_the_user_chose_is_kept(kafka: RunningBroker) -> No
 @pytest.mark.parametrize(
     ("outage_s", "timeout_ms", "is_written"), [(60, 200, False), (0.3, 60_000, True)]
 )
-def test_outage_fails_a_write_only_if_it_outlasts_the_delivery_timeout(
+def test_outage_fails_write_only_past_delivery_timeout(
     kafka, outage_s, timeout_ms, is_written
 ) -> None:
     with forced(kind_named("outage")):
@@ -319,7 +321,7 @@ def test_outage_fails_a_write_only_if_it_outlasts_the_delivery_timeout(
 
 
 @pytest.mark.parametrize(("known_bugs", "position"), [(False, 0), (True, len(ORDERS))])
-def test_positioned_group_starts_at_the_beginning_unless_a_known_bug_is_hit(
+def test_positioned_group_starts_at_zero_unless_known_bugs_enabled(
     kafka, known_bugs, position
 ) -> None:
     async def first_position() -> int:
@@ -340,10 +342,10 @@ def test_positioned_group_starts_at_the_beginning_unless_a_known_bug_is_hit(
 
 
 @pytest.mark.parametrize("is_idempotent", [False, True])
-def test_producer_can_repeat_a_failed_delivery(kafka, monkeypatch, is_idempotent) -> None:
+def test_producer_can_retry_a_failed_delivery(kafka, monkeypatch, is_idempotent) -> None:
     monkeypatch.setattr(produce, "DENIAL_S", 0.2)
     with forced(kind_named("failed delivery")):
-        restart(kafka)
+        start_run(kafka)
         kafka.thread.trouble.cluster.interrupt = print
         settings = {"enable.idempotence": is_idempotent, "log_level": 0}
         producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, **settings})

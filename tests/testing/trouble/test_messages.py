@@ -1,4 +1,4 @@
-"""A request that is decoded and encoded again is unchanged, except for the edited fields."""
+"""Decoding and re-encoding a request changes only the edited fields."""
 
 import uuid
 from datetime import timedelta
@@ -24,7 +24,7 @@ BODIES = {
 
 @pytest.mark.parametrize("client_id", [None, "", "billing"])
 @pytest.mark.parametrize("module", BODIES)
-def test_request_of_every_version_survives_the_round_trip(module, client_id) -> None:
+def test_request_round_trip_in_every_version(module, client_id) -> None:
     api = API[module]
     for version in range(api.lowest, api.highest + 1):
         frame = frame_of(module, version, client_id, BODIES[module])
@@ -32,7 +32,7 @@ def test_request_of_every_version_survives_the_round_trip(module, client_id) -> 
         assert messages.with_body(pending, messages.read_request(pending).body).frame == frame
 
 
-def test_edit_changes_the_fields_that_a_version_has() -> None:
+def test_edit_ignores_fields_missing_from_version() -> None:
     frame = frame_of("fetch", 4, "billing", BODIES["fetch"])
     pending = Pending(API["fetch"], read_prefix(frame), frame)
     body = messages.read_request(pending).body

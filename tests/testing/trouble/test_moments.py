@@ -1,4 +1,4 @@
-"""Which requests make progress, and how far."""
+"""Tests for `Moments`, which finds injection points by counting client progress."""
 
 from types import SimpleNamespace
 
@@ -29,14 +29,14 @@ def _ranges(moments: Moments, request: ClientRequest) -> list[tuple[str, int, in
     ]
 
 
-def test_request_for_several_topics_makes_progress_in_moment() -> None:
+def test_produce_progress_is_counted_per_topic() -> None:
     moments = Moments()
     both = _produce(orders=_batch(b"1"), invoices=_batch(b"2"))
     assert _ranges(moments, both) == [("orders", 1, 1), ("invoices", 1, 1)]
     assert _ranges(moments, _produce(invoices=_batch(b"3"))) == [("invoices", 2, 2)]
 
 
-def test_records_that_are_sent_again_make_no_progress() -> None:
+def test_resent_records_are_not_progress() -> None:
     moments = Moments()
     first = _produce(orders=_batch(b"1"))
     assert _ranges(moments, first) == [("orders", 1, 1)]
@@ -44,7 +44,7 @@ def test_records_that_are_sent_again_make_no_progress() -> None:
     assert _ranges(moments, _produce(orders=_batch(b"2"))) == [("orders", 2, 2)]
 
 
-def test_commit_of_any_offset_covers_no_more_positions_than_can_be_passed() -> None:
+def test_commit_progress_is_capped_at_step_max() -> None:
     partition = SimpleNamespace(partition_index=0, committed_offset=2**62)
     topics = [SimpleNamespace(name="orders", partitions=[partition])]
     request = ClientRequest(

@@ -1,4 +1,4 @@
-"""How the trouble of a run is written."""
+"""Tests for parsing and formatting a trouble plan."""
 
 import pytest
 
@@ -9,13 +9,13 @@ from tidings.testing.trouble.plan import BASELINE, Plan, read_plan
 @pytest.mark.parametrize(
     "plan", [BASELINE, Plan(7), Plan(7, frozenset()), Plan(7, frozenset({"4f0a", "c21e"}))]
 )
-def test_plan_is_read_as_it_is_written(plan: Plan) -> None:
+def test_plan_string_round_trip(plan: Plan) -> None:
     assert read_plan(str(plan)) == plan
 
 
 @pytest.mark.parametrize(
     "text", ["", "x", "-1", "7:x", "7:4f0a,", "7 4f0a", str(2**32), "7" * 5000]
 )
-def test_text_that_is_no_plan_is_refused(text: str) -> None:
+def test_invalid_plan_string_is_rejected(text: str) -> None:
     with pytest.raises(InvalidRequest, match="seed"):
         read_plan(text)

@@ -1,4 +1,4 @@
-"""`@pytest.mark.kafka_trouble`, in runs of pytest of their own, as users have them."""
+"""Tests for `@pytest.mark.kafka_trouble`, each in a separate pytest process."""
 
 import re
 import subprocess
@@ -110,7 +110,7 @@ def test_unmarked(fresh_kafka):
 def run_pytest(folder: Path, *options: str, tests: str = TESTS, name: str = "test_it.py") -> str:
     (folder / name).write_text(tests)
     command = [sys.executable, "-m", "pytest", "--assert", "plain"]
-    done = subprocess.run(
+    result = subprocess.run(
         [*command, *options],
         cwd=folder,
         capture_output=True,
@@ -118,17 +118,17 @@ def run_pytest(folder: Path, *options: str, tests: str = TESTS, name: str = "tes
         check=False,
         timeout=WAIT_TIMEOUT_S,
     )
-    return done.stdout + done.stderr
+    return result.stdout + result.stderr
 
 
-def test_report_names_the_minimal_trouble_and_its_command_repeats_it(tmp_path: Path) -> None:
+def test_report_shows_minimal_trouble_and_replay_command(tmp_path: Path) -> None:
     report = run_pytest(tmp_path, "test_it.py")
     assert "7 failed, 4 passed, 1 skipped" in report
     assert report.count("SUBFAILED[count]") == 1
     assert "test_subtests --kafka-trouble-seed=1:" in report
     assert "No trouble could happen in this test" in report
     assert re.search(r"Kafka trouble that occurred: .*lost acknowledgement \(\d+\)", report)
-    # The plain bug has no such section; each run of the one that hangs has its own time limit.
+    # A test that fails without trouble gets no such section.
     assert report.count("- Kafka trouble -") == 4
     assert "Failed: Timeout" in report
     assert report.count("sends\n") == 1  # Only the last run is shown.
@@ -138,12 +138,12 @@ def test_report_names_the_minimal_trouble_and_its_command_repeats_it(tmp_path: P
         r"pytest (test_it.py::test_wrong) (--kafka-trouble-seed=1:\w{4})$", report, re.MULTILINE
     )
     assert command is not None, report
-    again = run_pytest(tmp_path, *command.groups())
-    assert "This event is enough:" in again
-    assert "1 failed" in again
+    replay_report = run_pytest(tmp_path, *command.groups())
+    assert "This event is enough:" in replay_report
+    assert "1 failed" in replay_report
 
 
-def test_options_cause_trouble_in_unmarked_tests_and_workers_share_the_runs(tmp_path: Path) -> None:
+def test_trouble_option_applies_to_unmarked_tests_and_splits_under_xdist(tmp_path: Path) -> None:
     report = run_pytest(tmp_path, "-v", "-n", "2", "--kafka-trouble=3", "-k", "unmarked")
     assert "PASSED test_it.py::test_unmarked[trouble 1 of 2]" in report
     assert "PASSED test_it.py::test_unmarked[trouble 2 of 2]" in report
@@ -166,16 +166,16 @@ def test_known_bugs_are_opt_in(mark, options, is_triggered) -> None:
     assert pytest_plugin._limit_options(config) == options
 
 
-def test_wrong_seed_or_mark_is_refused(tmp_path: Path) -> None:
+def test_invalid_seed_or_marker_argument_is_rejected(tmp_path: Path) -> None:
     assert "--kafka-trouble-seed: 'x' is not a valid seed" in run_pytest(
         tmp_path, "--kafka-trouble-seed=x"
     )
-    wrong = "import pytest\n@pytest.mark.kafka_trouble(times=3)\ndef test_it(): pass\n"
-    report = run_pytest(tmp_path, tests=wrong)
+    source = "import pytest\n@pytest.mark.kafka_trouble(times=3)\ndef test_it(): pass\n"
+    report = run_pytest(tmp_path, tests=source)
     assert "ERROR: test_it.py::test_it: @pytest.mark.kafka_trouble(runs=N)" in report
 
 
-def test_example_of_the_guide_fails_with_the_report_beside_it(tmp_path: Path) -> None:
+def test_guide_example_fails_with_documented_report(tmp_path: Path) -> None:
     blocks = dict(
         re.findall(r"^```(python|text)\n(.*?)^```", GUIDE.read_text(), re.MULTILINE | re.DOTALL)[:2]
     )
@@ -186,7 +186,7 @@ def test_example_of_the_guide_fails_with_the_report_beside_it(tmp_path: Path) ->
     assert details in report
 
 
-def test_page_names_every_kind_of_trouble() -> None:
+def test_docs_list_every_trouble_kind() -> None:
     page = (GUIDE.parent / "trouble.md").read_text()
-    named = re.findall(r"^\| ([a-z ,]+) \|", page, re.MULTILINE)
-    assert set(KIND_NAMES) <= set(", ".join(named).split(", "))
+    cells = re.findall(r"^\| ([a-z ,]+) \|", page, re.MULTILINE)
+    assert set(KIND_NAMES) <= set(", ".join(cells).split(", "))

@@ -1,4 +1,4 @@
-"""The relay between an application and its dependency."""
+"""Tests for the relay between an application and its dependency."""
 
 import asyncio
 import random
@@ -28,23 +28,23 @@ from tidings.testing.trouble.scope import UNLIMITED
         ("jdbc:sqlserver://db:1433;a=b", ("db", 1433), "jdbc:sqlserver://127.0.0.1:7;a=b"),
     ],
 )
-def test_variable_gets_its_value_with_the_address_of_the_relay(target, address, value) -> None:
+def test_dependency_url_is_rewritten_to_relay_address(target, address, value) -> None:
     dependency = read_dependency("DATABASE", target)
     assert (dependency.host, dependency.port) == address
     assert dependency.value(7, {"RUN": "3"}) == value
 
 
 @pytest.mark.parametrize("target", ["", "db", "db1", "70000", "postgres://a:secret@db/shop1"])
-def test_address_without_a_port_is_refused_and_not_quoted(target: str) -> None:
-    with pytest.raises(InvalidRequest, match="with its port") as caught:
+def test_address_without_port_is_rejected_without_leaking_it(target: str) -> None:
+    with pytest.raises(InvalidRequest, match="with its port") as raised:
         read_dependency("DATABASE", target)
-    assert "secret" not in str(caught.value)
+    assert "secret" not in str(raised.value)
 
 
-async def converse(requests: list[bytes], kind=None) -> tuple[list, list, list, list]:
-    """Send requests to an echo server, with trouble at the second moment.
+async def relay_requests(requests: list[bytes], kind=None) -> tuple[list, list, list, list]:
+    """Send requests through the relay to an echo server, with trouble at the second moment.
 
-    Return what the server executed, what the client got, the moments, and the interruptions.
+    Return the executed requests, the responses, the moments and the interruptions.
     """
     executed, responses, moments, interruptions = [], [], [], []
     served = asyncio.Event()
@@ -90,16 +90,22 @@ async def converse(requests: list[bytes], kind=None) -> tuple[list, list, list, 
         ("paused instance", None, b"abc", b"abc", [Interruption.PAUSE]),
     ],
 )
-def test_trouble_hits_one_request(name, variant, executed, responses, interruptions) -> None:
-    seen = asyncio.run(converse([b"a", b"b", b"c"], kind_named(name, variant, At.DEPENDENCY)))
-    assert (b"".join(seen[0]), b"".join(seen[1]), seen[3]) == (executed, responses, interruptions)
+def test_trouble_affects_one_request(name, variant, executed, responses, interruptions) -> None:
+    result = asyncio.run(
+        relay_requests([b"a", b"b", b"c"], kind_named(name, variant, At.DEPENDENCY))
+    )
+    assert (b"".join(result[0]), b"".join(result[1]), result[3]) == (
+        executed,
+        responses,
+        interruptions,
+    )
 
 
-def test_polling_is_no_progress() -> None:
-    moments = asyncio.run(converse([b"poll"] * 20 + [b"work"]))[2]
+def test_repeated_polling_is_not_progress() -> None:
+    moments = asyncio.run(relay_requests([b"poll"] * 20 + [b"work"]))[2]
     assert len(moments) == 1 + REPEATS_MAX + 1
 
 
 def test_large_request_passes_unchanged() -> None:
     request = random.Random(1).randbytes(3_000_000)
-    assert asyncio.run(converse([request]))[1] == [request]
+    assert asyncio.run(relay_requests([request]))[1] == [request]

@@ -1,4 +1,4 @@
-"""A failure is repeated, and shrunk to the events that it needs."""
+"""Tests for repeating a failure and shrinking it to a minimal set of events."""
 
 import itertools
 from collections.abc import Callable, Sequence
@@ -17,7 +17,7 @@ NAMES = [f"000{digit}" for digit in range(8)]
 
 
 def shrink(fails: Callable[[Sequence[str]], bool], *, passing_run_s: float = 0.1) -> Finding[None]:
-    """Search for a failure that depends on the names of the events, and shrink it."""
+    """Find and shrink a failure. `fails` decides from the event names whether a run fails."""
     durations = []
 
     def run(plan: Plan) -> Run[None]:
@@ -34,7 +34,7 @@ def shrink(fails: Callable[[Sequence[str]], bool], *, passing_run_s: float = 0.1
 
 
 @pytest.mark.parametrize("needed", [{"0000"}, {"0007"}, {"0001", "0006"}, {"0000", "0003", "0004"}])
-def test_failure_keeps_only_the_events_that_it_needs(needed: set[str]) -> None:
+def test_shrinking_keeps_only_required_events(needed: set[str]) -> None:
     finding = shrink(lambda names: needed <= set(names))
     assert finding.smallest.plan == Plan(1, frozenset(needed))
     assert (finding.tally, finding.is_minimal) == (Tally(4, 4), True)
@@ -42,37 +42,37 @@ def test_failure_keeps_only_the_events_that_it_needs(needed: set[str]) -> None:
 
 
 @pytest.mark.parametrize("period", [2, 3])
-def test_unreliable_failure_is_shrunk_too_and_reported_with_its_rate(period: int) -> None:
-    turns = itertools.count()
-    finding = shrink(lambda names: "0003" in names and next(turns) % period == 0)
+def test_flaky_failure_is_shrunk_and_reported_with_rate(period: int) -> None:
+    run_counter = itertools.count()
+    finding = shrink(lambda names: "0003" in names and next(run_counter) % period == 0)
     assert finding.smallest.names == ["0003"]
     assert 1 < finding.tally.failures < finding.tally.runs
     rate = f"failed in {finding.tally.failures} of {finding.tally.runs} runs"
     assert rate in describe_finding(finding, str)
 
 
-def test_failure_that_never_repeats_is_not_blamed_on_events() -> None:
-    turns = itertools.count()
-    text = describe_finding(shrink(lambda _: next(turns) == 1), str)
+def test_unreproducible_failure_is_not_blamed_on_events() -> None:
+    run_counter = itertools.count()
+    text = describe_finding(shrink(lambda _: next(run_counter) == 1), str)
     assert "It failed only once" in text
     assert "enough" not in text
     assert "What helps" not in text
 
 
-def test_failure_that_also_happens_without_trouble_is_not_blamed_on_events() -> None:
-    turns = itertools.count()
-    text = describe_finding(shrink(lambda _: next(turns) > 0), str)
+def test_failure_without_trouble_is_not_blamed_on_events() -> None:
+    run_counter = itertools.count()
+    text = describe_finding(shrink(lambda _: next(run_counter) > 0), str)
     assert "also fails without any trouble" in text
 
 
-def test_shrinking_that_runs_out_of_time_says_so_and_still_repeats() -> None:
+def test_shrink_timeout_is_reported_and_failure_is_still_repeated() -> None:
     finding = shrink(lambda names: "0007" in names, passing_run_s=2 * SHRINK_TIME_S)
     assert (len(finding.smallest.events), finding.tally) == (8, Tally(4, 4))
     assert "some of them may not be needed" in describe_finding(finding, str)
 
 
 @pytest.mark.parametrize(("breach", "is_advised"), [(Breach.REPEATED, True), (Breach.LOST, False)])
-def test_advice_on_duplicates_is_given_only_for_duplicates(breach, is_advised) -> None:
+def test_idempotence_advice_is_given_only_for_duplicates(breach, is_advised) -> None:
     verdict = Verdict(source="orders", sink="invoices", counts={breach: 1})
     text = describe_finding(shrink(bool), str, [verdict])
     assert (ENABLE_IDEMPOTENCE in text) == is_advised

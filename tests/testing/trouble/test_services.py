@@ -1,4 +1,4 @@
-"""`tidings trouble` and `supervise` with services that have state and effects outside Kafka."""
+"""Tests for `tidings trouble` and `supervise` with services that keep state outside Kafka."""
 
 import json
 import re
@@ -59,13 +59,13 @@ for order in held:
 consumer.close()
 """
 
-TABLE = [
+TABLE_OPTIONS = [
     "--setup",
     "touch $TROUBLE_FOLDER/invoices",
     "--sink-command",
     "cat $TROUBLE_FOLDER/invoices",
 ]
-CORRECT = "insert(order); commit(order)"
+CORRECT_STEP = "insert(order); commit(order)"
 
 
 @pytest.fixture(autouse=True)
@@ -87,38 +87,40 @@ def service(step: str, reset: str = "earliest") -> list[str]:
     return [sys.executable, "service.py"]
 
 
-def trouble(*options: str, step: str = CORRECT, reset: str = "earliest") -> Result:
+def run_trouble(*options: str, step: str = CORRECT_STEP, reset: str = "earliest") -> Result:
     Path("orders").write_text("".join(json.dumps({"id": id_}) + "\n" for id_ in range(4)))
     arguments = ["--source=orders", "--input=orders", "--key=id", "--output=runs", *options]
     return CliRunner().invoke(main, ["trouble", *arguments, "--", *service(step, reset)])
 
 
 def test_commit_before_the_insert_fails_without_trouble() -> None:
-    result = trouble(*TABLE, step="commit(order); insert(order)")
+    result = run_trouble(*TABLE_OPTIONS, step="commit(order); insert(order)")
     assert "committed offset 1 before id 0 (orders/0 offset 0) had its output" in result.output
     assert "It fails without trouble." in result.output
     assert "the sink command" in Path("runs/report.html").read_text()
 
 
-def test_outputs_that_only_sigterm_releases_are_a_hang() -> None:
-    result = trouble(*TABLE, "--idle-timeout=0.5", step="held.append(order)")
+def test_outputs_written_only_at_sigterm_count_as_hang() -> None:
+    result = run_trouble(*TABLE_OPTIONS, "--idle-timeout=0.5", step="held.append(order)")
     assert " s: hung\n" in result.output
     assert "wrote these outputs only when it was stopped" in result.output
     assert next(Path("runs").glob("run-1-*/invoices")).read_text() == "0\n1\n2\n3\n"
 
 
-def test_consumer_that_starts_at_the_end_gets_its_input_even_after_a_kill() -> None:
+def test_consumer_with_reset_latest_gets_input_after_kill() -> None:
     with forced(kind_named("killed application", "before", At.COMMIT)):
-        result = trouble(*TABLE, "--seed=1", reset="latest")
+        result = run_trouble(*TABLE_OPTIONS, "--seed=1", reset="latest")
     assert result.exit_code == 0, result.output
     assert "auto.offset.reset=latest" in result.output
     assert "occurred: killed application (1)" in result.output
 
 
-def test_check_decides_and_state_survives_a_restart_but_not_a_run() -> None:
+def test_check_command_sees_state_kept_across_restarts_within_a_run() -> None:
     check = 'test "$(wc -l < $TROUBLE_FOLDER/invoices)" -eq 4 || { echo too many; false; }'
     with forced(kind_named("killed application", "before", At.COMMIT)):
-        result = trouble("--runs=3", "--check", check, "--jobs=2", "--keep-going", "--junit=ci.xml")
+        result = run_trouble(
+            "--runs=3", "--check", check, "--jobs=2", "--keep-going", "--junit=ci.xml"
+        )
     assert "no trouble" in (baseline := result.output.splitlines()[0])
     assert baseline.endswith("passed")
     assert "The check failed: it exited with status 1:\ntoo many" in result.output
@@ -127,24 +129,24 @@ def test_check_decides_and_state_survives_a_restart_but_not_a_run() -> None:
     assert messages == ["failed its check after killed application"] * 2
 
 
-def test_kill_after_a_delivery_falls_between_two_local_effects() -> None:
+def test_kill_after_delivery_lands_between_two_side_effects() -> None:
     step = (
         "is_new = not os.path.exists(f'{folder}/{order.offset()}'); insert(order, order.offset()); "
         "order.offset() == 0 and is_new and os.environ['TROUBLE_RUN'] == '1' and time.sleep(60); "
         "is_new and insert(order); commit(order)"
     )
     with forced(kind_named("killed application", "500 ms", At.DELIVERY)):
-        result = trouble(*TABLE, "--seed=1", step=step)
+        result = run_trouble(*TABLE_OPTIONS, "--seed=1", step=step)
     assert "killed 500 ms after it received" in result.output
     assert "lost: id 0" in result.output
 
 
-def test_failed_delivery_is_lost_unless_its_result_is_checked(monkeypatch) -> None:
+def test_unchecked_delivery_failure_is_reported_as_loss(monkeypatch) -> None:
     monkeypatch.setattr(produce, "DENIAL_S", 0.1)
     options, step = ("--sink=invoices", "--seed=1"), "send(order); commit(order)"
     with forced(kind_named("failed delivery")):
-        plain = trouble(*options, step=step)
-        result = trouble(*options, "--failed-deliveries", step=step)
+        plain = run_trouble(*options, step=step)
+        result = run_trouble(*options, "--failed-deliveries", step=step)
     assert (plain.exit_code, result.exit_code) == (0, 1)
     assert "Add --failed-deliveries" in plain.output
     assert "lost: id 0" in result.output
@@ -169,13 +171,13 @@ def test_failed_delivery_is_lost_unless_its_result_is_checked(monkeypatch) -> No
     ],
     ids=["sink", "stale", "setup", "relay", "once", "inputs", "port"],
 )
-def test_missing_evidence_and_invalid_options_never_pass(options, status, message) -> None:
-    result = trouble(*options, "--idle-timeout=0.3")
+def test_unreadable_sink_or_invalid_option_fails_the_run(options, status, message) -> None:
+    result = run_trouble(*options, "--idle-timeout=0.3")
     assert message in result.output
     assert result.exit_code == status
 
 
-def test_run_without_clients_fails_although_the_baseline_had_some() -> None:
+def test_run_without_clients_fails_even_if_baseline_had_clients() -> None:
     producer = (
         "producer = confluent_kafka.Producer({'bootstrap.servers': os.environ['KAFKA_BROKER']})"
     )
@@ -189,7 +191,7 @@ def test_run_without_clients_fails_although_the_baseline_had_some() -> None:
 
 
 def supervise(
-    kafka, folder: Path, *kinds, step: str = CORRECT, instances: int = 2, once: bool = False
+    kafka, folder: Path, *kinds, step: str = CORRECT_STEP, instances: int = 2, once: bool = False
 ) -> None:
     """Run instances of the service on two partitions, which have two orders each."""
     table = folder / "invoices"
@@ -205,7 +207,7 @@ def supervise(
 
 
 def test_both_instances_process_records(kafka, tmp_path: Path) -> None:
-    step = "insert(order, os.environ['TROUBLE_INSTANCE']); " + CORRECT
+    step = "insert(order, os.environ['TROUBLE_INSTANCE']); " + CORRECT_STEP
     supervise(kafka, tmp_path, step=step)
     assert sorted(Path(name).read_text() for name in "12") == ["0\n2\n", "1\n3\n"]
 
@@ -215,9 +217,9 @@ def test_paused_instance_continues_as_a_zombie(kafka, tmp_path: Path) -> None:
         "is_new = str(json.loads(order.value())['id']) not in open(f'{folder}/invoices').read(); "
         "time.sleep(0.5); is_new and insert(order); commit(order)"
     )
-    with pytest.raises(AssertionError, match=r"repeated: id \d") as caught:
+    with pytest.raises(AssertionError, match=r"repeated: id \d") as raised:
         supervise(kafka, tmp_path, kind_named("paused instance", "50 ms"), step=step, once=True)
-    assert "was paused; resuming it" in str(caught.value)
+    assert "was paused; resuming it" in str(raised.value)
     assert What.RESTARTED not in [event.what for event in kafka.history()]
 
 
@@ -232,6 +234,6 @@ def test_supervised_crash_fails_the_test_with_the_output(kafka, tmp_path: Path) 
         supervise(kafka, tmp_path, step="sys.exit('no price')", instances=1)
 
 
-def test_supervise_needs_a_promise(kafka) -> None:
+def test_supervise_requires_a_promise(kafka) -> None:
     with pytest.raises(InvalidRequest, match="call expect first"):
         kafka.supervise(["true"])

@@ -1,4 +1,4 @@
-"""`tidings serve --trouble`: a broker to develop against all day."""
+"""Tests for `tidings serve --trouble`, a development broker with continuous trouble."""
 
 import asyncio
 import logging
@@ -22,7 +22,7 @@ pytestmark = pytest.mark.real
 WAIT_TIMEOUT_S = 60.0
 
 
-def test_trouble_of_a_served_broker_continues_indefinitely(
+def test_served_trouble_has_no_event_limit(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     caplog.set_level(logging.INFO, "tidings.testing.trouble")
@@ -34,23 +34,23 @@ def test_trouble_of_a_served_broker_continues_indefinitely(
             in_memory() as storage,
             serving(
                 storage, settings, open_listeners(settings), between=EndlessTrouble(Plan(3))
-            ) as at_work,
+            ) as running,
             aiokafka.AIOKafkaProducer(
-                bootstrap_servers=f"127.0.0.1:{at_work.listening[0].told.port}"
+                bootstrap_servers=f"127.0.0.1:{running.listening[0].told.port}"
             ) as producer,
         ):
-            while count() <= 2 * RATES[At.PRODUCE].events_max:
+            while trouble_count() <= 2 * RATES[At.PRODUCE].events_max:
                 await producer.send_and_wait("orders", b"apples")
 
-    def count() -> int:
-        """Return how often something happened to the producer."""
+    def trouble_count() -> int:
+        """Return the number of trouble events logged so far."""
         return sum(message.startswith("trouble: ") for message in caplog.messages)
 
     asyncio.run(run())
 
 
-def test_trouble_of_a_cluster_is_refused() -> None:
-    words = ["serve", "--trouble", "3", "--store", "postgresql://127.0.0.1/tidings"]
-    done = CliRunner().invoke(main, words)
-    assert "--trouble works only with a single broker" in done.output
-    assert done.exit_code == 2
+def test_trouble_option_is_rejected_in_cluster_mode() -> None:
+    arguments = ["serve", "--trouble", "3", "--store", "postgresql://127.0.0.1/tidings"]
+    result = CliRunner().invoke(main, arguments)
+    assert "--trouble works only with a single broker" in result.output
+    assert result.exit_code == 2

@@ -1,4 +1,4 @@
-"""The events that the recorder captures from real clients."""
+"""Tests for the events that the recorder captures from real clients."""
 
 from confluent_kafka import Consumer, Producer, ShareConsumer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
@@ -20,11 +20,13 @@ def _consumer(kafka: RunningBroker, **settings: str) -> Consumer:
     )
 
 
-def _of(events: list[Event], what: What, *fields: str) -> list[tuple[object, ...]]:
-    return [tuple(getattr(each, name) for name in fields) for each in events if each.what is what]
+def _select(events: list[Event], what: What, *fields: str) -> list[tuple[object, ...]]:
+    return [
+        tuple(getattr(event, name) for name in fields) for event in events if event.what is what
+    ]
 
 
-def test_recorder_sees_what_a_consumer_and_a_producer_do(fresh_kafka, tmp_path):
+def test_recorder_captures_produce_fetch_and_commit(fresh_kafka, tmp_path):
     recorder = fresh_kafka.record()
     producer = Producer({"bootstrap.servers": fresh_kafka.bootstrap_servers, "client.id": "writer"})
     producer.produce("orders", b"apples", key=b"\xff", headers=[("shop", b"7")])
@@ -41,19 +43,21 @@ def test_recorder_sees_what_a_consumer_and_a_producer_do(fresh_kafka, tmp_path):
     events = load_events(path)
     assert events == list(recorder.events)
     contents = [
-        content for each in events if each.what is What.PRODUCED for content in each.records
+        content for event in events if event.what is What.PRODUCED for content in event.records
     ]
     assert contents[0].headers == (("shop", "7"),)
     assert contents[1] == Content(value="pears")
-    assert _of(events, What.FETCHED, "client", "topic", "first")[0] == ("reader", "orders", 0)
-    assert _of(events, What.COMMITTED, "client", "group", "topic", "first") == [
+    assert _select(events, What.FETCHED, "client", "topic", "first")[0] == ("reader", "orders", 0)
+    assert _select(events, What.COMMITTED, "client", "group", "topic", "first") == [
         ("reader", "billing", "orders", 2)
     ]
-    assert len(_of(events, What.JOINED, "group")) == len(_of(events, What.LEFT, "group")) == 1
-    assert [each.at for each in events] == sorted(each.at for each in events)
+    assert (
+        len(_select(events, What.JOINED, "group")) == len(_select(events, What.LEFT, "group")) == 1
+    )
+    assert [event.at for event in events] == sorted(event.at for event in events)
 
 
-def test_recorder_sees_what_a_member_of_a_share_group_does(fresh_kafka):
+def test_recorder_captures_share_group_activity(fresh_kafka):
     fresh_kafka.create_topic("orders")
     fresh_kafka.record()
     member = ShareConsumer(
@@ -61,18 +65,22 @@ def test_recorder_sees_what_a_member_of_a_share_group_does(fresh_kafka):
     )
     member.subscribe(["orders"])
     received = []
-    while not received:  # A share group begins with the records that come after its first member.
+    while not received:  # A share group starts at the end of the log.
         fresh_kafka.append("orders", [b"apples"])
         received = member.poll(0.1)
     member.commit_sync()
     member.close()
     events = fresh_kafka.history()
     first = received[0].offset()
-    got = [each for each in events if each.what is What.FETCHED and each.first <= first]
-    assert [each.group for each in got] == ["packing"]
-    done = _of(events, What.ACKNOWLEDGED, "group", "topic", "first", "words")
-    assert ("packing", "orders", first, "accept") in done
-    assert len(_of(events, What.JOINED, "member")) == len(_of(events, What.LEFT, "member")) == 1
+    fetches = [event for event in events if event.what is What.FETCHED and event.first <= first]
+    assert [event.group for event in fetches] == ["packing"]
+    acknowledgements = _select(events, What.ACKNOWLEDGED, "group", "topic", "first", "words")
+    assert ("packing", "orders", first, "accept") in acknowledgements
+    assert (
+        len(_select(events, What.JOINED, "member"))
+        == len(_select(events, What.LEFT, "member"))
+        == 1
+    )
 
 
 def test_recorder_marks_aborted_records(fresh_kafka):
@@ -87,13 +95,13 @@ def test_recorder_marks_aborted_records(fresh_kafka):
         producer.flush()
         end()
     events = fresh_kafka.history()
-    assert _of(events, What.ENDED, "transaction") == [("billing",)]
-    # The first is that of a producer before this one, if it left a transaction open.
-    assert _of(events, What.ABORTED, "transaction") == 2 * [("billing",)]
-    assert _of(events, What.WITHDRAWN, "topic", "first") == [("invoices", 2)]
+    assert _select(events, What.ENDED, "transaction") == [("billing",)]
+    # The first abort comes from InitProducerId, which ends any earlier open transaction.
+    assert _select(events, What.ABORTED, "transaction") == 2 * [("billing",)]
+    assert _select(events, What.WITHDRAWN, "topic", "first") == [("invoices", 2)]
 
 
-def test_history_marks_a_topic_that_the_clusters_default_compacts(fresh_kafka):
+def test_history_marks_topic_compacted_by_cluster_default(fresh_kafka):
     admin = AdminClient({"bootstrap.servers": fresh_kafka.bootstrap_servers})
     policy = ConfigEntry(
         "log.cleanup.policy", "compact", incremental_operation=AlterConfigOpType.SET
@@ -102,4 +110,4 @@ def test_history_marks_a_topic_that_the_clusters_default_compacts(fresh_kafka):
     admin.incremental_alter_configs([resource])[resource].result(60)
     fresh_kafka.create_topic("prices")
     fresh_kafka.create_topic("orders", configs={"cleanup.policy": "delete"})
-    assert _of(fresh_kafka.history(), What.COMPACTED, "topic") == [("prices",)]
+    assert _select(fresh_kafka.history(), What.COMPACTED, "topic") == [("prices",)]

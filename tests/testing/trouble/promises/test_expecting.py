@@ -1,4 +1,4 @@
-"""What a test expects of an application, with a real broker and a real client."""
+"""Tests for `expect` and `judge`, with a real broker and a real client."""
 
 from contextlib import contextmanager
 
@@ -14,7 +14,7 @@ pytest_plugins = ["pytester"]
 
 @contextmanager
 def _billing(servers):
-    """Write two of three invoices, and close."""
+    """Consume three orders but write only two invoices. Close the consumer on exit."""
     consumer = Consumer(
         {
             "bootstrap.servers": servers,
@@ -32,53 +32,53 @@ def _billing(servers):
     consumer.close()
 
 
-def _orders(kafka):
+def _create_orders(kafka):
     kafka.create_topic("orders")
     kafka.append("orders", [b'{"id": 1}', b'{"id": 2}', b'{"id": 3}'])
 
 
-def test_judge_reports_the_lost_record_once_the_application_is_idle(fresh_kafka):
-    _orders(fresh_kafka)
+def test_judge_reports_lost_record_when_application_is_idle(fresh_kafka):
+    _create_orders(fresh_kafka)
     fresh_kafka.expect("orders", "invoices", "id")
     with _billing(fresh_kafka.bootstrap_servers):
         with pytest.raises(PromiseBroken, match=r"id 3 .* no output(?s:.*)gave up waiting"):
             fresh_kafka.judge(patience_s=0)
-        fresh_kafka.judge()  # it was judged
+        fresh_kafka.judge()  # a promise is judged only once
 
 
 def _run_in_block():
     with tidings.testing.broker() as kafka:
-        _orders(kafka)
+        _create_orders(kafka)
         kafka.expect("orders", "invoices", "id")
         with _billing(kafka.bootstrap_servers):
             pass
 
 
-def test_promise_is_judged_when_the_block_of_a_broker_ends():
+def test_promise_is_judged_when_broker_context_exits():
     with pytest.raises(PromiseBroken, match="id 3"):
         _run_in_block()
 
 
-def test_empty_source_is_refused(fresh_kafka):
+def test_empty_source_is_rejected(fresh_kafka):
     fresh_kafka.create_topic("orders")
     fresh_kafka.expect("orders", "invoices")
     with pytest.raises(InvalidRequest, match="nothing was judged"):
         fresh_kafka.judge()
 
 
-def test_a_source_that_is_its_own_sink_is_refused(fresh_kafka):
+def test_same_topic_as_source_and_sink_is_rejected(fresh_kafka):
     with pytest.raises(InvalidRequest, match="both source and sink"):
         fresh_kafka.expect("orders", "orders")
 
 
-def test_a_source_that_does_not_exist_is_named(fresh_kafka):
+def test_missing_source_error_lists_existing_topics(fresh_kafka):
     fresh_kafka.create_topic("orders")
     fresh_kafka.expect("ordres", "invoices")
     with pytest.raises(InvalidRequest, match="no topic ordres; there are: orders"):
         fresh_kafka.judge()
 
 
-def test_pytest_fails_a_test_whose_application_breaks_its_promise(pytester):
+def test_broken_promise_fails_the_pytest_test(pytester):
     pytester.makepyfile(
         """
         def test_invoices(fresh_kafka):
@@ -139,7 +139,7 @@ def test_async_application_keeps_running_while_it_is_judged(pytester):
     )
 
 
-def test_append_takes_strings_and_dictionaries(fresh_kafka):
+def test_append_accepts_strings_dicts_and_bytes(fresh_kafka):
     fresh_kafka.create_topic("orders")
     appended = fresh_kafka.append("orders", ["äpfel", {"id": 1}, b"pears"])
     assert [record.value for record in appended] == ["äpfel".encode(), b'{"id":1}', b"pears"]

@@ -1,4 +1,4 @@
-"""The promise judge's verdicts on small histories."""
+"""Tests for the verdicts on promises, using small histories."""
 
 import pytest
 
@@ -15,16 +15,16 @@ def is_done(promised, events) -> bool:
     return progress_of(promised, events) is Progress.DONE
 
 
-def _found(history: History, **fields: object) -> list[tuple[str, int]]:
-    """Return how an order's invoice is broken, and the offset of the first record named."""
+def _violations(history: History, **fields: object) -> list[tuple[str, int]]:
+    """Return the kind of each violation and the offset of its first record."""
     verdict = judge(promise(SOURCE, SINK, "order_id", **{"once": True, **fields}), history.events)  # type: ignore[arg-type]
-    return [(each.kind.value, each.locations[0][2]) for each in verdict.violations]
+    return [(violation.kind.value, violation.locations[0][2]) for violation in verdict.violations]
 
 
 KEPT = {
     "in order": History().ask(1, 2).answer(1).commit(1).answer(2).commit(2),
     "no orders": History(),
-    "equal ids on purpose": History().ask(1, 1, 1).answer(1, 1, 1),
+    "duplicate ids in the input": History().ask(1, 1, 1).answer(1, 1, 1),
     "equal ids with other fields": History()
     .ask({"order_id": 1, "n": 1}, {"order_id": 1, "n": 2})
     .answer({"order_id": 1, "n": 1, "sum": 3}, {"order_id": 1, "n": 2, "sum": 4}),
@@ -34,14 +34,14 @@ KEPT = {
     "null and missing ids": History()
     .ask(1, {"order_id": None}, {"n": 2})
     .answer(1, {"order_id": None}, {"order_id": None}),
-    "a number as text": History().ask(7).answer("7"),
-    "orders of an aborted transaction, left out": History()
+    "numeric id as a string": History().ask(7).answer("7"),
+    "aborted order has no invoice": History()
     .ask(1, transaction="shop")
     .add(What.ABORTED, transaction="shop")
     .ask(1, transaction="shop")
     .add(What.ENDED, transaction="shop")
     .answer(1),
-    "an invoice of an aborted transaction, written again": History()
+    "aborted invoice is written again": History()
     .ask(1)
     .answer(1, transaction="billing")
     .add(What.ABORTED, transaction="billing")
@@ -56,33 +56,28 @@ KEPT = {
     .commit(1)
     .add(What.REFUSED, group="billing", topic=SOURCE, first=2, last=2),
     "killed before the last commit": History().ask(1, 2).answer(1, 2).commit(1).add(What.RESTARTED),
-    "stopped amid records that had come again": History()
-    .ask(1, 2)
-    .fetch(0, 1)
-    .answer(1, 2)
-    .fetch(0, 1)
-    .commit(1),
+    "stopped during redelivery": History().ask(1, 2).fetch(0, 1).answer(1, 2).fetch(0, 1).commit(1),
 }
 
 
 @pytest.mark.parametrize("name", KEPT)
 def test_promise_is_kept(name):
-    assert _found(KEPT[name]) == []
+    assert _violations(KEPT[name]) == []
 
 
 BROKEN = {
     "lost": (History().ask(1, 2, 3).answer(1, 3).commit(3), [("lost", 1)]),
     "not yet committed": (History().ask(1, 2).answer(1).commit(1), [("unprocessed", 1)]),
     "rewound": (History().ask(1).commit(1).commit(0), [("unprocessed", 0)]),
-    "passed in an aborted transaction": (
+    "committed in an aborted transaction": (
         History().ask(1).commit(1, transaction="a").add(What.ABORTED, transaction="a"),
         [("unprocessed", 0)],
     ),
-    "passed by another group only": (
+    "committed by another group only": (
         History().ask(1, 2).answer(1).commit(1).commit(2, group="audit"),
         [("unprocessed", 1)],
     ),
-    "passed before recording began": (
+    "committed before recording began": (
         History().ask(1).add(What.POSITION, group="billing", topic=SOURCE, first=1),
         [("lost", 0)],
     ),
@@ -100,11 +95,11 @@ BROKEN = {
     ),
     "repeated": (History().ask(1, 2).answer(1, 2, 2), [("repeated", 1)]),
     "repeated among equal ids": (History().ask(1, 1).answer(1, 1, 1), [("repeated", 0)]),
-    "changed order": (
+    "reordered": (
         History().ask(1, 2, 3, key="ada").answer(1, 3, 2, key="ada"),
         [("out of order", 1)],
     ),
-    "changed order of equal ids": (
+    "reordered with equal ids": (
         History()
         .ask({"order_id": 1, "n": 1}, {"order_id": 1, "n": 2})
         .answer({"order_id": 1, "n": 2}, {"order_id": 1, "n": 1}),
@@ -133,7 +128,7 @@ BROKEN = {
         History().ask(1, 2).commit(1).answer(1).answer(2).commit(2),
         [("committed early", 0)],
     ),
-    "committed in a transaction of its own": (
+    "committed in a separate transaction": (
         History()
         .ask(1)
         .commit(1, transaction="a")
@@ -150,9 +145,9 @@ BROKEN = {
 
 
 @pytest.mark.parametrize("name", BROKEN)
-def test_broken_promise_is_found_with_its_record(name):
+def test_broken_promise_is_reported_with_its_record(name):
     history, expected = BROKEN[name]
-    assert _found(history) == expected
+    assert _violations(history) == expected
 
 
 def test_misspelled_source_and_dropped_output_are_explained():
@@ -162,12 +157,12 @@ def test_misspelled_source_and_dropped_output_are_explained():
     assert "had reused a sequence number" in str(judge(ONCE, history.events))
 
 
-def test_repeated_outputs_are_allowed_unless_exactly_one_is_promised():
+def test_duplicate_outputs_are_allowed_without_once():
     replayed = History().ask(1, 2, 3, key="ada").answer(1, 2, 3, 2, 3, key="ada")
-    assert _found(replayed, once=False) == []
+    assert _violations(replayed, once=False) == []
 
 
-def test_key_of_a_record_and_a_header_connect_topics():
+def test_inputs_and_outputs_match_by_record_key_or_header():
     history = History()
     record = Content(key="7", value="no JSON", headers=(("id", "1"), ("id", "9")))
     history.add(What.PRODUCED, topic=SOURCE, first=0, last=0, records=(record,))
@@ -177,31 +172,31 @@ def test_key_of_a_record_and_a_header_connect_topics():
         ("header:id", "order_id"),
         (["", "header:id"], ["", "order_id"]),
     ):
-        judged = judge(promise(SOURCE, SINK, key, sink_key=sink_key), history.events)
-        assert judged.is_kept
-        assert judged.inputs == 1
+        verdict = judge(promise(SOURCE, SINK, key, sink_key=sink_key), history.events)
+        assert verdict.is_kept
+        assert verdict.inputs == 1
 
 
-def test_unknown_key_field_is_rejected_with_the_available_fields():
+def test_unknown_key_field_error_lists_available_fields():
     with pytest.raises(InvalidRequest, match="no record of orders has order: there are order_id"):
         judge(promise(SOURCE, SINK, "order"), History().ask(1).events)
 
 
-def test_compacted_order_needs_no_invoice_unless_it_is_the_newest():
+def test_compacted_source_needs_output_only_for_latest_record():
     history = History().ask(1, 2, 3, key="ada").answer(3, key="ada")
     history.add(What.COMPACTED, topic=SOURCE)
-    assert _found(history) == []
-    assert _found(history.ask(4, key="ada").commit(4)) == [("lost", 3)]
+    assert _violations(history) == []
+    assert _violations(history.ask(4, key="ada").commit(4)) == [("lost", 3)]
 
 
-def test_offsets_of_several_groups_need_a_name():
+def test_commits_of_several_groups_require_group_option():
     history = History().ask(1).commit(1, group="audit").answer(1).commit(1)
     verdict = judge(ONCE, history.events)
     assert (verdict.is_kept, "audit, billing" in str(verdict)) == (True, True)
-    assert _found(history, group="audit") == [("committed early", 0)]
+    assert _violations(history, group="audit") == [("committed early", 0)]
 
 
-def test_application_is_done_when_all_is_written_and_committed_or_its_members_have_left():
+def test_application_is_done_after_final_commit_or_leaving_group():
     history = History().add(What.JOINED, group="billing", member="a").ask(1, 2).answer(1).commit(1)
     assert not is_done(ONCE, history.events)
     assert not is_done(ONCE, history.answer(2).events)
@@ -211,5 +206,5 @@ def test_application_is_done_when_all_is_written_and_committed_or_its_members_ha
     assert is_done(ONCE, history.answer(3).events)
 
 
-def test_offsets_are_not_judged_if_another_application_writes_the_output():
-    assert _found(History().ask(1).commit(1).answer(1), offsets=False) == []
+def test_commit_order_is_ignored_with_offsets_disabled():
+    assert _violations(History().ask(1).commit(1).answer(1), offsets=False) == []

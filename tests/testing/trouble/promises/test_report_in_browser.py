@@ -1,4 +1,4 @@
-"""The page about a run in a real browser: Chromium, headless. Without one this is skipped."""
+"""Tests for the run report in headless Chromium. Skipped if Chromium is not installed."""
 
 import os
 
@@ -14,7 +14,7 @@ pytestmark = pytest.mark.real
 
 EVIL = "</script><img src=x onerror=alert(1)>"
 
-DRAWN = """new Promise((resolve) => {
+WAIT_FOR_TIMELINE = """new Promise((resolve) => {
   const look = () =>
     document.querySelector("#timeline .event") ? resolve(true) : requestAnimationFrame(look);
   look();
@@ -27,11 +27,11 @@ def browser(tmp_path):
     if executable is None:
         assert os.environ.get("CI") != "true", "no Chromium is installed, and CI must have one"
         pytest.skip("no Chromium is installed; try: apt-get install chromium")
-    with Browser(executable, tmp_path / "profile") as started:
-        yield started
+    with Browser(executable, tmp_path / "profile") as instance:
+        yield instance
 
 
-def test_page_shows_the_lost_record_in_the_middle_of_the_run(browser, tmp_path):
+def test_timeline_highlights_lost_record(browser, tmp_path):
     history = History().ask(*range(200), key=EVIL)
     history.add(What.TROUBLE, kind="rebalance", words=EVIL)
     history.answer(*range(100), *range(101, 200), key=EVIL)
@@ -40,11 +40,11 @@ def test_page_shows_the_lost_record_in_the_middle_of_the_run(browser, tmp_path):
     for width, dark in ((390, False), (1200, True)):
         browser.look(width=width, dark=dark)
         browser.open(tmp_path / "report.html")
-        assert browser.run(DRAWN)
+        assert browser.run(WAIT_FOR_TIMELINE)
         assert browser.complaints() == []
         assert browser.requests() == []
         assert browser.run("document.documentElement.scrollWidth") <= width
     assert browser.run("document.images.length") == 0
-    shown = browser.run("document.getElementById('timeline').textContent")
-    assert "order_id" in shown
+    timeline = browser.run("document.getElementById('timeline').textContent")
+    assert "order_id" in timeline
     assert browser.run("document.querySelectorAll('#timeline .in-proof').length") == 1
