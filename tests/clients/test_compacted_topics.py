@@ -22,35 +22,35 @@ CONFIGS = {"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.
 KEYS = [b"key %d" % number for number in range(10)]
 ROUNDS = 30
 
-Found = list[tuple[int, bytes, bytes | None]]
+Records = list[tuple[int, bytes, bytes | None]]
 
 
 @pytest.fixture(scope="module")
-def shared() -> Iterator[RunningBroker]:
+def shared_broker() -> Iterator[RunningBroker]:
     with broker() as running:
         yield running
 
 
-def with_confluent_kafka(address: str) -> Found:
+def read_with_confluent_kafka(address: str) -> Records:
     settings = {"bootstrap.servers": address, "group.id": "g", "enable.partition.eof": True}
     consumer = Consumer(settings)
     partition = TopicPartition("state", 0, 0)
     consumer.assign([partition])
-    found: Found = []
+    records: Records = []
     while (message := consumer.poll(WAIT_TIMEOUT_S)) is not None:
         error = message.error()
         if error is not None:
             assert error.code() == KafkaError._PARTITION_EOF
             break
-        found.append((message.offset(), message.key(), message.value()))
+        records.append((message.offset(), message.key(), message.value()))
     # Many applications use the position to detect that they have read everything.
-    (reached,) = consumer.position([partition])
-    assert reached.offset == consumer.get_watermark_offsets(partition)[1]
+    (position,) = consumer.position([partition])
+    assert position.offset == consumer.get_watermark_offsets(partition)[1]
     consumer.close()
-    return found
+    return records
 
 
-def with_kafka_python(address: str) -> Found:
+def read_with_kafka_python(address: str) -> Records:
     consumer = kafka_python.KafkaConsumer(
         bootstrap_servers=address, isolation_level="read_committed"
     )
@@ -58,29 +58,29 @@ def with_kafka_python(address: str) -> Found:
     consumer.assign([partition])
     consumer.seek(partition, 0)
     end = consumer.end_offsets([partition])[partition]
-    found: Found = []
+    records: Records = []
     while consumer.position(partition) < end:
-        for records in consumer.poll(timeout_ms=1000).values():
-            found += [(record.offset, record.key, record.value) for record in records]
+        for fetched in consumer.poll(timeout_ms=1000).values():
+            records += [(record.offset, record.key, record.value) for record in fetched]
     consumer.close()
-    return found
+    return records
 
 
-def with_aiokafka(address: str) -> Found:
-    async def main() -> Found:
+def read_with_aiokafka(address: str) -> Records:
+    async def main() -> Records:
         consumer = aiokafka.AIOKafkaConsumer(
             bootstrap_servers=address, isolation_level="read_committed"
         )
         partition = aiokafka.TopicPartition("state", 0)
-        found: Found = []
+        records: Records = []
         async with consumer:
             consumer.assign([partition])
             consumer.seek(partition, 0)
             end = (await consumer.end_offsets([partition]))[partition]
             while await consumer.position(partition) < end:
-                for records in (await consumer.getmany(timeout_ms=1000)).values():
-                    found += [(record.offset, record.key, record.value) for record in records]
-        return found
+                for fetched in (await consumer.getmany(timeout_ms=1000)).values():
+                    records += [(record.offset, record.key, record.value) for record in fetched]
+        return records
 
     return asyncio.run(main())
 
@@ -94,53 +94,59 @@ def produce(address: str) -> dict[bytes, bytes | None]:
         assert producer.flush(WAIT_TIMEOUT_S) == 0
     producer.produce("state", None, KEYS[0], partition=0)
     assert producer.flush(WAIT_TIMEOUT_S) == 0
-    aborting = Producer({"bootstrap.servers": address, "transactional.id": "aborting"})
-    aborting.init_transactions(WAIT_TIMEOUT_S)
-    aborting.begin_transaction()
+    transactional = Producer({"bootstrap.servers": address, "transactional.id": "aborting"})
+    transactional.init_transactions(WAIT_TIMEOUT_S)
+    transactional.begin_transaction()
     for key in KEYS:
-        aborting.produce("state", b"never", key, partition=0)
-    assert aborting.flush(WAIT_TIMEOUT_S) == 0
-    aborting.abort_transaction(WAIT_TIMEOUT_S)
+        transactional.produce("state", b"never", key, partition=0)
+    assert transactional.flush(WAIT_TIMEOUT_S) == 0
+    transactional.abort_transaction(WAIT_TIMEOUT_S)
     return {key: b"%s is %d" % (key, ROUNDS - 1) for key in KEYS} | {KEYS[0]: None}
 
 
-def again_and_again(read: Callable[[str], Found], address: str) -> Iterator[Found]:
-    """Yield repeated reads of the topic, until the broker has had time to compact it."""
+def read_repeatedly(read: Callable[[str], Records], address: str) -> Iterator[Records]:
+    """Read the topic repeatedly until the timeout, because compaction runs in the background."""
     deadline = time.monotonic() + WAIT_TIMEOUT_S  # noqa: TID251 -- a real broker
     while time.monotonic() < deadline:  # noqa: TID251 -- as above
         yield read(address)
 
 
-@pytest.mark.parametrize("read", [with_confluent_kafka, with_kafka_python, with_aiokafka])
-def test_consumer_gets_the_latest_record_of_each_key_and_then_the_end(
-    shared: RunningBroker, read: Callable[[str], Found]
+@pytest.mark.parametrize(
+    "read", [read_with_confluent_kafka, read_with_kafka_python, read_with_aiokafka]
+)
+def test_consumer_reads_latest_value_per_key_up_to_end_offset(
+    shared_broker: RunningBroker, read: Callable[[str], Records]
 ) -> None:
-    shared.reset()
-    shared.create_topic("state", configs=CONFIGS)
-    expected = produce(shared.bootstrap_servers)
-    found: Found = []
-    for found in again_and_again(read, shared.bootstrap_servers):
+    shared_broker.reset()
+    shared_broker.create_topic("state", configs=CONFIGS)
+    expected = produce(shared_broker.bootstrap_servers)
+    records: Records = []
+    for records in read_repeatedly(read, shared_broker.bootstrap_servers):
         # Every read includes the latest value of each key.
-        assert {key: value for _, key, value in found} == expected
-        if len(found) == len(KEYS):
+        assert {key: value for _, key, value in records} == expected
+        if len(records) == len(KEYS):
             break
-    first = (ROUNDS - 1) * len(KEYS)
-    assert [offset for offset, _, _ in found] == list(range(first + 1, first + len(KEYS) + 1))
+    last_round_offset = (ROUNDS - 1) * len(KEYS)
+    assert [offset for offset, _, _ in records] == list(
+        range(last_round_offset + 1, last_round_offset + len(KEYS) + 1)
+    )
 
 
-def test_consumer_gets_to_the_end_of_a_topic_that_ends_with_a_transaction(
-    shared: RunningBroker,
+def test_consumer_reaches_end_offset_after_trailing_transaction_marker(
+    shared_broker: RunningBroker,
 ) -> None:
-    shared.reset()
-    shared.create_topic("state", configs=CONFIGS)
-    producer = Producer({"bootstrap.servers": shared.bootstrap_servers, "transactional.id": "t"})
+    shared_broker.reset()
+    shared_broker.create_topic("state", configs=CONFIGS)
+    producer = Producer(
+        {"bootstrap.servers": shared_broker.bootstrap_servers, "transactional.id": "t"}
+    )
     producer.init_transactions(WAIT_TIMEOUT_S)
     for value in (b"1", b"2"):
         producer.begin_transaction()
         producer.produce("state", value, b"key", partition=0)
         producer.commit_transaction(WAIT_TIMEOUT_S)
-    # The client asserts that it reaches the end offset.
-    for found in again_and_again(with_confluent_kafka, shared.bootstrap_servers):
-        if found == [(2, b"key", b"2")]:
+    # The read function asserts that the consumer reaches the end offset.
+    for records in read_repeatedly(read_with_confluent_kafka, shared_broker.bootstrap_servers):
+        if records == [(2, b"key", b"2")]:
             return
-    raise AssertionError("nothing is compacted")
+    raise AssertionError("the topic was not compacted before the timeout")

@@ -1,4 +1,4 @@
-"""Kafka Connect with exactly-once sources, killed while it copies a file into a topic."""
+"""An exactly-once Kafka Connect source is killed while it copies a file into a topic."""
 
 from pathlib import Path
 
@@ -11,17 +11,17 @@ from tests.support.servers.obtaining import needed
 
 pytestmark = pytest.mark.real
 
-LINES = 100_000
+LINE_COUNT = 100_000
 
-SILENCE_S = 180.0
-"""The timeout for the next line.
+LINE_TIMEOUT_S = 180.0
+"""Timeout for the next line.
 
-A new worker waits until the killed worker's transaction times out; see `TRANSACTION_MS`.
+A new worker first waits for the killed worker's transaction to time out; see `TRANSACTION_MS`.
 """
 
 
-class Copy:
-    """The copied lines that a `read_committed` consumer sees."""
+class LineConsumer:
+    """A `read_committed` consumer that collects the copied lines."""
 
     def __init__(self, address: str) -> None:
         settings = {"bootstrap.servers": address, "group.id": "readers"}
@@ -32,24 +32,24 @@ class Copy:
     def wait_for(self, count: int) -> None:
         """Read until the given number of lines has arrived."""
         while len(self.lines) < count:
-            records = self._consumer.consume(10_000, SILENCE_S if not self.lines else 1.0)
-            records = records or self._consumer.consume(1, SILENCE_S)
-            assert records, f"no more than {len(self.lines)} lines came"
+            records = self._consumer.consume(10_000, LINE_TIMEOUT_S if not self.lines else 1.0)
+            records = records or self._consumer.consume(1, LINE_TIMEOUT_S)
+            assert records, f"timed out after {len(self.lines)} lines"
             self.lines += [record.value().decode() for record in records if not record.error()]
 
 
-def test_connect_copies_each_line_once_despite_kills(tmp_path: Path) -> None:
+def test_connect_copies_each_line_once_across_worker_kill(tmp_path: Path) -> None:
     with needed():
         fetched.software_jars()
-    lines = [f"line {number}" for number in range(LINES)]
+    lines = [f"line {number}" for number in range(LINE_COUNT)]
     (tmp_path / "in.txt").write_text("".join(f"{line}\n" for line in lines))
     with brokers.tidings() as broker:
         tidings("topics", "create", "files", "-b", broker.address)
-        copy = Copy(broker.address)
+        consumer = LineConsumer(broker.address)
         with connect_worker(broker.address, tmp_path) as connectors:
             add_connector(connectors, "Source", source_of(tmp_path))
-            copy.wait_for(1)
-        assert len(copy.lines) < LINES, "it was not killed at work"
+            consumer.wait_for(1)
+        assert len(consumer.lines) < LINE_COUNT, "the worker finished before it was killed"
         with connect_worker(broker.address, tmp_path):
-            copy.wait_for(LINES)
-    assert copy.lines == lines
+            consumer.wait_for(LINE_COUNT)
+    assert consumer.lines == lines

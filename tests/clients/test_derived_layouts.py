@@ -1,4 +1,4 @@
-"""The versions that kio lacks, against the message definitions in the jars of the Java client."""
+"""API versions that kio lacks, checked against the message definitions of the Java client."""
 
 import json
 import re
@@ -20,7 +20,7 @@ RENAMED = {"generation_id_or_member_epoch": "generation_id"}
 """Fields whose name depends on the Kafka release."""
 
 ALWAYS_NULL = ("TopologyDescription",)
-"""Structures whose fields we omit."""
+"""Structures that Tidings always sends as null, and whose fields it does not define."""
 
 
 def includes(versions: str, version: int) -> bool:
@@ -29,8 +29,8 @@ def includes(versions: str, version: int) -> bool:
 
 
 def normalized(name: str) -> str:
-    words = re.sub(r"(?<=.)(?=[A-Z])", "_", name).lower().removesuffix("_ms")
-    return RENAMED.get(words, words)
+    snake_case = re.sub(r"(?<=.)(?=[A-Z])", "_", name).lower().removesuffix("_ms")
+    return RENAMED.get(snake_case, snake_case)
 
 
 def kafka_layout(
@@ -66,7 +66,7 @@ def our_layout(entity: Entity) -> list[tuple[Any, ...]]:
 
 
 @pytest.mark.parametrize(("module", "version"), DERIVATIONS)
-def test_derived_version_has_the_layout_that_kafka_defines(module: str, version: int) -> None:
+def test_derived_version_matches_kafka_message_definition(module: str, version: int) -> None:
     is_old = version < DERIVATIONS[module, version].base_version
     with needed():
         (jar,) = java_client_jars("3.4.1" if is_old else "4.4.0").glob("kafka-clients-*.jar")

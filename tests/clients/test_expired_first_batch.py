@@ -1,4 +1,4 @@
-"""A real client continues after it has given up on its first batch (guarantee 13)."""
+"""A real producer recovers after its first batch expires (guarantee 13)."""
 
 import pytest
 from kafka import KafkaProducer
@@ -8,7 +8,7 @@ from tidings import testing
 
 
 @pytest.mark.real
-def test_kafka_python_can_abort_after_its_first_batch_has_expired():
+def test_kafka_python_can_abort_after_first_batch_expires():
     with testing.broker() as broker:
         broker.create_topic("orders")
         producer = KafkaProducer(

@@ -8,7 +8,7 @@ from tests.support.servers.obtaining import needed
 
 def test_jvm_warnings_go_to_stderr() -> None:
     with needed():
-        # This selects no log messages, which the JVM reports as a warning.
+        # This tag set matches no log messages, so the JVM prints a warning.
         command = fetched.java("-Xlog:gc+jni+os+cds:stderr", "-version")
     process = subprocess.run(command, capture_output=True, text=True, check=True)
     assert process.stdout == ""

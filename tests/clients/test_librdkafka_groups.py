@@ -1,4 +1,4 @@
-"""librdkafka in groups of several protocols: an upgrade member by member, and a queue."""
+"""librdkafka consumers in a rolling upgrade of the group protocol, and in a share group."""
 
 import os
 import signal
@@ -23,8 +23,8 @@ from tidings.testing.real_broker import RunningBroker
 pytestmark = pytest.mark.real
 
 PARTITIONS = 4
-CLASSIC = {"session.timeout.ms": 6_000, "heartbeat.interval.ms": 100}
-NEW = {"group.protocol": "consumer"}
+CLASSIC_PROTOCOL = {"session.timeout.ms": 6_000, "heartbeat.interval.ms": 100}
+CONSUMER_PROTOCOL = {"group.protocol": "consumer"}
 
 
 @pytest.fixture
@@ -34,56 +34,56 @@ def kafka() -> Iterator[RunningBroker]:
         yield broker
 
 
-def member(kafka: RunningBroker, settings: dict[str, object]) -> Consumer:
+def join_group(kafka: RunningBroker, settings: dict[str, object]) -> Consumer:
     common = {"bootstrap.servers": kafka.bootstrap_servers, "group.id": "g"}
     consumer = Consumer({**common, "auto.offset.reset": "earliest", **settings})
     consumer.subscribe(["news"])
     return consumer
 
 
-def await_shares(*members: Consumer) -> None:
+def wait_for_assignment(*members: Consumer) -> None:
     """Poll until the partitions are fully and evenly assigned."""
-    fair = PARTITIONS // len(members)
+    minimum = PARTITIONS // len(members)
     while True:
-        held = [[each.partition for each in member.assignment()] for member in members]
-        is_fair = all(fair <= len(each) <= fair + 1 for each in held)
-        if is_fair and sorted(chain(*held)) == list(range(PARTITIONS)):
+        assignments = [[tp.partition for tp in member.assignment()] for member in members]
+        is_balanced = all(minimum <= len(partitions) <= minimum + 1 for partitions in assignments)
+        if is_balanced and sorted(chain(*assignments)) == list(range(PARTITIONS)):
             return
-        for each in members:
-            each.poll(0.02)
+        for consumer in members:
+            consumer.poll(0.02)
 
 
-def test_group_changes_its_protocol_while_its_members_are_replaced(kafka: RunningBroker) -> None:
-    first, second = member(kafka, CLASSIC), member(kafka, CLASSIC)
-    await_shares(first, second)
-    third = member(kafka, NEW)
-    await_shares(first, second, third)
+def test_group_migrates_between_protocols_during_rolling_upgrade(kafka: RunningBroker) -> None:
+    first, second = join_group(kafka, CLASSIC_PROTOCOL), join_group(kafka, CLASSIC_PROTOCOL)
+    wait_for_assignment(first, second)
+    third = join_group(kafka, CONSUMER_PROTOCOL)
+    wait_for_assignment(first, second, third)
     kafka.append("news", [b"1"])
-    found: list[bytes | None] = []
-    while not found:
-        for each in (first, second, third):
-            found += [message.value() for message in each.consume(1, 0.1)]
-    assert found == [b"1"]
+    received: list[bytes | None] = []
+    while not received:
+        for consumer in (first, second, third):
+            received += [message.value() for message in consumer.consume(1, 0.1)]
+    assert received == [b"1"]
     first.close()
-    await_shares(second, third)
+    wait_for_assignment(second, third)
     second.close()
-    await_shares(third)
+    wait_for_assignment(third)
     # Switch back to the classic protocol.
-    fourth = member(kafka, CLASSIC)
-    await_shares(third, fourth)
+    fourth = join_group(kafka, CLASSIC_PROTOCOL)
+    wait_for_assignment(third, fourth)
     third.close()
-    await_shares(fourth)
+    wait_for_assignment(fourth)
     fourth.close()
 
 
-def sharer(kafka: RunningBroker) -> ShareConsumer:
+def share_consumer(kafka: RunningBroker) -> ShareConsumer:
     common = {"bootstrap.servers": kafka.bootstrap_servers, "group.id": "queue"}
     consumer = ShareConsumer(common)
     consumer.subscribe(["mails"])
     return consumer
 
 
-def configure(kafka: RunningBroker, **configs: str) -> None:
+def configure_share_group(kafka: RunningBroker, **configs: str) -> None:
     admin = AdminClient({"bootstrap.servers": kafka.bootstrap_servers})
     entries = [
         ConfigEntry(name.replace("_", "."), value, incremental_operation=AlterConfigOpType.SET)
@@ -93,7 +93,7 @@ def configure(kafka: RunningBroker, **configs: str) -> None:
     admin.incremental_alter_configs([resource])[resource].result(timeout=30)
 
 
-DIES = """
+UNACKNOWLEDGING_CONSUMER = """
 import sys
 from confluent_kafka import ShareConsumer
 consumer = ShareConsumer({"bootstrap.servers": sys.argv[1], "group.id": "queue"})
@@ -105,24 +105,28 @@ sys.stdin.read()
 """
 
 
-def test_record_of_a_dead_member_is_redelivered_to_another(kafka: RunningBroker) -> None:
-    kafka.create_topic("mails", 1)  # shared by all members
-    configure(kafka, share_auto_offset_reset="earliest", share_record_lock_duration_ms="1000")
+def test_share_group_redelivers_records_of_killed_member(kafka: RunningBroker) -> None:
+    kafka.create_topic("mails", 1)  # one partition, shared by all members
+    configure_share_group(
+        kafka, share_auto_offset_reset="earliest", share_record_lock_duration_ms="1000"
+    )
     values = [b"%d" % number for number in range(10)]
     kafka.append("mails", values)
-    command = [sys.executable, "-c", DIES, kafka.bootstrap_servers]
+    command = [sys.executable, "-c", UNACKNOWLEDGING_CONSUMER, kafka.bootstrap_servers]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
         assert int(process.stdout.readline()) > 0
         os.kill(process.pid, signal.SIGKILL)
-    configure(kafka, share_record_lock_duration_ms="60000")
-    found: list[bytes] = []
-    with sharer(kafka) as first, sharer(kafka) as second:
-        while len(found) < len(values):
-            for each in (first, second):
-                found += [message.value() for message in each.poll(0.1) if not message.error()]
-        assert sorted(found) == values
-        # Both acknowledge their records, and nothing is redelivered.
-        for each in (first, second):
-            assert not any(each.commit_sync().values())
-            assert not list(each.poll(1.5))
+    configure_share_group(kafka, share_record_lock_duration_ms="60000")
+    received: list[bytes] = []
+    with share_consumer(kafka) as first, share_consumer(kafka) as second:
+        while len(received) < len(values):
+            for consumer in (first, second):
+                received += [
+                    message.value() for message in consumer.poll(0.1) if not message.error()
+                ]
+        assert sorted(received) == values
+        # Both members acknowledge their records, so nothing is redelivered.
+        for consumer in (first, second):
+            assert not any(consumer.commit_sync().values())
+            assert not list(consumer.poll(1.5))

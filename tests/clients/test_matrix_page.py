@@ -1,4 +1,4 @@
-"""How the matrix classifies results, and that docs/clients.md shows every release."""
+"""The client compatibility matrix and its page, docs/clients.md."""
 
 import pytest
 
@@ -9,8 +9,8 @@ from tests.support.clients.matrix import KAFKA_VERSIONS, Results
 from tests.support.clients.releases import RELEASES
 from tests.support.clients.scenarios import NOT_REPORTED
 
-RIGHT = {"observed": {"read": ["v7", "v8", "v9"]}}
-WRONG = {"observed": {"read": ["v7", "v8"]}}
+PASSED = {"observed": {"read": ["v7", "v8", "v9"]}}
+MISMATCH = {"observed": {"read": ["v7", "v8"]}}
 ERROR = {"error": "timed out"}
 
 
@@ -22,34 +22,35 @@ def rows(text: str) -> list[list[str]]:
 @pytest.mark.parametrize(
     ("on_tidings", "on_kafka", "expected"),
     [
-        (RIGHT, [], ["-", "-", "-"]),
+        (PASSED, [], ["-", "-", "-"]),
         ({"observed": {"read": ["v7", NOT_REPORTED, "v9"]}}, [], ["-", "-", "-"]),
         ({"unsupported": "no seek"}, [], ["8", "-", "-"]),
         (ERROR, [], ["-", "-", "8"]),
-        (WRONG, [WRONG], ["-", "-", "8"]),
-        (WRONG, [RIGHT, WRONG], ["-", "-", "8"]),
-        (WRONG, [ERROR, ERROR], ["-", "-", "8"]),
-        (WRONG, [WRONG, ERROR], ["-", "8", "-"]),
+        (MISMATCH, [MISMATCH], ["-", "-", "8"]),
+        (MISMATCH, [PASSED, MISMATCH], ["-", "-", "8"]),
+        (MISMATCH, [ERROR, ERROR], ["-", "-", "8"]),
+        (MISMATCH, [MISMATCH, ERROR], ["-", "8", "-"]),
     ],
 )
-def test_failure_is_attributed_to_the_client_only_if_it_occurs_with_every_kafka(
+def test_failure_counts_as_client_bug_only_if_every_kafka_version_fails(
     on_tidings: dict, on_kafka: list[dict], expected: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("tests.programs.clients.matrix_page.CLIENT_SCENARIOS", ["offset"])
     controls = {
-        version: {"offset": line} for version, line in zip(KAFKA_VERSIONS, on_kafka, strict=False)
+        version: {"offset": result}
+        for version, result in zip(KAFKA_VERSIONS, on_kafka, strict=False)
     }
     text = page({"Java-3.4.1": Results({"offset": on_tidings}, controls)})
     assert rows(text) == [["Java", "3.4.1", *expected]]
 
 
-def test_page_shows_every_release() -> None:
+def test_page_lists_every_client_release() -> None:
     """To update the page, run: make clients OPTIONS=--resume."""
     text = (ROOT / "docs" / "clients.md").read_text()
-    shown = [(row[0], version) for row in rows(text) for version in row[1].split(", ")]
-    assert shown == [(release.client, release.version) for release in RELEASES.values()]
+    listed = [(row[0], version) for row in rows(text) for version in row[1].split(", ")]
+    assert listed == [(release.client, release.version) for release in RELEASES.values()]
 
 
-def test_page_shows_every_framework():
+def test_page_lists_every_framework():
     """To update the page, run: make software."""
     assert section() in (ROOT / "docs" / "clients.md").read_text()

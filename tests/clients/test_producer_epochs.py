@@ -1,4 +1,4 @@
-"""Batches of an idempotent producer that has bumped its epoch, compared with Apache Kafka.
+"""Fencing of an idempotent producer after an epoch bump, on Tidings and Apache Kafka.
 
 Clients bump the epoch on their own (KIP-360) and restart at sequence 0. Earlier batches can still
 arrive through another connection or, in Tidings, another broker.
@@ -26,110 +26,113 @@ TIMEOUT_MS = 30_000
 
 @contextlib.contextmanager
 def kafka() -> Iterator[list[str]]:
-    """Run Apache Kafka. The second route is another connection."""
+    """Run Apache Kafka; yield its address twice, for two connections to one broker."""
     with brokers.kafka(is_measured=False) as broker:
         yield [broker.address] * 2
 
 
 @contextlib.contextmanager
 def tidings() -> Iterator[list[str]]:
-    """Run two brokers of one cluster."""
+    """Run a cluster of two brokers; yield their addresses."""
     with contextlib.ExitStack() as stack:
         store = stack.enter_context(databases.postgres())
         options = ["--store", databases.postgres_url(store.address)]
         members = [member(stack, options) for _ in range(2)]
-        for each in members:
-            each.start()
-        yield [each.address for each in members]
+        for broker in members:
+            broker.start()
+        yield [broker.address for broker in members]
 
 
-KINDS = {"Apache Kafka": kafka, "Tidings": tidings}
+CLUSTERS = {"Apache Kafka": kafka, "Tidings": tidings}
 
 
-@pytest.fixture(scope="module", params=KINDS)
+@pytest.fixture(scope="module", params=CLUSTERS)
 def addresses(request: pytest.FixtureRequest) -> Iterator[list[str]]:
-    with obtained(KINDS[request.param]) as found:
-        yield found
+    with obtained(CLUSTERS[request.param]) as cluster_addresses:
+        yield cluster_addresses
 
 
-NOT_YET = [ErrorCode.not_leader_or_follower, ErrorCode.unknown_topic_or_partition]
-"""Kafka's errors for a topic that was just created. The batch was not stored."""
+TOPIC_NOT_READY = [ErrorCode.not_leader_or_follower, ErrorCode.unknown_topic_or_partition]
+"""Errors that Kafka returns just after topic creation, without storing the batch."""
 
 
-class Ways:
-    """Two routes for the batches of one producer."""
+class Producer:
+    """An idempotent producer with two connections and explicit epochs and sequence numbers."""
 
     def __init__(self, connections: Sequence[Connection], producer_id: int) -> None:
-        self.first, self.other = connections
+        self.first, self.second = connections
         self._producer_id = producer_id
 
     async def produce(
-        self, way: Connection, epoch: int, sequence: int, partition: int = 0
+        self, connection: Connection, epoch: int, sequence: int, partition: int = 0
     ) -> ErrorCode:
         """Produce a batch of one record; return the error code."""
-        stamp = (self._producer_id, epoch, sequence)
+        producer_fields = (self._producer_id, epoch, sequence)
         record = RecordFields(0, None, b"%d/%d" % (epoch, sequence), ())
-        batch = {"index": partition, "records": encode_batch([record], Compression.NONE, stamp)}
+        batch = {
+            "index": partition,
+            "records": encode_batch([record], Compression.NONE, producer_fields),
+        }
         while True:
-            answer = await way.ask(
+            response = await connection.ask(
                 "produce",
                 acks=-1,
                 timeout=TIMEOUT_MS,
                 topic_data=[{"name": TOPIC, "partition_data": [batch]}],
             )
-            code = ErrorCode(answer.responses[0].partition_responses[0].error_code)
-            if code not in NOT_YET:
+            code = ErrorCode(response.responses[0].partition_responses[0].error_code)
+            if code not in TOPIC_NOT_READY:
                 return code
 
 
-async def new_producer(way: Connection) -> int:
+async def init_producer_id(connection: Connection) -> int:
     """Return a new producer id with epoch 0."""
     while True:
-        found = await way.ask(
+        response = await connection.ask(
             "init_producer_id", transactional_id=None, transaction_timeout_ms=TIMEOUT_MS
         )
-        if found.error_code != ErrorCode.coordinator_load_in_progress:
-            assert (found.error_code, found.producer_epoch) == (ErrorCode.none, 0)
-            return int(found.producer_id)
+        if response.error_code != ErrorCode.coordinator_load_in_progress:
+            assert (response.error_code, response.producer_epoch) == (ErrorCode.none, 0)
+            return int(response.producer_id)
 
 
 @contextlib.asynccontextmanager
-async def ways(addresses: list[str]) -> AsyncIterator[Ways]:
-    """Open both routes for a new producer."""
+async def new_producer(addresses: list[str]) -> AsyncIterator[Producer]:
+    """Connect to both addresses, create the topic, and yield a producer with a new id."""
     async with contextlib.AsyncExitStack() as stack:
-        found = []
+        connections = []
         for address in addresses:
             host, _, port = address.rpartition(":")
-            found.append(await stack.enter_async_context(await connect(host, int(port))))
-        producer = await new_producer(found[0])
-        wanted = {"name": TOPIC, "num_partitions": 2, "replication_factor": 1}
-        wanted |= {"assignments": [], "configs": []}
-        await found[0].ask("create_topics", topics=[wanted], timeout=TIMEOUT_MS)
-        yield Ways(found, producer)
+            connections.append(await stack.enter_async_context(await connect(host, int(port))))
+        producer_id = await init_producer_id(connections[0])
+        topic = {"name": TOPIC, "num_partitions": 2, "replication_factor": 1}
+        topic |= {"assignments": [], "configs": []}
+        await connections[0].ask("create_topics", topics=[topic], timeout=TIMEOUT_MS)
+        yield Producer(connections, producer_id)
 
 
-def test_old_epoch_is_fenced_after_a_newer_epoch_writes_to_the_partition(
+def test_old_epoch_is_fenced_after_newer_epoch_writes_to_partition(
     addresses: list[str],
 ) -> None:
     async def main() -> None:
-        async with ways(addresses) as found:
-            assert await found.produce(found.first, 0, 0) is ErrorCode.none
-            assert await found.produce(found.first, 1, 0) is ErrorCode.none
-            late = await found.produce(found.other, 0, 1)
-            assert late is ErrorCode.invalid_producer_epoch
+        async with new_producer(addresses) as producer:
+            assert await producer.produce(producer.first, 0, 0) is ErrorCode.none
+            assert await producer.produce(producer.first, 1, 0) is ErrorCode.none
+            error_code = await producer.produce(producer.second, 0, 1)
+            assert error_code is ErrorCode.invalid_producer_epoch
 
     asyncio.run(main())
 
 
-def test_old_epoch_is_accepted_until_a_newer_epoch_writes_to_the_partition(
+def test_old_epoch_is_accepted_until_newer_epoch_writes_to_partition(
     addresses: list[str],
 ) -> None:
     async def main() -> None:
-        async with ways(addresses) as found:
-            assert await found.produce(found.first, 0, 0) is ErrorCode.none
-            assert await found.produce(found.other, 0, 1) is ErrorCode.none
-            # The producer may be resending the same record, but the broker cannot detect that.
-            assert await found.produce(found.first, 1, 0) is ErrorCode.none
+        async with new_producer(addresses) as producer:
+            assert await producer.produce(producer.first, 0, 0) is ErrorCode.none
+            assert await producer.produce(producer.second, 0, 1) is ErrorCode.none
+            # This may duplicate the previous record, but the broker cannot detect that.
+            assert await producer.produce(producer.first, 1, 0) is ErrorCode.none
 
     asyncio.run(main())
 
@@ -138,9 +141,9 @@ def test_epochs_are_tracked_per_partition(addresses: list[str]) -> None:
     """The Java client keeps the old epoch for partitions with batches in flight."""
 
     async def main() -> None:
-        async with ways(addresses) as found:
-            assert await found.produce(found.first, 0, 0, partition=1) is ErrorCode.none
-            assert await found.produce(found.first, 1, 0, partition=0) is ErrorCode.none
-            assert await found.produce(found.other, 0, 1, partition=1) is ErrorCode.none
+        async with new_producer(addresses) as producer:
+            assert await producer.produce(producer.first, 0, 0, partition=1) is ErrorCode.none
+            assert await producer.produce(producer.first, 1, 0, partition=0) is ErrorCode.none
+            assert await producer.produce(producer.second, 0, 1, partition=1) is ErrorCode.none
 
     asyncio.run(main())

@@ -1,4 +1,4 @@
-"""The client scenarios with the Python clients in the development environment."""
+"""Run the client scenarios with the Python clients of the development environment."""
 
 import sys
 
@@ -25,17 +25,21 @@ UNSUPPORTED = {"aiokafka": {"admin-groups"}}
 """The scenarios for which a library has no API."""
 
 
-def command_of(library: str) -> list[str]:
+def client_command(library: str) -> list[str]:
     return ["env", f"PYTHONPATH={ROOT}", sys.executable, str(PROGRAM), library]
 
 
 @pytest.mark.parametrize("library", LIBRARIES)
-def test_client_gets_the_same_results_as_from_kafka(kafka_broker: str, library: str) -> None:
-    seen = run_scenarios(command_of(library), kafka_broker, library, list(EXPECTED))
-    unable = {name for name, line in seen.items() if "unsupported" in line}
-    assert unable == UNSUPPORTED.get(library, set())
-    able = {name: line.get("observed", line) for name, line in seen.items() if name not in unable}
-    assert able == {name: EXPECTED[name] for name in able}
+def test_client_results_match_kafka(kafka_broker: str, library: str) -> None:
+    results = run_scenarios(client_command(library), kafka_broker, library, list(EXPECTED))
+    unsupported = {name for name, result in results.items() if "unsupported" in result}
+    assert unsupported == UNSUPPORTED.get(library, set())
+    observed = {
+        name: result.get("observed", result)
+        for name, result in results.items()
+        if name not in unsupported
+    }
+    assert observed == {name: EXPECTED[name] for name in observed}
 
 
 @pytest.mark.parametrize("scenario", BASIC_SCENARIOS)
@@ -43,7 +47,7 @@ def test_client_gets_the_same_results_as_from_kafka(kafka_broker: str, library: 
     ("library", "protocol"),
     [*((library, "classic") for library in LIBRARIES), ("confluent_kafka", "consumer")],
 )
-def test_group_members_share_partitions_take_over_and_resume(
+def test_group_scenario_results_match_kafka(
     kafka_broker: str,
     library: str,
     protocol: str,
@@ -53,4 +57,4 @@ def test_group_members_share_partitions_take_over_and_resume(
     monkeypatch.setenv("GROUP_PROTOCOL", protocol)
     _, expected = GROUP_SCENARIOS[scenario]
     name = f"{library}-{protocol}"
-    assert run_group_scenario(command_of(library), kafka_broker, name, scenario) == expected
+    assert run_group_scenario(client_command(library), kafka_broker, name, scenario) == expected

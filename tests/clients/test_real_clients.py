@@ -1,6 +1,6 @@
-"""A small part of the matrix of client releases. `make clients` runs all of it.
+"""A subset of the client compatibility matrix; `make clients` runs the full matrix.
 
-A release that cannot be fetched is skipped, or fails if CI is set to true.
+A release that cannot be downloaded is skipped, or fails if CI=true.
 """
 
 from collections.abc import Iterator, Sequence
@@ -28,7 +28,7 @@ def target() -> Iterator[matrix.Target]:
         yield running
 
 
-def command_of(name: str) -> Sequence[str]:
+def client_command(name: str) -> Sequence[str]:
     with needed():
         return RELEASES[name].command()
 
@@ -41,39 +41,39 @@ def command_of(name: str) -> Sequence[str]:
         ("KafkaJS-2.2.4", [*EXPECTED, *BASIC_SCENARIOS], 2),
         ("kafka-tools-4.2.0", list(EXPECTED), 10),
         ("kcat-1.7.1", list(EXPECTED), 8),
-        # It rejects features that start at level 0.
+        # This release rejects features whose minimum level is 0.
         ("Java-3.4.1", ["produce-none", "transactions", "admin-groups"], 0),
-        # It sends OffsetCommit v1 and DescribeConfigs v0, which Kafka 4 removed.
+        # This release sends OffsetCommit v1 and DescribeConfigs v0, which Kafka 4 removed.
         ("Sarama-1.33.0", ["admin-configs", "group-resume", "login-plain"], 0),
-        # It repeats its SCRAM nonce.
+        # This release repeats its SCRAM nonce.
         ("confluent-kafka-2.3.0", ["login-scram"], 0),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_release_gets_the_same_results_as_from_kafka(
+def test_client_release_results_match_kafka(
     target: matrix.Target, name: str, scenarios: list[str], unsupported_count: int
 ) -> None:
-    command_of(name)
-    lines = matrix.run_release(RELEASES[name], target, scenarios)
-    assert {failed: lines[failed] for failed in matrix.failures(RELEASES[name], lines)} == {}
-    assert sum("unsupported" in line for line in lines.values()) == unsupported_count
+    client_command(name)
+    results = matrix.run_release(RELEASES[name], target, scenarios)
+    assert {failed: results[failed] for failed in matrix.failures(RELEASES[name], results)} == {}
+    assert sum("unsupported" in result for result in results.values()) == unsupported_count
 
 
 @pytest.mark.parametrize("scenario", BASIC_SCENARIOS)
 @pytest.mark.parametrize("name", ["Java-4.2.0", "franz-go-1.22.4"])
-def test_members_with_the_consumer_protocol_share_take_over_and_resume(
+def test_group_scenario_results_match_kafka_with_consumer_protocol(
     target: matrix.Target, name: str, scenario: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("GROUP_PROTOCOL", "consumer")
     _, expected = GROUP_SCENARIOS[scenario]
-    assert run_group_scenario(command_of(name), target.address, name, scenario) == expected
+    assert run_group_scenario(client_command(name), target.address, name, scenario) == expected
 
 
-def test_members_of_a_share_group_resume(
+def test_share_group_resumes_after_members_restart(
     target: matrix.Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("GROUP_PROTOCOL", "share")
-    command = command_of("Java-4.2.0")
+    command = client_command("Java-4.2.0")
     _, expected = GROUP_SCENARIOS["group-resume"]
     let_share_group_begin_at_the_start(target.address, "Java-share-group-resume")
     assert run_group_scenario(command, target.address, "Java-share", "group-resume") == expected

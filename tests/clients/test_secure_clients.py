@@ -1,4 +1,4 @@
-"""Unmodified clients on secure listeners: successful logins, failed ones, and their errors."""
+"""Unmodified clients on secure listeners: TLS, SASL authentication and ACLs."""
 
 import asyncio
 import gc
@@ -25,19 +25,19 @@ from tidings.testing.security import ClientSettings, Security
 
 pytestmark = [
     pytest.mark.real,
-    # Clients leave the sockets of failed logins to the garbage collector.
+    # After a failed login, clients leak their sockets until garbage collection.
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
 ]
 
 TOPIC = "orders"
 
-OF_OTHERS = ["Java-4.2.0", "franz-go-1.22.4", "KafkaJS-2.2.4"]
-"""The clients in other languages. kcat is left out, because it uses librdkafka."""
+NON_PYTHON_CLIENTS = ["Java-4.2.0", "franz-go-1.22.4", "KafkaJS-2.2.4"]
+"""Clients in other languages. kcat is omitted: like confluent-kafka, it uses librdkafka."""
 
-WAIT_TIMEOUT_MS = [30_000]
+BOOTSTRAP_TIMEOUTS_MS = [30_000]
 """A stack of bootstrap timeouts for kafka-python; the last one applies."""
 
-WAYS = {
+SECURITY_CONFIGS = {
     "SSL": Security(protocol="SSL"),
     "PLAIN": Security(mechanism="PLAIN"),
     "SCRAM-SHA-256": Security(mechanism="SCRAM-SHA-256"),
@@ -47,29 +47,29 @@ WAYS = {
 }
 
 
-@pytest.fixture(scope="module", params=WAYS)
-def secure(request: pytest.FixtureRequest) -> Iterator[RunningBroker]:
-    with broker(security=WAYS[request.param]) as running:
+@pytest.fixture(scope="module", params=SECURITY_CONFIGS)
+def secure_broker(request: pytest.FixtureRequest) -> Iterator[RunningBroker]:
+    with broker(security=SECURITY_CONFIGS[request.param]) as running:
         yield running
 
 
 def with_confluent_kafka(settings: ClientSettings) -> bytes | None:
     """Produce a record and read it back; return None if authentication fails."""
-    refusals = []
+    auth_errors = []
 
-    def note(error: KafkaError) -> None:
+    def on_error(error: KafkaError) -> None:
         if error.code() in (KafkaError._AUTHENTICATION, KafkaError._SSL):
-            refusals.append(error)
+            auth_errors.append(error)
 
-    told = {**settings.confluent_kafka, "error_cb": note, "log_level": 0}
-    producer = Producer(told)
+    config = {**settings.confluent_kafka, "error_cb": on_error, "log_level": 0}
+    producer = Producer(config)
     producer.produce(TOPIC, b"apples")
-    while len(producer) and not refusals:
+    while len(producer) and not auth_errors:
         producer.poll(0.1)
-    if refusals:
+    if auth_errors:
         producer.purge()
         return None
-    consumer = Consumer({**told, "group.id": "confluent", "auto.offset.reset": "earliest"})
+    consumer = Consumer({**config, "group.id": "confluent", "auto.offset.reset": "earliest"})
     consumer.subscribe([TOPIC])
     try:
         (message,) = consumer.consume(1, timeout=30)
@@ -82,8 +82,8 @@ def with_confluent_kafka(settings: ClientSettings) -> bytes | None:
 
 def with_aiokafka(settings: ClientSettings) -> bytes | None:
     async def main() -> bytes | None:
-        told = settings.aiokafka
-        producer = aiokafka.AIOKafkaProducer(**told)
+        config = settings.aiokafka
+        producer = aiokafka.AIOKafkaProducer(**config)
         try:
             await producer.start()
             await producer.send_and_wait(TOPIC, b"apples")
@@ -91,7 +91,7 @@ def with_aiokafka(settings: ClientSettings) -> bytes | None:
             return None
         finally:
             await producer.stop()
-        consumer = aiokafka.AIOKafkaConsumer(TOPIC, auto_offset_reset="earliest", **told)
+        consumer = aiokafka.AIOKafkaConsumer(TOPIC, auto_offset_reset="earliest", **config)
         async with consumer:
             return (await consumer.getone()).value
 
@@ -99,15 +99,15 @@ def with_aiokafka(settings: ClientSettings) -> bytes | None:
 
 
 def with_kafka_python(settings: ClientSettings) -> bytes | None:
-    # It reports a failed login only after this timeout.
-    told = {**settings.kafka_python, "bootstrap_timeout_ms": WAIT_TIMEOUT_MS[-1]}
+    # kafka-python reports an authentication failure only after this timeout.
+    config = {**settings.kafka_python, "bootstrap_timeout_ms": BOOTSTRAP_TIMEOUTS_MS[-1]}
     try:
-        producer = kafka.KafkaProducer(**told)
+        producer = kafka.KafkaProducer(**config)
         producer.send(TOPIC, b"apples").get(30)
         producer.close()
     except KafkaPythonError:
         return None
-    consumer = kafka.KafkaConsumer(TOPIC, auto_offset_reset="earliest", **told)
+    consumer = kafka.KafkaConsumer(TOPIC, auto_offset_reset="earliest", **config)
     try:
         return next(consumer).value
     finally:
@@ -117,12 +117,12 @@ def with_kafka_python(settings: ClientSettings) -> bytes | None:
 CLIENTS = [with_confluent_kafka, with_aiokafka, with_kafka_python]
 
 
-def is_refused(client: "Client", settings: ClientSettings) -> bool:
-    WAIT_TIMEOUT_MS.append(1000)
+def fails_to_connect(client: "Client", settings: ClientSettings) -> bool:
+    BOOTSTRAP_TIMEOUTS_MS.append(1000)
     try:
         return client(settings) is None
     finally:
-        WAIT_TIMEOUT_MS.pop()
+        BOOTSTRAP_TIMEOUTS_MS.pop()
         gc.collect()
 
 
@@ -130,50 +130,52 @@ Client = Callable[[ClientSettings], bytes | None]
 
 
 @pytest.mark.parametrize("client", CLIENTS)
-def test_client_authenticates_with_each_mechanism(secure: RunningBroker, client: Client) -> None:
-    assert client(secure.client("alice")) == b"apples"
+def test_client_authenticates_with_each_mechanism(
+    secure_broker: RunningBroker, client: Client
+) -> None:
+    assert client(secure_broker.client("alice")) == b"apples"
 
 
 @pytest.fixture(autouse=True)
-def silent(caplog: pytest.LogCaptureFixture) -> None:
+def silence_client_logs(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.CRITICAL, "aiokafka")
     caplog.set_level(logging.CRITICAL, "kafka")
 
 
 @pytest.mark.parametrize("client", CLIENTS)
-def test_client_with_a_wrong_password_is_refused(client: Client) -> None:
-    with broker(security=Security(users={"alice": "secret"})) as secure:
-        assert is_refused(client, secure.client("alice", password="Secret"))
-        assert is_refused(client, secure.client("bob", password="secret"))
-        secure.set_password("alice", "new")
-        assert is_refused(client, secure.client("alice", password="secret"))
-        assert client(secure.client("alice")) == b"apples"
+def test_wrong_credentials_fail_authentication(client: Client) -> None:
+    with broker(security=Security(users={"alice": "secret"})) as secure_broker:
+        assert fails_to_connect(client, secure_broker.client("alice", password="Secret"))
+        assert fails_to_connect(client, secure_broker.client("bob", password="secret"))
+        secure_broker.set_password("alice", "new")
+        assert fails_to_connect(client, secure_broker.client("alice", password="secret"))
+        assert client(secure_broker.client("alice")) == b"apples"
 
 
 @pytest.mark.parametrize("client", CLIENTS)
-def test_client_refuses_an_expired_certificate(client: Client) -> None:
-    with broker(security="SSL") as secure:
-        with secure.expired_certificate():
-            assert is_refused(client, secure.client())
-        assert client(secure.client()) == b"apples"
+def test_client_rejects_expired_broker_certificate(client: Client) -> None:
+    with broker(security="SSL") as secure_broker:
+        with secure_broker.expired_certificate():
+            assert fails_to_connect(client, secure_broker.client())
+        assert client(secure_broker.client()) == b"apples"
 
 
 @pytest.mark.parametrize("client", CLIENTS)
-def test_client_with_an_expired_token_is_refused(client: Client) -> None:
-    with broker(security=Security(mechanism="OAUTHBEARER")) as secure:
-        with secure.expired_tokens():
-            assert is_refused(client, secure.client("alice"))
-        assert client(secure.client("alice")) == b"apples"
+def test_expired_oauth_token_fails_authentication(client: Client) -> None:
+    with broker(security=Security(mechanism="OAUTHBEARER")) as secure_broker:
+        with secure_broker.expired_tokens():
+            assert fails_to_connect(client, secure_broker.client("alice"))
+        assert client(secure_broker.client("alice")) == b"apples"
 
 
-def outcome_of_produce(producer: Producer) -> str | None:
-    """Produce a record and return the error name."""
+def produce_error(producer: Producer) -> str | None:
+    """Produce a record; return the error name, or None on success."""
     errors: list[KafkaError | None] = []
     try:
         producer.produce(TOPIC, b"pears", on_delivery=lambda error, _: errors.append(error))
-    except KafkaException as refusal:
-        # The client had cached an earlier denial.
-        return refusal.args[0].name()
+    except KafkaException as exception:
+        # The client fails immediately if it has cached an authorization failure.
+        return exception.args[0].name()
     producer.flush(30)
     (error,) = errors
     return None if error is None else error.name()
@@ -181,66 +183,67 @@ def outcome_of_produce(producer: Producer) -> str | None:
 
 def test_revoked_permission_takes_effect_immediately() -> None:
     users = {"alice": "a", "bob": "b"}
-    with broker(security=Security(users=users)) as secure:
-        alice, bob = (Producer(secure.client(name).confluent_kafka) for name in users)
-        assert outcome_of_produce(alice) is None
-        secure.deny("alice", "WRITE", topic=TOPIC)
-        assert outcome_of_produce(alice) == "TOPIC_AUTHORIZATION_FAILED"
-        assert outcome_of_produce(bob) is None
-        secure.allow("alice", "write", topic=TOPIC)
-        # librdkafka caches the denial for a while.
-        alice = Producer(secure.client("alice").confluent_kafka)
-        assert outcome_of_produce(alice) is None
+    with broker(security=Security(users=users)) as secure_broker:
+        alice, bob = (Producer(secure_broker.client(name).confluent_kafka) for name in users)
+        assert produce_error(alice) is None
+        secure_broker.deny("alice", "WRITE", topic=TOPIC)
+        assert produce_error(alice) == "TOPIC_AUTHORIZATION_FAILED"
+        assert produce_error(bob) is None
+        secure_broker.allow("alice", "write", topic=TOPIC)
+        # librdkafka caches the authorization failure, so use a new producer.
+        alice = Producer(secure_broker.client("alice").confluent_kafka)
+        assert produce_error(alice) is None
 
 
-def test_ordinary_user_needs_acls_when_a_super_user_exists() -> None:
+def test_regular_user_needs_acls_if_super_users_are_configured() -> None:
     security = Security(users={"admin": "x", "alice": "a"}, super_users=["admin"])
-    with broker(security=security) as secure:
-        admin, alice = (Producer(secure.client(name).confluent_kafka) for name in security.users)
-        assert outcome_of_produce(admin) is None
-        assert outcome_of_produce(alice) == "TOPIC_AUTHORIZATION_FAILED"
-        secure.allow("alice", "Write", topic="*")
-        secure.allow("alice", "IdempotentWrite")
-        alice = Producer(secure.client("alice").confluent_kafka)
-        assert outcome_of_produce(alice) is None
-        secure.deny("alice", "WRITE", topic="*")
-        assert outcome_of_produce(alice) == "TOPIC_AUTHORIZATION_FAILED"
+    with broker(security=security) as secure_broker:
+        admin, alice = (
+            Producer(secure_broker.client(name).confluent_kafka) for name in security.users
+        )
+        assert produce_error(admin) is None
+        assert produce_error(alice) == "TOPIC_AUTHORIZATION_FAILED"
+        secure_broker.allow("alice", "Write", topic="*")
+        secure_broker.allow("alice", "IdempotentWrite")
+        alice = Producer(secure_broker.client("alice").confluent_kafka)
+        assert produce_error(alice) is None
+        secure_broker.deny("alice", "WRITE", topic="*")
+        assert produce_error(alice) == "TOPIC_AUTHORIZATION_FAILED"
 
 
-def test_java_tool_authenticates_with_a_properties_file(tmp_path: Path) -> None:
-    """The next test covers the Java client with other mechanisms."""
+def test_java_tool_authenticates_with_properties_file(tmp_path: Path) -> None:
     with needed():
         java = fetched.java("-cp", f"{fetched.kafka_jars()}/*")
-    with broker(security="SSL") as secure:
-        secure.create_topic(TOPIC)
-        told = secure.client("alice").properties
+    with broker(security="SSL") as secure_broker:
+        secure_broker.create_topic(TOPIC)
+        config = secure_broker.client("alice").properties
         file = tmp_path / "client.properties"
-        file.write_text("\n".join(f"{name}={value}" for name, value in told.items()))
-        listed = subprocess.run(
+        file.write_text("\n".join(f"{name}={value}" for name, value in config.items()))
+        process = subprocess.run(
             [
                 *java,
                 "org.apache.kafka.tools.TopicCommand",
-                *("--bootstrap-server", secure.bootstrap_servers),
+                *("--bootstrap-server", secure_broker.bootstrap_servers),
                 *("--command-config", str(file), "--list"),
             ],
             capture_output=True,
             text=True,
             check=False,
         )
-        assert TOPIC in listed.stdout.splitlines(), listed.stderr
+        assert TOPIC in process.stdout.splitlines(), process.stderr
 
 
 SCENARIOS = ("produce-none", "idempotent", "admin-topics")
 
 
 @pytest.mark.parametrize("mechanism", ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"])
-@pytest.mark.parametrize("client", OF_OTHERS)
-def test_clients_in_other_languages_work_after_authentication(client: str, mechanism: str) -> None:
+@pytest.mark.parametrize("client", NON_PYTHON_CLIENTS)
+def test_non_python_client_passes_scenarios_over_sasl(client: str, mechanism: str) -> None:
     with needed():
         command = RELEASES[client].command()
-    with broker(security=Security(mechanism=mechanism), auto_create_topics=False) as secure:
-        address = secure.bootstrap_servers
-        seen = run_scenarios(command, address, "news", SCENARIOS, secure.client("alice"))
-    able = {name: line for name, line in seen.items() if "unsupported" not in line}
-    assert "produce-none" in able
-    assert able == {name: {"scenario": name, "observed": EXPECTED[name]} for name in able}
+    with broker(security=Security(mechanism=mechanism), auto_create_topics=False) as secure_broker:
+        address = secure_broker.bootstrap_servers
+        results = run_scenarios(command, address, "news", SCENARIOS, secure_broker.client("alice"))
+    supported = {name: result for name, result in results.items() if "unsupported" not in result}
+    assert "produce-none" in supported
+    assert supported == {name: {"scenario": name, "observed": EXPECTED[name]} for name in supported}

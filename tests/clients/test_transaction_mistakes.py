@@ -1,4 +1,4 @@
-"""Mistakes of transactional producers get the errors that Apache Kafka gives them."""
+"""Misuse of the transaction APIs returns the same error codes as in Apache Kafka."""
 
 import pytest
 
@@ -8,6 +8,6 @@ from tests.support.servers import brokers
 pytestmark = pytest.mark.real
 
 
-def test_mistakes_in_transactions_get_the_errors_of_kafka() -> None:
+def test_transaction_misuse_returns_same_errors_as_kafka() -> None:
     with brokers.tidings() as broker:
         assert make_mistakes(broker.address, "mistakes") == KAFKA

@@ -1,4 +1,4 @@
-"""The commands, names, settings and links in the docs exist."""
+"""The commands, names, settings and links in the docs match the code."""
 
 import ast
 import re
@@ -33,32 +33,38 @@ _LINK = re.compile(r"\]\(([^)\s]+)\)")
 _TEST_NAME = re.compile(r"`(test_\w+)`")
 
 
-def text_of(name: str) -> str:
+def read_text(name: str) -> str:
     return (ROOT / name).read_text()
 
 
-def blocks(document: Path, language: str) -> list[str]:
-    """Return the fenced blocks of that language."""
-    return [body for found, body in _FENCE.findall(document.read_text()) if found == language]
+def code_blocks(document: Path, language: str) -> list[str]:
+    """Return the document's fenced code blocks in the given language."""
+    return [
+        body
+        for block_language, body in _FENCE.findall(document.read_text())
+        if block_language == language
+    ]
 
 
 COMMANDS = [
     pytest.param(line, id=f"{document.name}: {line}")
     for document in DOCUMENTS
-    for block in blocks(document, "sh")
+    for block in code_blocks(document, "sh")
     for line in block.replace("\\\n", "").splitlines()
     if line.strip()
 ]
-PYTHON = [
+PYTHON_BLOCKS = [
     pytest.param(block, id=f"{document.name}-{number}")
     for document in DOCUMENTS
-    for number, block in enumerate(blocks(document, "python"))
+    for number, block in enumerate(code_blocks(document, "python"))
 ]
 
 
-def row_of(document: str, first_cell: str) -> list[str]:
+def table_row(document: str, first_cell: str) -> list[str]:
     """Return the cells of the one table row that begins with `first_cell`."""
-    rows = [line for line in text_of(document).splitlines() if line.startswith(f"| {first_cell} |")]
+    rows = [
+        line for line in read_text(document).splitlines() if line.startswith(f"| {first_cell} |")
+    ]
     assert len(rows) == 1, f"{document} has {len(rows)} rows for {first_cell}"
     return [cell.strip() for cell in rows[0].strip("|").split("|")]
 
@@ -67,11 +73,11 @@ def row_of(document: str, first_cell: str) -> list[str]:
 
 
 def check_make(arguments: list[str]) -> None:
-    targets = re.findall(r"^([a-z-]+):", text_of("Makefile"), re.MULTILINE)
+    targets = re.findall(r"^([a-z-]+):", read_text("Makefile"), re.MULTILINE)
     for argument in arguments:
-        variable, is_set, value = argument.partition("=")
-        if is_set:
-            assert f"$({variable})" in text_of("Makefile")
+        variable, is_assignment, value = argument.partition("=")
+        if is_assignment:
+            assert f"$({variable})" in read_text("Makefile")
             if variable == "OPTIONS":
                 command = "serve" if "run" in arguments else "challenge"
                 check_arguments([command, *shlex.split(value)])
@@ -84,12 +90,12 @@ def check_variable(name: str) -> None:
     assert name in [setting.variable for setting in settings]
 
 
-def check_extras(what: str) -> None:
-    """Check a name such as `.[etcd,s3]`."""
-    match = re.fullmatch(r"\.(?:\[(.+)\])?", what)
+def check_extras(requirement: str) -> None:
+    """Check that the extras in a requirement such as `.[etcd,s3]` exist."""
+    match = re.fullmatch(r"\.(?:\[(.+)\])?", requirement)
     assert match
     if match[1]:
-        extras = tomllib.loads(text_of("pyproject.toml"))["project"]["optional-dependencies"]
+        extras = tomllib.loads(read_text("pyproject.toml"))["project"]["optional-dependencies"]
         assert set(match[1].split(",")) <= set(extras)
 
 
@@ -132,21 +138,21 @@ def check_command(words: list[str]) -> None:
             pass
         case [".", "venv/bin/activate" | ".venv/bin/activate"]:
             pass
-        case ["pip", "install", what, *_] if what.startswith("."):
-            check_extras(what)
+        case ["pip", "install", requirement, *_] if requirement.startswith("."):
+            check_extras(requirement)
         case [program, *_] if program.startswith(("bin/", "examples/")):
             assert (ROOT / program).exists()
         case _:
-            pytest.fail(f"nobody checks the command {words}: teach this test what it is")
+            pytest.fail(f"unknown command {words}: add a case to check_command")
 
 
 @pytest.mark.parametrize("line", COMMANDS)
-def test_command_in_a_document_exists_with_its_options(line: str) -> None:
+def test_documented_command_and_options_exist(line: str) -> None:
     check_command(shlex.split(line))
     for file in re.findall(r"(?<![\w./-])bin/[\w-]+", line):
         assert (ROOT / file).exists()
     for script in re.findall(r"\btidings-maelstrom[\w-]*", line):
-        assert f"\n{script} = " in text_of("pyproject.toml")
+        assert f"\n{script} = " in read_text("pyproject.toml")
 
 
 @pytest.mark.parametrize(
@@ -164,19 +170,19 @@ def test_command_in_a_document_exists_with_its_options(line: str) -> None:
         "rm -rf build",
     ],
 )
-def test_command_that_does_not_exist_is_found(line: str) -> None:
+def test_command_check_rejects_invalid_command(line: str) -> None:
     with pytest.raises((KeyError, AssertionError, click.ClickException, pytest.fail.Exception)):
         check_command(shlex.split(line))
 
 
-@pytest.mark.parametrize("source", PYTHON)
-def test_python_in_a_document_runs(source: str) -> None:
+@pytest.mark.parametrize("source", PYTHON_BLOCKS)
+def test_documented_python_example_runs(source: str) -> None:
     exec(compile(source, "document", "exec"), {"__name__": "document"})
 
 
-def test_documents_hold_commands_and_python() -> None:
+def test_commands_and_python_examples_are_extracted() -> None:
     assert len(COMMANDS) > 20
-    assert PYTHON
+    assert PYTHON_BLOCKS
 
 
 # Names ------------------------------------------------------------------------------------------
@@ -184,20 +190,20 @@ def test_documents_hold_commands_and_python() -> None:
 
 @pytest.mark.parametrize("design", MODULES)
 @pytest.mark.parametrize("document", ["docs/designs.md", "docs/stored-data.md"])
-def test_every_design_is_in_the_documents(design: str, document: str) -> None:
-    assert f"`{design}`" in text_of(document)
-    assert re.search(rf"^## `{design}`", text_of("docs/designs.md"), re.MULTILINE)
+def test_every_design_is_documented(design: str, document: str) -> None:
+    assert f"`{design}`" in read_text(document)
+    assert re.search(rf"^## `{design}`", read_text("docs/designs.md"), re.MULTILINE)
 
 
 @pytest.mark.parametrize("command", [path for path in all_commands() if " " not in path])
-def test_every_command_is_in_the_page_on_commands(command: str) -> None:
-    assert f"`tidings {command}" in text_of("docs/command-line.md")
+def test_every_command_is_documented(command: str) -> None:
+    assert f"`tidings {command}" in read_text("docs/command-line.md")
 
 
-def test_every_option_that_users_need_is_in_the_documents() -> None:
-    """`tidings sim` is for developers, and lists its options itself."""
+def test_every_user_option_is_documented() -> None:
+    """`tidings sim` is exempt: it is a developer tool, documented by `--help`."""
     pages = ("workbench", "settings", "command-line", "console", "cost", "trouble", "promises")
-    documents = "".join(text_of(f"docs/{name}.md") for name in pages)
+    documents = "".join(read_text(f"docs/{name}.md") for name in pages)
     for path, command in all_commands().items():
         for option in command.params:
             if isinstance(option, click.Option) and path != "sim":
@@ -229,37 +235,37 @@ def anomaly_names() -> list[str]:
     return sorted(names)
 
 
-def test_every_anomaly_is_explained() -> None:
+def test_every_anomaly_is_documented() -> None:
     names = anomaly_names()
     assert len(names) >= 20
-    rows = re.findall(r"^\| (`.*?) \| \S", text_of("docs/checker.md"), re.MULTILINE)
-    explained = [name for row in rows for name in re.findall(r"`([^`]+)`", row)]
-    assert sorted(explained) == names
+    rows = re.findall(r"^\| (`.*?) \| \S", read_text("docs/checker.md"), re.MULTILINE)
+    documented = [name for row in rows for name in re.findall(r"`([^`]+)`", row)]
+    assert sorted(documented) == names
 
 
-def test_every_error_and_its_code_are_documented() -> None:
+def test_every_error_and_error_code_is_documented() -> None:
     errors = [
-        kind
-        for kind in vars(tidings.errors).values()
-        if isinstance(kind, type) and issubclass(kind, TidingsError)
+        error_class
+        for error_class in vars(tidings.errors).values()
+        if isinstance(error_class, type) and issubclass(error_class, TidingsError)
     ]
-    for kind in errors:
-        if kind is TidingsError:
-            assert "`TidingsError`" in text_of("docs/guarantees.md")
+    for error_class in errors:
+        if error_class is TidingsError:
+            assert "`TidingsError`" in read_text("docs/guarantees.md")
             continue
-        _, definite, _ = row_of("docs/guarantees.md", f"`{kind.__name__}`")
-        assert definite == ("yes" if kind.definite else "no")
-        code = CODE_OF_ERROR[kind]
+        _, definite, _ = table_row("docs/guarantees.md", f"`{error_class.__name__}`")
+        assert definite == ("yes" if error_class.definite else "no")
+        code = CODE_OF_ERROR[error_class]
         name = f"{int(code)} {code.name.lower().replace('_', '-')}"
-        assert f"`{kind.__name__}`" in row_of("docs/designs.md", name)[1]
+        assert f"`{error_class.__name__}`" in table_row("docs/designs.md", name)[1]
 
 
 @pytest.mark.parametrize("path", GENERATED_FILES)
 def test_generated_file_is_current(path):
-    assert text_of(path) == GENERATED_FILES[path](), "run `make generated`"
+    assert read_text(path) == GENERATED_FILES[path](), "run `make generated`"
 
 
-def test_every_test_that_a_document_names_exists() -> None:
+def test_tests_named_in_docs_exist() -> None:
     tests = "\n".join(path.read_text() for path in sorted((ROOT / "tests").rglob("test_*.py")))
     for document in DOCUMENTS:
         for name in _TEST_NAME.findall(document.read_text()):
@@ -274,16 +280,16 @@ def test_every_test_that_a_document_names_exists() -> None:
     "package", sorted(SOURCE.rglob("__init__.py")), ids=lambda path: str(path.parent.name)
 )
 def test_package_docstring_lists_its_modules(package: Path) -> None:
-    """These docstrings are the map of the source."""
+    """Package docstrings serve as the map of the source tree."""
     docstring = ast.get_docstring(ast.parse(package.read_text())) or ""
     for path in sorted(package.parent.iterdir()):
-        is_part = path.suffix == ".py" or (path / "__init__.py").exists()
-        if is_part and not path.name.startswith("_"):
+        is_module = path.suffix == ".py" or (path / "__init__.py").exists()
+        if is_module and not path.name.startswith("_"):
             assert f"`{path.stem}`" in docstring, f"{package} does not mention {path.stem}"
 
 
 USER_FILES = ("billing.py", "test_orders.py")
-"""Files that the reader creates."""
+"""Files that the docs tell the reader to create."""
 
 
 @cache
@@ -295,9 +301,10 @@ def checkout_paths() -> str:
 
 
 def missing_paths(text: str) -> list[str]:
-    """Return the quoted paths in a text that do not exist.
+    """Return the backquoted paths in `text` that do not exist.
 
-    A path may omit its leading folders. With a `<placeholder>`, its folder must exist.
+    A path may omit its leading folders. If it contains a `<placeholder>`, only its folder must
+    exist.
     """
     packages = [path.name for path in SOURCE.iterdir() if path.is_dir()]
     folders = ("src", "tests", "benchmarks", "docs", "examples", "bin", "requirements", *packages)
@@ -310,26 +317,26 @@ def missing_paths(text: str) -> list[str]:
     ]
 
 
-def test_paths_in_documents_exist() -> None:
+def test_documented_paths_exist() -> None:
     missing = {document.name: missing_paths(document.read_text()) for document in DOCUMENTS}
     assert {name: paths for name, paths in missing.items() if paths} == {}
 
 
-def test_missing_path_is_found() -> None:
+def test_path_check_reports_missing_paths() -> None:
     missing = ["src/tidings/console/<name>.js", "core/nowhere.py", "nowhere.js", "engine/nowhere/"]
     existing = ["src/tidings/stores/<name>.py", "core/state.py", "state.py", "engine/read/", "a/b"]
     assert missing_paths(" ".join(f"`{path}`" for path in missing + existing)) == missing
 
 
 def anchors(document: Path) -> list[str]:
-    """Return the anchors of a document's headings, as GitHub makes them."""
+    """Return the anchors that GitHub generates for a document's headings."""
     headings = re.findall(r"^#+ (.*)$", document.read_text(), re.MULTILINE)
     return [
         re.sub(r"[^\w\- ]", "", heading).strip().lower().replace(" ", "-") for heading in headings
     ]
 
 
-def test_relative_links_lead_somewhere() -> None:
+def test_relative_links_and_anchors_resolve() -> None:
     count = 0
     for document in DOCUMENTS:
         for link in _LINK.findall(document.read_text()):
@@ -343,20 +350,20 @@ def test_relative_links_lead_somewhere() -> None:
     assert count > 20
 
 
-def test_every_decision_is_in_the_list_of_decisions() -> None:
+def test_decisions_are_numbered_indexed_and_follow_template() -> None:
     decisions = sorted((ROOT / "docs" / "decisions").glob("[0-9]*.md"))
     assert [path.name[:4] for path in decisions] == [
         f"{number:04}" for number in range(1, len(decisions) + 1)
     ]
     for path in decisions:
         number, title = path.read_text().splitlines()[0].removeprefix("# ").split(": ", 1)
-        assert f"| [{number}]({path.name}) | {title} |" in text_of("docs/decisions/README.md")
+        assert f"| [{number}]({path.name}) | {title} |" in read_text("docs/decisions/README.md")
         headings = re.findall(r"^## (.*)$", path.read_text(), re.MULTILINE)
         assert headings == ["Context", "Decision", "Rejected", "Consequences"], path.name
 
 
-def test_every_page_is_in_the_navigation_of_the_site() -> None:
-    """`make docs` finds more, but is not run with the tests."""
-    lines = text_of("docs/index.md").splitlines()
+def test_every_page_is_in_site_navigation() -> None:
+    """`make docs` checks more, but is not part of the test suite."""
+    lines = read_text("docs/index.md").splitlines()
     for path in sorted((ROOT / "docs").glob("*.md")):
         assert path.name == "index.md" or path.stem in lines, f"docs/index.md lacks {path.stem}"

@@ -1,4 +1,4 @@
-"""The files in `examples` configure valid brokers."""
+"""The deployment files in `examples` configure valid brokers."""
 
 import asyncio
 import json
@@ -37,45 +37,45 @@ EXAMPLES = ROOT / "examples"
 WAIT_TIMEOUT_S = 60.0
 
 
-class Told:
-    """The settings with which `tidings serve` would start."""
+class ServeSpy:
+    """Captures the settings of `tidings serve` instead of starting a broker."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.settings = BrokerSettings()
-        self.place: Path | ClusterPlace | None = None
+        self.location: Path | ClusterPlace | None = None
         self.parts: Sequence[WebPart] = ()
         monkeypatch.setattr(serve, "run", self._run)
 
     def _run(
         self,
         settings: BrokerSettings,
-        place: Path | ClusterPlace | None,
+        location: Path | ClusterPlace | None,
         *,
         parts: Sequence[WebPart],
         **_: object,
     ) -> None:
-        self.settings, self.place, self.parts = settings, place, parts
+        self.settings, self.location, self.parts = settings, location, parts
 
-    def by(self, words: Sequence[str], variables: Mapping[str, str]) -> ClusterPlace:
-        """Parse the command of a cluster broker."""
-        assert words[0] == "serve"
-        result = CliRunner().invoke(main, words, env=variables)
+    def parse_cluster(self, arguments: Sequence[str], variables: Mapping[str, str]) -> ClusterPlace:
+        """Run `serve` with these arguments; return the cluster location that it resolves."""
+        assert arguments[0] == "serve"
+        result = CliRunner().invoke(main, arguments, env=variables)
         assert result.exit_code == 0, result.output
-        assert isinstance(self.place, ClusterPlace)
-        return self.place
+        assert isinstance(self.location, ClusterPlace)
+        return self.location
 
 
 @pytest.fixture
-def told(monkeypatch: pytest.MonkeyPatch) -> Told:
-    return Told(monkeypatch)
+def spy(monkeypatch: pytest.MonkeyPatch) -> ServeSpy:
+    return ServeSpy(monkeypatch)
 
 
-def documents(name: str) -> list[Any]:
+def yaml_documents(name: str) -> list[Any]:
     return list(yaml.safe_load_all((EXAMPLES / name).read_text()))
 
 
 def instructions(name: str) -> dict[str, str]:
-    """Return a Dockerfile's instructions by name. The last of each name wins."""
+    """Return a Dockerfile's instructions by keyword, keeping the last of any duplicates."""
     text = re.sub(r"^#.*\n", "", (EXAMPLES / name).read_text(), flags=re.MULTILINE)
     return dict(re.findall(r"^([A-Z]+) (.*(?:\n[ \t].*)*)", text, re.MULTILINE))
 
@@ -83,114 +83,116 @@ def instructions(name: str) -> dict[str, str]:
 TABLES_PORT = 8181
 
 
-def variables_of_the_image(*, tables: bool = False) -> dict[str, str]:
+def image_environment(*, tables: bool = False) -> dict[str, str]:
     text = instructions("Dockerfile")["ENV"].replace("$TABLES", str(tables).lower())
-    found = text.replace("\\", "").split()
-    return dict(each.split("=") for each in found)
+    assignments = text.replace("\\", "").split()
+    return dict(assignment.split("=") for assignment in assignments)
 
 
 @pytest.mark.parametrize("tables", [False, True])
-def test_image_runs_a_reachable_broker_on_a_folder_that_its_user_owns(
-    told: Told, *, tables: bool
+def test_image_serves_exposed_ports_and_stores_data_in_workdir(
+    spy: ServeSpy, *, tables: bool
 ) -> None:
-    found = instructions("Dockerfile")
+    dockerfile = instructions("Dockerfile")
     for instruction in ("ENTRYPOINT", "HEALTHCHECK"):
-        (program,) = re.findall(r'\["(.*)"\]', found[instruction])
+        (program,) = re.findall(r'\["(.*)"\]', dockerfile[instruction])
         assert f"/usr/bin/{program}" in scripts()
-    variables = variables_of_the_image(tables=tables)
-    result = CliRunner().invoke(main, json.loads(found["CMD"]), env=variables)
+    variables = image_environment(tables=tables)
+    result = CliRunner().invoke(main, json.loads(dockerfile["CMD"]), env=variables)
     assert result.exit_code == 0, result.output
     served = [
-        (told.settings.host, told.settings.port),
-        *((each.host, each.port) for each in told.parts),
+        (spy.settings.host, spy.settings.port),
+        *((part.host, part.port) for part in spy.parts),
     ]
-    ports = [int(port) for port in found["EXPOSE"].split()]
+    ports = [int(port) for port in dockerfile["EXPOSE"].split()]
     expected = [("0.0.0.0", port) for port in ports if tables or port != TABLES_PORT]
     assert sorted(served) == sorted(expected)
-    assert isinstance(told.place, Path)
-    assert not told.place.is_absolute(), "it is in the working directory"
+    assert isinstance(spy.location, Path)
+    assert not spy.location.is_absolute(), "the data folder is outside WORKDIR"
 
 
-def test_image_copies_every_file_that_the_build_reads() -> None:
+def test_image_copies_all_build_inputs() -> None:
     project = tomllib.loads((EXAMPLES.parent / "pyproject.toml").read_text())
     wheel = project["tool"]["hatch"]["build"]["targets"]["wheel"]
-    needed = ["README.md", *project["project"]["license-files"], "pyproject.toml"]
-    needed += ["hatch_build.py" for _ in wheel["hooks"]]
+    required = ["README.md", *project["project"]["license-files"], "pyproject.toml"]
+    required += ["hatch_build.py" for _ in wheel["hooks"]]
     copied = re.findall(r"^COPY (.*) /src/$", (EXAMPLES / "Dockerfile").read_text(), re.MULTILINE)
-    assert set(needed) <= set(copied[0].split())
+    assert set(required) <= set(copied[0].split())
 
 
-def test_dockerfile_command_sets_the_advertised_address(told: Told) -> None:
+def test_dockerfile_command_sets_advertised_address(spy: ServeSpy) -> None:
     text = (EXAMPLES / "Dockerfile").read_text()
     (command,) = re.findall(r"^#   docker run (.*)", text, re.MULTILINE)
-    options, words = command.split(" tidings ")
+    options, arguments = command.split(" tidings ")
     assert f"-v tidings:{instructions('Dockerfile')['WORKDIR']}" in options
-    result = CliRunner().invoke(main, shlex.split(words), env=variables_of_the_image())
+    result = CliRunner().invoke(main, shlex.split(arguments), env=image_environment())
     assert result.exit_code == 0
-    assert f"-p {told.settings.advertised_port}:{told.settings.port} " in options
-    for part in told.parts:
+    assert f"-p {spy.settings.advertised_port}:{spy.settings.port} " in options
+    for part in spy.parts:
         assert f"-p {part.port}:{part.port} " in options
-    assert told.settings.advertised_host == "localhost"
+    assert spy.settings.advertised_host == "localhost"
 
 
-def test_compose_file_defines_a_reachable_cluster(told: Told) -> None:
-    (found,) = documents("compose.yaml")
-    services = found["services"]
-    brokers = {name: each for name, each in services.items() if name.startswith("broker")}
+def test_compose_file_defines_reachable_cluster(spy: ServeSpy) -> None:
+    (compose,) = yaml_documents("compose.yaml")
+    services = compose["services"]
+    brokers = {name: service for name, service in services.items() if name.startswith("broker")}
     assert len(brokers) == 3
     user = services["database"]["environment"]["POSTGRES_USER"]
     password = services["database"]["environment"]["POSTGRES_PASSWORD"]
-    for name, each in brokers.items():
-        place = told.by(each["command"], each["environment"])
-        assert place.order == f"postgres://{user}:{password}@database/{user}?sslmode=disable"
-        assert place.gossip_advertised == (name, place.gossip_port)
-        settings = told.settings
+    for name, service in brokers.items():
+        location = spy.parse_cluster(service["command"], service["environment"])
+        assert location.order == f"postgres://{user}:{password}@database/{user}?sslmode=disable"
+        assert location.gossip_advertised == (name, location.gossip_port)
+        settings = spy.settings
         assert settings.advertised_host == "127.0.0.1"
         assert settings.advertised_port == settings.port
         (inside,) = settings.listeners
         assert (inside.name, inside.advertised_host) == ("inside", name)
         assert inside.port == inside.advertised_port
         ports = [f"127.0.0.1:{port}:{port}" for port in (settings.port, settings.metrics_port)]
-        assert each["ports"][:2] == ports
+        assert service["ports"][:2] == ports
     # One broker serves the console for the cluster.
-    (console, *_) = told.parts
+    (console, *_) = spy.parts
     assert brokers["broker-1"]["ports"][2:] == [f"127.0.0.1:{console.port}:{console.port}"]
-    assert len({port for each in brokers.values() for port in each["ports"]}) == 7
+    assert len({port for service in brokers.values() for port in service["ports"]}) == 7
 
 
-def test_compose_broker_is_reachable_from_host_and_containers(told: Told) -> None:
-    (document,) = documents("compose-single.yaml")
+def test_compose_broker_is_reachable_from_host_and_containers(spy: ServeSpy) -> None:
+    (document,) = yaml_documents("compose-single.yaml")
     service = document["services"]["kafka"]
-    variables = variables_of_the_image() | service["environment"]
+    variables = image_environment() | service["environment"]
     result = CliRunner().invoke(main, ["serve"], env=variables)
     assert result.exit_code == 0, result.output
-    outside, inside = told.settings.every_listener
+    outside, inside = spy.settings.every_listener
     assert (outside.advertised_host, inside.advertised_host) == ("localhost", "kafka")
-    ports = [outside.port, *(part.port for part in told.parts)]
+    ports = [outside.port, *(part.port for part in spy.parts)]
     assert sorted(service["ports"]) == sorted(f"127.0.0.1:{port}:{port}" for port in ports)
 
 
-def test_kubernetes_file_defines_a_reachable_cluster(told: Told) -> None:
-    by_kind = {found["kind"]: found for found in documents("kubernetes.yaml")}
+def test_kubernetes_file_defines_reachable_cluster(spy: ServeSpy) -> None:
+    by_kind = {manifest["kind"]: manifest for manifest in yaml_documents("kubernetes.yaml")}
     pod = by_kind["Deployment"]["spec"]["template"]["spec"]
     (container,) = pod["containers"]
-    assert [each["name"] for each in container["env"]] == ["POD_IP", "NODE_IP"]
-    words = [word.replace("$(POD_IP)", "10.0.0.1") for word in container["args"]]
-    words = [word.replace("$(NODE_IP)", "10.9.9.9") for word in words]
-    place = told.by(words, by_kind["Secret"]["stringData"])
-    assert place.order.startswith("etcd://")
-    assert place.secret
-    settings = told.settings
+    assert [variable["name"] for variable in container["env"]] == ["POD_IP", "NODE_IP"]
+    arguments = [word.replace("$(POD_IP)", "10.0.0.1") for word in container["args"]]
+    arguments = [word.replace("$(NODE_IP)", "10.9.9.9") for word in arguments]
+    location = spy.parse_cluster(arguments, by_kind["Secret"]["stringData"])
+    assert location.order.startswith("etcd://")
+    assert location.secret
+    settings = spy.settings
     assert settings.advertised_host == "10.0.0.1"
     (outside,) = settings.listeners
     assert outside.advertised_host == "10.9.9.9"
-    reached = {port["name"]: port["hostPort"] for port in container["ports"] if "hostPort" in port}
-    assert reached == {"outside": outside.advertised_port}
+    host_ports = {
+        port["name"]: port["hostPort"] for port in container["ports"] if "hostPort" in port
+    }
+    assert host_ports == {"outside": outside.advertised_port}
     ports = {port["name"]: port["containerPort"] for port in container["ports"]}
     assert ports == {
         "kafka": settings.port,
         "outside": outside.port,
-        "gossip": place.gossip_port,
+        "gossip": location.gossip_port,
         "metrics": settings.metrics_port,
     }
     assert by_kind["Service"]["spec"]["ports"] == [{"name": "kafka", "port": settings.port}]
@@ -202,75 +204,77 @@ def test_kubernetes_file_defines_a_reachable_cluster(told: Told) -> None:
     assert selectors == [labels, {"matchLabels": labels}]
 
 
-def unit_lines() -> dict[str, str]:
+def unit_settings() -> dict[str, str]:
     lines = (EXAMPLES / "tidings.service").read_text().splitlines()
     return dict(line.split("=", 1) for line in lines if re.match(r"\w+=", line))
 
 
-def test_systemd_unit_starts_a_broker_with_its_settings_file(
-    told: Told, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_systemd_unit_starts_broker_with_config_file(
+    spy: ServeSpy, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    program, *words = shlex.split(unit_lines()["ExecStart"])
+    program, *arguments = shlex.split(unit_settings()["ExecStart"])
     assert Path(program).name == "tidings"
     settings = EXAMPLES / "tidings.toml"
-    words = [str(settings) if word == "/etc/tidings/tidings.toml" else word for word in words]
+    arguments = [
+        str(settings) if word == "/etc/tidings/tidings.toml" else word for word in arguments
+    ]
     monkeypatch.chdir(tmp_path)
-    result = CliRunner().invoke(main, words)
+    result = CliRunner().invoke(main, arguments)
     assert result.exit_code == 0, result.output
-    assert told.place == Path("/var/lib") / unit_lines()["StateDirectory"] / "data"
-    assert told.settings.advertised_host == "broker-1.example"
+    assert spy.location == Path("/var/lib") / unit_settings()["StateDirectory"] / "data"
+    assert spy.settings.advertised_host == "broker-1.example"
 
 
-def test_commented_out_settings_configure_a_cluster_broker(told: Told, tmp_path: Path) -> None:
+def test_commented_out_settings_configure_cluster_broker(spy: ServeSpy, tmp_path: Path) -> None:
     text = (EXAMPLES / "tidings.toml").read_text()
     text = re.sub(r"^# (\w+ = )", r"\1", text, flags=re.MULTILINE)
     text = re.sub(r"^data = .*\n", "", text, flags=re.MULTILINE)
     assert {"order", "blobs", "gossip_port"} <= set(tomllib.loads(text))
     file = tmp_path / "tidings.toml"
     file.write_text(text)
-    assert told.by(["serve", "--config", str(file)], {}).gossip_port
+    assert spy.parse_cluster(["serve", "--config", str(file)], {}).gossip_port
 
 
-def test_unit_allows_the_sockets_that_event_loops_need() -> None:
-    allowed = unit_lines()["RestrictAddressFamilies"].split()
-    ours, theirs = socket.socketpair()
-    with ours, theirs:
-        assert ours.family.name in allowed
+def test_systemd_unit_allows_event_loop_socket_pair() -> None:
+    allowed = unit_settings()["RestrictAddressFamilies"].split()
+    left, right = socket.socketpair()
+    with left, right:
+        assert left.family.name in allowed
 
 
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="systemd is not installed")
-def test_unit_is_valid_for_systemd(tmp_path: Path) -> None:
+def test_systemd_unit_passes_systemd_analyze(tmp_path: Path) -> None:
     program = tmp_path / "tidings"
     program.write_text("#!/bin/sh\n")
     program.chmod(0o755)
     unit = tmp_path / "tidings.service"
     text = (EXAMPLES / "tidings.service").read_text()
     unit.write_text(text.replace("/opt/tidings/bin/tidings", str(program)))
-    ended = subprocess.run(
+    process = subprocess.run(
         ["systemd-analyze", "verify", str(unit)], capture_output=True, text=True, check=False
     )
-    complaints = [line for line in ended.stderr.splitlines() if line.startswith("tidings.service")]
-    assert complaints == []
+    warnings = [line for line in process.stderr.splitlines() if line.startswith("tidings.service")]
+    assert warnings == []
 
 
-# A cluster on this machine ----------------------------------------------------------------------
+# Local cluster ----------------------------------------------------------------------------------
 
 
 @pytest.fixture
 def store() -> Iterator[str]:
-    """Run PostgreSQL, and return its URL."""
+    """Run PostgreSQL and yield its URL."""
     with obtained(databases.postgres) as server:
         yield databases.postgres_url(server.address)
 
 
 @pytest.mark.real
-def test_stores_open_with_the_role_and_database_of_the_cluster_page(store: str) -> None:
+def test_documented_postgres_role_and_database_are_sufficient(store: str) -> None:
     page = (EXAMPLES.parent / "docs" / "cluster.md").read_text()
     (sql,) = re.findall(r"^```sql\n(.*?)^```", page, re.DOTALL | re.MULTILINE)
 
     async def main() -> None:
         connection = await asyncpg.connect(store)
-        # The server's own role has the name that the page gives.
+        # The test server already has a role named `tidings`, so rename the documented one.
         for statement in sql.replace("tidings", "newcomer").splitlines():
             await connection.execute(statement)
         await connection.close()
@@ -325,8 +329,8 @@ def test_laptop_cluster_serves_and_stops_all_brokers(store: str) -> None:
 
 @pytest.mark.real
 def test_laptop_cluster_without_stores_prints_its_usage() -> None:
-    ended = subprocess.run(
+    process = subprocess.run(
         [str(EXAMPLES / "laptop-cluster")], capture_output=True, text=True, check=False
     )
-    assert ended.returncode == 2
-    assert "--store 'postgres://" in ended.stderr
+    assert process.returncode == 2
+    assert "--store 'postgres://" in process.stderr

@@ -1,4 +1,4 @@
-"""Maps each documented guarantee to its tests."""
+"""Maps each documented guarantee to the tests that verify it."""
 
 import re
 
@@ -6,7 +6,7 @@ import pytest
 
 from tests import ROOT
 
-PROOFS = {
+TESTS_BY_GUARANTEE = {
     "docs/guarantees.md": {
         "No acknowledged record is lost": [
             "test_no_loss_or_duplicate_after_five_kills",
@@ -25,7 +25,7 @@ PROOFS = {
         ],
         "A read returns the acknowledged bytes or an error": [
             "test_reads_return_the_acknowledged_bytes_or_an_error",
-            "test_damaged_batch_without_a_checksum_in_the_index_is_not_served",
+            "test_damaged_batch_without_index_checksum_is_not_served",
         ],
         "If the disk is full": [
             "test_full_disk_refuses_produces_serves_reads_and_recovers",
@@ -56,12 +56,12 @@ PROOFS = {
         ],
         "A schema id is never given to another schema": [
             "test_i3_id_is_never_reused",
-            "test_i4_three_brokers_give_out_no_id_and_no_version_twice",
+            "test_i4_concurrent_brokers_assign_unique_ids_and_versions",
         ],
         "After a broker has refused a batch of an idempotent producer": [
             "test_r5_second_batch_is_not_stored_after_the_first_was_refused",
             "test_r5_no_order_of_refusals_loses_or_stalls_a_batch",
-            "test_kafka_python_can_abort_after_its_first_batch_has_expired",
+            "test_kafka_python_can_abort_after_first_batch_expires",
             "test_r5_producer_continues_with_any_sequence_in_a_recreated_topic",
             "test_r5_producer_may_repair_or_drop_an_invalid_first_batch",
         ],
@@ -97,10 +97,10 @@ PROOFS = {
             "test_broker_knows_when_others_may_have_dropped_it",
         ],
         "Once a partition has a batch of the newer epoch": [
-            "test_old_epoch_is_fenced_after_a_newer_epoch_writes_to_the_partition",
+            "test_old_epoch_is_fenced_after_newer_epoch_writes_to_partition",
         ],
         "Before that, a late batch of the older epoch is stored": [
-            "test_old_epoch_is_accepted_until_a_newer_epoch_writes_to_the_partition",
+            "test_old_epoch_is_accepted_until_newer_epoch_writes_to_partition",
         ],
         "Epochs of partitions are independent": [
             "test_epochs_are_tracked_per_partition",
@@ -180,29 +180,31 @@ PROOFS = {
         ],
     },
 }
-"""The tests of each guarantee, by document and by the guarantee's first words."""
+"""Test names, keyed by document and by the opening words of the guarantee."""
 
 RULE = re.compile(r"^(?:\d+\. |\| \d+ \| )(.*)$", re.MULTILINE)
-"""A numbered rule, in a list or a table."""
+"""Matches a numbered guarantee in a list or a table."""
 
 
-@pytest.mark.parametrize("document", PROOFS)
-def test_every_rule_has_its_tests(document: str) -> None:
+@pytest.mark.parametrize("document", TESTS_BY_GUARANTEE)
+def test_every_guarantee_has_exactly_one_entry(document: str) -> None:
     text = (ROOT / document).read_text()
     rules = RULE.findall(text)
     assert len(rules) >= 15
     for rule in rules:
-        beginnings = [words for words in PROOFS[document] if rule.startswith(words)]
-        assert len(beginnings) == 1, f"{document}: {rule!r} has the entries {beginnings}"
-    for words in PROOFS[document]:
-        found = re.findall(rf"^(?:\d+\. |\| \d+ \| |- )?{re.escape(words)}", text, re.MULTILINE)
-        assert len(found) == 1, f"{document} says {len(found)} times: {words}"
+        prefixes = [prefix for prefix in TESTS_BY_GUARANTEE[document] if rule.startswith(prefix)]
+        assert len(prefixes) == 1, f"{document}: {rule!r} matches the entries {prefixes}"
+    for prefix in TESTS_BY_GUARANTEE[document]:
+        matches = re.findall(rf"^(?:\d+\. |\| \d+ \| |- )?{re.escape(prefix)}", text, re.MULTILINE)
+        assert len(matches) == 1, (
+            f"{document} has {len(matches)} guarantees that start with: {prefix}"
+        )
 
 
-def test_tests_of_the_rules_exist() -> None:
+def test_tests_listed_for_guarantees_exist() -> None:
     source = "\n".join(path.read_text() for path in sorted((ROOT / "tests").rglob("test_*.py")))
     defined = set(re.findall(r"^(?:async )?def (test_\w+)\(", source, re.MULTILINE))
-    for rules in PROOFS.values():
-        for words, tests in rules.items():
-            assert tests, words
-            assert defined.issuperset(tests), f"{words}: {set(tests) - defined}"
+    for rules in TESTS_BY_GUARANTEE.values():
+        for prefix, tests in rules.items():
+            assert tests, prefix
+            assert defined.issuperset(tests), f"{prefix}: {set(tests) - defined}"

@@ -1,4 +1,4 @@
-"""Runs the first section of the security page as written."""
+"""Run the commands in the first section of docs/security.md."""
 
 import os
 import re
@@ -17,8 +17,8 @@ pytestmark = pytest.mark.real
 PAGE = ROOT / "docs" / "security.md"
 
 
-@pytest.mark.skipif(shutil.which("openssl") is None, reason="there is no openssl")
-def test_commands_lead_to_an_encrypted_broker_with_two_users(tmp_path: Path) -> None:
+@pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl is not installed")
+def test_documented_commands_set_up_tls_and_sasl(tmp_path: Path) -> None:
     section = PAGE.read_text().split("\n## ")[1]
     port = str(free_port())
     prepare, serve, use = (
@@ -49,10 +49,10 @@ def test_commands_lead_to_an_encrypted_broker_with_two_users(tmp_path: Path) -> 
         try:
             assert broker.stdout
             assert f"SASL_SSL on 127.0.0.1:{port}" in broker.stdout.readline()
-            used = shell(use)
-            assert used.returncode == 0, used.stderr
-            assert used.stdout.endswith("hello\n")
-            others = shell(use.replace("first secret", "third secret"))
-            assert "SASL_AUTHENTICATION_FAILED" in others.stderr
+            valid_login = shell(use)
+            assert valid_login.returncode == 0, valid_login.stderr
+            assert valid_login.stdout.endswith("hello\n")
+            invalid_login = shell(use.replace("first secret", "third secret"))
+            assert "SASL_AUTHENTICATION_FAILED" in invalid_login.stderr
         finally:
             broker.kill()

@@ -1,7 +1,8 @@
-"""A new user follows the README and then the tutorial, in one checkout and with one broker.
+"""Follow the README and then the tutorial, as a new user would, with one checkout and one broker.
 
-The checkout borrows the test's environment. `make first-use` sets FRESH_CLONE_PYTHON, and the test
-then clones the repository and lets `make run` install everything with that Python.
+By default the checkout reuses the test's virtual environment. If FRESH_CLONE_PYTHON is set, as by
+`make first-use`, the test clones the repository and `make run` installs everything with that
+Python.
 """
 
 import os
@@ -21,26 +22,26 @@ FRESH_CLONE_PYTHON = os.environ.get("FRESH_CLONE_PYTHON")
 FREE_PORTS = "--port 0 --console-port 0 --schema-registry-port 0 --no-tables"
 
 
-def blocks(page):
+def code_blocks(page):
     return re.findall(r"^```(\w+)\n(.*?)^```", (ROOT / page).read_text(), re.DOTALL | re.MULTILINE)
 
 
 def create_checkout(folder):
-    """Fill a folder, and return the command that stands for `make run` in it."""
+    """Create a checkout in `folder`; return the command that starts its broker."""
     if FRESH_CLONE_PYTHON:
         subprocess.run(["git", "clone", "--quiet", ROOT, folder], check=True)
         return ["make", "run", f"PYTHON={FRESH_CLONE_PYTHON}", f"OPTIONS={FREE_PORTS}"]
-    programs = Path(sys.executable).parent
+    bin_folder = Path(sys.executable).parent
     (folder / ".venv" / "bin").mkdir(parents=True)
-    (folder / ".venv" / "bin" / "activate").write_text(f"PATH={shlex.quote(str(programs))}:$PATH")
+    (folder / ".venv" / "bin" / "activate").write_text(f"PATH={shlex.quote(str(bin_folder))}:$PATH")
     for name in ("examples", "pyproject.toml"):
         (folder / name).symlink_to(ROOT / name)
-    return [programs / "tidings", "serve", *FREE_PORTS.split()]
+    return [bin_folder / "tidings", "serve", *FREE_PORTS.split()]
 
 
 @contextmanager
 def running_broker(command, folder):
-    """Yield the address that the broker prints."""
+    """Start the broker and yield the address that it prints."""
     with subprocess.Popen(
         command, cwd=folder, stdout=subprocess.PIPE, text=True, start_new_session=True
     ) as broker:
@@ -62,8 +63,8 @@ def apply_diff(file, diff):
         file.write_text(file.read_text().replace(old, new))
 
 
-def follow(page, folder, address, programs):
-    """Carry out a page's blocks, saving its programs under these names. Return the results."""
+def follow_page(page, folder, address, programs):
+    """Run a page's code blocks and return the results; `programs` names its Python files."""
     variables = {"TIDINGS_BROKER": address, "KAFKA_BOOTSTRAP_SERVERS": address}
     environment = os.environ | variables | {"TMPDIR": str(folder)}
     names, results = iter(programs), []
@@ -77,7 +78,7 @@ def follow(page, folder, address, programs):
         )
         results.append(result)
 
-    for language, text in blocks(page):
+    for language, text in code_blocks(page):
         match language:
             case "sh" if not text.startswith("make run"):
                 run(text)
@@ -97,8 +98,8 @@ def follow(page, folder, address, programs):
 def test_readme_and_tutorial_work_in_order(tmp_path):
     folder = tmp_path / "checkout"
     with running_broker(create_checkout(folder), folder) as address:
-        readme = follow("README.md", folder, address, ["test_orders.py", "news.py"])
-        *tutorial, buggy, fixed = follow("docs/tutorial.md", folder, address, ["billing.py"])
+        readme = follow_page("README.md", folder, address, ["test_orders.py", "news.py"])
+        *tutorial, buggy, fixed = follow_page("docs/tutorial.md", folder, address, ["billing.py"])
     for step in (*readme, *tutorial, fixed):
         assert step.returncode == 0, (step.args, step.stdout, step.stderr)
     _, pytest_example, library_example, challenge = readme

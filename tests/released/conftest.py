@@ -1,4 +1,7 @@
-"""Tests of the documented behavior of the releases. A change must never require editing them."""
+"""Fixtures for the compatibility tests of released behavior.
+
+If a change requires editing these tests, it breaks compatibility.
+"""
 
 import shlex
 

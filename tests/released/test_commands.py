@@ -1,4 +1,4 @@
-"""Command lines from the docs of 3045ee27 and c6c2f1be keep their results."""
+"""Commands documented in releases 3045ee27 and c6c2f1be still give the same results."""
 
 import csv
 import io
@@ -20,7 +20,7 @@ ORDERS = [
 ]
 
 
-def stored(kafka, topic):
+def stored_records(kafka, topic):
     return [(record.key, record.value) for record in kafka.records(topic)]
 
 
@@ -60,24 +60,24 @@ def orders(tidings):
         ("--json", b'{"key": "k", "value": null}\n', [(b"k", None)]),
     ],
 )
-def test_produce(tidings, fresh_kafka, options, content, records):
+def test_produce_parses_each_input_format(tidings, fresh_kafka, options, content, records):
     if options.startswith("--file"):
         Path(options.split()[1]).write_bytes(content)
     tidings(f"produce news {options}", stdin=content)
-    assert stored(fresh_kafka, "news") == records
+    assert stored_records(fresh_kafka, "news") == records
 
 
-def test_produce_and_consume_with_a_schema(tidings, fresh_kafka):
+def test_produce_and_consume_with_schema(tidings, fresh_kafka):
     schema = {"type": "record", "name": "User", "fields": [{"name": "id", "type": "long"}]}
     Path("user.avsc").write_text(json.dumps(schema))
     tidings(f"schemas register user user.avsc --schema-registry {fresh_kafka.schema_registry_url}")
     tidings("produce users --schema user@1", stdin='{"id": 7}\n')
-    assert stored(fresh_kafka, "users") == unkeyed(b"\0\0\0\0\1\x0e")
+    assert stored_records(fresh_kafka, "users") == unkeyed(b"\0\0\0\0\1\x0e")
     assert json.loads(tidings("consume users --decode").stdout) == {"id": 7}
 
 
 @pytest.mark.usefixtures("orders")
-def test_json_output_copies_a_topic(tidings, fresh_kafka):
+def test_json_output_can_be_piped_to_produce(tidings, fresh_kafka):
     fresh_kafka.append("orders", [b"\xff"])
     lines = tidings("consume orders --json").stdout
     assert json.loads(lines.splitlines()[-1])["value"] == {"base64": "/w=="}
@@ -91,7 +91,7 @@ def test_json_output_copies_a_topic(tidings, fresh_kafka):
 
 
 @pytest.mark.usefixtures("orders")
-def test_consume_selects_records(tidings):
+def test_consume_filters_by_grep_range_key_and_where(tidings):
     selections = {
         "--grep KÖLN": [1],
         "--grep 'red apple'": [1, 2],
@@ -113,13 +113,13 @@ def test_consume_selects_records(tidings):
         assert [json.loads(line)["id"] for line in lines] == ids, options
 
 
-def test_consume_formats_records(tidings):
+def test_consume_supports_keys_and_format_options(tidings):
     tidings("produce news --key-separator :", stdin="k:1\nl:2\n")
     assert tidings("consume news --keys").stdout == "k\t1\nl\t2\n"
     assert tidings(r"consume news --from 1 --format '%t/%p@%o %k=%s\n'").stdout == "news/0@1 l=2\n"
 
 
-def test_consume_follows_until_ctrl_c(tidings):
+def test_consume_follow_exits_on_ctrl_c(tidings):
     tidings("produce news", stdin="1\n")
     with subprocess.Popen(
         [sys.executable, "-m", "tidings", "consume", "news", "-f"],
@@ -134,14 +134,14 @@ def test_consume_follows_until_ctrl_c(tidings):
 
 
 @pytest.mark.usefixtures("orders")
-def test_export(tidings):
+def test_export_writes_offset_range_to_parquet(tidings):
     tidings("export orders --to orders.parquet --from 1 --until 3 --partition 0 --overwrite")
     values = pyarrow.parquet.read_table("orders.parquet")["value"].to_pylist()
     assert [value["id"] for value in values] == [2, 3]
 
 
 @pytest.mark.usefixtures("orders")
-def test_sql(tidings):
+def test_sql_filters_joins_and_formats_results(tidings):
     query = "select value.id, value.who.city from orders where time > now() - interval 1 hour"
     first = tidings(f"sql '{query} order by 1 limit 1' --json").stdout
     assert json.loads(first) == {"id": 1, "city": "Köln"}
@@ -158,24 +158,27 @@ def test_sql(tidings):
         assert list(rows) == [["note"], [cell]]
 
 
-def test_topics(tidings, fresh_kafka):
+def test_topics_are_created_altered_purged_and_deleted(tidings, fresh_kafka):
     configs = "--config retention.ms=7d --config max.message.bytes=5000"
     tidings(f"topics create news --partitions 1 --replicas 1 {configs}")
     tidings("topics create news --if-not-exists")
     tidings("topics alter news --config retention.ms=1d --default max.message.bytes --partitions 2")
-    described = json.loads(tidings("topics describe news --json").stdout)
-    assert (described["configs"], len(described["partitions"])) == ({"retention.ms": "86400000"}, 2)
+    description = json.loads(tidings("topics describe news --json").stdout)
+    assert (description["configs"], len(description["partitions"])) == (
+        {"retention.ms": "86400000"},
+        2,
+    )
 
     fresh_kafka.append("news", [b"1"])
     tidings("topics purge news --before latest --yes")
     assert fresh_kafka.records("news") == []
 
-    tidings("topics delete news")  # scripts are not asked to confirm
+    tidings("topics delete news")  # no confirmation prompt without a terminal
     tidings("topics delete news --if-exists")
     assert "UNKNOWN_TOPIC_OR_PARTITION" in tidings("topics delete news", status=1).stderr
 
 
-def test_groups(tidings, fresh_kafka):
+def test_group_offsets_are_reset_exported_imported_and_deleted(tidings, fresh_kafka):
     tidings("produce news", stdin="".join(f"{number}\n" for number in range(10)))
     assert tidings("consume news --group readers --count 2").stdout == "0\n1\n"
     assert fresh_kafka.committed("readers", "news") == {0: 2}
@@ -194,7 +197,7 @@ def test_groups(tidings, fresh_kafka):
     assert fresh_kafka.committed("readers", "news") == {}
 
 
-def test_challenge_takes_maelstrom_options_and_saves_a_run(tidings):
+def test_challenge_accepts_maelstrom_options_and_saves_run(tidings):
     tidings(
         "challenge -w kafka --design journal --nodes a,b --concurrency 2n --rate 20 --time-limit 1 "
         "--recovery-time 2 --key-count 3 --availability 0.1 --test-count 1 --seed 7 --no-ssh "

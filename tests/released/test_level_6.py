@@ -1,7 +1,7 @@
-"""A data folder of format level 6 opens whole, and continues at the newest level.
+"""A data folder at format level 6 opens without loss and upgrades to the newest level.
 
-Commit ad41976 wrote `level_6.tar.xz` while librdkafka clients used it: 500 records from an
-idempotent producer, a compacted topic, a committed, an aborted and an open transaction, groups of
+Commit ad41976 wrote `level_6.tar.xz` with librdkafka clients. It contains 500 records from an
+idempotent producer, a compacted topic, a committed, an aborted and an open transaction, a group of
 each protocol, and a deleted topic.
 """
 
@@ -16,12 +16,12 @@ import tidings
 from tidings.core.levels import NEWEST_LEVEL
 from tidings.testing import broker
 
-FOLDER = Path(__file__).with_name("level_6.tar.xz")
+ARCHIVE = Path(__file__).with_name("level_6.tar.xz")
 
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    with tarfile.open(FOLDER) as archive:
+    with tarfile.open(ARCHIVE) as archive:
         archive.extractall(tmp_path, filter="data")
     return tmp_path / "folder"
 
@@ -29,13 +29,13 @@ def folder(tmp_path: Path) -> Path:
 def test_level_6_folder_is_complete_and_writable(folder: Path) -> None:
     async def read() -> tuple[object, ...]:
         async with tidings.open(folder) as log:
-            found = {
-                topic: [(each.partition, each.value) async for each in log.read(topic)]
+            by_topic = {
+                topic: [(record.partition, record.value) async for record in log.read(topic)]
                 for topic in ("news", "latest", "ledger")
             }
             ids = await log.transactional_ids()
             groups = [await log.committed(group, "news") for group in ("classic", "consumer")]
-            return {topic: sorted(each) for topic, each in found.items()}, list(ids), groups
+            return {topic: sorted(rows) for topic, rows in by_topic.items()}, list(ids), groups
 
     async def write() -> None:
         async with tidings.open(folder) as log:
@@ -52,24 +52,24 @@ def test_level_6_folder_is_complete_and_writable(folder: Path) -> None:
 
 
 @pytest.mark.real
-def test_clients_continue_on_a_level_6_folder(folder: Path) -> None:
+def test_clients_resume_on_level_6_folder(folder: Path) -> None:
     with broker(data=folder) as kafka:
-        address = {"bootstrap.servers": kafka.bootstrap_servers}
-        producer = Producer({**address, "transactional.id": "books"})
+        config = {"bootstrap.servers": kafka.bootstrap_servers}
+        producer = Producer({**config, "transactional.id": "books"})
         producer.init_transactions()
         producer.begin_transaction()
         producer.produce("ledger", b"next")
         producer.commit_transaction()
-        assert [each.value for each in kafka.records("ledger")] == [b"commit", b"next"]
-        reader = Consumer({**address, "group.id": "consumer", "group.protocol": "consumer"})
-        reader.subscribe(["news"])
-        first = reader.poll(60)
+        assert [record.value for record in kafka.records("ledger")] == [b"commit", b"next"]
+        consumer = Consumer({**config, "group.id": "consumer", "group.protocol": "consumer"})
+        consumer.subscribe(["news"])
+        first = consumer.poll(60)
         assert first.offset() == {0: 100, 1: 7}[first.partition()]
-        reader.close()
+        consumer.close()
         kafka.append("news", [b"new"])
-        member = ShareConsumer({**address, "group.id": "queue"})
-        member.subscribe(["news"])
+        share_consumer = ShareConsumer({**config, "group.id": "queue"})
+        share_consumer.subscribe(["news"])
         received: list[bytes] = []
         while b"new" not in received:
-            received += [each.value() for each in member.poll(1) or []]
-        member.close()
+            received += [record.value() for record in share_consumer.poll(1) or []]
+        share_consumer.close()

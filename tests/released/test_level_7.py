@@ -1,7 +1,7 @@
-"""A consumer group of format level 7 keeps its members, and is then stored with amendments.
+"""A level 7 consumer group keeps its members, and later changes are stored as amendments.
 
-Commit 3045ee27 wrote `level_7.tar.xz`. It has a transaction of 80 records in 8 partitions, and a
-group of 8 librdkafka consumers with `group.protocol=consumer`, each of which committed offset 5.
+Commit 3045ee27 wrote `level_7.tar.xz`. It contains a transaction of 80 records in 8 partitions, and
+a group of 8 librdkafka consumers with `group.protocol=consumer`, each of which committed offset 5.
 """
 
 import asyncio
@@ -43,12 +43,12 @@ async def leave(address, members):
             assert response.error_code == 0
 
 
-def test_group_of_level_7_is_amended_and_survives_verify_and_copy(tmp_path: Path) -> None:
+def test_level_7_group_is_amended_and_survives_verify_and_copy(tmp_path: Path) -> None:
     with tarfile.open(Path(__file__).with_name("level_7.tar.xz")) as archive:
         archive.extractall(tmp_path, filter="data")
     folder, copy = tmp_path / "folder", tmp_path / "copy"
-    level, stored = asyncio.run(read(folder))
-    members = decode_group(stored).members
+    level, document = asyncio.run(read(folder))
+    members = decode_group(document).members
     assert (level, len(members)) == (EXACT_LEVEL, 8)
     with broker(data=folder) as kafka:
         asyncio.run(leave(kafka.bootstrap_servers, members[:4]))
@@ -58,7 +58,7 @@ def test_group_of_level_7_is_amended_and_survives_verify_and_copy(tmp_path: Path
     ):
         result = CliRunner().invoke(main, command)
         assert result.exit_code == 0, result.output
-    level, stored = asyncio.run(read(copy))
-    assert (level, decode_group(stored).members) == (NEWEST_LEVEL, members[4:])
-    # Only an amendment keeps the members that have left.
-    assert members[3].member_id.encode() in stored
+    level, document = asyncio.run(read(copy))
+    assert (level, decode_group(document).members) == (NEWEST_LEVEL, members[4:])
+    # A full rewrite would drop the departed member, so its id proves that an amendment was used.
+    assert members[3].member_id.encode() in document

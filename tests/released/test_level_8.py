@@ -1,7 +1,7 @@
-"""Stores of format level 8, whose blobs have no history and whose index has no checksums.
+"""Stores at format level 8, which has no history in blobs and no checksums in the index.
 
-Commit c6c2f1be wrote `level_8.msgpack.xz` with pages of 16 slots. It has segments, data blobs, a
-checkpoint, rewritten pages and an extent. The record at offset n begins with `amount=n`.
+Commit c6c2f1be wrote `level_8.msgpack.xz` with pages of 16 slots. It contains segments, data blobs,
+a checkpoint, rewritten pages and an extent. The record at offset n starts with `amount=n`.
 """
 
 import asyncio
@@ -37,26 +37,26 @@ COUNTS = {KEPT: 40, COMPACTED: 15}
 CHECKS = Checks(is_intact=KeyedBatches().is_intact)
 
 
-async def load(change: tuple[bytes, bytes] = (b"", b"")) -> StorePair:
-    """Return the released stores, with one replacement in their blobs."""
-    stored = lzma.decompress(Path(__file__).with_name("level_8.msgpack.xz").read_bytes())
-    start, slots, cells, blobs = msgspec.msgpack.decode(stored)
+async def load(replacement: tuple[bytes, bytes] = (b"", b"")) -> StorePair:
+    """Load the recorded stores, applying the `(old, new)` replacement to every blob."""
+    archive = lzma.decompress(Path(__file__).with_name("level_8.msgpack.xz").read_bytes())
+    start, slots, cells, blobs = msgspec.msgpack.decode(archive)
     order, blob_store = MemoryOrderStore(inline_bytes_max=100), MemoryBlobStore()
     await order.load(Slot(start), slots)
     for name, value in cells.items():
         await order.swap_cell(name, None, value)
     for name, data in blobs.items():
-        await blob_store.put(name, data.replace(*change))
+        await blob_store.put(name, data.replace(*replacement))
     return StorePair(order, blob_store, Owner("released", "s3://bucket", ("db",)))
 
 
-def node(stores: StorePair, life: int, level: int = NEWEST_LEVEL) -> Log:
+def node(stores: StorePair, seed: int, level: int = NEWEST_LEVEL) -> Log:
     return Log(
         stores.order,
         stores.blobs,
         peers=NoPeers("n1"),
         clock=SimClock(asyncio.get_running_loop().time),
-        rng=Random(life),
+        rng=Random(seed),
         settings=Settings(linger_s=0, checkpoint_pages=2, collect_interval_s=1),
         page_format=PAGES,
         known_level=lambda: level,
@@ -72,11 +72,11 @@ async def amount_at(log: Log, name: TopicPartition, offset: int) -> int:
 
 
 @on_virtual_time
-async def test_records_survive_the_upgrade_and_old_blobs_are_collected() -> None:
+async def test_records_survive_upgrade_and_old_blobs_are_collected() -> None:
     stores = await load()
     await claim_store(stores, PAGES)
-    for life, level in enumerate((AMENDED_LEVEL, NEWEST_LEVEL)):
-        async with running(log := node(stores, life, level)):
+    for seed, level in enumerate((AMENDED_LEVEL, NEWEST_LEVEL)):
+        async with running(log := node(stores, seed, level)):
             for _ in range(40):
                 value = b"amount=%d" % log.state.end_offset(KEPT)
                 batch = encode_batch([RecordFields(0, None, value, ())], Compression.NONE)
@@ -84,9 +84,11 @@ async def test_records_survive_the_upgrade_and_old_blobs_are_collected() -> None
             await asyncio.sleep(5)
             assert (log.state.level, bool(log.state.history)) == (level, level == NEWEST_LEVEL)
     assert (await verify_cluster(stores, CHECKS, PAGES)).is_sound
-    async with running(log := node(stores, life=2)):
+    async with running(log := node(stores, seed=2)):
         for name, count in (COUNTS | {KEPT: 120}).items():
-            assert [await amount_at(log, name, at) for at in range(count)] == list(range(count))
+            assert [await amount_at(log, name, offset) for offset in range(count)] == list(
+                range(count)
+            )
             await log.delete_topic(name.topic)
         for _ in range(40):
             await log.allocate_producer_id()
@@ -96,11 +98,11 @@ async def test_records_survive_the_upgrade_and_old_blobs_are_collected() -> None
 
 @pytest.mark.parametrize("amount", [12, 13, 30, 31])
 @on_virtual_time
-async def test_damaged_batch_without_a_checksum_in_the_index_is_not_served(amount: int) -> None:
+async def test_damaged_batch_without_index_checksum_is_not_served(amount: int) -> None:
     stores = await load((b"amount=%d" % amount, b"amount=99"))
     report = await verify_cluster(stores, CHECKS, PAGES)
     assert [(first, last) for first, last, _ in report.lost[KEPT]] == [(amount, amount)]
-    async with running(log := node(stores, life=1)):
+    async with running(log := node(stores, seed=1)):
         for name, count in COUNTS.items():
             amounts = []
             for offset in range(count):

@@ -1,4 +1,4 @@
-"""Programs written against the library docs of 3045ee27 and c6c2f1be keep their results."""
+"""Library calls documented in releases 3045ee27 and c6c2f1be still give the same results."""
 
 import asyncio
 from datetime import UTC, datetime
@@ -25,7 +25,7 @@ def with_log(tmp_path):
     return lambda program: asyncio.run(main(program))
 
 
-def test_conditional_append(with_log):
+def test_conditional_append_checks_offset_and_topic_id(with_log):
     async def program(log):
         seat = await log.append("other", b"12A", expected_offset=0)
         await log.append("other", b"12B", expected_offset=1, topic_id=seat.topic_id)
@@ -39,7 +39,7 @@ def test_conditional_append(with_log):
     with_log(program)
 
 
-def test_commit_with_an_append_or_in_a_transaction(with_log):
+def test_offset_is_committed_with_append_or_transaction(with_log):
     async def program(log):
         first, _ = [record async for record in log.read("orders")]
         await log.append("other", b"1", commit=("billing", first))
@@ -53,7 +53,7 @@ def test_commit_with_an_append_or_in_a_transaction(with_log):
     with_log(program)
 
 
-def test_follow_from_a_time(with_log):
+def test_follow_starts_at_offset_for_timestamp(with_log):
     async def program(log):
         assert (await log.offsets("orders"))[0] == range(2)
         start = await log.offsets_at("orders", datetime(2020, 1, 1, tzinfo=UTC))
@@ -62,7 +62,7 @@ def test_follow_from_a_time(with_log):
     with_log(program)
 
 
-def test_sql(with_log):
+def test_sql_exposes_documented_columns_and_functions(with_log):
     async def program(log):
         await log.append("other", b"x", key=(7).to_bytes(4, "big"))
         results = {
@@ -79,7 +79,7 @@ def test_sql(with_log):
     with_log(program)
 
 
-def test_table(with_log):
+def test_table_has_documented_columns_and_offset_bounds(with_log):
     async def program(log):
         table = await log.table("orders")
         assert set(table.column_names) == {"partition", "offset", "time", "key", "headers", "value"}

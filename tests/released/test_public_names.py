@@ -1,6 +1,6 @@
-"""Everything that a release offered by name still exists: commands, options, the API, metrics.
+"""Released commands, options, Python names, extras and metrics still exist.
 
-Each `surface_COMMIT.json.xz` maps the names of a released commit to their kind.
+Each `surface_COMMIT.json.xz` maps the public names of a released commit to their kind.
 """
 
 import inspect
@@ -65,7 +65,7 @@ def exists(name, kind):
         case "script":
             return callable(pkgutil.resolve_name(PROJECT["scripts"][words[0]]))
         case "metric":
-            # tests/kafka/metrics compares this page with a running broker.
+            # tests/kafka/metrics checks that a running broker exports the metrics on this page.
             return words[0] in (ROOT / "docs" / "operations.md").read_text()
         case _ if words:
             return command_exists(words, kind)
@@ -74,12 +74,12 @@ def exists(name, kind):
 
 
 @pytest.mark.parametrize("commit", ["a67d776", "ad41976", "3045ee27", "c6c2f1be"])
-def test_names_of_a_release_still_exist(commit):
-    offered = json.loads(lzma.decompress((HERE / f"surface_{commit}.json.xz").read_bytes()))[
+def test_released_names_still_exist(commit):
+    names = json.loads(lzma.decompress((HERE / f"surface_{commit}.json.xz").read_bytes()))[
         "offered"
     ]
-    assert len(offered) > 600
-    assert [name for name, kind in offered.items() if not exists(name, kind)] == []
+    assert len(names) > 600
+    assert [name for name, kind in names.items() if not exists(name, kind)] == []
 
 
 @pytest.mark.parametrize(
@@ -95,11 +95,11 @@ def test_names_of_a_release_still_exist(commit):
         ("extra kerberos", "extra"),
     ],
 )
-def test_missing_name_is_noticed(name, kind):
+def test_name_check_detects_missing_name(name, kind):
     assert not exists(name, kind)
 
 
-def test_node_module_runs_under_its_documented_name():
+def test_maelstrom_node_runs_under_documented_module_name():
     message = {"src": "c1", "dest": "n1", "body": {"type": "init", "msg_id": 1}}
     message["body"] |= {"node_id": "n1", "node_ids": ["n1"]}
     command = [sys.executable, "-m", "tidings.maelstrom", "naive"]
@@ -114,7 +114,7 @@ def public_names():
     return {f"{module}.{name}" for module, names in rows for name in re.findall(r"`(\w+)`", names)}
 
 
-def test_api_reference_lists_existing_names_and_all_that_the_docs_import():
+def test_api_reference_names_exist_and_cover_documented_imports():
     names = public_names()
     assert len(names) > 50
     assert [name for name in sorted(names) if not python_name_exists(name, "name")] == []

@@ -28,7 +28,7 @@ from tidings.core.state import State
 from tidings.simulator.judges.audit import digest
 from tidings.types import Slot
 
-FOLDER = Path(__file__).with_name("level_1.tar.xz")
+ARCHIVE = Path(__file__).with_name("level_1.tar.xz")
 
 FIRST_ENTRY = (
     "RQFOunXAk6RuMC8xAJGVpm4wLzEuMAEJkpUBoWEBxBBhYWFhYWFhYWFhYWFh"
@@ -45,12 +45,12 @@ CHECKPOINT = (
     "0H0AAAAJKVAQLNB9AGAZUAAQADAYEHkwAAkZMAAQCCp3JlYWRlcnOTgZKhYQCUAf+gzQPoAMQAp21lbWJlcnOTgAHEBWFnYWluAYGm"
     "bjAvMS4wkgQMAgECkZYBBJGSkqFhAJORlwICzQfQlQACAAEDzQfQzQfQBsDAkJCQmIIAAQEBkIAAkgIEggCSQ0MBkkNDgJCSgJA="
 )
-"""The state after `ENTRIES`, on pages of two slots; both written by commit a67d776."""
+"""The state after `ENTRIES`, with two slots per page. Commit a67d776 wrote both constants."""
 
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    with tarfile.open(FOLDER) as archive:
+    with tarfile.open(ARCHIVE) as archive:
         archive.extractall(tmp_path, filter="data")
     return tmp_path
 
@@ -59,12 +59,12 @@ def test_level_1_folder_is_complete_and_writable(folder: Path) -> None:
     async def read() -> tuple[object, ...]:
         async with tidings.open(folder) as log:
             offsets = await log.offsets("orders")
-            last = [record async for record in log.read("orders", partition=1)]
-            first = [record.value async for record in log.read("orders", partition=0)]
+            partition_1 = [record async for record in log.read("orders", partition=1)]
+            partition_0 = [record.value async for record in log.read("orders", partition=0)]
             return (
                 offsets,
-                set(first),
-                [(len(record.value or b""), record.key, record.headers) for record in last],
+                set(partition_0),
+                [(len(record.value or b""), record.key, record.headers) for record in partition_1],
                 await log.committed("readers", "orders"),
                 [record async for record in log.read("gone")],
             )
@@ -88,27 +88,27 @@ def test_level_1_folder_is_complete_and_writable(folder: Path) -> None:
     assert asyncio.run(read()) == expected
 
 
-def test_fold_of_level_1_entries_is_unchanged() -> None:
+def test_level_1_entries_produce_released_checkpoint() -> None:
     state = State(PageFormat(2, 100, 10**6, has_segments=True))
     for slot, data in enumerate(map(b64decode, ENTRIES)):
         state.apply(Slot(slot), decode_entry(data))
-    former = restore_checkpoint(decode_checkpoint(b64decode(CHECKPOINT)))
-    assert digest(state) == digest(former)
-    assert encode_checkpoint(take_checkpoint(state)) == encode_checkpoint(take_checkpoint(former))
+    released = restore_checkpoint(decode_checkpoint(b64decode(CHECKPOINT)))
+    assert digest(state) == digest(released)
+    assert encode_checkpoint(take_checkpoint(state)) == encode_checkpoint(take_checkpoint(released))
 
 
-def test_level_1_checkpoint_is_readable_by_the_first_release() -> None:
-    former = b64decode(CHECKPOINT)
-    again = encode_checkpoint(take_checkpoint(restore_checkpoint(decode_checkpoint(former))))
-    assert again[:2] == former[:2]
-    fields = msgspec.msgpack.decode(former[HEADER_BYTES:])
-    assert known_part(msgspec.msgpack.decode(again[HEADER_BYTES:]), fields) == fields
+def test_level_1_checkpoint_is_readable_by_first_release() -> None:
+    released = b64decode(CHECKPOINT)
+    reencoded = encode_checkpoint(take_checkpoint(restore_checkpoint(decode_checkpoint(released))))
+    assert reencoded[:2] == released[:2]
+    fields = msgspec.msgpack.decode(released[HEADER_BYTES:])
+    assert known_fields(msgspec.msgpack.decode(reencoded[HEADER_BYTES:]), fields) == fields
 
 
-def known_part(found: Any, known: Any) -> Any:
-    """Drop the trailing fields that the first release does not know."""
-    if isinstance(found, list) and isinstance(known, list):
-        return [known_part(*pair) for pair in zip(found, known, strict=False)]
-    if isinstance(found, dict) and isinstance(known, dict):
-        return {key: known_part(value, known.get(key)) for key, value in found.items()}
-    return found
+def known_fields(actual: Any, reference: Any) -> Any:
+    """Return `actual` without the trailing fields that `reference` lacks."""
+    if isinstance(actual, list) and isinstance(reference, list):
+        return [known_fields(*pair) for pair in zip(actual, reference, strict=False)]
+    if isinstance(actual, dict) and isinstance(reference, dict):
+        return {key: known_fields(value, reference.get(key)) for key, value in actual.items()}
+    return actual

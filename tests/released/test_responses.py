@@ -1,4 +1,4 @@
-"""Every `--json` output and HTTP response has the fields and values that c6c2f1be returned."""
+"""`--json` output and HTTP responses keep the fields and values recorded from c6c2f1be."""
 
 import json
 import re
@@ -47,13 +47,13 @@ METRIC_LABELS = {
 }
 
 
-def test_running_broker_behaves_as_released(tmp_path):
-    """This is one test, so that parallel workers do not each start the broker."""
-    with serving(tmp_path) as ready:
-        assert list(differences(RECORDED, collect(ready, tmp_path))) == []
-        check_metrics(ready)
-        check_console_pages(ready)
-        check_table(ready)
+def test_broker_responses_match_recorded_release(tmp_path):
+    """The checks share one test so that parallel workers do not each start a broker."""
+    with serving(tmp_path) as endpoints:
+        assert list(differences(RECORDED, collect(endpoints, tmp_path))) == []
+        check_metrics(endpoints)
+        check_console_pages(endpoints)
+        check_table(endpoints)
         check_backup_and_move(tmp_path / "tidings-data", tmp_path)
 
 
@@ -63,25 +63,25 @@ def run(*arguments, **variables):
     return result.stdout
 
 
-def check_metrics(ready):
-    page = request(ready["metrics"])["body"]
+def check_metrics(endpoints):
+    page = request(endpoints["metrics"])["body"]
     for metric, labels in METRIC_LABELS.items():
         sample = re.search(rf"^{metric}(?:_bucket|_count)?(?:\{{(.*)\}})? \S+$", page, re.MULTILINE)
         assert sample, metric
         assert set(labels.split()) <= set(re.findall(r'(\w+)="', sample[1] or "")), metric
-    address = ready["metrics"].removeprefix("http://").removesuffix("/metrics")
+    address = endpoints["metrics"].removeprefix("http://").removesuffix("/metrics")
     assert run("top", address, "--interval", 0.1, "--count", 1)
 
 
-def check_console_pages(ready):
+def check_console_pages(endpoints):
     pages = "/ /topics /topics/news?find=a /topics/news/table /sql /groups/readers /schemas"
     for page in (*pages.split(), "/transactions", "/access", "/brokers"):
-        response = request(ready["console"] + page)
+        response = request(endpoints["console"] + page)
         assert (response["status"], "<html" in response["body"]) == (200, True), page
 
 
-def check_table(ready):
-    table = load_catalog("tidings", uri=ready["iceberg_catalog"]).load_table("topics.sales")
+def check_table(endpoints):
+    table = load_catalog("tidings", uri=endpoints["iceberg_catalog"]).load_table("topics.sales")
     rows = table.scan(row_filter="offset >= 1").to_arrow()
     assert rows["value"].to_pylist() == [{"n": 2.5}]
     columns = {"partition", "offset", "time", "key", "headers", "value", "raw"}
@@ -98,22 +98,24 @@ def check_backup_and_move(source, folder):
     run("verify", moved)
 
 
-def test_cost_totals_have_both_released_names():
+def test_cost_totals_are_reported_under_both_released_keys():
     bill = json.loads(run("cost", "--json", "--rate", 1))["1 MB/s"]
     for system in ("Tidings", "Kafka"):
         assert bill[f"{system} in all, USD"] == bill[f"{system} total, USD"] > 0
 
 
 def test_recording_covers_every_json_command_and_registry_route():
-    printing = {
+    json_commands = {
         path
         for path, command in all_commands().items()
         if any("--json" in option.opts for option in command.params)
         and not isinstance(command, click.Group)
     }
-    covered = {p for p in printing if any(name.startswith(f"tidings {p} ") for name in RECORDED)}
-    # `produce --json` reads JSON, and test_cluster_command.py has the fields of `cluster --json`.
-    assert printing - covered == {"produce", "cluster"}
+    covered = {
+        p for p in json_commands if any(name.startswith(f"tidings {p} ") for name in RECORDED)
+    }
+    # `produce --json` is an input format, and test_cluster_command.py covers `cluster --json`.
+    assert json_commands - covered == {"produce", "cluster"}
     for route, methods in ROUTES.items():
         pattern = re.compile("/" + re.sub(r"\{\w+\}", "[^/]+", route) + r"(\?.*)?")
         requested = {method for method, path, *_ in REGISTRY if pattern.fullmatch(path)}
@@ -129,5 +131,5 @@ def test_recording_covers_every_json_command_and_registry_route():
         ({"time": 5, "rows": []}, ".rows has 0 items, not 1"),
     ],
 )
-def test_changed_response_is_noticed(actual, difference):
+def test_response_comparison_reports_difference(actual, difference):
     assert list(differences({"time": "<number>", "rows": [{"id": 1}]}, actual)) == [difference]

@@ -1,4 +1,4 @@
-"""Tests written against the test broker and trouble of 3045ee27 and c6c2f1be keep their results."""
+"""The test broker, pytest plugin and `tidings trouble` behave as in 3045ee27 and c6c2f1be."""
 
 import json
 import shlex
@@ -71,7 +71,7 @@ def write_invoices(kafka, *, skipped=None):
     consumer.close()
 
 
-def test_kept_promise_passes(fresh_kafka):
+def test_judge_passes_if_expectation_holds(fresh_kafka):
     assert fresh_kafka.records("orders") == []
     fresh_kafka.expect(
         source="orders",
@@ -90,7 +90,7 @@ def test_kept_promise_passes(fresh_kafka):
     assert rows == [{"n": 1}, {"n": 2}]
 
 
-def test_broken_promise_raises_assertion_error(fresh_kafka):
+def test_judge_raises_assertion_error_for_lost_record(fresh_kafka):
     fresh_kafka.expect(source="orders", sink="invoices", key="order_id")
     write_invoices(fresh_kafka, skipped=2)
     with pytest.raises(AssertionError, match="lost"):
@@ -109,7 +109,7 @@ def test_saved_history_can_be_checked(fresh_kafka, tidings):
     assert Path("promises.html").exists()
 
 
-def test_faults_and_restart(fresh_kafka):
+def test_records_survive_injected_faults_and_restart(fresh_kafka):
     kafka = fresh_kafka
     settings = {"bootstrap.servers": kafka.bootstrap_servers, "enable.idempotence": True}
     producer = Producer(settings | {"log_level": 0})
@@ -132,14 +132,14 @@ def test_faults_and_restart(fresh_kafka):
 
 
 @pytest.mark.parametrize("option", ["--kafka-trouble=2", "--kafka-trouble-seed=1"])
-def test_pytest_plugin(option, tmp_path):
+def test_pytest_plugin_accepts_released_options_and_fixtures(option, tmp_path):
     (tmp_path / "test_user.py").write_text(USER_TESTS)
     command = [sys.executable, "-m", "pytest", "-q", "--assert=plain", option]
     result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert "2 passed" in result.stdout, result.stdout
 
 
-def test_trouble_command(tidings):
+def test_trouble_command_keeps_options_and_exit_codes(tidings):
     Path("application.py").write_text(APPLICATION)
     Path("orders.txt").write_text('{"order_id": 1}\n{"order_id": 2}\n')
     tidings(

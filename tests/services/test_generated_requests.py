@@ -1,6 +1,6 @@
-"""No request to any HTTP service of a broker gets status 500, or a broken response.
+"""Mutated requests to the broker's HTTP services never cause status 500 or a broken response.
 
-Requests are valid ones with a few parts replaced. REQUEST_SEEDS=50 runs a longer search.
+Each request is a valid one with a few parts replaced. Set REQUEST_SEEDS=50 for a longer run.
 """
 
 import http.client
@@ -24,12 +24,27 @@ pytestmark = pytest.mark.real
 SEEDS = int(os.environ.get("REQUEST_SEEDS", "1"))
 REQUESTS_PER_ROUTE = 8
 
-ODD_STRINGS = [
+EDGE_CASE_STRINGS = [
     *("", " ", "0", "1", "-1", "1.5", "²", "true", "NaN", "Infinity", "latest", "a/b", "..", "%"),
     *("\0", "\r\n", "é€😀", "\ud800", "'", '"', "[", "(", "x" * 300, "x" * 40_000),
     *(str(2**31), str(2**63), "9" * 30, "1e999", "0001-01-01", "9999-12-31T23:59-23:00"),
 ]
-ODD_VALUES = [None, True, 0, -1, 1, 2**31, 2**63 - 1, 2**64, -(2**63), 10**400, 1.5, [], {}, [[]]]
+EDGE_CASE_VALUES = [
+    None,
+    True,
+    0,
+    -1,
+    1,
+    2**31,
+    2**63 - 1,
+    2**64,
+    -(2**63),
+    10**400,
+    1.5,
+    [],
+    {},
+    [[]],
+]
 
 AVRO = {
     "type": "record",
@@ -53,7 +68,7 @@ OFFSET = {**PARTITION, "offset": 0, "metadata": ""}
 
 
 class Embedded(dict):
-    """A document that is sent as a string, as schemas are."""
+    """A JSON document that is sent as a string inside the body, like a schema."""
 
 
 BODIES = {
@@ -133,7 +148,7 @@ def routes_of(application) -> list[tuple[str, str]]:
         (method, route.path)
         for route in application.routes
         for method in sorted(getattr(route, "methods", None) or {"GET"})
-        # Running a query takes a process of its own.
+        # SQL routes are skipped because each query starts a process.
         if method != "HEAD" and not route.path.startswith("/api/sql")
     ]
 
@@ -150,22 +165,22 @@ def routes(service: str) -> list[tuple[str, str]]:
     }[service]
 
 
-def mutated(rng: Random, value, rate: float):
+def mutate(rng: Random, value, rate: float):
     if rng.random() < rate:
-        return rng.choice(rng.choice([ODD_STRINGS, ODD_VALUES]))
+        return rng.choice(rng.choice([EDGE_CASE_STRINGS, EDGE_CASE_VALUES]))
     if isinstance(value, list):
-        return [mutated(rng, item, rate) for item in value]
+        return [mutate(rng, item, rate) for item in value]
     if not isinstance(value, dict):
         return value
-    members = {k: mutated(rng, v, rate) for k, v in value.items() if rng.random() > rate / 2}
+    members = {k: mutate(rng, v, rate) for k, v in value.items() if rng.random() > rate / 2}
     return json.dumps(members) if isinstance(value, Embedded) else members
 
 
-def request_for(rng: Random, service: str, method: str, template: str):
+def random_request(rng: Random, service: str, method: str, template: str):
     rate = rng.choice([0.03, 0.1, 0.3])
 
-    def text(usual: str) -> str:
-        chosen = rng.choice(ODD_STRINGS)[:1500] if rng.random() < rate else usual
+    def text(default: str) -> str:
+        chosen = rng.choice(EDGE_CASE_STRINGS)[:1500] if rng.random() < rate else default
         return quote(chosen, safe="", errors="surrogatepass")
 
     path = re.sub(r"\{(\w+)[^}]*\}", lambda name: text(PARAMETERS.get(name[1], "0")), template)
@@ -174,18 +189,22 @@ def request_for(rng: Random, service: str, method: str, template: str):
         query.append("timeout=0")
     headers = {"Content-Type": f"application/vnd.kafka.{rng.choice(FORMATS)}.v2+json"}
     if rng.random() < rate:
-        odd = rng.choice(["Basic ", "Bearer ", "bytes=", ""]) + rng.choice(ODD_STRINGS)[:1500]
-        headers[rng.choice(HEADERS)] = re.sub(rb"[\0\r\n]", b"", odd.encode(errors="replace"))
+        header_value = (
+            rng.choice(["Basic ", "Bearer ", "bytes=", ""]) + rng.choice(EDGE_CASE_STRINGS)[:1500]
+        )
+        headers[rng.choice(HEADERS)] = re.sub(
+            rb"[\0\r\n]", b"", header_value.encode(errors="replace")
+        )
     bodies = BODIES.get(service, {"": [{}]})
     examples = next(bodies[pattern] for pattern in bodies if re.search(pattern, template))
-    body = json.dumps(mutated(rng, rng.choice(examples), rate)).encode()
+    body = json.dumps(mutate(rng, rng.choice(examples), rate)).encode()
     if rng.random() < rate / 2:
         body = rng.choice([body[: len(body) // 2], body.replace(b"a", b"\xff"), b"[" * 50_000])
     has_body = method != "GET" or template.endswith("/offsets")
     return method, f"{path}?{'&'.join(query)}", body if has_body else None, headers
 
 
-def status_of(url: str, method: str, path: str, body=None, headers=None) -> int:
+def send_request(url: str, method: str, path: str, body=None, headers=None) -> int:
     with closing(http.client.HTTPConnection(url.split("/")[2], timeout=120)) as connection:
         connection.request(method, path, body, headers or {})
         response = connection.getresponse()
@@ -209,7 +228,7 @@ def urls():
 
 
 def restore_fixtures(proxy: str) -> None:
-    """Create the topic, schema and consumer that requests refer to, and may have deleted."""
+    """Recreate the topic, schema and consumer instance, which earlier requests may delete."""
     records = {"records": [{"value": AVRO_VALUE}], "value_schema": json.dumps(AVRO)}
     for path, body in (
         ("/topics/news", records),
@@ -217,7 +236,7 @@ def restore_fixtures(proxy: str) -> None:
         ("/consumers/g/instances/one/assignments", {"partitions": [PARTITION]}),
     ):
         headers = {"Content-Type": "application/vnd.kafka.avro.v2+json"}
-        assert status_of(proxy, "POST", path, json.dumps(body), headers) != 500
+        assert send_request(proxy, "POST", path, json.dumps(body), headers) != 500
 
 
 @pytest.mark.parametrize("service", QUERIES)
@@ -228,8 +247,8 @@ def test_no_request_gets_status_500(urls, service: str, seed: int) -> None:
     for method, template in routes(service):
         restore_fixtures(urls["rest_proxy"])
         for _ in range(REQUESTS_PER_ROUTE * (1 if method in ("GET", "DELETE") else 3)):
-            request = request_for(rng, service, method, template)
-            statuses.append(status_of(urls[service], *request))
+            request = random_request(rng, service, method, template)
+            statuses.append(send_request(urls[service], *request))
             if statuses[-1] == 500:
                 failures.append(re.sub(r"(.)\1{20,}", r"\1…", repr(request)))
     assert not failures, "\n".join(failures)

@@ -1,4 +1,4 @@
-"""Stored batches as Arrow batches, in compiled code and in Python."""
+"""Conversion of stored batches to Arrow batches, by the C extension and in pure Python."""
 
 import pyarrow as pa
 import pytest
@@ -9,7 +9,7 @@ from tidings.errors import InvalidRequest
 from tidings.protocol.batches.record_batch import CONTROL, LOG_APPEND_TIME_BIT, Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
 
-WAYS = [None] if batches.fill_columns is None else [batches.fill_columns, None]
+IMPLEMENTATIONS = [None] if batches.fill_columns is None else [batches.fill_columns, None]
 
 RECORDS = [
     RecordFields(1000, b"a", b"one", ()),
@@ -19,50 +19,61 @@ RECORDS = [
 ]
 
 
-@pytest.fixture(params=WAYS, ids=lambda way: "python" if way is None else "compiled", autouse=True)
-def way(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.fixture(
+    params=IMPLEMENTATIONS,
+    ids=lambda function: "python" if function is None else "compiled",
+    autouse=True,
+)
+def implementation(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(batches, "fill_columns", request.param)
 
 
-def stored(partition: int, base_offset: int, flags: int = 0) -> Stored:
+def stored_batch(partition: int, base_offset: int, flags: int = 0) -> Stored:
     return Stored(partition, base_offset, encode_batch(RECORDS, Compression.LZ4, flags=flags))
 
 
-def test_columns_have_every_field_of_the_records() -> None:
-    (found,) = record_batches([stored(0, 0), stored(2, 70)])
-    found.validate(full=True)
-    assert found.schema == RAW
-    assert found["partition"].to_pylist() == [0] * 4 + [2] * 4
-    assert found["offset"].to_pylist() == [0, 1, 2, 3, 70, 71, 72, 73]
-    assert found["time"].cast(pa.int64()).to_pylist() == [1000, 1005, -1, 1001] * 2
-    assert found["key"].to_pylist() == [each.key for each in RECORDS] * 2
-    assert found["value"].to_pylist() == [each.value for each in RECORDS] * 2
+def test_columns_contain_all_record_fields() -> None:
+    (arrow_batch,) = record_batches([stored_batch(0, 0), stored_batch(2, 70)])
+    arrow_batch.validate(full=True)
+    assert arrow_batch.schema == RAW
+    assert arrow_batch["partition"].to_pylist() == [0] * 4 + [2] * 4
+    assert arrow_batch["offset"].to_pylist() == [0, 1, 2, 3, 70, 71, 72, 73]
+    assert arrow_batch["time"].cast(pa.int64()).to_pylist() == [1000, 1005, -1, 1001] * 2
+    assert arrow_batch["key"].to_pylist() == [record.key for record in RECORDS] * 2
+    assert arrow_batch["value"].to_pylist() == [record.value for record in RECORDS] * 2
     headers = [
-        [(each["key"], each["value"]) for each in row] for row in found["headers"].to_pylist()
+        [(header["key"], header["value"]) for header in row]
+        for row in arrow_batch["headers"].to_pylist()
     ]
-    assert headers == [list(each.headers) for each in RECORDS] * 2
+    assert headers == [list(record.headers) for record in RECORDS] * 2
 
 
-def test_records_outside_the_spans_and_control_batches_are_left_out() -> None:
-    written = [stored(0, 0), stored(0, 4, CONTROL), stored(0, 5), stored(1, 0)]
-    (found,) = record_batches(written, {0: range(2, 6), 1: range(0)})
-    assert found["offset"].to_pylist() == [2, 3, 5]
+def test_control_batches_and_records_outside_offset_range_are_skipped() -> None:
+    stored_batches = [
+        stored_batch(0, 0),
+        stored_batch(0, 4, CONTROL),
+        stored_batch(0, 5),
+        stored_batch(1, 0),
+    ]
+    (arrow_batch,) = record_batches(stored_batches, {0: range(2, 6), 1: range(0)})
+    assert arrow_batch["offset"].to_pylist() == [2, 3, 5]
 
 
 def test_log_append_time_replaces_record_timestamps() -> None:
-    (found,) = record_batches([stored(0, 0, LOG_APPEND_TIME_BIT)])
-    assert found["time"].cast(pa.int64()).to_pylist() == [1005] * 4
+    (arrow_batch,) = record_batches([stored_batch(0, 0, LOG_APPEND_TIME_BIT)])
+    assert arrow_batch["time"].cast(pa.int64()).to_pylist() == [1005] * 4
 
 
-def test_large_batches_are_not_merged(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_output_is_split_at_chunk_size(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(batches, "CHUNK_BYTES", 700)
-    found = [
-        each["offset"].to_pylist() for each in record_batches(stored(0, 4 * at) for at in range(3))
+    offsets = [
+        chunk["offset"].to_pylist()
+        for chunk in record_batches(stored_batch(0, 4 * index) for index in range(3))
     ]
-    assert found == [[*range(8)], [*range(8, 12)]]
+    assert offsets == [[*range(8)], [*range(8, 12)]]
 
 
-@pytest.mark.parametrize("end", [-1, 64], ids=["cut off", "only a header"])
+@pytest.mark.parametrize("end", [-1, 64], ids=["truncated", "header only"])
 def test_batch_with_fewer_records_than_declared_is_rejected(end: int) -> None:
     data = encode_batch(RECORDS, Compression.NONE)[:end]
     with pytest.raises(InvalidRequest):

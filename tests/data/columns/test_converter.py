@@ -1,4 +1,4 @@
-"""The conversion of records to rows: its types, and that it loses nothing."""
+"""Conversion of records to rows: type inference, type hints and lossless fallback to `raw`."""
 
 import json
 from datetime import UTC, date, datetime
@@ -27,7 +27,7 @@ def batch_of(values, time_ms=0) -> pa.RecordBatch:
 
 
 def convert(values, target=Target.QUERY, hints="", sample=None) -> pa.Table:
-    """Convert values, with types from the first `sample` of them."""
+    """Convert values to a table, inferring types from the first `sample` of them."""
     converter, batch = Converter(Schemas(Catalog), target, hints), batch_of(values)
     converter.learn([batch[:sample]])
     table = converter.until_stable(
@@ -37,15 +37,15 @@ def convert(values, target=Target.QUERY, hints="", sample=None) -> pa.Table:
     return table
 
 
-def field(values, target=Target.QUERY, hint="") -> tuple[str, list, list[int]]:
-    """Return the type and cells of a field with these values, and the rows that have `raw`."""
+def convert_field(values, target=Target.QUERY, hint="") -> tuple[str, list, list[int]]:
+    """Convert values as one JSON field; return its type, its cells and the rows with `raw` set."""
     records = [
         b'{"ok": 1, "f": %s}' % (value if isinstance(value, bytes) else json.dumps(value).encode())
         for value in values
     ]
     table = convert(records, target, hint and f"value.f:{hint}")
     rows = table.to_pylist()
-    assert [row["value"]["ok"] for row in rows] == [1] * len(rows), "it costs no other field"
+    assert [row["value"]["ok"] for row in rows] == [1] * len(rows), "a sibling field was lost"
     with_raw = [number for number, row in enumerate(rows) if row.get("raw")]
     assert all(rows[number]["raw"] == records[number] for number in with_raw)
     type_ = table.schema.field("value").type.field("f").type
@@ -73,8 +73,8 @@ def field(values, target=Target.QUERY, hint="") -> tuple[str, list, list[int]]:
     ],
     ids=str,
 )
-def test_field_has_its_most_common_type_and_raw_keeps_the_rest(target, values, expected):
-    assert field(values, target) == expected
+def test_field_gets_most_common_type_and_mismatches_go_to_raw(target, values, expected):
+    assert convert_field(values, target) == expected
 
 
 @pytest.mark.parametrize(
@@ -90,11 +90,11 @@ def test_field_has_its_most_common_type_and_raw_keeps_the_rest(target, values, e
     ],
     ids=str,
 )
-def test_field_of_an_export_has_a_type_that_fits_all_values(values, expected):
-    assert field(values, Target.EXPORT) == expected
+def test_export_infers_type_that_fits_all_values(values, expected):
+    assert convert_field(values, Target.EXPORT) == expected
 
 
-def test_export_notices_a_large_integer_among_regular_records():
+def test_export_preserves_large_integer_outside_sample():
     table = convert(
         [{"n": 1}] * 100 + [{"n": 2**53 + 1}] * 200 + [{"n": 0.5}], Target.EXPORT, "", 1
     )
@@ -124,18 +124,18 @@ def test_export_notices_a_large_integer_among_regular_records():
     ids=str,
 )
 @pytest.mark.parametrize("target", Target)
-def test_hint_decides_the_type(target, hint, values, expected):
-    assert field(values, target, hint) == expected
+def test_type_hint_overrides_inference(target, hint, values, expected):
+    assert convert_field(values, target, hint) == expected
 
 
 @pytest.mark.parametrize("target", Target)
-def test_object_with_many_keys_is_a_map(target):
+def test_object_with_many_keys_becomes_map(target):
     values = [{"stock": {f"sku{number}": number}} for number in range(inference.KEYS_MAX + 50)]
     table = convert(values, target, sample=5)
-    assert table["value"].to_pylist() == [{"stock": [*each["stock"].items()]} for each in values]
+    assert table["value"].to_pylist() == [{"stock": [*value["stock"].items()]} for value in values]
 
 
-def test_fields_beyond_the_limit_are_json_or_in_raw(monkeypatch):
+def test_fields_beyond_limit_fall_back_to_json_string_or_raw(monkeypatch):
     monkeypatch.setattr(inference, "FIELDS_MAX", 5)
     values = [{"a": {"b": 1, "c": 2}, "d": {"e": 3}}, {"f": 4}]
     rows = convert(values, sample=1).to_pylist()
@@ -143,13 +143,13 @@ def test_fields_beyond_the_limit_are_json_or_in_raw(monkeypatch):
     assert [row["raw"] for row in rows] == [None, b'{"f": 4}']
 
 
-def test_deep_nesting_ends_in_json():
+def test_deeply_nested_value_is_recoverable():
     deep = b'{"a":' * 200 + b"1" + b"}" * 200
     (row,) = convert([deep]).to_pylist()
     assert recoverable(deep, json.loads(deep), row["value"], None)
 
 
-def test_timestamp_after_the_year_9999_is_kept_and_reported():
+def test_timestamp_after_year_9999_goes_to_raw_time_with_warning():
     converter, batch = Converter(Schemas(Catalog), Target.QUERY), batch_of([b"x"], 2**60)
     (rows,) = converter.until_stable(lambda: list(converter.convert(batch)))
     assert rows.select(["time", "raw_time"]).to_pylist() == [{"time": None, "raw_time": 2**60}]
@@ -162,7 +162,7 @@ SEEDS = range(40)
 
 
 @pytest.mark.parametrize("target", Target)
-def test_every_record_is_recoverable_and_both_paths_agree(target, monkeypatch):
+def test_random_records_are_recoverable_in_bulk_and_per_record_conversion(target, monkeypatch):
     monkeypatch.setattr(column, "SINGLY_MIN", 1)
     monkeypatch.setattr(column, "SINGLY_MAX", 1)
     for seed in SEEDS:
@@ -173,11 +173,11 @@ def test_every_record_is_recoverable_and_both_paths_agree(target, monkeypatch):
         (rows,) = converter.until_stable(lambda: list(converter.convert(batch)))  # noqa: B023
         rows.validate(full=True)
         for value, data, row in zip(values, batch["value"], rows.to_pylist(), strict=True):
-            sent = value if isinstance(value, dict) else None
-            assert recoverable(data.as_py(), sent, row["value"], row.get("raw")), (seed, row)
+            original = value if isinstance(value, dict) else None
+            assert recoverable(data.as_py(), original, row["value"], row.get("raw")), (seed, row)
         values_column = converter.columns[1]
-        singly = values_column.fit(values_column.decode(batch["value"], batch["headers"]))
-        assert singly.array.to_pylist() == rows["value"].to_pylist(), seed
-        assert singly.misfits.to_pylist() == [
+        one_by_one = values_column.fit(values_column.decode(batch["value"], batch["headers"]))
+        assert one_by_one.array.to_pylist() == rows["value"].to_pylist(), seed
+        assert one_by_one.misfits.to_pylist() == [
             row.get("raw") is not None for row in rows.to_pylist()
         ], seed

@@ -1,4 +1,4 @@
-"""Decoding registered formats in bulk gives the same values as decoding them singly."""
+"""Conversion of Avro, Protobuf and JSON Schema records to columns."""
 
 import io
 import json
@@ -78,7 +78,7 @@ message Item { string sku = 1; repeated string tags = 2; }
 """
 
 
-def avro(rng: random.Random) -> bytes:
+def random_avro(rng: random.Random) -> bytes:
     def text() -> str:
         return "".join(rng.choices("aü漢\n", k=rng.randrange(4)))
 
@@ -102,21 +102,21 @@ def avro(rng: random.Random) -> bytes:
         "items": [item() for _ in range(rng.randrange(4))],
         "last": rng.choice([None, item()]),
     }
-    # Values after a timestamp that Python cannot represent must be unaffected.
+    # An out-of-range timestamp must not affect the values that follow it.
     value["at"] = 2**60 if rng.random() < 0.02 else value["at"]
     out = io.BytesIO()
-    fastavro.schemaless_writer(out, PARSED, value)
+    fastavro.schemaless_writer(out, PLAIN_ORDER, value)
     return out.getvalue()
 
 
-PARSED = fastavro.parse_schema(
+PLAIN_ORDER = fastavro.parse_schema(
     json.loads(json.dumps(ORDER).replace('"logicalType"', '"as"'))  # without logical types
 )
 
 
-def protobuf(rng: random.Random) -> bytes:
+def random_protobuf(rng: random.Random) -> bytes:
     if rng.random() < 0.02:
-        return b"\0\x08\5"  # the message Other
+        return b"\0\x08\5"  # message index 0, which is `Other`
     value = {
         "id": rng.randrange(-(2**62), 2**62),
         "small": rng.choice([0, -1, 5]),
@@ -136,10 +136,10 @@ def protobuf(rng: random.Random) -> bytes:
         "last": rng.choice([None, {"sku": "x"}]),
         rng.choice(["street", "box"]): 7,
     }
-    value = {name: each for name, each in value.items() if each is not None}
+    value = {name: field for name, field in value.items() if field is not None}
     if "street" in value:
         value["street"] = "7"
-    return SCHEMAS.encode("order-value", 2, json.dumps(value), b"\0\0\0\0\2\2\2")[5:]
+    return DECODER.encode("order-value", 2, json.dumps(value), b"\0\0\0\0\2\2\2")[5:]
 
 
 def catalog() -> Catalog:
@@ -148,90 +148,94 @@ def catalog() -> Catalog:
         SchemaVersion("order-value", 2, 2, PROTO, "PROTOBUF"),
         SchemaVersion("order-value", 3, 3, "{}", "JSON"),
     ]
-    found = Catalog()
-    for record in found.records(
-        {Key(SCHEMA, each.subject, each.version): each for each in schemas}
+    result = Catalog()
+    for record in result.records(
+        {Key(SCHEMA, schema.subject, schema.version): schema for schema in schemas}
     ):
-        found.apply(*record)
-    return found
+        result.apply(*record)
+    return result
 
 
-SCHEMAS = Decoder(catalog())
+DECODER = Decoder(catalog())
 
 
-def in_json(rng: random.Random) -> bytes:
+def random_json(rng: random.Random) -> bytes:
     return json.dumps({"id": rng.randrange(99), "to": {"city": "Ulm"}}).encode()
 
 
-@pytest.mark.parametrize(("schema_id", "write"), [(1, avro), (2, protobuf), (3, in_json)])
-def test_bulk_decoding_matches_single_decoding(
-    schema_id: int, write: Callable[[random.Random], bytes], monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(
+    ("schema_id", "generate"), [(1, random_avro), (2, random_protobuf), (3, random_json)]
+)
+def test_bulk_decoding_matches_per_record_decoding(
+    schema_id: int, generate: Callable[[random.Random], bytes], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(column, "SINGLY_MIN", 2)
     rng = random.Random(schema_id)
-    values = [bytes([0, 0, 0, 0, schema_id]) + write(rng) for _ in range(120)]
-    for place in (7, 50, 51):
-        values[place] = values[place][:-1]  # truncated
+    values = [bytes([0, 0, 0, 0, schema_id]) + generate(rng) for _ in range(120)]
+    for index in (7, 50, 51):
+        values[index] = values[index][:-1]  # truncated
     data = pa.array([*values, None, b"\0\0\0\0\x63?", b"\0"], pa.binary())
     headers = pa.array([[]] * len(data), HEADERS)
     values_column = Column("value", Schemas(catalog), Target.QUERY)
     values_column.learn(values_column.decode(data, headers))
-    singly = values_column.fit(values_column.decode(data, headers))
+    one_by_one = values_column.fit(values_column.decode(data, headers))
     decoded, decode = [], values_column.decode_one
     values_column.decode_one = lambda *record: decoded.append(record) or decode(*record)
-    together = values_column.convert(data, headers)
-    assert len(decoded) < 60, "most were read together"
-    assert together.misfits.to_pylist() == singly.misfits.to_pylist()
-    assert together.array.to_pylist() == singly.array.to_pylist()
-    assert 4 <= pc.sum(together.misfits).as_py() < 15
+    bulk = values_column.convert(data, headers)
+    assert len(decoded) < 60, "too few records were decoded in bulk"
+    assert bulk.misfits.to_pylist() == one_by_one.misfits.to_pylist()
+    assert bulk.array.to_pylist() == one_by_one.array.to_pylist()
+    assert 4 <= pc.sum(bulk.misfits).as_py() < 15
 
 
-def converted(schema, payloads, target, kind="AVRO", headers=()) -> tuple[list, list[bool]]:
-    """Return the cells of records of a schema, and which of them need `raw`."""
+def convert(schema, payloads, target, schema_type="AVRO", headers=()) -> tuple[list, list[bool]]:
+    """Convert payloads of one schema; return the cells, and whether each one needs `raw`."""
     text = schema if isinstance(schema, str) else json.dumps(schema)
-    known = Catalog()
-    for record in known.records({Key(SCHEMA, "s", 1): SchemaVersion("s", 1, 1, text, kind)}):
-        known.apply(*record)
+    schema_catalog = Catalog()
+    for record in schema_catalog.records(
+        {Key(SCHEMA, "s", 1): SchemaVersion("s", 1, 1, text, schema_type)}
+    ):
+        schema_catalog.apply(*record)
     prefix = b"" if headers else b"\0\0\0\0\1"
     data = pa.array([prefix + payload for payload in payloads])
     all_headers = pa.array([list(headers)] * len(data), HEADERS)
-    values = Column("value", Schemas(lambda: known), target)
+    values = Column("value", Schemas(lambda: schema_catalog), target)
     values.learn(values.decode(data, all_headers))
     array, misfits, _ = values.convert(data, all_headers)
     return array.to_pylist(), misfits.to_pylist()
 
 
 def record_of(**fields) -> dict:
-    listed = [{"name": name, "type": type_} for name, type_ in fields.items()]
-    return {"type": "record", "name": "R", "fields": listed}
+    definitions = [{"name": name, "type": type_} for name, type_ in fields.items()]
+    return {"type": "record", "name": "R", "fields": definitions}
 
 
 @pytest.mark.parametrize("target", Target)
-def test_date_after_9999_affects_only_its_field(target):
+def test_date_after_year_9999_nulls_only_that_field(target):
     schema = record_of(id="int", ends={"type": "int", "logicalType": "date"})
-    assert converted(schema, [b"\2\0", b"\4\xfe\xff\xff\xff\x0f", b""], target) == (
+    assert convert(schema, [b"\2\0", b"\4\xfe\xff\xff\xff\x0f", b""], target) == (
         [{"id": 1, "ends": date(1970, 1, 1)}, {"id": 2, "ends": None}, None],
         [False, True, True],
     )
 
 
 @pytest.mark.parametrize("target", Target)
-def test_decimal_of_precision_64_is_a_number_up_to_38_digits(target):
+def test_precision_64_decimal_converts_values_up_to_38_digits(target):
     price = {"type": "bytes", "logicalType": "decimal", "precision": 64, "scale": 2}
     payloads = [b"\4\0\x96", b"\x28" + (10**42).to_bytes(20, "big")]
-    assert converted(record_of(price=price), payloads, target) == (
+    assert convert(record_of(price=price), payloads, target) == (
         [{"price": Decimal("1.50")}, {"price": None}],
         [False, True],
     )
 
 
 @pytest.mark.parametrize("target", Target)
-def test_all_messages_of_a_schema_and_all_members_of_a_oneof_have_fields(target):
+def test_every_protobuf_message_and_oneof_member_gets_columns(target):
     schema = (
         'syntax = "proto3"; message Created { oneof by { string user = 1; Nobody nobody = 2; } } '
         "message Paid { int64 cents = 1; } message Nobody {}"
     )
-    cells, misfits = converted(schema, [b"\0\x12\0", b"\2\2\x08\x09"], target, "PROTOBUF")
+    cells, misfits = convert(schema, [b"\0\x12\0", b"\2\2\x08\x09"], target, "PROTOBUF")
     assert cells == [
         {"user": None, "nobody": "{}", "cents": None},
         {"user": None, "nobody": None, "cents": 9},
@@ -239,31 +243,31 @@ def test_all_messages_of_a_schema_and_all_members_of_a_oneof_have_fields(target)
     assert misfits == [False, False]
 
 
-def test_timestamp_with_nanoseconds_is_rounded_and_kept():
+def test_nanosecond_timestamp_is_rounded_and_kept_in_raw():
     schema = (
         'syntax = "proto3"; import "google/protobuf/timestamp.proto"; '
         "message M { google.protobuf.Timestamp at = 1; }"
     )
     payloads = [b"\0\x0a\x03\x10\xe8\x07", b"\0\x0a\x03\x10\xe9\x07", b"\0"]
     at = datetime(1970, 1, 1, microsecond=1, tzinfo=UTC)
-    assert converted(schema, payloads, Target.QUERY, "PROTOBUF") == (
+    assert convert(schema, payloads, Target.QUERY, "PROTOBUF") == (
         [{"at": at}, {"at": at}, {"at": None}],
         [False, True, False],
     )
 
 
-def test_header_can_name_the_schema():
+def test_schema_guid_is_read_from_header():
     schema = json.dumps(record_of(id="int"))
     guid = UUID(guid_of(SchemaVersion("s", 1, 1, schema))).bytes
     headers = [("__value_schema_id", b"\1" + guid)]
-    assert converted(schema, [b"\2"], Target.EXPORT, headers=headers) == ([{"id": 1}], [False])
+    assert convert(schema, [b"\2"], Target.EXPORT, headers=headers) == ([{"id": 1}], [False])
 
 
-def test_value_of_the_type_bytes_has_no_length():
-    assert converted('"bytes"', [b"\2a"], Target.QUERY) == ([b"\2a"], [False])
+def test_top_level_avro_bytes_have_no_length_prefix():
+    assert convert('"bytes"', [b"\2a"], Target.QUERY) == ([b"\2a"], [False])
 
 
-def test_integer_key_that_begins_like_a_schema_id_stays_bytes():
+def test_integer_key_resembling_schema_id_prefix_stays_bytes():
     keys = pa.array([(2**24 + number).to_bytes(8, "big") for number in range(3)])
     headers = pa.array([[]] * 3, HEADERS)
     key = Column("key", Schemas(catalog), Target.QUERY)
@@ -271,5 +275,5 @@ def test_integer_key_that_begins_like_a_schema_id_stays_bytes():
     assert key.convert(keys, headers).array == keys
 
 
-def test_schema_can_be_a_single_number():
-    assert converted('"long"', [b"\6"], Target.QUERY) == ([3], [False])
+def test_top_level_avro_long_is_decoded():
+    assert convert('"long"', [b"\6"], Target.QUERY) == ([3], [False])

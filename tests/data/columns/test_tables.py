@@ -25,7 +25,7 @@ from tidings.testing.real_broker import RunningBroker
 
 pytestmark = pytest.mark.real
 
-BEGIN_MS = 1_700_000_000_000
+START_MS = 1_700_000_000_000
 
 
 def order(number: int) -> NewRecord:
@@ -35,13 +35,13 @@ def order(number: int) -> NewRecord:
         "tags": ["x"] * (number % 3),
     }
     headers = [("trace", b"%d" % number)]
-    return NewRecord(json.dumps(value).encode(), b"k%d" % number, headers, BEGIN_MS + number)
+    return NewRecord(json.dumps(value).encode(), b"k%d" % number, headers, START_MS + number)
 
 
 ORDERS = [order(number) for number in range(100)]
 
 
-def table_of(records: list[NewRecord | bytes], **options: object) -> pa.Table:
+def read_table(records: list[NewRecord | bytes], **options: object) -> pa.Table:
     async def main() -> pa.Table:
         async with tidings.open("memory:") as log:
             await log.create_topic("orders", 3)
@@ -51,8 +51,8 @@ def table_of(records: list[NewRecord | bytes], **options: object) -> pa.Table:
     return asyncio.run(main())
 
 
-def test_table_has_the_fields_of_json_as_columns() -> None:
-    table = table_of(ORDERS)
+def test_json_fields_become_struct_columns() -> None:
+    table = read_table(ORDERS)
     assert table.schema.names == ["partition", "offset", "time", "key", "headers", "value"]
     assert str(table.schema.field("value").type) == (
         "struct<id: int64, total: double, tags: list<item: string>>"
@@ -62,7 +62,7 @@ def test_table_has_the_fields_of_json_as_columns() -> None:
     assert by_id[7]["value"] == {"id": 7, "total": 1.75, "tags": ["x"]}
     assert by_id[7]["key"] == "k7"
     assert by_id[7]["headers"] == [{"key": "trace", "value": "7"}]
-    assert by_id[7]["time"] == datetime.fromtimestamp(BEGIN_MS / 1000, UTC).replace(
+    assert by_id[7]["time"] == datetime.fromtimestamp(START_MS / 1000, UTC).replace(
         microsecond=7000
     )
 
@@ -78,25 +78,27 @@ def test_table_has_the_fields_of_json_as_columns() -> None:
     ],
     ids=str,
 )
-def test_non_json_values_stay_unchanged(values: list, expected: list) -> None:
-    table = table_of([NewRecord(value, b"one key") for value in values])
+def test_non_json_values_are_unchanged(values: list, expected: list) -> None:
+    table = read_table([NewRecord(value, b"one key") for value in values])
     assert table["value"].to_pylist() == expected
 
 
-def test_table_can_be_a_part_of_the_topic() -> None:
-    at = datetime.fromtimestamp(BEGIN_MS / 1000, UTC)
-    found = table_of(
-        ORDERS, start=at.replace(microsecond=90_000), end=at.replace(microsecond=95_000)
+def test_table_is_limited_by_time_or_offset_range() -> None:
+    first_time = datetime.fromtimestamp(START_MS / 1000, UTC)
+    table = read_table(
+        ORDERS,
+        start=first_time.replace(microsecond=90_000),
+        end=first_time.replace(microsecond=95_000),
     )
-    assert sorted(row["id"] for row in found["value"].to_pylist()) == [90, 91, 92, 93, 94]
+    assert sorted(row["id"] for row in table["value"].to_pylist()) == [90, 91, 92, 93, 94]
     plain = [b"%d" % number for number in range(10)]  # one batch in one partition
-    found = table_of(plain, partition=0, start=2, end=5)
-    assert found["value"].to_pylist() == ["2", "3", "4"]
+    table = read_table(plain, partition=0, start=2, end=5)
+    assert table["value"].to_pylist() == ["2", "3", "4"]
     with pytest.raises(InvalidRequest, match="time zone"):
-        table_of(plain, start=datetime(2026, 1, 1))  # noqa: DTZ001 -- that is what is wrong
+        read_table(plain, start=datetime(2026, 1, 1))  # noqa: DTZ001 -- deliberately naive
 
 
-# The command ------------------------------------------------------------------------------------
+# tidings export ---------------------------------------------------------------------------------
 
 
 def export(kafka: RunningBroker, *options: object) -> Result:
@@ -105,7 +107,7 @@ def export(kafka: RunningBroker, *options: object) -> Result:
 
 
 def test_exported_topic_can_be_queried(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(batches, "CHUNK_BYTES", 700)  # so that the types come from several chunks
+    monkeypatch.setattr(batches, "CHUNK_BYTES", 700)  # forces inference across several chunks
     file = tmp_path / "orders.parquet"
     with broker(partitions=3) as kafka:
         kafka.create_topic("orders", 3)
@@ -115,18 +117,20 @@ def test_exported_topic_can_be_queried(tmp_path: Path, monkeypatch: pytest.Monke
         assert export(kafka, "orders", "--to", file).exit_code == 1
         assert "--overwrite" in export(kafka, "orders", "--to", file).output
         assert "must end in .parquet" in export(kafka, "orders", "--to", "orders.csv").output
-    (asked,) = duckdb.sql(
+    (totals,) = duckdb.sql(
         f"SELECT sum(value.total), max(value.id), max(time) FROM '{file}' WHERE len(value.tags) = 2"
     ).fetchall()
     expected = [
-        json.loads(each.value) for each in ORDERS if each.value and b'"x", "x"' in each.value
+        json.loads(record.value)
+        for record in ORDERS
+        if record.value and b'"x", "x"' in record.value
     ]
-    assert asked[0] == sum(each["total"] for each in expected)
-    assert asked[1] == 98
+    assert totals[0] == sum(value["total"] for value in expected)
+    assert totals[1] == 98
     assert list(tmp_path.iterdir()) == [file]
 
 
-def test_export_is_a_snapshot_of_committed_records(tmp_path: Path) -> None:
+def test_export_contains_only_committed_records_below_last_stable_offset(tmp_path: Path) -> None:
     file = tmp_path / "paid.parquet"
     with broker() as kafka:
         for name, end in [
@@ -147,12 +151,12 @@ def test_export_is_a_snapshot_of_committed_records(tmp_path: Path) -> None:
                 producer.abort_transaction()
             elif end == "commit":
                 producer.commit_transaction()
-        kafka.append("paid", [b"behind what is open"])
+        kafka.append("paid", [b"after the open transaction"])
         assert export(kafka, "paid", "--to", file).exit_code == 0
         assert pq.read_table(file)["value"].to_pylist() == ["b commit", "a commit"]
 
 
-def test_registered_formats_are_columns(tmp_path: Path) -> None:
+def test_export_decodes_avro_records_with_registered_schema(tmp_path: Path) -> None:
     schema = json.dumps(
         {
             "type": "record",
@@ -167,13 +171,13 @@ def test_registered_formats_are_columns(tmp_path: Path) -> None:
     with broker() as kafka:
         with SchemaRegistryClient({"url": kafka.schema_registry_url}) as registry:
             serialize = AvroSerializer(registry, schema)
-            place = SerializationContext("orders", MessageField.VALUE)
-            values = [serialize({"at": at, "fruit": fruit}, place) for fruit in ("quince", None)]
+            context = SerializationContext("orders", MessageField.VALUE)
+            values = [serialize({"at": at, "fruit": fruit}, context) for fruit in ("quince", None)]
         kafka.create_topic("orders")
         kafka.append("orders", values)
         file = tmp_path / "orders.parquet"
         assert export(kafka, "orders", "--to", file).exit_code == 0
-        # One invalid record must not turn the whole column into bytes.
+        # An undecodable record turns the column into JSON strings, not into bytes.
         kafka.append("orders", [b"oops", NewRecord(None)])
         mixed = tmp_path / "mixed.parquet"
         assert export(kafka, "orders", "--to", mixed).exit_code == 0
@@ -181,6 +185,6 @@ def test_registered_formats_are_columns(tmp_path: Path) -> None:
         {"at": at, "fruit": "quince"},
         {"at": at, "fruit": None},
     ]
-    *registered, typed, deleted = pq.read_table(mixed)["value"].to_pylist()
-    assert [json.loads(each)["fruit"] for each in registered] == ["quince", None]
-    assert (typed, deleted) == ("oops", None)
+    *registered, text, tombstone = pq.read_table(mixed)["value"].to_pylist()
+    assert [json.loads(value)["fruit"] for value in registered] == ["quince", None]
+    assert (text, tombstone) == ("oops", None)

@@ -1,4 +1,4 @@
-"""Avro compatibility, checked against what fastavro can actually read."""
+"""Avro parsing, decoding and compatibility, with fastavro as the reference reader."""
 
 import io
 import json
@@ -20,7 +20,7 @@ VALUES = {
 }  # fmt: skip
 
 
-A = {"name": "a", "type": "int"}
+FIELD_A = {"name": "a", "type": "int"}
 
 
 def parse(schema):
@@ -31,8 +31,8 @@ def record(*fields):
     return {"type": "record", "name": "R", "fields": list(fields)}
 
 
-def enum(*symbols, **more):
-    return {"type": "enum", "name": "E", "symbols": list(symbols), **more}
+def enum(*symbols, **attributes):
+    return {"type": "enum", "name": "E", "symbols": list(symbols), **attributes}
 
 
 def fixed(size):
@@ -49,59 +49,66 @@ def _containers(inner):
 
 def _union(members):
     """Return a valid union, without nested unions or repeated types."""
-    found = {}
+    by_type = {}
     for member in members:
-        for each in member if isinstance(member, list) else [member]:
-            found.setdefault(json.dumps(each) if isinstance(each, str) else each["type"], each)
-    return list(found.values())
+        for branch in member if isinstance(member, list) else [member]:
+            by_type.setdefault(
+                json.dumps(branch) if isinstance(branch, str) else branch["type"], branch
+            )
+    return list(by_type.values())
 
 
 types = st.recursive(st.sampled_from(PRIMITIVES), _containers, max_leaves=4)
 
 
 @st.composite
-def pairs(draw):
-    """Return the writer's and the reader's fields, which are often the same."""
-    written, read = [], []
+def schema_pairs(draw):
+    """Draw a writer schema and a reader schema that share many fields."""
+    writer_fields, reader_fields = [], []
     for name in "abc":
-        kind = draw(types)
+        avro_type = draw(types)
         if draw(st.booleans()):
-            written.append({"name": name, "type": kind})
+            writer_fields.append({"name": name, "type": avro_type})
         if draw(st.booleans()):
-            other = draw(st.one_of(st.just(kind), st.just(_union([kind, "null"])), types))
+            reader_type = draw(
+                st.one_of(st.just(avro_type), st.just(_union([avro_type, "null"])), types)
+            )
             default = {"default": None} if draw(st.booleans()) else {}
-            is_open = isinstance(other, list) and other[0] == "null"
-            read.append({"name": name, "type": other} | (default if is_open else {}))
-    return record(*written), record(*read)
+            is_nullable = isinstance(reader_type, list) and reader_type[0] == "null"
+            reader_fields.append(
+                {"name": name, "type": reader_type} | (default if is_nullable else {})
+            )
+    return record(*writer_fields), record(*reader_fields)
 
 
-def value_of(data, kind):
-    """Return a value of the writer's schema, choosing any branch of a union."""
-    if isinstance(kind, list):
-        return value_of(data, data.draw(st.sampled_from(kind)))
-    if isinstance(kind, str):
-        return VALUES[kind]
-    if kind["type"] == "array":
-        return [value_of(data, kind["items"]) for _ in range(data.draw(st.integers(0, 2)))]
-    if kind["type"] == "map":
+def draw_value(data, avro_type):
+    """Draw a value of the given type, choosing any branch of a union."""
+    if isinstance(avro_type, list):
+        return draw_value(data, data.draw(st.sampled_from(avro_type)))
+    if isinstance(avro_type, str):
+        return VALUES[avro_type]
+    if avro_type["type"] == "array":
+        return [draw_value(data, avro_type["items"]) for _ in range(data.draw(st.integers(0, 2)))]
+    if avro_type["type"] == "map":
         return {
-            key: value_of(data, kind["values"]) for key in data.draw(st.sampled_from(["", "k"]))
+            key: draw_value(data, avro_type["values"])
+            for key in data.draw(st.sampled_from(["", "k"]))
         }
-    return {field["name"]: value_of(data, field["type"]) for field in kind["fields"]}
+    return {field["name"]: draw_value(data, field["type"]) for field in avro_type["fields"]}
 
 
 @settings(max_examples=400)
-@given(pairs(), st.data())
-def test_avro_reader_that_is_compatible_reads_every_value(pair, data):
+@given(schema_pairs(), st.data())
+def test_compatible_avro_reader_decodes_every_value(pair, data):
     writer, reader = pair
     if parse(reader).misreads(parse(writer)):
         return
     for _ in range(3):
         stream = io.BytesIO()
-        fastavro.schemaless_writer(stream, writer, value_of(data, writer))
+        fastavro.schemaless_writer(stream, writer, draw_value(data, writer))
         stream.seek(0)
-        found = fastavro.schemaless_reader(stream, writer, reader)
-        assert set(found) == {field["name"] for field in reader["fields"]}
+        decoded = fastavro.schemaless_reader(stream, writer, reader)
+        assert set(decoded) == {field["name"] for field in reader["fields"]}
 
 
 @pytest.mark.parametrize(
@@ -116,39 +123,42 @@ def test_avro_reader_that_is_compatible_reads_every_value(pair, data):
         ("string", "bytes", True),
         (["null", "string"], "string", True),
         ("string", ["null", "string"], False),
-        (record(A | {"name": "b", "aliases": ["a"]}), record(A), True),
-        (record(A | {"name": "b"}), record(A), False),
+        (record(FIELD_A | {"name": "b", "aliases": ["a"]}), record(FIELD_A), True),
+        (record(FIELD_A | {"name": "b"}), record(FIELD_A), False),
         ({**record(), "name": "Q", "aliases": ["R"]}, record(), True),
         ({**record(), "name": "Q"}, record(), False),
         ({**record(), "namespace": "n"}, record(), True),
     ],
 )  # fmt: skip
-def test_avro_compatibility_by_the_specification(reader, writer, is_compatible):
+def test_avro_compatibility_follows_specification(reader, writer, is_compatible):
     assert (parse(reader).misreads(parse(writer)) == []) is is_compatible
 
 
-def test_avro_scale_of_a_decimal_must_stay():
+def test_avro_decimal_scale_change_is_incompatible():
     old, new = ({"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": scale}
                 for scale in (2, 3))  # fmt: skip
     (problem,) = parse(new).misreads(parse(old))
     assert "scale 2 cannot be read with scale 3" in problem
 
 
-def test_avro_logical_types_are_decoded_and_unknown_ones_are_no_error():
+def test_avro_decodes_known_logical_types_and_ignores_unknown_ones():
     local = {"type": "long", "logicalType": "local-timestamp-millis"}
     schema = parse(
-        record(A | {"type": local}, A | {"name": "b", "type": {**local, "logicalType": "x"}})
+        record(
+            FIELD_A | {"type": local},
+            FIELD_A | {"name": "b", "type": {**local, "logicalType": "x"}},
+        )
     )
-    found = schema.decode(b"\x00\x02")
-    assert found == {"a": datetime(1970, 1, 1), "b": 1}  # noqa: DTZ001 -- it has no time zone
+    decoded = schema.decode(b"\x00\x02")
+    assert decoded == {"a": datetime(1970, 1, 1), "b": 1}  # noqa: DTZ001 -- local timestamp
 
 
-def test_avro_defaults_are_validated_only_in_new_schemas():
-    wrong = record({"name": "a", "type": "int", "default": "x"})
-    assert parse(wrong).faults() == [
+def test_invalid_avro_default_is_reported_but_does_not_prevent_decoding():
+    invalid = record({"name": "a", "type": "int", "default": "x"})
+    assert parse(invalid).faults() == [
         "#/fields/0/default: the default of 'a' is not a value of its type"
     ]
-    assert parse(wrong).decode(b"\x0e") == {"a": 7}
+    assert parse(invalid).decode(b"\x0e") == {"a": 7}
 
 
 def test_invalid_avro_bytes_are_rejected():
@@ -165,31 +175,35 @@ def test_invalid_avro_bytes_are_rejected():
         ({"type": "array", "items": {"type": "array", "items": fixed(0)}}, b"\xc0\x8d\xb7\x01" * 9),
         (record({"name": "next", "type": ["null", "R"]}), b"\x02" * 1_000_000 + b"\x00"),
     ],
-    ids=["nulls", "nothing", "deep"],
+    ids=["nulls", "empty fixed", "deep"],
 )
-def test_short_avro_value_cannot_claim_all_memory(monkeypatch, schema, data):
+def test_avro_decoding_limits_empty_values_and_nesting_depth(monkeypatch, schema, data):
     monkeypatch.setattr(avro_json, "EMPTY_MAX", 1000)
-    found = parse(schema)
-    for read in (found.decode, found.told):
+    parsed = parse(schema)
+    for decode in (parsed.decode, parsed.told):
         with pytest.raises(ValueError, match=r"zero-length values|nested too deeply"):
-            read(data)
+            decode(data)
 
 
-def test_recursive_avro_schema_reads_trees():
+def test_recursive_avro_schema_decodes_tree():
     schema = parse(
-        record(A, {"name": "below", "type": {"type": "array", "items": "R"}}, A | {"name": "b"})
+        record(
+            FIELD_A,
+            {"name": "below", "type": {"type": "array", "items": "R"}},
+            FIELD_A | {"name": "b"},
+        )
     )
     leaf = {"a": 1, "below": [], "b": 2}
     assert schema.decode(b"\x00\x02\x02\x00\x04\x00\x06") == {"a": 0, "below": [leaf], "b": 3}
 
 
 def test_shared_avro_types_are_visited_once():
-    def nested(kind, default):
-        found = record({"name": "x", "type": kind, "default": default}) | {"name": "R0"}
-        for place in range(1, 31):
-            fields = [{"name": "a", "type": found}, {"name": "b", "type": f"R{place - 1}"}]
-            found = record(*(each | {"default": {}} for each in fields)) | {"name": f"R{place}"}
-        return parse(found)
+    def nested(avro_type, default):
+        schema = record({"name": "x", "type": avro_type, "default": default}) | {"name": "R0"}
+        for depth in range(1, 31):
+            fields = [{"name": "a", "type": schema}, {"name": "b", "type": f"R{depth - 1}"}]
+            schema = record(*(field | {"default": {}} for field in fields)) | {"name": f"R{depth}"}
+        return parse(schema)
 
     new, old = nested("int", 1), nested("string", "")
     assert not new.faults()
@@ -198,6 +212,6 @@ def test_shared_avro_types_are_visited_once():
         new.encode("{}")
 
 
-def test_recursive_avro_default_is_an_error():
+def test_recursive_avro_default_is_invalid():
     schema = parse(record({"name": "next", "type": "R", "default": {}}))
     assert "default of 'next' is not a value" in schema.faults()[0]

@@ -1,4 +1,4 @@
-"""Values that are decoded to JSON, edited and encoded again."""
+"""Decoding of records to editable JSON, and encoding of that JSON back to records."""
 
 import io
 import json
@@ -50,15 +50,15 @@ JSON = {"type": "object", "properties": {"id": {"type": "integer"}}, "required":
 def decoder():
     catalog = Catalog()
     texts = {"AVRO": AVRO, "PROTOBUF": PROTO, "JSON": json.dumps(JSON)}
-    for number, (kind, text) in enumerate(texts.items(), 1):
-        schema = SchemaVersion(kind, 1, number, text, kind)
-        for record in catalog.records({Key(SCHEMA, kind, 1): schema}):
+    for number, (schema_type, text) in enumerate(texts.items(), 1):
+        schema = SchemaVersion(schema_type, 1, number, text, schema_type)
+        for record in catalog.records({Key(SCHEMA, schema_type, 1): schema}):
             catalog.apply(*record)
     return Decoder(catalog)
 
 
 @pytest.mark.parametrize(
-    ("kind", "value", "like"),
+    ("schema_type", "value", "template"),
     [
         ("AVRO", ORDER, None),
         ("AVRO", ORDER | {"next": ORDER}, None),
@@ -72,17 +72,17 @@ def decoder():
         ),
     ],
 )
-def test_value_that_was_changed_as_json_is_encoded_again(decoder, kind, value, like):
-    data = decoder.encode(kind, 1, json.dumps(value), like)
-    found = decoder.tell(data, for_change=True)
-    assert found is not None
-    assert found.schema.subject == kind
-    assert json.loads(found.text) == value
-    assert decoder.encode(kind, 1, found.text, like) == data
+def test_value_survives_json_round_trip(decoder, schema_type, value, template):
+    data = decoder.encode(schema_type, 1, json.dumps(value), template)
+    decoded = decoder.tell(data, for_change=True)
+    assert decoded is not None
+    assert decoded.schema.subject == schema_type
+    assert json.loads(decoded.text) == value
+    assert decoder.encode(schema_type, 1, decoded.text, template) == data
 
 
 @pytest.mark.parametrize(
-    ("kind", "text", "reason"),
+    ("schema_type", "text", "reason"),
     [
         ("AVRO", json.dumps(ORDER | {"id": "x"}), "field id"),
         ("AVRO", json.dumps(ORDER | {"at": "soon"}), "field at"),
@@ -93,9 +93,9 @@ def test_value_that_was_changed_as_json_is_encoded_again(decoder, kind, value, l
         ("GONE", "1", "version 1 of GONE does not exist"),
     ],
 )
-def test_value_that_does_not_fit_is_refused_with_the_reason(decoder, kind, text, reason):
+def test_invalid_value_is_rejected_with_reason(decoder, schema_type, text, reason):
     with pytest.raises(ValueError, match=reason):
-        decoder.encode(kind, 1, text)
+        decoder.encode(schema_type, 1, text)
 
 
 FAILURES = [ValueError("x"), TypeError("x"), OverflowError(), RecursionError(), KeyError("x")]
@@ -103,8 +103,8 @@ FAILURES = [ValueError("x"), TypeError("x"), OverflowError(), RecursionError(), 
 
 @pytest.mark.parametrize("failure", [*FAILURES, MemoryError(), ArithmeticError(), AttributeError()])
 @pytest.mark.parametrize("for_change", [False, True])
-def test_any_decoder_failure_is_reported_without_raising(monkeypatch, failure, for_change):
-    """One record must not hide the others of its topic."""
+def test_decoder_exception_is_returned_as_reason(monkeypatch, failure, for_change):
+    """One undecodable record must not prevent the display of the rest of the topic."""
     catalog = Catalog()
     for record in catalog.records({Key(SCHEMA, "s", 1): SchemaVersion("s", 1, 1, '"int"')}):
         catalog.apply(*record)
@@ -115,24 +115,24 @@ def test_any_decoder_failure_is_reported_without_raising(monkeypatch, failure, f
     monkeypatch.setattr(AvroSchema, "decode", fail)
     monkeypatch.setattr(AvroSchema, "told", fail)
     decoder = Decoder(catalog)
-    found = decoder.tell(b"\0\0\0\0\1\2", for_change=for_change)
-    assert found is not None
-    assert found.text == ""
-    assert type(failure).__name__ in found.reason or found.reason == str(failure)
+    decoded = decoder.tell(b"\0\0\0\0\1\2", for_change=for_change)
+    assert decoded is not None
+    assert decoded.text == ""
+    assert type(failure).__name__ in decoded.reason or decoded.reason == str(failure)
 
 
-def test_value_without_a_json_form_is_reported_without_raising():
+def test_invalid_json_payload_is_returned_as_reason():
     catalog = Catalog()
     for record in catalog.records({Key(SCHEMA, "s", 1): SchemaVersion("s", 1, 1, "{}", "JSON")}):
         catalog.apply(*record)
     decoder = Decoder(catalog)
     for payload in (b"{", b"\xff", b"[" * 5000):
-        found = decoder.tell(b"\0\0\0\0\1" + payload)
-        assert found is not None
-        assert found.reason
+        decoded = decoder.tell(b"\0\0\0\0\1" + payload)
+        assert decoded is not None
+        assert decoded.reason
 
 
-def test_schema_that_a_header_names_decodes_the_whole_value(decoder):
+def test_value_with_schema_header_is_decoded_without_prefix(decoder):
     schema = decoder._catalog.version("JSON", 1)
     header = b"\1" + UUID(guid_of(schema)).bytes
     assert decoder.schema_of(b'{"id": 5}', header) == schema
@@ -162,10 +162,10 @@ UNION = {
         (2**40, None, 1, {"a": 1}),
     ],
 )
-def test_displayed_avro_value_survives_a_round_trip(values):
+def test_avro_union_survives_json_round_trip(values):
     parsed = AvroSchema(Source(json.dumps(UNION)))
     names = [field["name"] for field in UNION["fields"]]
     stream = io.BytesIO()
     fastavro.schemaless_writer(stream, UNION, dict(zip(names, values, strict=True)))
-    told = parsed.told(stream.getvalue())
-    assert parsed.encode(told) == stream.getvalue(), told
+    json_text = parsed.told(stream.getvalue())
+    assert parsed.encode(json_text) == stream.getvalue(), json_text

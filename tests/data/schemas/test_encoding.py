@@ -1,4 +1,4 @@
-"""A value that is encoded with a schema reads back unchanged, or is reported or refused."""
+"""Encoding with a schema either preserves a value, reports the loss, or raises an error."""
 
 import io
 import json
@@ -20,9 +20,9 @@ def logical(kind: str, name: str, **attributes: int) -> dict:
 
 
 def random_number(rng: Random) -> str:
-    whole = rng.choice(["0", "-7", "16777217", "9007199254740993", str(rng.getrandbits(40))])
+    integer = rng.choice(["0", "-7", "16777217", "9007199254740993", str(rng.getrandbits(40))])
     fraction = rng.choice(["", "", ".0", ".5", ".1", ".891", ".0000000000000000000001"])
-    return whole + fraction + rng.choice(["", "", "", "", "e-50", "e2", "e400", "e-400"])
+    return integer + fraction + rng.choice(["", "", "", "", "e-50", "e2", "e400", "e-400"])
 
 
 def random_time(rng: Random) -> str:
@@ -31,19 +31,19 @@ def random_time(rng: Random) -> str:
     return f'"{day}10:00:00{fraction}{rng.choice(["", "Z", "+02:00"])}"'
 
 
-def is_same_number(text: str, stored: float | Decimal, *, is_single: bool = False) -> bool:
-    """Return whether some way of printing a stored number gives the number that was sent."""
+def is_same_number(text: str, stored: float | Decimal, *, is_float32: bool = False) -> bool:
+    """Return whether `text` equals the stored number when printed at some precision."""
     if not isinstance(stored, float) or text.lstrip("-").isdecimal():
         return Decimal(text) == stored
-    forms = [Decimal(f"{stored:.{digits}e}") for digits in range(40)]
+    renderings = [Decimal(f"{stored:.{digits}e}") for digits in range(40)]
     if (
         len(Decimal(text).normalize(Context(99)).as_tuple().digits) <= 17
         and float(text) == stored != 0
     ):
         return True
-    packing = "<f" if is_single else "<d"
-    return Decimal(text) in forms and struct.pack(packing, float(text)) == struct.pack(
-        packing, stored
+    format_string = "<f" if is_float32 else "<d"
+    return Decimal(text) in renderings and struct.pack(format_string, float(text)) == struct.pack(
+        format_string, stored
     )
 
 
@@ -57,7 +57,7 @@ AVRO_TIMES = [logical("int", "time-millis"), logical("long", "time-micros")] + [
 
 
 @pytest.mark.parametrize("kind", AVRO_NUMBERS + AVRO_TIMES, ids=json.dumps)
-def test_avro_value_is_reported_exactly_if_it_changes(kind: object) -> None:
+def test_avro_reports_loss_only_when_value_changes(kind: object) -> None:
     rng, schema, outcomes = Random(0), AvroSchema(Source(json.dumps(kind))), set()
     for _ in range(300):
         text, losses = (random_number if kind in AVRO_NUMBERS else random_time)(rng), {}
@@ -70,16 +70,18 @@ def test_avro_value_is_reported_exactly_if_it_changes(kind: object) -> None:
         if isinstance(stored, datetime | time):
             is_same = stored == type(stored).fromisoformat(text[1:-1]) and "001" not in text
         else:
-            is_same = is_same_number(text, stored, is_single=kind == "float")
+            is_same = is_same_number(text, stored, is_float32=kind == "float")
         assert is_same == (not losses), (text, stored, losses)
         outcomes.add(is_same)
     assert outcomes >= {True, "refused"}
 
 
 @pytest.mark.parametrize("kind", ["int64", "float", "double", "google.protobuf.Value"])
-def test_protobuf_number_is_reported_exactly_if_it_changes(kind: str) -> None:
-    imported = 'import "google/protobuf/struct.proto";'
-    (schema,) = parse_all([Source(f'syntax = "proto3"; {imported} message M {{ {kind} x = 1; }}')])
+def test_protobuf_reports_loss_only_when_number_changes(kind: str) -> None:
+    import_line = 'import "google/protobuf/struct.proto";'
+    (schema,) = parse_all(
+        [Source(f'syntax = "proto3"; {import_line} message M {{ {kind} x = 1; }}')]
+    )
     rng, outcomes = Random(0), set()
     for _ in range(300):
         text, losses = random_number(rng), {}
@@ -88,7 +90,7 @@ def test_protobuf_number_is_reported_exactly_if_it_changes(kind: str) -> None:
         except ValueError:
             outcomes.add("refused")
             continue
-        is_same = is_same_number(text, stored, is_single=kind == "float")
+        is_same = is_same_number(text, stored, is_float32=kind == "float")
         assert is_same == (not losses), (text, stored, losses)
         outcomes.add(is_same)
     assert outcomes >= {True, "refused"}
@@ -103,11 +105,11 @@ def test_protobuf_number_is_reported_exactly_if_it_changes(kind: str) -> None:
         (["double", "long"], "9007199254740993", 1),
     ],
 )
-def test_union_member_holds_the_value_exactly(union: list, text: str, index: int) -> None:
+def test_union_selects_branch_that_preserves_value(union: list, text: str, index: int) -> None:
     assert AvroSchema(Source(json.dumps(union))).encode(text)[0] == 2 * index
 
 
-def test_decimal_is_limited_to_its_precision() -> None:
+def test_decimal_exceeding_precision_is_rejected() -> None:
     schema = AvroSchema(Source(json.dumps(logical("bytes", "decimal", precision=4, scale=2))))
     assert schema.decode(schema.encode("99.99")) == Decimal("99.99")
     with pytest.raises(ValueError, match="more than 2 digits before the decimal point"):
@@ -117,7 +119,7 @@ def test_decimal_is_limited_to_its_precision() -> None:
 @pytest.mark.parametrize(
     "text", ['{"a": 1, "b": 2}', '{"unit_price": 1, "unitPrice": 2}', '{"unit_price": true}']
 )
-def test_protobuf_value_that_would_be_dropped_is_refused(text: str) -> None:
+def test_protobuf_rejects_conflicting_or_mistyped_fields(text: str) -> None:
     body = "oneof x { int32 a = 1; int32 b = 2; } double unit_price = 3;"
     (schema,) = parse_all([Source(f'syntax = "proto3"; message M {{ {body} }}')])
     with pytest.raises(ValueError, match=r"only one of|not of the type double"):

@@ -1,3 +1,5 @@
+"""JSON Schema compatibility, checked against a validator on generated schemas and values."""
+
 import json
 
 from hypothesis import assume, given, settings
@@ -9,27 +11,27 @@ from tidings.data.schemas.json_schema import JsonSchema
 from tidings.data.schemas.parsed_schema import Source
 
 
-def parsed(schema):
+def parse(schema):
     return JsonSchema(Source(json.dumps(schema)))
 
 
-def is_schema(schema):
+def is_valid_schema(schema):
     return not list(Draft7Validator(Draft7Validator.META_SCHEMA).iter_errors(schema))
 
 
 @settings(max_examples=150, deadline=None)
 @given(st.data())
-def test_compatible_schema_accepts_every_value(data):
+def test_compatible_schema_accepts_every_value_of_old_schema(data):
     old = data.draw(schemas())
     new = data.draw(changed(old))
-    assume(is_schema(old) and is_schema(new))
-    if parsed(new).misreads(parsed(old)):
+    assume(is_valid_schema(old) and is_valid_schema(new))
+    if parse(new).misreads(parse(old)):
         return
     old_validator, new_validator = Draft7Validator(old), Draft7Validator(new)
     for value in data.draw(st.lists(values, min_size=5, max_size=30)):
         try:
-            fits = old_validator.is_valid(value)
+            is_valid = old_validator.is_valid(value)
         except RecursionError:
             return
-        if fits:
+        if is_valid:
             assert new_validator.is_valid(value), (old, new, value)

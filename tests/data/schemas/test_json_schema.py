@@ -11,10 +11,10 @@ from tidings.data.schemas.parsed_schema import InvalidSchema, Referenced, Source
 NAME = {"type": "object", "properties": {"name": {"type": "string"}}}
 OBJECT = {"type": "object"}
 CLOSED = NAME | {"additionalProperties": False}
-LATEST = {"$schema": "https://json-schema.org/draft/2020-12/schema"}
+V2020 = {"$schema": "https://json-schema.org/draft/2020-12/schema"}
 CONDITION = {"if": {"type": "null"}, "then": False}
 AGE = {"name": {"type": "string"}, "age": {"type": "integer"}}
-LIST = {
+LINKED_LIST = {
     "$ref": "#/definitions/Node",
     "definitions": {
         "Node": {"properties": {"next": {"$ref": "#/definitions/Node"}, "value": {"minimum": 1}}}
@@ -55,7 +55,7 @@ def tagged(tag):
         (one_of({"type": "null"}, {"type": "string"}), {"type": "string"}),
         ({"anyOf": [{"type": "string"}, {"type": "null"}]}, {"type": ["null", "string"]}),
         (CONDITION | {"title": "new"}, CONDITION),
-        (LIST, json.loads(json.dumps(LIST).replace('"minimum": 1', '"minimum": 2'))),
+        (LINKED_LIST, json.loads(json.dumps(LINKED_LIST).replace('"minimum": 1', '"minimum": 2'))),
         ({"$schema": "https://json-schema.org/draft/2020-12/schema", "prefixItems": [{}]},
          {"items": [{"type": "null"}]}),
     ],
@@ -65,7 +65,7 @@ def test_json_schema_change_is_compatible(new, old):
 
 
 @pytest.mark.parametrize(
-    ("new", "old", "why"),
+    ("new", "old", "message"),
     [
         ({"maxLength": 3}, {"maxLength": 5}, "#/maxLength: the limit is stricter now"),
         ({"type": "integer"}, {"type": "number"}, "#: only integers are allowed now"),
@@ -74,33 +74,33 @@ def test_json_schema_change_is_compatible(new, old):
         (CLOSED, CLOSED | {"properties": AGE}, "#/properties/age: it was removed, and additional"),
         (NAME | {"required": ["name"]}, NAME, "'name' is now required and has no default"),
         ({"if": {"type": "null"}, "then": False}, {}, "#: the type changed from any to if"),
-        (LATEST | {"unevaluatedItems": False}, LATEST, "the type changed from any to array"),
+        (V2020 | {"unevaluatedItems": False}, V2020, "the type changed from any to array"),
         ({"patternProperties": {r"\p{L}": {}}}, NAME, "#/properties/name: it was removed"),
-        (json.loads(json.dumps(LIST).replace('"minimum": 1', '"minimum": 2')), LIST,
+        (json.loads(json.dumps(LINKED_LIST).replace('"minimum": 1', '"minimum": 2')), LINKED_LIST,
          "properties/value/minimum: the limit is stricter now"),
     ],
 )  # fmt: skip
-def test_json_schema_change_is_incompatible(new, old, why):
-    assert why in "; ".join(parse(new).misreads(parse(old)))
+def test_json_schema_change_is_incompatible(new, old, message):
+    assert message in "; ".join(parse(new).misreads(parse(old)))
 
 
 @pytest.mark.parametrize(
-    ("schema", "why"),
+    ("schema", "message"),
     [
         ({"properties": {"a": {"type": "strin"}}}, r"#/properties/a/type: 'strin' is not one of"),
         ({"items": {"minLength": 1.5}}, "#/items/minLength: 1.5 is not an integer"),
         ({"required": True}, "#/required: True is not a list"),
         ({"pattern": "(a"}, "#/pattern: unclosed parenthesis"),
         ({"$schema": 5}, r"#/\$schema: 5 is not a string"),
-        (LATEST | {"allOf": {}}, "#/allOf: {} is not a list"),
+        (V2020 | {"allOf": {}}, "#/allOf: {} is not a list"),
     ],
 )
-def test_json_schema_error_names_its_location(schema, why):
+def test_json_schema_error_includes_location(schema, message):
     (fault,) = parse(schema).faults()
-    assert re.search(why, fault)
+    assert re.search(message, fault)
 
 
-def test_json_schema_is_an_object_or_a_boolean():
+def test_json_schema_must_be_object_or_boolean():
     with pytest.raises(InvalidSchema, match="expected an object or a boolean"):
         parse(5)
 
@@ -120,7 +120,7 @@ def test_json_schema_is_an_object_or_a_boolean():
         ({"type": "string", "enum": ["x"], "maxLength": 0}, {"type": "boolean"}),
     ],
 )
-def test_change_that_only_other_registries_reject_is_reported(old, new):
+def test_compatible_change_rejected_by_other_registries_is_flagged(old, new):
     assert parse(new).misreads(parse(old)) == []
     assert parse(new).objections(parse(old)) != []
 
@@ -138,46 +138,49 @@ def test_dangling_reference_is_rejected_in_new_schemas(schema, target):
     assert f"the reference {target!r} cannot be resolved" in fault
 
 
-def test_json_schema_follows_references_by_name_and_by_address():
+def test_json_schema_resolves_references_by_name_and_url():
     cents = Referenced("cents.json", parse({"type": "integer"}))
     text = Referenced("cents.json", parse({"type": "string"}))
     sums = {"$id": "http://shop/money.json", "properties": {"sum": {"$ref": "cents.json"}}}
     order = {"$id": "http://shop/order.json", "properties": {"price": {"$ref": "money.json"}}}
     old = parse(order, Referenced("money.json", parse(sums, cents)))
-    by_address = parse(order, Referenced("http://shop/money.json", parse(sums, cents)))
-    assert by_address.misreads(old) == []
+    by_url = parse(order, Referenced("http://shop/money.json", parse(sums, cents)))
+    assert by_url.misreads(old) == []
     (problem,) = parse(order, Referenced("money.json", parse(sums, text))).misreads(old)
     assert problem == "#/properties/price/properties/sum: the type changed from integer to string"
 
 
-def test_overly_complex_schemas_are_rejected_quickly():
-    """Each level doubles the number of paths."""
+def test_schemas_with_exponentially_many_paths_are_compared():
+    """Each level doubles the number of paths, so a naive comparison would not finish."""
 
-    def way(name, level):
-        below = {"$ref": f"#/definitions/D{level - 1}"}
-        return {"properties": {name: below}, "required": [name]}
+    def branch(name, level):
+        child = {"$ref": f"#/definitions/D{level - 1}"}
+        return {"properties": {name: child}, "required": [name]}
 
     def levels(name):
-        found = {"D0": {"type": "object"}}
+        definitions = {"D0": {"type": "object"}}
         for level in range(1, 40):
-            found[f"D{level}"] = {"anyOf": [way(f"a{level}", level), way(name, level)]}
-        return found
+            definitions[f"D{level}"] = {"anyOf": [branch(f"a{level}", level), branch(name, level)]}
+        return definitions
 
     old, new = ({"$ref": "#/definitions/D39", "definitions": levels(name)} for name in "bc")
     assert parse(old | {"definitions": levels("b") | {"more": {}}}).misreads(parse(old)) == []
     assert parse(new).misreads(parse(old)) != []
 
 
-SLOW = "^(a+)+$"
+BACKTRACKING_PATTERN = "^(a+)+$"
 
 
 @pytest.mark.parametrize(
     ("new", "old"),
     [
-        ({"patternProperties": {SLOW: {"type": "string"}}}, {"properties": {60 * "a" + "!": {}}}),
-        ({"type": "string", "pattern": SLOW}, {"enum": [60 * "a" + "!"]}),
         (
-            {"patternProperties": {SLOW: {}}, "unevaluatedProperties": False},
+            {"patternProperties": {BACKTRACKING_PATTERN: {"type": "string"}}},
+            {"properties": {60 * "a" + "!": {}}},
+        ),
+        ({"type": "string", "pattern": BACKTRACKING_PATTERN}, {"enum": [60 * "a" + "!"]}),
+        (
+            {"patternProperties": {BACKTRACKING_PATTERN: {}}, "unevaluatedProperties": False},
             {"enum": [{60 * "a" + "!": 1}]},
         ),
     ],
@@ -188,9 +191,9 @@ def test_backtracking_pattern_is_matched_in_linear_time(new, old):
 
 
 @pytest.mark.parametrize(
-    ("pattern", "text", "is_found"),
+    ("pattern", "text", "matches"),
     [
-        (SLOW, 1000 * "a", True),
+        (BACKTRACKING_PATTERN, 1000 * "a", True),
         (r"^v\d+(\.\d+)*$", "v1.20.3", True),
         (r"^v\d+(\.\d+)*$", "v1.20.", False),
         (r"(ab)+", "xxababx", True),
@@ -198,9 +201,9 @@ def test_backtracking_pattern_is_matched_in_linear_time(new, old):
         ("^(?=.*[0-9])[a-zöß]+[0-9]*$", "größe1", True),
     ],
 )
-def test_value_is_checked_with_the_pattern_of_its_schema(pattern, text, is_found):
+def test_encode_validates_string_against_pattern(pattern, text, matches):
     schema = parse({"type": "string", "pattern": pattern})
-    if is_found:
+    if matches:
         assert schema.encode(json.dumps(text)) == json.dumps(text).encode()
     else:
         with pytest.raises(ValueError, match="does not match"):
@@ -210,9 +213,9 @@ def test_value_is_checked_with_the_pattern_of_its_schema(pattern, text, is_found
 def test_shared_subschemas_are_visited_once():
     def nested(kind):
         parts = {"d0": {"properties": {"x": {"type": kind}}}}
-        for place in range(1, 31):
-            below = {"$ref": f"#/definitions/d{place - 1}"}
-            parts[f"d{place}"] = {"properties": {"a": below, "b": below}}
+        for depth in range(1, 31):
+            child = {"$ref": f"#/definitions/d{depth - 1}"}
+            parts[f"d{depth}"] = {"properties": {"a": child, "b": child}}
         closed = {name: {"type": "object", **part} for name, part in parts.items()}
         return parse({"definitions": closed, "$ref": "#/definitions/d30"})
 

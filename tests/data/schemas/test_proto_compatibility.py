@@ -1,4 +1,4 @@
-"""Protobuf compatibility, checked against what the Protobuf library can actually read."""
+"""Protobuf compatibility, with the Protobuf library as the reference reader."""
 
 from google.protobuf.descriptor_pb2 import FieldDescriptorProto, FileDescriptorProto
 from google.protobuf.descriptor_pool import DescriptorPool
@@ -39,41 +39,41 @@ messages = st.dictionaries(st.integers(1, 3), fields, min_size=1)
 
 @st.composite
 def pairs(draw):
-    """Return the fields of a writer and those of a reader, by their numbers."""
-    writer, more = draw(messages), draw(messages)
-    kept = {
+    """Draw the fields of a writer and a reader, keyed by field number."""
+    writer, added = draw(messages), draw(messages)
+    retained = {
         number: field | {"is_in_oneof": draw(st.booleans())}
         for number, field in writer.items()
         if not draw(rarely)
     }
-    return writer, more | kept
+    return writer, added | retained
 
 
-def file_of(message):
+def file_descriptor(message):
     file = FileDescriptorProto(name="m.proto", syntax="proto3")
-    made = file.message_type.add(name="M")
+    descriptor = file.message_type.add(name="M")
     for number, field in message.items():
-        each = made.field.add(
+        field_descriptor = descriptor.field.add(
             name=f"f{number}",
             number=number,
             type=FieldDescriptorProto.Type.Value("TYPE_" + field["type"].upper()),
             label=3 if field["is_repeated"] else 1,
         )
         if field["is_in_oneof"] and not field["is_repeated"]:
-            each.oneof_index = 0
-    if any(each.HasField("oneof_index") for each in made.field):
-        made.oneof_decl.add(name="one")
+            field_descriptor.oneof_index = 0
+    if any(field_descriptor.HasField("oneof_index") for field_descriptor in descriptor.field):
+        descriptor.oneof_decl.add(name="one")
     return file
 
 
-def class_of(file):
+def message_class(file):
     pool = DescriptorPool()
     pool.AddSerializedFile(file.SerializeToString())
     return GetMessageClass(pool.FindMessageTypeByName("M"))
 
 
-def plain(value):
-    """Normalize a value. A singular field keeps the last of several values."""
+def normalize(value):
+    """Return a comparable value. A singular field keeps only the last of repeated values."""
     if not isinstance(value, str | bytes | int | float):
         value = value[-1] if len(value) else None
     return value.encode() if isinstance(value, str) else value
@@ -81,11 +81,11 @@ def plain(value):
 
 @settings(max_examples=500)
 @given(pairs(), st.data())
-def test_proto_reader_that_is_compatible_reads_every_field(pair, data):
-    writer, reader = (file_of(message) for message in pair)
+def test_compatible_protobuf_reader_decodes_every_shared_field(pair, data):
+    writer, reader = (file_descriptor(message) for message in pair)
     if incompatibilities(reader, writer, [], []):
         return
-    written = class_of(writer)()
+    written = message_class(writer)()
     for number, field in pair[0].items():
         if not data.draw(rarely):
             value = VALUES[field["type"]]
@@ -93,7 +93,9 @@ def test_proto_reader_that_is_compatible_reads_every_field(pair, data):
                 getattr(written, f"f{number}").extend([value, value])
             else:
                 setattr(written, f"f{number}", value)
-    read = class_of(reader).FromString(written.SerializeToString())
+    read = message_class(reader).FromString(written.SerializeToString())
     for number in pair[0].keys() & pair[1].keys():
-        before, now = (plain(getattr(each, f"f{number}")) for each in (written, read))
-        assert (before or 0) == (now or 0), pair
+        sent, received = (
+            normalize(getattr(instance, f"f{number}")) for instance in (written, read)
+        )
+        assert (sent or 0) == (received or 0), pair

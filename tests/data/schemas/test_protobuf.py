@@ -1,3 +1,5 @@
+"""Protobuf parsing, compatibility and decoding, and the protoc child process."""
+
 import base64
 from datetime import UTC, datetime
 
@@ -12,7 +14,7 @@ from tidings.data.schemas.protobuf import parse_all
 from tidings.data.schemas.topic_records import SCHEMA, Key, SchemaVersion
 from tidings.errors import Unavailable
 
-LARGE = """
+PROTO2 = """
 syntax = "proto2";
 package shop.v1;
 
@@ -88,10 +90,10 @@ MONEY = 'syntax = "proto3"; message Money { int64 cents = 1; }'
 
 
 def parse(text, *references):
-    (found,) = parse_all([Source(text, references)])
-    if isinstance(found, InvalidSchema):
-        raise found
-    return found
+    (schema,) = parse_all([Source(text, references)])
+    if isinstance(schema, InvalidSchema):
+        raise schema
+    return schema
 
 
 @pytest.fixture(scope="module")
@@ -99,8 +101,8 @@ def money():
     return Referenced("money.proto", parse(MONEY))
 
 
-@pytest.mark.parametrize("text", [LARGE, PROTO3], ids=["proto2", "proto3"])
-def test_protobuf_descriptor_becomes_equivalent_text(money, text):
+@pytest.mark.parametrize("text", [PROTO2, PROTO3], ids=["proto2", "proto3"])
+def test_protobuf_descriptor_is_converted_to_equivalent_text(money, text):
     original = parse(text, money)
     (registered,) = parse_all([Source(original.rendered("serialized"), [money])])
     assert registered.text.startswith('syntax = "proto')
@@ -114,28 +116,28 @@ def descriptor(field_name):
     return file
 
 
-def in_base64(file):
+def to_base64(file):
     return base64.b64encode(file.SerializeToString()).decode()
 
 
-def test_protobuf_descriptor_without_equivalent_text_is_kept():
+def test_protobuf_descriptor_without_text_form_stays_base64():
     file = descriptor("a")
     # An undefined option: field 60000 with the value 1.
     file.message_type[0].field[0].options.MergeFromString(b"\x80\xa6\x1d\x01")
-    assert parse(in_base64(file)).text == in_base64(file)
+    assert parse(to_base64(file)).text == to_base64(file)
 
 
-def test_protobuf_invalid_descriptor_is_refused():
+def test_invalid_protobuf_descriptor_is_rejected():
     with pytest.raises(InvalidSchema, match="descriptor cannot be used"):
-        parse(in_base64(descriptor("a b")))
+        parse(to_base64(descriptor("a b")))
 
 
-def test_protobuf_error_names_the_line():
+def test_protobuf_compile_error_includes_line_number():
     with pytest.raises(InvalidSchema, match=r'line 3:3: "Foo" is not defined'):
         parse('syntax = "proto3";\nmessage A {\n  Foo foo = 1;\n}')
 
 
-def test_protobuf_missing_import_is_refused():
+def test_missing_protobuf_import_is_rejected():
     with pytest.raises(InvalidSchema, match=r"money\.proto: File not found"):
         parse('syntax = "proto3"; import "money.proto"; message A { Money a = 1; }')
 
@@ -151,8 +153,8 @@ def test_protobuf_missing_import_is_refused():
 )
 def test_protobuf_schema_can_import_well_known_types(name, field):
     schema = parse(f'syntax = "proto3"; import "{name}"; message A {{ {field} }}')
-    again = parse(schema.rendered("serialized"))
-    assert (again.identity, again.text[:6]) == (schema.identity, "syntax")
+    reparsed = parse(schema.rendered("serialized"))
+    assert (reparsed.identity, reparsed.text[:6]) == (schema.identity, "syntax")
 
 
 def message(fields, head='syntax = "proto3";'):
@@ -167,7 +169,7 @@ def message(fields, head='syntax = "proto3";'):
         ("int64 renamed = 1;", "bool a = 1;"),
         ("sint32 a = 1;", "sint64 a = 1;"),
         ("repeated bytes a = 1;", "string a = 1;"),
-        ("map<string, int64> b = 1;", "map<bytes_, int32> a = 1;".replace("bytes_", "string")),
+        ("map<string, int64> b = 1;", "map<string, int32> a = 1;"),
         ("oneof x { int32 a = 1; int32 b = 2; }", "int32 a = 1;"),
         ("optional int32 a = 1;", "int32 a = 1;"),
         ("E a = 1; enum E { Z = 0; Y = 1; }", "E a = 1; enum E { Z = 0; X = 2; }"),
@@ -183,12 +185,12 @@ def message(fields, head='syntax = "proto3";'):
     ],
 )
 def test_protobuf_change_is_compatible(reader, writer):
-    read, written = parse_all([Source(message(reader)), Source(message(writer))])
-    assert read.misreads(written) == []
+    reader_schema, writer_schema = parse_all([Source(message(reader)), Source(message(writer))])
+    assert reader_schema.misreads(writer_schema) == []
 
 
 @pytest.mark.parametrize(
-    ("reader", "writer", "why"),
+    ("reader", "writer", "reason"),
     [
         ("string a = 1;", "int32 a = 1;", "int32 cannot be read as string"),
         ("sint32 a = 1;", "int32 a = 1;", "read as sint32"),
@@ -211,13 +213,13 @@ def test_protobuf_change_is_compatible(reader, writer):
         ("map<string, B> a = 1;", "map<string, C> a = 1;", "field 1"),
     ],
 )
-def test_protobuf_change_is_incompatible(reader, writer, why):
-    read, written = parse_all([Source(message(reader)), Source(message(writer))])
-    (problem,) = read.misreads(written)
-    assert why in problem
+def test_protobuf_change_is_incompatible(reader, writer, reason):
+    reader_schema, writer_schema = parse_all([Source(message(reader)), Source(message(writer))])
+    (problem,) = reader_schema.misreads(writer_schema)
+    assert reason in problem
 
 
-def test_protobuf_required_packages_and_messages_must_stay():
+def test_changing_required_field_package_or_message_name_is_incompatible():
     texts = [
         'syntax = "proto2"; message A { required int32 a = 1; }',
         'syntax = "proto2"; message A { }',
@@ -231,14 +233,14 @@ def test_protobuf_required_packages_and_messages_must_stay():
     assert "message .A is missing" in renamed.misreads(plain)[0]
 
 
-def test_protobuf_changed_import_is_compared(money):
+def test_protobuf_compatibility_covers_imported_messages(money):
     other = Referenced("money.proto", parse(MONEY.replace("int64", "string")))
     text = 'syntax = "proto3"; import "money.proto"; message A { Money a = 1; }'
     (problem,) = parse(text, other).misreads(parse(text, money))
     assert ".Money, field 1" in problem
 
 
-VALUES = """
+ORDER_PROTO = """
 syntax = "proto3";
 package shop;
 import "google/protobuf/timestamp.proto";
@@ -267,28 +269,28 @@ message Order {
         (b"\x32\x02\x08\x01", {"placed": datetime(1970, 1, 1, 0, 0, 1, tzinfo=UTC)}),
     ],
 )
-def test_protobuf_message_becomes_plain_values(values_schema, data, value):
+def test_protobuf_message_decodes_to_python_values(order_schema, data, value):
     empty = {"lines": [], "by_name": {}, "kind": "NONE", "raw": b""}
-    # The second message. Old serializers encode its index differently.
+    # Both prefixes select the second message; old serializers omit the zigzag encoding.
     for indexes in (b"\x02\x02", b"\x01\x01"):
-        assert values_schema.decode(indexes + data) == empty | value
+        assert order_schema.decode(indexes + data) == empty | value
 
 
-def test_protobuf_message_is_found_by_its_indexes(values_schema):
-    assert values_schema.decode(b"\x00") == {}
+def test_protobuf_message_type_is_selected_by_message_indexes(order_schema):
+    assert order_schema.decode(b"\x00") == {}
     for nested in (b"\x04\x02\x00", b"\x02\x01\x00"):
-        assert values_schema.decode(nested + b"\x08\x05") == {"amount": 5}
-    for wrong in (b"", b"\x02", b"\x02\x08", b"\xff" * 9, b"\x02\x02\x0a\x09", b"\xfe\x01"):
+        assert order_schema.decode(nested + b"\x08\x05") == {"amount": 5}
+    for invalid in (b"", b"\x02", b"\x02\x08", b"\xff" * 9, b"\x02\x02\x0a\x09", b"\xfe\x01"):
         with pytest.raises(ValueError, match="message"):
-            values_schema.decode(wrong)
+            order_schema.decode(invalid)
 
 
 @pytest.fixture(scope="module")
-def values_schema():
-    return parse(VALUES)
+def order_schema():
+    return parse(ORDER_PROTO)
 
 
-def test_compiler_leaves_no_files(tmp_path, monkeypatch):
+def test_compiler_removes_temporary_files(tmp_path, monkeypatch):
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     compiler = proto_compiler._Compiler()
     job = proto_compiler.Job('syntax = "proto3"; message A {}', b"")
@@ -298,7 +300,7 @@ def test_compiler_leaves_no_files(tmp_path, monkeypatch):
         assert not list(tmp_path.iterdir())
 
 
-def test_failure_of_the_compiler_is_not_remembered(monkeypatch):
+def test_compiler_failure_is_not_cached(monkeypatch):
     catalog = Catalog()
     schema = SchemaVersion(
         "s", 1, 1, 'syntax = "proto3"; message Late { int64 id = 1; }', "PROTOBUF"
@@ -315,7 +317,7 @@ def test_failure_of_the_compiler_is_not_remembered(monkeypatch):
     assert decoder.read(record).value == {"id": 7}
 
 
-def test_compiler_that_was_killed_while_idle_is_replaced():
+def test_compiler_restarts_after_idle_process_is_killed():
     compiler = proto_compiler._Compiler()
     job = proto_compiler.Job('syntax = "proto3"; message A {}', b"")
     first = compiler.compile([job])

@@ -1,4 +1,4 @@
-"""Our schema verdicts match those of the registries that users migrate from."""
+"""Validity and compatibility verdicts match those recorded from other schema registries."""
 
 import json
 import lzma
@@ -16,12 +16,12 @@ VERDICTS = Path(__file__).parent / "oracle" / "verdicts.jsonl.xz"
 
 
 class Client:
-    """Calls a registry without a broker."""
+    """Calls the registry's request handler directly, without HTTP or a broker."""
 
     def __init__(self):
         self.registry = Registry()
 
-    def ask(self, method, path, body=None):
+    def request(self, method, path, body=None):
         path, _, query = path.partition("?")
         data = b"" if body is None else json.dumps(body).encode()
         parts = [unquote(part) for part in path.split("/")]
@@ -35,77 +35,86 @@ class Client:
 
 
 def register_references(client, case):
-    """Return the references of the old schemas, and those of the new one."""
+    """Register the referenced schemas; return the references of the old and the new schemas."""
     old, new = [], []
-    for each in case.get("references", ()):
-        body = {key: each[key] for key in ("schema", "references") if key in each}
-        subject = quote(each["subject"], safe="")
-        status, told = client.ask(
+    for entry in case.get("references", ()):
+        body = {key: entry[key] for key in ("schema", "references") if key in entry}
+        subject = quote(entry["subject"], safe="")
+        status, response = client.request(
             "POST", f"subjects/{subject}/versions", body | {"schemaType": case["format"]}
         )
-        assert status == 200, told
-        reference = {key: each[key] for key in ("name", "subject", "version")}
-        users = each.get("used_by", "both")
-        old += [reference] if users in ("both", "old") else []
-        new += [reference] if users in ("both", "new") else []
+        assert status == 200, response
+        reference = {key: entry[key] for key in ("name", "subject", "version")}
+        used_by = entry.get("used_by", "both")
+        old += [reference] if used_by in ("both", "old") else []
+        new += [reference] if used_by in ("both", "new") else []
     return old, new
 
 
 def is_refuted(case, level):
-    base, _, more = level.partition("_")
-    sides = [each.partition("_") for each in case.get("refuted", ())]
+    direction, _, transitive = level.partition("_")
+    sides = [entry.partition("_") for entry in case.get("refuted", ())]
     return any(
-        side in base.replace("FULL", "BACKWARD FORWARD") and (more or not mark)
-        for side, _, mark in sides
+        side in direction.replace("FULL", "BACKWARD FORWARD")
+        and (transitive or not needs_transitive)
+        for side, _, needs_transitive in sides
     )
 
 
 def check_verdicts(client, case, new, old_references):
     for text in case["old"]:
         body = {"schema": text, "schemaType": case["format"], "references": old_references}
-        assert client.ask("POST", "subjects/main/versions", body)[0] == 200
+        assert client.request("POST", "subjects/main/versions", body)[0] == 200
     policy = {"compatibilityPolicy": case["policy"]} if "policy" in case else {}
     for level, verdict in case["verdicts"].items():
-        client.ask("PUT", "config/main", {"compatibility": level} | policy)
-        _, told = client.ask("POST", "compatibility/subjects/main/versions?verbose=true", new)
-        if told["is_compatible"] != verdict and verdict:
-            assert is_refuted(case, level), (level, told)
-        elif told["is_compatible"] != verdict:
-            assert case["format"] == "JSON", (level, told)
-            assert told["messages"] == []
-            assert "every value is compatible, but Confluent" in told["notes"][0]
+        client.request("PUT", "config/main", {"compatibility": level} | policy)
+        _, response = client.request(
+            "POST", "compatibility/subjects/main/versions?verbose=true", new
+        )
+        if response["is_compatible"] != verdict and verdict:
+            assert is_refuted(case, level), (level, response)
+        elif response["is_compatible"] != verdict:
+            assert case["format"] == "JSON", (level, response)
+            assert response["messages"] == []
+            assert "every value is compatible, but Confluent" in response["notes"][0]
 
 
 def check_spellings(client, case, references):
     new = {"schema": case["new"], "schemaType": case["format"], "references": references}
-    client.ask("POST", "subjects/sorted/versions?normalize=true", new)
-    for each in case.get("spellings", ()):
-        named = [] if each["is"] == "resolved" else references
-        other = {"schema": each["schema"], "schemaType": case["format"], "references": named}
-        found = client.ask("POST", "subjects/new", other)[0] == 200
-        # It may also find a schema that is equal after normalization.
-        assert found == each["found"] or (found and each["found_normalized"]), each
-        found = client.ask("POST", "subjects/sorted?normalize=true", other)[0] == 200
-        assert found == each["found_normalized"], each
+    client.request("POST", "subjects/sorted/versions?normalize=true", new)
+    for spelling in case.get("spellings", ()):
+        spelling_references = [] if spelling["is"] == "resolved" else references
+        other = {
+            "schema": spelling["schema"],
+            "schemaType": case["format"],
+            "references": spelling_references,
+        }
+        is_found = client.request("POST", "subjects/new", other)[0] == 200
+        # The lookup may also match a schema that is equal only after normalization.
+        assert is_found == spelling["found"] or (is_found and spelling["found_normalized"]), (
+            spelling
+        )
+        is_found = client.request("POST", "subjects/sorted?normalize=true", other)[0] == 200
+        assert is_found == spelling["found_normalized"], spelling
 
 
 def check(case):
     client = Client()
-    client.ask("PUT", "config", {"compatibility": "NONE"})
+    client.request("PUT", "config", {"compatibility": "NONE"})
     old_references, references = register_references(client, case)
     new = {"schema": case["new"], "schemaType": case["format"], "references": references}
-    status, told = client.ask("POST", "subjects/new/versions", new)
-    assert status == (200 if case["parses"] else 422), told
+    status, response = client.request("POST", "subjects/new/versions", new)
+    assert status == (200 if case["parses"] else 422), response
     if case["parses"]:
         if case["old"]:
             check_verdicts(client, case, new, old_references)
         check_spellings(client, case, references)
 
 
-@pytest.mark.parametrize("kind", ["AVRO", "JSON", "PROTOBUF"])
-def test_schema_verdicts_match_other_registries(kind):
+@pytest.mark.parametrize("schema_type", ["AVRO", "JSON", "PROTOBUF"])
+def test_schema_verdicts_match_other_registries(schema_type):
     with lzma.open(VERDICTS, "rt", encoding="utf-8") as file:
-        cases = [case for case in map(json.loads, file) if case["format"] == kind]
+        cases = [case for case in map(json.loads, file) if case["format"] == schema_type]
     for case in cases:
         try:
             check(case)

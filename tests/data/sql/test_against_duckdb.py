@@ -1,6 +1,6 @@
 """Generated queries return the same rows from a topic as from its JSON in plain DuckDB.
 
-For more queries:
+To run more queries:
 
     TIDINGS_SQL_QUERIES=5000 pytest tests/data/sql/test_against_duckdb.py
 """
@@ -27,12 +27,13 @@ START_MS = 1_700_000_000_000
 STRINGS = ["paid", "new", "", "offset", "from shop.orders", "value.userid", "it's", "ö;--"]
 DOUBLES = [0.5, -0.0, 2.0, 3.25, math.nan, None]
 
-VALUE = """struct(
+VALUE_TYPE = """struct(
     userId bigint, x double, status text, "to" struct(City text, "offset" bigint), tags text[]
 )"""
-"""DuckDB 2 does not infer a struct for objects that have a field with an empty name."""
+"""An explicit type, because DuckDB 2 infers no struct if a field has an empty name."""
 
-# `{t}` is the topic and `{o}` the column `offset`. Only plain DuckDB gets them with quotes.
+# `{t}` is the topic and `{o}` is the `offset` column; both are quoted only for plain DuckDB. `{a}`
+# and `{b}` are random conditions.
 TEMPLATES = [
     "select partition, {o} from {t} where {a}",
     "select count(*), count(*) filter ({a}), sum(value.userid) from {t} where {b}",
@@ -60,7 +61,7 @@ def literal(text: str) -> str:
 
 
 def random_record(rng: Random, position: int) -> tuple[int, str, dict]:
-    """Return a timestamp, a key and a value. Some records are backfilled by days."""
+    """Return a timestamp, a key and a value. Some timestamps are days out of order."""
     time_ms = START_MS + 1000 * position - rng.choice([0, 0, 0, 0, 1, 2, 9]) * DAY_MS
     value = {
         "userId": rng.choice([1, 2, 3, None]),
@@ -77,7 +78,7 @@ def random_condition(rng: Random, times_ms: list[int], depth: int = 0) -> str:
     if depth < 2 and rng.random() < 0.5:
         left, right = (random_condition(rng, times_ms, depth + 1) for _ in range(2))
         return rng.choice([f"({left} and {right})", f"({left} or {right})", f"not ({left})"])
-    moments = [
+    timestamps = [
         f"'epoch'::timestamptz + to_microseconds({1000 * rng.choice(times_ms) + shift})"
         for shift in (-1, 0, 0, 0, 1)
     ]
@@ -85,8 +86,8 @@ def random_condition(rng: Random, times_ms: list[int], depth: int = 0) -> str:
         [
             ("partition", ["0", "1", "2", "7", "0.5", "null"]),
             ("{o}", ["-1", "0", "9", "10", "25", "39", "19.5", "9223372036854775807"]),
-            ("time", moments),
-            ("time", [*moments, "now()", "'infinity'", "'-infinity'", "date '2023-11-13'"]),
+            ("time", timestamps),
+            ("time", [*timestamps, "now()", "'infinity'", "'-infinity'", "date '2023-11-13'"]),
             ("key", ["'k1'", "'k5'"]),
             (rng.choice(["value.userid", "value.userId", 'VALUE."USERID"']), ["1", "2", "2.5"]),
             ("value.x", ["0", "2", "'nan'::double", "'inf'::double"]),
@@ -97,9 +98,11 @@ def random_condition(rng: Random, times_ms: list[int], depth: int = 0) -> str:
         ]
     )
     first, second = rng.choice(constants), rng.choice(constants)
-    tests = [f"{sign} {first}" for sign in ("=", "<>", "<", "<=", ">", ">=", "is distinct from")]
-    tests += [f"in ({first}, {second})", f"between {first} and {second}", "is null"]
-    return f"({column} {rng.choice(tests)})"
+    predicates = [
+        f"{operator} {first}" for operator in ("=", "<>", "<", "<=", ">", ">=", "is distinct from")
+    ]
+    predicates += [f"in ({first}, {second})", f"between {first} and {second}", "is null"]
+    return f"({column} {rng.choice(predicates)})"
 
 
 def sorted_rows(rows: pa.RecordBatchReader) -> list[str]:
@@ -121,15 +124,18 @@ def test_generated_queries_match_plain_duckdb(tmp_path: Path) -> None:
             for (partition, offset), (time_ms, key, value) in records.items()
         )
     )
-    plain = duckdb.connect()
-    plain.execute(
+    reference = duckdb.connect()
+    reference.execute(
         'create table "shop.orders" as select p as partition, o as "offset", '
         "'epoch'::timestamptz + to_milliseconds(ms) as time, key, value "
         "from read_json(?, columns = ?)",
-        [str(file), {"p": "int", "o": "bigint", "ms": "bigint", "key": "text", "value": VALUE}],
+        [
+            str(file),
+            {"p": "int", "o": "bigint", "ms": "bigint", "key": "text", "value": VALUE_TYPE},
+        ],
     )
-    # On its own tables, DuckDB 1.5's optimizer fails for some conditions on nested fields.
-    plain.execute("pragma disable_optimizer")
+    # DuckDB 1.5's optimizer fails on some conditions on nested fields of native tables.
+    reference.execute("pragma disable_optimizer")
     times_ms = [time_ms for time_ms, _, _ in records.values()]
 
     async def main() -> None:
@@ -138,24 +144,24 @@ def test_generated_queries_match_plain_duckdb(tmp_path: Path) -> None:
             await log.create_topic("shop.orders", PARTITIONS, configs={"retention.ms": "-1"})
             for partition, first in list(records)[::BATCH_RECORDS]:
                 batch = [records[partition, first + delta] for delta in range(BATCH_RECORDS)]
-                new = [
+                new_records = [
                     NewRecord(json.dumps(value).encode(), key.encode(), timestamp_ms=time_ms)
                     for time_ms, key, value in batch
                 ]
-                await log.append_many("shop.orders", new, partition=partition)
+                await log.append_many("shop.orders", new_records, partition=partition)
             session = await open_session(log.source())
             results, partial_reads = set(), 0
             for _ in range(QUERY_COUNT):
                 conditions = {name: random_condition(rng, times_ms) for name in "ab"}
                 query = rng.choice(TEMPLATES).format(t="{t}", o="{o}", **conditions)
-                quoted = plain.sql(query.format(t='"shop.orders"', o='"offset"'))
-                expected = sorted_rows(pa.table(quoted).to_reader())
+                relation = reference.sql(query.format(t='"shop.orders"', o='"offset"'))
+                expected = sorted_rows(pa.table(relation).to_reader())
                 query = query.format(t="shop.orders", o="offset")
                 assert await session.ask_soon(query, sorted_rows) == expected, query
                 results.add(tuple(expected))
                 partial_reads += 0 < session.tables["shop.orders"].records_read < len(records)
             session.close()
-            assert len(results) > QUERY_COUNT / 5, "the queries have different results"
-            assert partial_reads > QUERY_COUNT / 50, "bounds skip records"
+            assert len(results) > QUERY_COUNT / 5, "too few distinct results"
+            assert partial_reads > QUERY_COUNT / 50, "too few queries used predicate pushdown"
 
     asyncio.run(main())

@@ -28,61 +28,63 @@ pytestmark = pytest.mark.real
 ORDERS = [b'{"id": %d, "fruit": "%s"}' % (n, b"plums" if n % 3 else b"pears") for n in range(300)]
 
 
-def with_queries(act: Callable[[Queries, EmbeddedLog], Awaitable[None]]) -> None:
+def with_queries(scenario: Callable[[Queries, EmbeddedLog], Awaitable[None]]) -> None:
     async def main() -> None:
         async with tidings.open("memory:") as log:
             await log.create_topic("orders")
             await log.append_many("orders", ORDERS)
             queries = Queries()
             try:
-                await act(queries, log)
+                await scenario(queries, log)
             finally:
                 queries.close()
 
     asyncio.run(main())
 
 
-def noted(monkeypatch: pytest.MonkeyPatch) -> list[asyncio.subprocess.Process]:
+def record_processes(monkeypatch: pytest.MonkeyPatch) -> list[asyncio.subprocess.Process]:
     """Return a list that collects the query processes as they start."""
-    started: list[asyncio.subprocess.Process] = []
+    processes: list[asyncio.subprocess.Process] = []
     start = query_process._start
 
-    async def starting():
+    async def start_and_record():
         child = await start()
-        started.append(child.process)
+        processes.append(child.process)
         return child
 
-    monkeypatch.setattr(query_process, "_start", starting)
-    return started
+    monkeypatch.setattr(query_process, "_start", start_and_record)
+    return processes
 
 
-async def ask(queries: Queries, log: EmbeddedLog, query: str) -> Done:
-    said = [step async for step in queries.ask(log.source(), QueryRequest(query))]
-    assert isinstance(said[-1], Done)
-    return said[-1]
+async def run_query(queries: Queries, log: EmbeddedLog, query: str) -> Done:
+    messages = [message async for message in queries.ask(log.source(), QueryRequest(query))]
+    assert isinstance(messages[-1], Done)
+    return messages[-1]
 
 
-def test_result_has_rows_types_and_read_statistics() -> None:
-    async def act(queries: Queries, log: EmbeddedLog) -> None:
-        done = await ask(
+def test_result_contains_rows_types_and_read_statistics() -> None:
+    async def scenario(queries: Queries, log: EmbeddedLog) -> None:
+        done = await run_query(
             queries, log, "select value.fruit, count(*) as n from orders group by 1 order by 1"
         )
-        answer = msgspec.json.decode(done.answer)
-        assert answer["columns"] == [
+        result = msgspec.json.decode(done.answer)
+        assert result["columns"] == [
             {"name": "fruit", "type": "text"},
             {"name": "n", "type": "number"},
         ]
-        assert answer["rows"] == [["pears", 100], ["plums", 200]]
-        assert answer["read"] == {"orders": 300}
+        assert result["rows"] == [["pears", 100], ["plums", 200]]
+        assert result["read"] == {"orders": 300}
 
-    with_queries(act)
+    with_queries(scenario)
 
 
-def test_query_cannot_access_the_host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_query_cannot_access_files_network_or_environment(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     secret = tmp_path / "secret.csv"
     secret.write_text("secret\n1\n")
     monkeypatch.setenv("TIDINGS_TEST_SECRET", "hidden")
-    wishes = [
+    forbidden_queries = [
         f"from read_csv('{secret}')",
         f"from '{secret}'",
         f"from read_text('{secret}')",
@@ -105,134 +107,136 @@ def test_query_cannot_access_the_host(tmp_path: Path, monkeypatch: pytest.Monkey
     ]
     monkeypatch.chdir(tmp_path)
 
-    async def act(_queries: Queries, log: EmbeddedLog) -> None:
-        # The same set-up as in `child`, without the cost of a process per query.
+    async def scenario(_queries: Queries, log: EmbeddedLog) -> None:
+        # Configure the session as `child` does, to avoid starting a process per query.
         reader = LoopReader(log.source(), asyncio.get_running_loop())
         session = Session(reader, CONFIG, time_zone="UTC", is_locked=True)
-        for wish in wishes:
+        for query in forbidden_queries:
             with pytest.raises(TidingsError):
-                await session.ask_soon(wish, lambda rows: rows.read_all())
+                await session.ask_soon(query, lambda rows: rows.read_all())
 
-    with_queries(act)
+    with_queries(scenario)
     assert list(tmp_path.iterdir()) == [secret]
 
 
 @pytest.mark.parametrize(
-    ("query", "patience_s", "reason"),
+    ("query", "timeout_s", "reason"),
     [
         ("select count(*) from range(1000000000000), range(1000)", 2.0, "took more"),
         ("select list(range) from range(10000000000)", 900.0, "too much memory"),
     ],
     ids=["time", "memory"],
 )
-def test_query_over_its_resource_limit_is_stopped(
-    query: str, patience_s: float, reason: str, monkeypatch: pytest.MonkeyPatch
+def test_query_exceeding_resource_limit_is_stopped(
+    query: str, timeout_s: float, reason: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(query_process, "TIMEOUT_S", patience_s)
+    monkeypatch.setattr(query_process, "TIMEOUT_S", timeout_s)
 
-    async def act(queries: Queries, log: EmbeddedLog) -> None:
-        assert reason in (await ask(queries, log, query)).reason
+    async def scenario(queries: Queries, log: EmbeddedLog) -> None:
+        assert reason in (await run_query(queries, log, query)).reason
 
-    with_queries(act)
+    with_queries(scenario)
 
 
-def test_query_that_fails_says_why(monkeypatch: pytest.MonkeyPatch) -> None:
-    started = noted(monkeypatch)
+def test_failed_query_reports_reason(monkeypatch: pytest.MonkeyPatch) -> None:
+    processes = record_processes(monkeypatch)
 
-    class Ending(LogSource):
+    class TerminatingSource(LogSource):
         async def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
-            started[-1].terminate()
+            processes[-1].terminate()
             return await super().spans(topic)
 
-    async def act(queries: Queries, log: EmbeddedLog) -> None:
-        source = Ending(log._log, log._lifetime)
+    async def scenario(queries: Queries, log: EmbeddedLog) -> None:
+        source = TerminatingSource(log._log, log._lifetime)
         for request, reason in (
             (QueryRequest("select 1", time_zone="Mars/Base"), "unknown time zone Mars/Base"),
             (QueryRequest("from orders"), "ended with SIGTERM"),
         ):
-            said = [step async for step in queries.ask(source, request)]
-            assert isinstance(said[-1], Done)
-            assert reason in said[-1].reason
+            messages = [message async for message in queries.ask(source, request)]
+            assert isinstance(messages[-1], Done)
+            assert reason in messages[-1].reason
 
-    with_queries(act)
+    with_queries(scenario)
 
 
-def test_values_are_formatted_for_the_page() -> None:
+def test_result_values_are_formatted_for_console() -> None:
     query = (
         "select 'infinity'::date, sum(1), 12345678901234567890, 1.5, interval '1 month 90 seconds',"
         " {'at': 'infinity'::timestamp}"
     )
 
-    async def act(queries: Queries, log: EmbeddedLog) -> None:
-        answer = msgspec.json.decode((await ask(queries, log, query)).answer)
-        assert answer["columns"][1]["type"] == "number"
-        ((day, *others, struct),) = answer["rows"]
+    async def scenario(queries: Queries, log: EmbeddedLog) -> None:
+        result = msgspec.json.decode((await run_query(queries, log, query)).answer)
+        assert result["columns"][1]["type"] == "number"
+        ((day, *others, struct),) = result["rows"]
         assert "out of range" in day
         assert "out of range" in struct["at"]
         assert others == [1, "12345678901234567890", "1.5", "1 month 00:01:30"]
 
-    with_queries(act)
+    with_queries(scenario)
 
 
-def test_two_concurrent_visitors_leave_one_process(monkeypatch: pytest.MonkeyPatch) -> None:
-    started = noted(monkeypatch)
+def test_concurrent_prepare_calls_start_one_process(monkeypatch: pytest.MonkeyPatch) -> None:
+    processes = record_processes(monkeypatch)
 
-    async def act(queries: Queries, _log: EmbeddedLog) -> None:
+    async def scenario(queries: Queries, _log: EmbeddedLog) -> None:
         async with asyncio.TaskGroup() as tasks:
             for _ in range(2):
                 tasks.create_task(queries.prepare())
         queries.close()
-        assert [await process.wait() for process in started] == [-signal.SIGKILL]
+        assert [await process.wait() for process in processes] == [-signal.SIGKILL]
 
-    with_queries(act)
+    with_queries(scenario)
 
 
 def test_large_result_is_truncated() -> None:
-    async def act(queries: Queries, log: EmbeddedLog) -> None:
-        done = await ask(queries, log, "select repeat('x', 10000) as x from range(1000000000)")
-        answer = msgspec.json.decode(done.answer)
-        assert answer["is_cut"]
+    async def scenario(queries: Queries, log: EmbeddedLog) -> None:
+        done = await run_query(
+            queries, log, "select repeat('x', 10000) as x from range(1000000000)"
+        )
+        result = msgspec.json.decode(done.answer)
+        assert result["is_cut"]
         assert len(done.answer) < 2 * RESULT_BYTES_MAX
 
-    with_queries(act)
+    with_queries(scenario)
 
 
 def test_abandoned_query_is_stopped(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(query_process, "QUERIES_MAX", 1)
-    started = noted(monkeypatch)
+    processes = record_processes(monkeypatch)
 
-    async def act(queries: Queries, log: EmbeddedLog) -> None:
-        forever = "select count(*) from range(1000000000000), range(1000), orders"
-        async with aclosing(queries.ask(log.source(), QueryRequest(forever))) as steps:
-            await anext(steps)
+    async def scenario(queries: Queries, log: EmbeddedLog) -> None:
+        endless_query = "select count(*) from range(1000000000000), range(1000), orders"
+        async with aclosing(queries.ask(log.source(), QueryRequest(endless_query))) as progress:
+            await anext(progress)
             with pytest.raises(Unavailable):
-                await ask(queries, log, "select 1")
+                await run_query(queries, log, "select 1")
         with pytest.raises(ProcessLookupError):
-            os.kill(started[0].pid, 0)
-        assert (await ask(queries, log, "select 1")).answer
+            os.kill(processes[0].pid, 0)
+        assert (await run_query(queries, log, "select 1")).answer
 
-    with_queries(act)
+    with_queries(scenario)
 
 
-@pytest.mark.skipif(sys.platform == "win32", reason="Windows keeps the id of a parent that ended")
-def test_process_exits_if_its_parent_died_before_it_started() -> None:
-    ended = subprocess.Popen([sys.executable, "-c", ""])
-    ended.wait()
-    command = [sys.executable, "-m", "tidings.data.sql.child", str(ended.pid)]
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows does not reparent orphans")
+def test_child_exits_if_parent_died_before_startup() -> None:
+    parent = subprocess.Popen([sys.executable, "-c", ""])
+    parent.wait()
+    command = [sys.executable, "-m", "tidings.data.sql.child", str(parent.pid)]
     with subprocess.Popen(command, stdin=subprocess.PIPE) as orphan:
-        # Its stdin stays open, so it must check the parent process.
+        # stdin stays open, so the child can only exit by checking its parent.
         assert orphan.wait(60) == 0
 
 
-def test_query_runs_after_the_spare_process_was_killed(monkeypatch: pytest.MonkeyPatch) -> None:
-    started = noted(monkeypatch)
+def test_query_runs_after_spare_process_is_killed(monkeypatch: pytest.MonkeyPatch) -> None:
+    processes = record_processes(monkeypatch)
 
-    async def act(queries: Queries, log: EmbeddedLog) -> None:
+    async def scenario(queries: Queries, log: EmbeddedLog) -> None:
         await queries.prepare()
-        started[0].kill()
-        await started[0].wait()
-        assert (await ask(queries, log, "select 1")).answer
+        processes[0].kill()
+        await processes[0].wait()
+        assert (await run_query(queries, log, "select 1")).answer
 
-    with_queries(act)
+    with_queries(scenario)

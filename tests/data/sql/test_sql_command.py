@@ -1,4 +1,4 @@
-"""`tidings sql` on a broker and on a data folder, and queries in tests."""
+"""`tidings sql` on a running broker and on a data folder, and `RunningBroker.sql`."""
 
 import asyncio
 import csv
@@ -43,7 +43,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def kafka(folder: Path) -> Iterator[RunningBroker]:
-    """A broker with three orders, one of them in a transaction, and one in an aborted one."""
+    """A broker with two plain orders, one committed order and one aborted order."""
     with tidings.testing.broker(data=folder) as broker:
         broker.create_topic("orders", 2)
         broker.append("orders", [order("plums", 2), order("pears", 3)])
@@ -51,23 +51,26 @@ def kafka(folder: Path) -> Iterator[RunningBroker]:
             {"bootstrap.servers": broker.bootstrap_servers, "transactional.id": "shop"}
         )
         producer.init_transactions()
-        for count, end in ((5, producer.commit_transaction), (7, producer.abort_transaction)):
+        for count, end_transaction in (
+            (5, producer.commit_transaction),
+            (7, producer.abort_transaction),
+        ):
             producer.begin_transaction()
             producer.produce("orders", order("plums", count))
             producer.flush()
-            end()
+            end_transaction()
         yield broker
 
 
-def run(*words: str, given: str | None = None) -> Result:
-    return CliRunner().invoke(main, ["sql", *words], input=given)
+def run(*arguments: str, stdin: str | None = None) -> Result:
+    return CliRunner().invoke(main, ["sql", *arguments], input=stdin)
 
 
 def test_aborted_records_are_excluded(kafka: RunningBroker) -> None:
     assert kafka.sql(QUERY) == [{"fruit": "pears", "n": 3}, {"fruit": "plums", "n": 7}]
 
 
-def test_records_deleted_during_a_query_are_skipped(kafka: RunningBroker) -> None:
+def test_records_deleted_during_query_are_skipped(kafka: RunningBroker) -> None:
     kafka.create_topic("old")
     kafka.append("old", [b"first"])
 
@@ -84,29 +87,35 @@ def test_records_deleted_during_a_query_are_skipped(kafka: RunningBroker) -> Non
     asyncio.run(main())
 
 
-def test_command_prints_a_table_and_other_formats(kafka: RunningBroker, tmp_path: Path) -> None:
-    at = ("--broker", kafka.bootstrap_servers)
-    assert run(QUERY, *at).output.splitlines() == ["fruit  n", "pears  3", "plums  7"]
-    odd = run('select sum(1) as "\x1b[2J", 10 as n', *at).output
-    assert odd.splitlines() == [r"\x1b[2J   n", "      1  10"]
-    assert run(*at, "--json", given=QUERY).output.splitlines()[1] == '{"fruit":"plums","n":7}'
+def test_command_writes_table_json_csv_and_parquet(kafka: RunningBroker, tmp_path: Path) -> None:
+    broker_option = ("--broker", kafka.bootstrap_servers)
+    assert run(QUERY, *broker_option).output.splitlines() == ["fruit  n", "pears  3", "plums  7"]
+    escaped = run('select sum(1) as "\x1b[2J", 10 as n', *broker_option).output
+    assert escaped.splitlines() == [r"\x1b[2J   n", "      1  10"]
+    assert (
+        run(*broker_option, "--json", stdin=QUERY).output.splitlines()[1]
+        == '{"fruit":"plums","n":7}'
+    )
     result = run(
-        "select headers, null as x, 'a,b' as y from orders limit 1", *at, "--format", "csv"
+        "select headers, null as x, 'a,b' as y from orders limit 1",
+        *broker_option,
+        "--format",
+        "csv",
     )
     assert list(csv.reader(result.output.splitlines())) == [
         ["headers", "x", "y"],
         ["[]", "", "a,b"],
     ]
-    assert run("select map {'a': 1} as m", *at, "--json").output == '{"m":{"a":1}}\n'
+    assert run("select map {'a': 1} as m", *broker_option, "--json").output == '{"m":{"a":1}}\n'
     file = tmp_path / "orders.parquet"
-    assert run(QUERY, *at, "--to", str(file)).exit_code == 0
+    assert run(QUERY, *broker_option, "--to", str(file)).exit_code == 0
     assert pq.read_table(file).to_pylist() == kafka.sql(QUERY)
-    refused = run(QUERY, *at, "--to", str(file))
-    assert refused.exit_code == 1
-    assert "--overwrite" in refused.output
+    overwrite = run(QUERY, *broker_option, "--to", str(file))
+    assert overwrite.exit_code == 1
+    assert "--overwrite" in overwrite.output
 
 
-def test_csv_escapes_formulas_unless_exact_output_is_requested(kafka: RunningBroker) -> None:
+def test_csv_escapes_formulas_unless_exact_csv_is_set(kafka: RunningBroker) -> None:
     query = """select '=1+1' as "@a", ' -1', '+1'::blob, e'x\\r=1', 'x;=1', -5, -'inf'::double"""
     options = (query, "--broker", kafka.bootstrap_servers, "--format", "csv")
     header, row = run(*options).stdout_bytes.decode().rstrip().split("\n")
@@ -116,7 +125,7 @@ def test_csv_escapes_formulas_unless_exact_output_is_requested(kafka: RunningBro
     assert "requires CSV" in run(*options[:-2], "--exact-csv").output
 
 
-def test_query_works_on_a_broker_that_does_not_describe_configs(
+def test_query_succeeds_if_describe_configs_fails(
     kafka: RunningBroker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def refuse(*_: object) -> None:
@@ -126,21 +135,21 @@ def test_query_works_on_a_broker_that_does_not_describe_configs(
     assert run(QUERY, "--broker", kafka.bootstrap_servers).output.endswith("plums  7\n")
 
 
-def test_invalid_query_fails_with_the_reason(kafka: RunningBroker) -> None:
+def test_invalid_query_exits_with_error_message(kafka: RunningBroker) -> None:
     result = run("from ordres", "--broker", kafka.bootstrap_servers)
     assert result.exit_code == 1
     assert result.output == "Error: topic ordres does not exist. Did you mean orders?\n"
 
 
 @pytest.mark.usefixtures("kafka")
-def test_folder_of_a_running_broker_is_rejected_with_advice(folder: Path) -> None:
-    used = run(QUERY, "--data", str(folder))
-    assert used.exit_code == 1
-    assert "in use by process" in used.output
-    assert "--broker" in used.output
+def test_data_folder_in_use_is_rejected_with_hint(folder: Path) -> None:
+    result = run(QUERY, "--data", str(folder))
+    assert result.exit_code == 1
+    assert "in use by process" in result.output
+    assert "--broker" in result.output
 
 
-def test_folder_of_a_stopped_broker_can_be_queried(tmp_path: Path) -> None:
+def test_stopped_broker_data_folder_can_be_queried(tmp_path: Path) -> None:
     with tidings.testing.broker(data=tmp_path / "d") as broker:
         broker.create_topic("orders")
         broker.append("orders", [order("figs", 1)])
@@ -151,8 +160,8 @@ def test_folder_of_a_stopped_broker_can_be_queried(tmp_path: Path) -> None:
     assert list(empty.iterdir()) == []
 
 
-class Interrupted(LogSource):
-    """Sends Ctrl-C when a query begins to read a topic."""
+class InterruptingSource(LogSource):
+    """Sends SIGINT to this process when a query starts to read `orders`."""
 
     async def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
         if topic == "orders":
@@ -160,19 +169,19 @@ class Interrupted(LogSource):
         return await super().spans(topic)
 
 
-@pytest.mark.skipif(sys.platform == "win32", reason="a process there cannot send itself Ctrl-C")
-def test_interrupt_at_the_prompt_cancels_only_the_query(capsys: pytest.CaptureFixture[str]) -> None:
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows cannot send SIGINT to itself")
+def test_ctrl_c_in_shell_cancels_only_current_query(capsys: pytest.CaptureFixture[str]) -> None:
     async def main() -> None:
         async with tidings.open("memory:") as log:
             await log.create_topic("orders")
             await log.create_topic("payments")
-            session = await open_session(Interrupted(log._log, log._lifetime))
-            forever = "select count(*) from range(1000000000000), range(1000), orders"
+            session = await open_session(InterruptingSource(log._log, log._lifetime))
+            endless_query = "select count(*) from range(1000000000000), range(1000), orders"
 
-            async def ask() -> None:
-                await session.ask_soon(f"{forever} union all {forever}", lambda _: None)
+            async def run_query() -> None:
+                await session.ask_soon(f"{endless_query} union all {endless_query}", lambda _: None)
 
-            await until_interrupted(ask())
+            await until_interrupted(run_query())
             rows = await session.ask_soon("from payments", lambda rows: rows.read_all())
             session.close()
             assert len(rows) == 0

@@ -21,20 +21,22 @@ def console() -> Iterator[Console]:
             yield running
 
 
-def test_query_is_streamed_or_rejected(console: Console) -> None:
-    def ask(query: str) -> dict[str, object]:
+def test_sql_endpoint_returns_results_errors_and_table_schemas(console: Console) -> None:
+    def run_query(query: str) -> dict[str, object]:
         status, body = console.ask("/api/sql", {"q": query}, headers=OWN_PAGE)
         assert status == 200
         return json.loads(body.splitlines()[-1])
 
-    assert ask("from orders")["read"] == {"orders": 4}
-    assert ask("from ordres") == {"error": "topic ordres does not exist. Did you mean orders?"}
-    assert console.ask("/api/sql", {"q": "from orders"})[0] == 403, "another site may ask so"
+    assert run_query("from orders")["read"] == {"orders": 4}
+    assert run_query("from ordres") == {
+        "error": "topic ordres does not exist. Did you mean orders?"
+    }
+    assert console.ask("/api/sql", {"q": "from orders"})[0] == 403, "cross-site request accepted"
     assert console.get("sql/topics")["topics"] == ["orders"]
     assert console.get("sql/topics/orders")["value.fruit"] == "text"
 
 
-def test_download_has_all_rows_or_is_refused(console: Console) -> None:
+def test_download_returns_all_rows_or_error(console: Console) -> None:
     def download(query: str, format_: str = "csv") -> dict[str, str]:
         _, body = console.ask("/api/sql", {"q": query, "download": format_}, headers=OWN_PAGE)
         return json.loads(body.splitlines()[-1])

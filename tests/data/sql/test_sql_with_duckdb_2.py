@@ -1,4 +1,7 @@
-"""Queries with DuckDB 2. Other tests use DuckDB 1, whose extensions are available as packages."""
+"""Rerun the SQL tests with DuckDB 2.
+
+The other tests use DuckDB 1, whose extensions can be installed as packages.
+"""
 
 import os
 import subprocess
@@ -13,11 +16,11 @@ from tests.support.servers.obtaining import needed
 SUITE = [
     "test_topics_as_tables.py",
     "test_against_duckdb.py",
-    "test_query_process.py::test_query_cannot_access_the_host",
+    "test_query_process.py::test_query_cannot_access_files_network_or_environment",
     "test_query_process.py::test_large_result_is_truncated",
 ]
 
-RUN = """
+RUNNER = """
 import sys, duckdb, pytest
 assert duckdb.__version__.startswith("2.")
 sys.exit(pytest.main(sys.argv[1:]))
@@ -28,8 +31,8 @@ sys.exit(pytest.main(sys.argv[1:]))
 def test_queries_work_with_duckdb_2() -> None:
     with needed():
         folder = duckdb_2()
-    done = subprocess.run(
-        [sys.executable, "-c", RUN, "-q", "-p", "no:cacheprovider", *SUITE],
+    process = subprocess.run(
+        [sys.executable, "-c", RUNNER, "-q", "-p", "no:cacheprovider", *SUITE],
         env={**os.environ, "TIDINGS_SQL_QUERIES": "60", "PYTHONPATH": str(folder)},
         cwd=Path(__file__).parent,
         stdout=subprocess.PIPE,
@@ -37,4 +40,4 @@ def test_queries_work_with_duckdb_2() -> None:
         text=True,
         check=False,
     )
-    assert done.returncode == 0, done.stdout
+    assert process.returncode == 0, process.stdout

@@ -1,4 +1,4 @@
-"""Queries on topics of an embedded log: columns, names, and what is read."""
+"""SQL queries on an embedded log: column types, name resolution and filter pushdown."""
 
 import asyncio
 import json
@@ -21,8 +21,10 @@ from tidings.errors import InvalidRequest, UnknownTopicOrPartition
 HOUR_MS = 3_600_000
 
 
-def ask(topics: Mapping[str, Sequence[NewRecord | bytes]], *queries: str) -> list[list[dict]]:
-    """Return the rows of each query, with these records in the topics."""
+def run_queries(
+    topics: Mapping[str, Sequence[NewRecord | bytes]], *queries: str
+) -> list[list[dict]]:
+    """Create the topics with the given records; return the rows of each query."""
 
     async def main() -> list[list[dict]]:
         async with tidings.open("memory:") as log:
@@ -38,8 +40,8 @@ def ask(topics: Mapping[str, Sequence[NewRecord | bytes]], *queries: str) -> lis
 ORDERS = [b'{"id": 1, "total": 4, "to": {"city": "Ulm"}}', b'{"id": 2, "total": 7.5, "gift": true}']
 
 
-def test_fields_of_json_are_columns_with_types() -> None:
-    (rows,) = ask(
+def test_json_fields_become_typed_columns() -> None:
+    (rows,) = run_queries(
         {"orders": ORDERS},
         "select value.id, value.total * 2 as twice, value.to.city, value.gift "
         "from orders order by 1",
@@ -50,9 +52,9 @@ def test_fields_of_json_are_columns_with_types() -> None:
     ]
 
 
-def test_record_has_its_partition_offset_time_key_and_headers() -> None:
+def test_record_metadata_is_available_as_columns() -> None:
     record = NewRecord(b"hello", b"ada", [("trace", b"7"), ("odd", b"\xff")], 1_700_000_000_123)
-    (rows,) = ask(
+    (rows,) = run_queries(
         {"news": [record]},
         'select partition, "offset", epoch_ms(time) as ms, key, value, '
         "header(headers, 'trace') as t, header(headers, 'odd') as odd from news",
@@ -63,16 +65,16 @@ def test_record_has_its_partition_offset_time_key_and_headers() -> None:
     ]
 
 
-def test_binary_keys_stay_visible() -> None:
-    texts = [NewRecord(None, key) for key in (b"ada", b"bob", b"\xff")]
-    assert ask(
-        {"people": texts},
+def test_binary_key_is_shown_escaped() -> None:
+    records = [NewRecord(None, key) for key in (b"ada", b"bob", b"\xff")]
+    assert run_queries(
+        {"people": records},
         "select key from people order by offset",
     ) == [[{"key": "ada"}, {"key": "bob"}, {"key": r"\xff"}]]
 
 
 def test_out_of_range_time_is_null() -> None:
-    """For example a timestamp in microseconds. DuckDB cannot represent the last one at all."""
+    """Covers a timestamp sent in microseconds, and one that DuckDB cannot represent at all."""
     times = [1_700_000_000_000, 1_700_000_000_000_000, 2**62]
 
     async def main() -> None:
@@ -87,16 +89,16 @@ def test_out_of_range_time_is_null() -> None:
                 "time < '2030-01-01'": [0],
                 "time is null or time > '2030-01-01'": [1, 2],
             }.items():
-                found = await log.sql(f"select offset from clock where {condition} order by 1")
-                assert found["offset"].to_pylist() == offsets
+                result = await log.sql(f"select offset from clock where {condition} order by 1")
+                assert result["offset"].to_pylist() == offsets
 
     asyncio.run(main())
 
 
-def test_value_of_an_unexpected_type_stays_visible() -> None:
-    odd = [b"poison", b'{"id": "seven"}', b'{"id": 7.5}', NewRecord(None)]
-    (rows,) = ask(
-        {"orders": [*ORDERS * 50, *odd]},
+def test_value_of_unexpected_type_is_kept_in_raw() -> None:
+    unexpected = [b"poison", b'{"id": "seven"}', b'{"id": 7.5}', NewRecord(None)]
+    (rows,) = run_queries(
+        {"orders": [*ORDERS * 50, *unexpected]},
         "select value.id, raw, value is null as n from orders "
         'where "offset" >= 100 order by "offset"',
     )
@@ -108,20 +110,23 @@ def test_value_of_an_unexpected_type_stays_visible() -> None:
     ]
 
 
-def test_registered_schemas_give_the_types() -> None:
-    """Avro with a date, in two versions; the second has another field."""
+def test_column_types_come_from_registered_schemas() -> None:
+    """The second version of the Avro schema adds a field."""
     date = '{"name":"ends","type":{"type":"int","logicalType":"date"}}'
     fields = [date, f'{date},{{"name":"city","type":"string"}}']
     schemas = {
         Key(SCHEMA, "contracts-value", version): SchemaVersion(
-            "contracts-value", version, version, f'{{"type":"record","name":"C","fields":[{each}]}}'
+            "contracts-value",
+            version,
+            version,
+            f'{{"type":"record","name":"C","fields":[{field_list}]}}',
         )
-        for version, each in enumerate(fields, 1)
+        for version, field_list in enumerate(fields, 1)
     }
-    registered = [NewRecord(value, key) for key, value in Catalog().records(schemas)]
+    schema_records = [NewRecord(value, key) for key, value in Catalog().records(schemas)]
     contracts = [b"\0\0\0\0\1\2", b"\0\0\0\0\2\4\6Ulm", b"\0\0\0\0\2"]
-    (rows,) = ask(
-        {"_schemas": registered, "contracts": contracts},
+    (rows,) = run_queries(
+        {"_schemas": schema_records, "contracts": contracts},
         'select value.ends + 1 as later, value.city, raw from contracts order by "offset"',
     )
     assert rows == [
@@ -131,16 +136,20 @@ def test_registered_schemas_give_the_types() -> None:
     ]
 
 
-def test_types_come_from_all_records_that_a_query_reads(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Neither end of the topic has the field or a fraction, so the sample lacks them."""
+def test_types_widen_for_records_outside_sample(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The sample covers both ends of the topic; only the middle has a float and `note`."""
     monkeypatch.setattr(table, "FIRST_BYTES", 1)
     monkeypatch.setattr(table, "SAMPLED_RECORDS", 1)
-    some = [[b'{"id": 1}', b'{"id": 2}'], [b'{"id": 0.5, "note": {"by": "ada"}}'], [b'{"id": 3}']]
+    batches = [
+        [b'{"id": 1}', b'{"id": 2}'],
+        [b'{"id": 0.5, "note": {"by": "ada"}}'],
+        [b'{"id": 3}'],
+    ]
 
     async def main() -> None:
         async with tidings.open("memory:") as log:
             await log.create_topic("orders")
-            for records in some:
+            for records in batches:
                 await log.append_many("orders", records)
             total = await log.sql("select sum(value.id) as n, count(raw) as raw from orders")
             assert total.to_pylist() == [{"n": 6.5, "raw": 0}]
@@ -152,25 +161,27 @@ def test_types_come_from_all_records_that_a_query_reads(monkeypatch: pytest.Monk
                 "insert into kept select value.id from orders",
             ):
                 await session.ask_soon(query, lambda rows: rows.read_all())
-            kept = await session.ask_soon(
+            row_count = await session.ask_soon(
                 "select count(*) as n from kept", lambda rows: rows.read_all()
             )
             session.close()
-            assert kept.to_pylist() == [{"n": 5}], "each record once, though the query began again"
-            everything = await log.sql("select value from orders order by value.id")
-            assert everything.to_pylist()[0] == {"value": {"id": 0.5, "note": {"by": "ada"}}}
+            assert row_count.to_pylist() == [{"n": 5}], "the restart inserted duplicates"
+            all_values = await log.sql("select value from orders order by value.id")
+            assert all_values.to_pylist()[0] == {"value": {"id": 0.5, "note": {"by": "ada"}}}
 
     asyncio.run(main())
 
 
 @pytest.mark.parametrize("topic", ["my-topic", "orders.v1", "Orders", "order", "left", "x.csv"])
-def test_topic_of_any_name_needs_no_quotes(topic: str) -> None:
-    (rows,) = ask({topic: [b"1"], "other": []}, f"select value from {topic} -- from {topic}")
+def test_topic_name_needs_no_quotes(topic: str) -> None:
+    (rows,) = run_queries(
+        {topic: [b"1"], "other": []}, f"select value from {topic} -- from {topic}"
+    )
     assert rows == [{"value": "1"}]
 
 
-def test_all_statements_and_columns_are_returned() -> None:
-    assert ask(
+def test_multiple_statements_duplicate_columns_and_pivot_are_supported() -> None:
+    assert run_queries(
         {"orders": ORDERS},
         "create temp table ids as select value.id from orders; select sum(id)::int as n from ids",
         "select a.value.id, b.value.id from orders a join orders b on a.offset < b.offset",
@@ -185,7 +196,7 @@ def test_all_statements_and_columns_are_returned() -> None:
 
 
 def test_offset_needs_no_quotes() -> None:
-    (rows,) = ask(
+    (rows,) = run_queries(
         {"orders": ORDERS},
         "select offset, max(o.offset) as m, 'offset' as t from orders o "
         "where offset >= 0 group by offset order by offset limit 1 offset 1",
@@ -196,7 +207,7 @@ def test_offset_needs_no_quotes() -> None:
 @pytest.mark.parametrize("records", [[], [NewRecord(None, b"deleted")]])
 def test_empty_topic_accepts_any_field_name(records: Sequence[NewRecord]) -> None:
     """Otherwise a dashboard's queries would fail until the topic has records."""
-    assert ask(
+    assert run_queries(
         {"empty": records},
         "from empty where value is not null",
         "select value.to.city, sum(value.total) from empty where value.total > 5 group by 1",
@@ -204,11 +215,11 @@ def test_empty_topic_accepts_any_field_name(records: Sequence[NewRecord]) -> Non
     ) == [[], [], [{"n": len(records)}]]
 
 
-def test_fields_that_differ_only_in_case_are_told_apart() -> None:
+def test_fields_differing_only_in_case_are_distinct() -> None:
     """SQL identifiers are case-insensitive, so both names would select the first field."""
-    some = [b'{"userId": 1, "userid": 2}', b'{"userid": 3, "at": {"X": 4, "x": 5}}']
-    assert ask(
-        {"logins": some, "users": [b'{"userId": 3}']},
+    records = [b'{"userId": 1, "userid": 2}', b'{"userid": 3, "at": {"X": 4, "x": 5}}']
+    assert run_queries(
+        {"logins": records, "users": [b'{"userId": 3}']},
         'select value."userId" as a, value.userid as b, value.at.x as x from logins',
         "from logins select value where offset = 1",
         "select u.value.userId id from logins l join users u on u.value.userId = l.value.userid_1",
@@ -219,21 +230,21 @@ def test_fields_that_differ_only_in_case_are_told_apart() -> None:
     ]
 
 
-def test_keys_that_are_small_numbers_are_numbers() -> None:
-    """Their bytes are valid UTF-8."""
+def test_number_function_decodes_big_endian_keys() -> None:
+    """Small integers are also valid UTF-8, so the keys could be mistaken for strings."""
     numbers = [7, 0, 2**40, -1]
     keys = [NewRecord(b"x", number.to_bytes(8, "big", signed=True)) for number in numbers]
-    (rows,) = ask({"users": keys}, "select number(key) as id from users order by offset")
+    (rows,) = run_queries({"users": keys}, "select number(key) as id from users order by offset")
     assert [row["id"] for row in rows] == numbers
 
 
 def test_topics_can_be_listed_and_joined() -> None:
-    listed, joined = ask(
+    tables, joined = run_queries(
         {"orders": ORDERS, "payments": [b'{"order": 2}']},
         "show tables",
         "select o.value.id from orders o join payments p on o.value.id = p.value.order",
     )
-    assert [row["topic"] for row in listed] == ["orders", "payments"]
+    assert [row["topic"] for row in tables] == ["orders", "payments"]
     assert joined == [{"id": 2}]
 
 
@@ -241,7 +252,7 @@ def test_unknown_topic_error_suggests_similar_names() -> None:
     with pytest.raises(
         UnknownTopicOrPartition, match=r"topic ordres does not exist\. Did you mean orders\?"
     ):
-        ask({"orders": ORDERS}, "from ordres")
+        run_queries({"orders": ORDERS}, "from ordres")
 
 
 @pytest.mark.parametrize(
@@ -256,14 +267,14 @@ def test_unknown_topic_error_suggests_similar_names() -> None:
         ("from read_csv('orders')", "No files found"),
     ],
 )
-def test_invalid_query_is_rejected_with_the_reason(query: str, reason: str) -> None:
+def test_invalid_query_is_rejected_with_reason(query: str, reason: str) -> None:
     with pytest.raises(InvalidRequest, match=reason):
-        ask({"orders": ORDERS, "Orders": ORDERS}, query)
+        run_queries({"orders": ORDERS, "Orders": ORDERS}, query)
 
 
-def in_the_middle(usual: bytes, *rare: bytes) -> list[bytes]:
-    """Return records with the unusual values outside the sample."""
-    return [*[usual] * 3, *rare, *[usual] * 3]
+def surround(typical: bytes, *rare: bytes) -> list[bytes]:
+    """Surround the rare records with typical ones, so that the sample misses them."""
+    return [*[typical] * 3, *rare, *[typical] * 3]
 
 
 @pytest.mark.parametrize(
@@ -281,36 +292,38 @@ def in_the_middle(usual: bytes, *rare: bytes) -> list[bytes]:
         ("select count(raw_key) + count(raw_time) + count(raw) from t", [0]),
     ],
 )
-def test_field_that_is_null_in_the_sample_has_no_type_yet(
+def test_field_that_is_null_in_sample_gets_type_from_later_records(
     query: str, expected: list, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(table, "FIRST_BYTES", 1)
     monkeypatch.setattr(table, "SAMPLED_RECORDS", 1)
-    usual = b'{"op":"c","before":null,"refund":null,"tags":[],"extra":{},"never":null}'
+    typical = b'{"op":"c","before":null,"refund":null,"tags":[],"extra":{},"never":null}'
     rare = b'{"op":"d","before":{"id":7},"refund":5,"tags":[{"name":"x"}],"extra":{"n":1}}'
 
     async def main() -> list:
         async with tidings.open("memory:") as log:
             await log.create_topic("t")
-            for record in in_the_middle(usual, rare):
+            for record in surround(typical, rare):
                 await log.append("t", record)
             return (await log.sql(query))[0].to_pylist()
 
     assert asyncio.run(main()) == expected
 
 
-def test_condition_on_time_keeps_its_microseconds() -> None:
+def test_time_filter_has_microsecond_precision() -> None:
     records = [NewRecord(b"x", timestamp_ms=1000 + number) for number in range(5)]
     moment = "timestamptz '1970-01-01 00:00:01.0015+00'"
-    signs = ("<", "<=", "=", ">=", ">")
-    results = ask({"t": records}, *(f"from t where time {sign} {moment}" for sign in signs))
+    operators = ("<", "<=", "=", ">=", ">")
+    results = run_queries(
+        {"t": records}, *(f"from t where time {operator} {moment}" for operator in operators)
+    )
     assert [len(rows) for rows in results] == [2, 2, 0, 3, 3]
 
 
-def test_keys_that_do_not_fit_are_kept_and_reported(caplog: pytest.LogCaptureFixture) -> None:
+def test_mismatched_key_goes_to_raw_key_with_warning(caplog: pytest.LogCaptureFixture) -> None:
     keys = [b'{"id": 1}', b'{"id": 2}', b'{"id": "a"}']
     records = [NewRecord(b"x", key) for key in keys]
-    assert ask({"t": records}, "select key.id, raw_key from t where offset = 2") == [
+    assert run_queries({"t": records}, "select key.id, raw_key from t where offset = 2") == [
         [{"id": None, "raw_key": keys[2]}]
     ]
     assert "1 key of t did not fit the column's type in key.id" in caplog.text
@@ -322,7 +335,7 @@ def test_fields_with_unusual_names_can_be_selected_and_filtered() -> None:
         'select value._1 as e, value."user-agent" as u, map_values(value.stock) as s from t '
         'where value."a.b" = 2 and value.a.b = 3'
     )
-    assert ask({"t": [record]}, query) == [[{"e": 1, "u": "curl", "s": [4]}]]
+    assert run_queries({"t": [record]}, query) == [[{"e": 1, "u": "curl", "s": [4]}]]
 
 
 def test_type_hints_apply_to_queries_and_exports() -> None:
@@ -339,7 +352,7 @@ def test_type_hints_apply_to_queries_and_exports() -> None:
     asyncio.run(main())
 
 
-def test_query_restarts_as_soon_as_a_type_changes(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_query_restarts_early_when_type_changes(monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise the first rows of a large topic would take as long as a full scan."""
     monkeypatch.setattr(table, "FIRST_BYTES", 1)
     monkeypatch.setattr(table, "SAMPLED_RECORDS", 1)
@@ -356,11 +369,11 @@ def test_query_restarts_as_soon_as_a_type_changes(monkeypatch: pytest.MonkeyPatc
             session = await open_session(log.source())
             counts = []
 
-            def take(rows: pa.RecordBatchReader) -> None:
+            def record_counts(rows: pa.RecordBatchReader) -> None:
                 counts.append(len(rows.read_all()))
                 counts.append(session.tables["orders"].records_read)
 
-            await session.ask_soon("select value from orders", take)
+            await session.ask_soon("select value from orders", record_counts)
             session.close()
             assert counts[1] < 20
             assert counts[-2:] == [60, 60]
@@ -386,25 +399,29 @@ def test_query_restarts_as_soon_as_a_type_changes(monkeypatch: pytest.MonkeyPatc
         ("/* all */ show topics; -- of them", ["a", "a-b", "a.b"]),
     ],
 )
-def test_name_is_quoted_only_where_the_parser_expects_it(query: str, expected: list) -> None:
-    (rows,) = ask({"a": [b"x"], "a-b": [b"x", b"y"], "a.b": [b"z"]}, query)
+def test_automatic_quoting_applies_only_to_topic_names_and_offset(
+    query: str, expected: list
+) -> None:
+    (rows,) = run_queries({"a": [b"x"], "a-b": [b"x", b"y"], "a.b": [b"z"]}, query)
     assert [next(iter(row.values())) for row in rows] == expected
 
 
-def test_field_numbered_in_one_place_keeps_its_name_elsewhere(
+def test_case_collision_suffix_does_not_affect_other_structs(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     record = b'{"ID": 1, "id": 2, "id_1": 3, "to": {"Id": 4}, "all": [{"N": 5, "n": 6}]}'
     query = "select value.ID, value.id, value.id_1, value.to.id, value.all[1].n, '.id' from t"
-    assert [list(row.values()) for (row,) in ask({"t": [record]}, query)] == [
+    assert [list(row.values()) for (row,) in run_queries({"t": [record]}, query)] == [
         [1, 2, 3, 4, 6, ".id"]
     ]
     assert not caplog.text
-    assert ask({"t": [record]}, "select v.id as n from (select value as v from t)") == [[{"n": 1}]]
+    assert run_queries({"t": [record]}, "select v.id as n from (select value as v from t)") == [
+        [{"n": 1}]
+    ]
     assert "The field id is called id_2" in caplog.text
 
 
-def test_latest_returns_the_last_record_of_each_key_without_tombstones() -> None:
+def test_latest_returns_last_record_per_key_without_tombstones() -> None:
     def record(key: bytes | None, value: bytes | None, time_ms: int) -> NewRecord:
         return NewRecord(value, key, timestamp_ms=time_ms)
 
@@ -433,7 +450,7 @@ def test_latest_returns_the_last_record_of_each_key_without_tombstones() -> None
     assert asyncio.run(main())["n"].to_pylist() == [2, 4, 5, 6, None]
 
 
-def test_documented_query_returns_the_current_rows_of_a_debezium_topic() -> None:
+def test_documented_debezium_query_returns_current_rows() -> None:
     changes = [(1, "r", "Ada"), (2, "c", "Bob"), (1, "u", "Ava"), (2, "d", None)]
     records = [
         NewRecord(
@@ -445,14 +462,14 @@ def test_documented_query_returns_the_current_rows_of_a_debezium_topic() -> None
     (query,) = re.findall(
         r"^select .*latest.*op.*", (ROOT / "docs/sql.md").read_text(), re.MULTILINE
     )
-    assert ask({"shop.public.users": records}, query) == [[{"id": 1, "name": "Ava"}]]
+    assert run_queries({"shop.public.users": records}, query) == [[{"id": 1, "name": "Ava"}]]
 
 
 # Filter pushdown ---------------------------------------------------------------------------------
 
 
-def read_by(condition: str) -> int:
-    """Return how many records a query reads, of 100 hourly records in two partitions."""
+def count_records_read(condition: str) -> int:
+    """Return how many of 100 hourly records in two partitions a query with this filter reads."""
 
     async def main() -> int:
         async with tidings.open("memory:") as log:
@@ -462,11 +479,11 @@ def read_by(condition: str) -> int:
                     record = NewRecord(b"tick", timestamp_ms=hour * HOUR_MS)
                     await log.append_many("clock", [record], partition=partition)
             session = await open_session(log.source())
-            found = await session.ask_soon(
+            result = await session.ask_soon(
                 f"from clock where {condition}", lambda rows: rows.read_all()
             )
             session.close()
-            assert len(found), "it finds something"
+            assert len(result), "the condition matches no records"
             return session.tables["clock"].records_read
 
     return asyncio.run(main())
@@ -485,5 +502,5 @@ def read_by(condition: str) -> int:
         ("time between '1970-01-02 00:00:00+00' and now() and offset < 30", 12),
     ],
 )
-def test_filter_reads_only_what_it_needs(condition: str, count: int) -> None:
-    assert read_by(condition) == count
+def test_filter_pushdown_limits_records_read(condition: str, count: int) -> None:
+    assert count_records_read(condition) == count

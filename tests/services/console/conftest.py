@@ -1,4 +1,4 @@
-"""One browser for all tests of the console's page."""
+"""A browser shared by all console UI tests."""
 
 from collections.abc import Iterator
 

@@ -27,7 +27,7 @@ from tidings.testing.real_broker import RunningBroker
 pytestmark = pytest.mark.real
 
 NEWS_COUNT = 900
-BEGIN_MS = 1_700_000_000_000
+START_MS = 1_700_000_000_000
 
 
 @pytest.fixture(scope="module")
@@ -40,7 +40,7 @@ def kafka() -> Iterator[RunningBroker]:
                 json.dumps({"number": number}).encode(),
                 key=b"key %d" % (number % 7),
                 partition=number * number % 3,
-                timestamp=BEGIN_MS + 10 * number,
+                timestamp=START_MS + 10 * number,
                 headers=[("Trace", b"%d" % (number % 5))],
             )
         producer.flush()
@@ -57,18 +57,18 @@ def numbers(records: list[dict]) -> list[int]:
     return [json.loads(record["value"]["text"])["number"] for record in records]
 
 
-# Searching --------------------------------------------------------------------------------------
+# Search -----------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("order", ["newest", "oldest"])
-def test_records_of_all_partitions_are_merged_by_time(console: Console, order: str) -> None:
-    found, end = [], {"rest": ""}
-    while found == [] or end["rest"]:
-        some, end = console.lines("news", order=order, count=70, rest=end["rest"])
-        assert len(some) == 70 or not end["rest"]
-        found += numbers(some)
+def test_search_merges_partitions_by_timestamp_across_pages(console: Console, order: str) -> None:
+    seen, end = [], {"rest": ""}
+    while seen == [] or end["rest"]:
+        page, end = console.lines("news", order=order, count=70, rest=end["rest"])
+        assert len(page) == 70 or not end["rest"]
+        seen += numbers(page)
     expected = range(NEWS_COUNT)
-    assert found == list(reversed(expected) if order == "newest" else expected)
+    assert seen == list(reversed(expected) if order == "newest" else expected)
 
 
 @pytest.mark.parametrize(
@@ -83,8 +83,8 @@ def test_records_of_all_partitions_are_merged_by_time(console: Console, order: s
 def test_search_is_case_insensitive_and_covers_all_fields(
     console: Console, query: dict, expected: set[int]
 ) -> None:
-    found, end = console.lines("news", count=500, **query)
-    assert set(numbers(found)) == expected
+    records, end = console.lines("news", count=500, **query)
+    assert set(numbers(records)) == expected
     assert end == {"looked_at": NEWS_COUNT, "reached_ms": None, "rest": ""}
 
 
@@ -98,47 +98,47 @@ def test_search_is_case_insensitive_and_covers_all_fields(
         ("headers.Trace = 4 and value.number < 10", {4, 9}),
     ],
 )
-def test_records_are_filtered_by_the_conditions_of_the_command_line(
+def test_filter_accepts_cli_where_conditions(
     console: Console, condition: str, expected: set[int]
 ) -> None:
-    found, end = console.lines("news", count=500, filter=condition)
-    assert set(numbers(found)) == expected
+    records, end = console.lines("news", count=500, filter=condition)
+    assert set(numbers(records)) == expected
     assert end["looked_at"] == NEWS_COUNT
 
 
-def test_filter_reads_times_in_the_zone_of_the_browser(console: Console) -> None:
+def test_filter_interprets_times_in_browser_time_zone(console: Console) -> None:
     condition = "time = '2023-11-14 23:13:20'"
     for zone in {"time_zone": "Europe/Berlin"}, {"time_zone": "Unknown", "utc_offset": 60}:
         assert numbers(console.lines("news", filter=condition, **zone)[0]) == [0]
 
 
 @pytest.mark.parametrize("query", [{"order": "old"}, {"where": "keys"}, {"committed": "yes"}])
-def test_invalid_parameter_does_not_fall_back_to_a_default(console: Console, query) -> None:
+def test_invalid_search_parameter_is_rejected(console: Console, query) -> None:
     assert "must be one of" in console.lines("news", **query)[1]["error"]
 
 
-def test_search_begins_at_a_time_or_an_offset(console: Console) -> None:
-    at_ms = BEGIN_MS + 10 * 400
-    later, _ = console.lines("news", order="oldest", time=at_ms, count=3)
+def test_search_starts_at_timestamp_or_offset(console: Console) -> None:
+    time_ms = START_MS + 10 * 400
+    later, _ = console.lines("news", order="oldest", time=time_ms, count=3)
     assert numbers(later) == [400, 401, 402]
-    earlier, _ = console.lines("news", order="newest", time=at_ms, count=3)
+    earlier, _ = console.lines("news", order="newest", time=time_ms, count=3)
     assert numbers(earlier) == [399, 398, 397]
-    (found, *_), _ = console.lines("news", order="oldest", partition=1, offset=5)
-    assert (found["partition"], found["offset"]) == (1, 5)
+    (record, *_), _ = console.lines("news", order="oldest", partition=1, offset=5)
+    assert (record["partition"], record["offset"]) == (1, 5)
 
 
-def test_live_view_gets_new_matching_records(console: Console, kafka: RunningBroker) -> None:
+def test_live_view_streams_new_matching_records(console: Console, kafka: RunningBroker) -> None:
     kafka.create_topic("live")
     url = f"{console.url}/api/topics/live/records?order=live&find=good"
-    with urllib.request.urlopen(url, timeout=30) as answer:
-        answer.readline()  # no records yet, so the view is at the end
+    with urllib.request.urlopen(url, timeout=30) as response:
+        response.readline()  # the first line arrives once the view has reached the end offset
         kafka.append("live", [b"bad news", b"good news"])
-        while "offset" not in (line := json.loads(answer.readline())):
+        while "offset" not in (line := json.loads(response.readline())):
             pass
     assert line["value"]["text"] == "good news"
 
 
-def test_failure_during_a_search_is_reported(console: Console) -> None:
+def test_search_errors_are_reported_in_final_line(console: Console) -> None:
     _, end = console.lines("nothing")
     assert "UNKNOWN_TOPIC_OR_PARTITION" in end["error"]
     for rest in ("a-b", "7:0-5"):
@@ -151,17 +151,19 @@ def test_failure_during_a_search_is_reported(console: Console) -> None:
 # Records ----------------------------------------------------------------------------------------
 
 
-def test_record_is_produced_from_text_or_as_a_copy(console: Console, kafka: RunningBroker) -> None:
+def test_record_is_produced_from_fields_or_copied_from_offset(
+    console: Console, kafka: RunningBroker
+) -> None:
     kafka.create_topic("letters")
     path = "topics/letters/records"
-    old = {
+    record = {
         "key": {"text": "k"},
         "value": {"base64": b64encode(b"\x00\xff").decode()},
         "headers": [["h", {"text": "1"}], ["n", {}]],
     }
-    console.send("POST", path, old)
-    copied = {"partition": 0, "offset": 0, "copies": ["value", "headers"]}
-    console.send("POST", path, {"key": {}, "copy_of": copied})
+    console.send("POST", path, record)
+    source = {"partition": 0, "offset": 0, "copies": ["value", "headers"]}
+    console.send("POST", path, {"key": {}, "copy_of": source})
     first, second = kafka.records("letters")
     assert (first.key, first.value, first.headers) == (
         b"k",
@@ -176,26 +178,26 @@ def test_record_is_produced_from_text_or_as_a_copy(console: Console, kafka: Runn
 # Topics -----------------------------------------------------------------------------------------
 
 
-def test_topic_is_created_changed_emptied_and_deleted(
+def test_topic_is_created_altered_purged_and_deleted(
     console: Console, kafka: RunningBroker
 ) -> None:
     console.send("POST", "topics", {"name": "made", "partitions": 2})
     console.send("PATCH", "topics/made", {"partitions": 4, "configs": {"retention.ms": "77000"}})
     kafka.append("made", [b"x"])
-    found = console.get("topics/made")
-    assert (len(found["partitions"]), found["records"]) == (4, 1)
-    (set_here,) = [config for config in found["configs"] if config["is_set"]]
-    assert (set_here["name"], set_here["value"]) == ("retention.ms", "77000")
+    topic = console.get("topics/made")
+    assert (len(topic["partitions"]), topic["records"]) == (4, 1)
+    (override,) = [config for config in topic["configs"] if config["is_set"]]
+    assert (override["name"], override["value"]) == ("retention.ms", "77000")
     console.send("PATCH", "topics/made", {"configs": {"retention.ms": None}})
     console.send("DELETE", "topics/made/records")
-    found = console.get("topics/made")
-    assert found["records"] == 0
-    assert not any(config["is_set"] for config in found["configs"])
+    topic = console.get("topics/made")
+    assert topic["records"] == 0
+    assert not any(config["is_set"] for config in topic["configs"])
     console.send("DELETE", "topics/made")
     assert console.ask("/api/topics/made")[0] == 404
 
 
-def test_stale_request_does_not_change_a_recreated_topic(
+def test_stale_topic_id_does_not_affect_recreated_topic(
     console: Console, kafka: RunningBroker
 ) -> None:
     kafka.create_topic("again")
@@ -208,15 +210,15 @@ def test_stale_request_does_not_change_a_recreated_topic(
         ("DELETE", "again/records", None, 409),
         ("PATCH", "again", {"partitions": 2}, 409),
     ]:
-        answer = console.ask(f"/api/topics/{path}", {"id": old_id}, method=method, body=body)
-        assert (answer[0], b"deleted" in answer[1]) == (status, True)
-    found = console.get("topics/again")
-    assert (found["records"], len(found["partitions"])) == (1, 1)
-    console.send("DELETE", "topics/again", id=found["id"])
+        response = console.ask(f"/api/topics/{path}", {"id": old_id}, method=method, body=body)
+        assert (response[0], b"deleted" in response[1]) == (status, True)
+    topic = console.get("topics/again")
+    assert (topic["records"], len(topic["partitions"])) == (1, 1)
+    console.send("DELETE", "topics/again", id=topic["id"])
     assert console.ask("/api/topics/again")[0] == 404
 
 
-def test_records_before_a_time_are_deleted(console: Console, kafka: RunningBroker) -> None:
+def test_records_before_timestamp_are_deleted(console: Console, kafka: RunningBroker) -> None:
     kafka.create_topic("aging", 2)
     producer = Producer({"bootstrap.servers": kafka.bootstrap_servers})
     for partition, time_ms in (0, 1000), (0, 3000), (0, 2000), (1, 1000), (1, 1500):
@@ -226,31 +228,31 @@ def test_records_before_a_time_are_deleted(console: Console, kafka: RunningBroke
     assert [record.value for record in kafka.records("aging")] == [b"3000", b"2000"]
 
 
-def test_topics_are_found_by_several_words_and_sorted(
+def test_topic_list_supports_multi_word_search_and_sorting(
     console: Console, kafka: RunningBroker
 ) -> None:
     kafka.create_topic("shop.orders.eu")
     assert console.get("topics", find="EU order")["topics"][0]["name"] == "shop.orders.eu"
     assert console.get("topics", find="eu news")["count"] == 0
-    found = console.get("topics", sort="records", find="EW")
-    assert [topic["name"] for topic in found["topics"]] == ["news"]
-    assert found["topics"][0]["records"] == NEWS_COUNT
+    listing = console.get("topics", sort="records", find="EW")
+    assert [topic["name"] for topic in listing["topics"]] == ["news"]
+    assert listing["topics"][0]["records"] == NEWS_COUNT
     by_size = console.get("topics", sort="size_bytes")["topics"]
     assert by_size[0]["name"] == "news"
 
 
-def test_state_is_shared_across_connections(kafka: RunningBroker) -> None:
+def test_topic_summaries_can_be_used_on_another_connection(kafka: RunningBroker) -> None:
     host, port = kafka.bootstrap_servers.split(":")
 
     async def main() -> dict[topics.Place, int]:
         async with join((host, int(port))) as one, join((host, int(port))) as other:
-            known = await topics.summaries(one, ["news"])
-            return await topics.offsets_of(other, known.values())
+            summaries = await topics.summaries(one, ["news"])
+            return await topics.offsets_of(other, summaries.values())
 
     assert sum(asyncio.run(main()).values()) == NEWS_COUNT
 
 
-def test_console_shows_why_a_change_is_refused(console: Console) -> None:
+def test_rejected_topic_creation_returns_reason(console: Console) -> None:
     status, body = console.ask("/api/topics", method="POST", body={"name": "news"})
     assert status == 409
     assert "TOPIC_ALREADY_EXISTS" in json.loads(body)["error"]
@@ -262,34 +264,42 @@ def test_console_shows_why_a_change_is_refused(console: Console) -> None:
 # Groups -----------------------------------------------------------------------------------------
 
 
-def test_offsets_of_a_group_move_only_after_the_preview(
+def test_group_offsets_are_previewed_reset_and_deleted(
     console: Console, kafka: RunningBroker
 ) -> None:
     group = "readers / of news?"
-    move = {"to": "offset", "value": 10, "topic": "news"}
-    tried = console.send("POST", "group", move, id=group)["moves"]
-    assert [each["to"] for each in tried] == [10, 10, 10] or len(tried) == 3
+    reset = {"to": "offset", "value": 10, "topic": "news"}
+    preview = console.send("POST", "group", reset, id=group)["moves"]
+    assert [partition["to"] for partition in preview] == [10, 10, 0]  # partition 2 is empty
     assert kafka.committed(group, "news") == {}
-    console.send("POST", "group", {**move, "is_try": False}, id=group)
-    assert kafka.committed(group, "news") == {each["partition"]: each["to"] for each in tried}
+    console.send("POST", "group", {**reset, "is_try": False}, id=group)
+    assert kafka.committed(group, "news") == {
+        partition["partition"]: partition["to"] for partition in preview
+    }
     console.send("POST", "group", {"to": "by", "value": -4, "is_try": False}, id=group)
-    found = console.get("group", id=group)
-    assert found["lag"] == NEWS_COUNT - sum(each["committed"] for each in found["offsets"])
-    assert found["history"][-1][1] == found["lag"]
-    (listed,) = console.get("groups", find="OF NEWS", sort="lag")["groups"]
-    assert (listed["group"], listed["lag"], listed["topics"]) == (group, found["lag"], ["news"])
-    assert console.get("topics/news/groups")["groups"][0]["lag"] == found["lag"]
+    details = console.get("group", id=group)
+    assert details["lag"] == NEWS_COUNT - sum(
+        partition["committed"] for partition in details["offsets"]
+    )
+    assert details["history"][-1][1] == details["lag"]
+    (summary,) = console.get("groups", find="OF NEWS", sort="lag")["groups"]
+    assert (summary["group"], summary["lag"], summary["topics"]) == (
+        group,
+        details["lag"],
+        ["news"],
+    )
+    assert console.get("topics/news/groups")["groups"][0]["lag"] == details["lag"]
     consumer = Consumer({"bootstrap.servers": kafka.bootstrap_servers, "group.id": group})
     consumer.subscribe(["news"])
     assert consumer.poll(60) is not None
     status, body = console.ask(
-        "/api/group", {"id": group}, method="POST", body={**move, "is_try": False}
+        "/api/group", {"id": group}, method="POST", body={**reset, "is_try": False}
     )
     assert (status, "stop them first" in json.loads(body)["error"]) == (409, True)
     consumer.close()
     console.send("DELETE", "group", id=group, topic="news")
     assert kafka.committed(group, "news") == {}
-    console.send("POST", "group", {**move, "is_try": False}, id=group)
+    console.send("POST", "group", {**reset, "is_try": False}, id=group)
     console.send("DELETE", "group", id=group)
     assert console.get("groups", find="of news")["groups"] == []
 
@@ -297,7 +307,7 @@ def test_offsets_of_a_group_move_only_after_the_preview(
 # Other pages ------------------------------------------------------------------------------------
 
 
-def test_open_transaction_is_shown_and_aborted(console: Console, kafka: RunningBroker) -> None:
+def test_open_transaction_is_listed_and_aborted(console: Console, kafka: RunningBroker) -> None:
     producer = Producer(
         {"bootstrap.servers": kafka.bootstrap_servers, "transactional.id": "payments"}
     )
@@ -305,16 +315,17 @@ def test_open_transaction_is_shown_and_aborted(console: Console, kafka: RunningB
     producer.begin_transaction()
     producer.produce("paid", b"x")
     producer.flush()
-    (found,) = console.get("transactions")["transactions"]
-    assert (found["transactional_id"], found["partitions"][0][0]) == ("payments", "paid")
-    assert found["started_ms"] > BEGIN_MS
+    (transaction,) = console.get("transactions")["transactions"]
+    assert (transaction["transactional_id"], transaction["partitions"][0][0]) == (
+        "payments",
+        "paid",
+    )
+    assert transaction["started_ms"] > START_MS
     console.send("DELETE", "transactions", id="payments")
     assert console.get("transactions")["transactions"] == []
 
 
-def test_records_are_counted_without_markers_of_transactions(
-    console: Console, kafka: RunningBroker
-) -> None:
+def test_record_count_excludes_transaction_markers(console: Console, kafka: RunningBroker) -> None:
     producer = Producer(
         {"bootstrap.servers": kafka.bootstrap_servers, "transactional.id": "counted"}
     )
@@ -325,18 +336,18 @@ def test_records_are_counted_without_markers_of_transactions(
         for _ in range(number):
             producer.produce("counted", b"x")
         producer.commit_transaction()
-        found = console.get("topics/counted")
-        assert found["records"] == sum(range(number + 1))
-        assert sum(each["records"] for each in found["partitions"]) == found["records"]
-    (listed,) = console.get("topics", find="counted")["topics"]
-    assert listed["records"] == 3
-    assert sum(each["end"] for each in found["partitions"]) > 3
+        topic = console.get("topics/counted")
+        assert topic["records"] == sum(range(number + 1))
+        assert sum(partition["records"] for partition in topic["partitions"]) == topic["records"]
+    (summary,) = console.get("topics", find="counted")["topics"]
+    assert summary["records"] == 3
+    assert sum(partition["end"] for partition in topic["partitions"]) > 3
 
 
-def test_brokers_are_shown(console: Console, kafka: RunningBroker) -> None:
-    found = console.get("brokers")
-    assert [each["address"] for each in found["brokers"]] == [kafka.bootstrap_servers]
-    assert found["size_bytes"] > 10 * NEWS_COUNT
+def test_broker_list_has_addresses_and_total_size(console: Console, kafka: RunningBroker) -> None:
+    cluster = console.get("brokers")
+    assert [node["address"] for node in cluster["brokers"]] == [kafka.bootstrap_servers]
+    assert cluster["size_bytes"] > 10 * NEWS_COUNT
 
 
 @pytest.mark.parametrize(
@@ -347,7 +358,7 @@ def test_brokers_are_shown(console: Console, kafka: RunningBroker) -> None:
         ({"X-Tidings-Console": "1", "Host": "elsewhere.example"}, "--console-name"),
     ],
 )
-def test_other_sites_cannot_change_anything(
+def test_cross_site_write_is_rejected(
     console: Console, headers: dict[str, str], reason: str
 ) -> None:
     status, body = console.ask("/api/topics/news", method="DELETE", headers=headers)
@@ -356,91 +367,91 @@ def test_other_sites_cannot_change_anything(
     assert console.get("topics", find="news")["count"] == 1
 
 
-def test_page_files_are_cached_until_one_changes(console: Console) -> None:
+def test_static_files_are_immutable_only_at_current_version(console: Console) -> None:
     with urllib.request.urlopen(f"{console.url}/topics") as page:
         assert page.headers["Cache-Control"] == "no-cache"
         (path,) = re.findall(r'src="\.(/page/\w+/main.js)"', page.read().decode())
-    for version, is_kept in [(path.split("/")[2], True), ("another", False)]:
+    for version, is_cached in [(path.split("/")[2], True), ("another", False)]:
         with urllib.request.urlopen(f"{console.url}/page/{version}/main.js") as file:
-            assert ("immutable" in file.headers["Cache-Control"]) == is_kept
+            assert ("immutable" in file.headers["Cache-Control"]) == is_cached
             assert file.headers["Content-Type"].startswith("text/javascript")
 
 
-def test_unknown_host_names_are_refused(kafka: RunningBroker) -> None:
+def test_unknown_host_header_is_rejected(kafka: RunningBroker) -> None:
     options = ["--broker", kafka.bootstrap_servers, "--name", "a.example, B.example"]
     with running_console(*options) as console:
         for host, status in [("b.example:80", 200), ("localhost", 200), ("c.example", 403)]:
             assert console.ask("/api/topics", headers={"Host": host})[0] == status
 
 
-def test_broker_prints_the_address_of_its_console() -> None:
+def test_embedded_console_works_with_unreachable_advertised_address() -> None:
     command = [sys.executable, "-m", "tidings", "serve", "--memory", "--port", "0"]
-    # The advertised address is unreachable from here.
+    # The console must not depend on the advertised address, which does not resolve.
     command += ["--advertise", "broker.example:1"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout
-            said = process.stdout.readline() + process.stdout.readline()
-            match = re.search(r"\nThe console is at (http://127.0.0.1:\d+)\n", said)
-            assert match, said
-            served = Console(match[1])
-            served.send("POST", "topics", {"name": "news"})
-            served.send("POST", "topics/news/records", {"value": {"text": "hello"}})
-            (found,), _ = served.lines("news")
-            assert found["value"]["text"] == "hello"
-            assert served.ask("/api/group", {"id": "nobody"})[0] == 404
+            output = process.stdout.readline() + process.stdout.readline()
+            match = re.search(r"\nThe console is at (http://127.0.0.1:\d+)\n", output)
+            assert match, output
+            console = Console(match[1])
+            console.send("POST", "topics", {"name": "news"})
+            console.send("POST", "topics/news/records", {"value": {"text": "hello"}})
+            (record,), _ = console.lines("news")
+            assert record["value"]["text"] == "hello"
+            assert console.ask("/api/group", {"id": "nobody"})[0] == 404
             process.send_signal(signal.SIGTERM)
             assert process.wait(30) == 0
         finally:
             process.kill()
 
 
-def test_values_with_a_schema_are_decoded_and_searched(
+def test_avro_values_are_decoded_searched_and_produced(
     console: Console, kafka: RunningBroker
 ) -> None:
     schema = '{"type": "record", "name": "Order", "fields": [{"name": "fruit", "type": "string"}]}'
     with SchemaRegistryClient({"url": kafka.schema_registry_url}) as registry:
         serialize = AvroSerializer(registry, schema)
-        place = SerializationContext("fruits", MessageField.VALUE)
-        values = [serialize({"fruit": fruit}, place) for fruit in ("quince", "medlar")]
+        context = SerializationContext("fruits", MessageField.VALUE)
+        values = [serialize({"fruit": fruit}, context) for fruit in ("quince", "medlar")]
     kafka.create_topic("fruits")
     kafka.append("fruits", [*values, b"\0\0\0\0\7fruit of another kind"])
-    found, _ = console.lines("fruits", find='{"fruit":"M')
-    assert [record["value"]["text"] for record in found] == ['{"fruit":"medlar"}']
-    assert found[0]["value"]["schema"] == "Avro, fruits-value version 1"
+    records, _ = console.lines("fruits", find='{"fruit":"M')
+    assert [record["value"]["text"] for record in records] == ['{"fruit":"medlar"}']
+    assert records[0]["value"]["schema"] == "Avro, fruits-value version 1"
     other, _, quince = console.lines("fruits", find="")[0]
     assert other["value"]["kind"] == "hex"
-    # An unchanged value is sent again without re-encoding.
-    copied = {"partition": 0, "offset": quince["offset"], "copies": ["key", "value"]}
-    console.send("POST", "topics/fruits/records", {"copy_of": copied})
+    # An unchanged value is copied without re-encoding.
+    source = {"partition": 0, "offset": quince["offset"], "copies": ["key", "value"]}
+    console.send("POST", "topics/fruits/records", {"copy_of": source})
     assert kafka.records("fruits")[-1].value == values[0]
-    # What was changed is encoded by the schema.
+    # An edited value is encoded with the schema.
     schemas = console.get("topics/fruits/schemas")
     assert (schemas["key"], schemas["value"]["version"]) == (None, 1)
     changed = {"text": '{"fruit": "medlar"}', "subject": "fruits-value", "version": 1}
     console.send("POST", "topics/fruits/records", {"value": changed})
     assert kafka.records("fruits")[-1].value == values[1]
-    wrong = {"value": {**changed, "text": '{"fruit": 5}'}}
-    status, body = console.ask("/api/topics/fruits/records", method="POST", body=wrong)
+    invalid = {"value": {**changed, "text": '{"fruit": 5}'}}
+    status, body = console.ask("/api/topics/fruits/records", method="POST", body=invalid)
     assert (status, "field fruit" in json.loads(body)["error"]) == (400, True)
 
 
-def test_search_finds_values_whose_schema_a_header_names(
+def test_search_decodes_values_with_schema_id_in_header(
     console: Console, kafka: RunningBroker
 ) -> None:
     schema = '{"type": "record", "name": "Berry", "fields": [{"name": "berry", "type": "string"}]}'
-    place = SerializationContext("berries", MessageField.VALUE, [])
+    context = SerializationContext("berries", MessageField.VALUE, [])
     with SchemaRegistryClient({"url": kafka.schema_registry_url}) as registry:
         config = {"schema.id.serializer": header_schema_id_serializer}
-        value = AvroSerializer(registry, schema, conf=config)({"berry": "sloe"}, place)
+        value = AvroSerializer(registry, schema, conf=config)({"berry": "sloe"}, context)
     kafka.create_topic("berries")
-    kafka.append("berries", [NewRecord(value, headers=place.headers)])
-    # The name of the field is only in the schema.
-    found, _ = console.lines("berries", find='"berry": "sloe"')
-    assert [record["value"]["text"] for record in found] == ['{"berry":"sloe"}']
+    kafka.append("berries", [NewRecord(value, headers=context.headers)])
+    # The field name occurs only in the schema, so a match requires decoding.
+    records, _ = console.lines("berries", find='"berry": "sloe"')
+    assert [record["value"]["text"] for record in records] == ['{"berry":"sloe"}']
 
 
-def test_all_matches_are_downloaded_as_lines(console: Console) -> None:
+def test_download_returns_all_matches_as_json_lines(console: Console) -> None:
     path = "/api/topics/news/records.jsonl"
     status, body = console.ask(path, {"find": '"number": 1'})
     lines = [json.loads(line) for line in body.splitlines()]
@@ -451,37 +462,41 @@ def test_all_matches_are_downloaded_as_lines(console: Console) -> None:
     first = lines[0]
     assert list(first) == ["partition", "offset", "timestamp", "key", "value", "headers"]
     assert (first["key"], first["headers"]) == ("key 1", [["Trace", "1"]])
-    one = console.ask(path, {"partition": 1, "order": "oldest", "offset": 5})[1].splitlines()
-    assert [json.loads(line)["offset"] for line in one] == list(range(5, len(one) + 5))
+    partition_lines = console.ask(path, {"partition": 1, "order": "oldest", "offset": 5})[
+        1
+    ].splitlines()
+    assert [json.loads(line)["offset"] for line in partition_lines] == list(
+        range(5, len(partition_lines) + 5)
+    )
     assert console.ask("/api/topics/nothing/records.jsonl")[0] == 404
 
 
 # Schemas ----------------------------------------------------------------------------------------
 
 
-def test_schemas_are_shown_for_any_cluster_and_changed_by_their_registry(
+def test_schema_changes_require_schema_registry_option(
     console: Console, kafka: RunningBroker
 ) -> None:
-    path, new = "registry/subjects/a: b?/versions", {"schema": '"int"'}
-    status, body = console.ask(f"/api/{path}", method="POST", body=new)
+    path, schema = "registry/subjects/a: b?/versions", {"schema": '"int"'}
+    status, body = console.ask(f"/api/{path}", method="POST", body=schema)
     assert (status, "--schema-registry" in json.loads(body)["message"]) == (403, True)
     options = ["--broker", kafka.bootstrap_servers, "--schema-registry", kafka.schema_registry_url]
-    with running_console(*options) as changing:
-        schema_id = changing.send("POST", path, new)["id"]
-        status, body = changing.ask(f"/api/{path}/7")
+    with running_console(*options) as writable_console:
+        schema_id = writable_console.send("POST", path, schema)["id"]
+        status, body = writable_console.ask(f"/api/{path}/7")
         assert (status, json.loads(body)["error_code"]) == (404, 40402)
-    found = console.get(f"{path}/latest")
-    assert (found["schema"], found["id"]) == ('"int"', schema_id)
+    latest = console.get(f"{path}/latest")
+    assert (latest["schema"], latest["id"]) == ('"int"', schema_id)
 
 
 # Users ------------------------------------------------------------------------------------------
 
 
-def told(user: str) -> dict[str, str]:
-    return {"Authorization": f"Basic {b64encode(user.encode()).decode()}", **OWN_PAGE}
+def auth_headers(credentials: str) -> dict[str, str]:
+    return {"Authorization": f"Basic {b64encode(credentials.encode()).decode()}", **OWN_PAGE}
 
 
-def test_users_of_a_secure_broker_log_in_and_have_their_rights(tmp_path: Path) -> None:
+def test_console_authenticates_users_and_enforces_acls(tmp_path: Path) -> None:
     users = tmp_path / "users"
     users.write_text("admin:admin-secret\nalice:alice-secret\n")
     command = [sys.executable, "-m", "tidings", "serve", "--memory", "--users-file", str(users)]
@@ -489,28 +504,31 @@ def test_users_of_a_secure_broker_log_in_and_have_their_rights(tmp_path: Path) -
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout
-            said = process.stdout.readline() + process.stdout.readline()
-            match = re.search(r"\nThe console is at (http://127.0.0.1:\d+)\n", said)
-            assert match, said
+            output = process.stdout.readline() + process.stdout.readline()
+            match = re.search(r"\nThe console is at (http://127.0.0.1:\d+)\n", output)
+            assert match, output
             console = Console(match[1])
             new = {"name": "news"}
             for user, status in [("admin:wrong", 401), ("alice:alice-secret", 403)]:
-                answer = console.ask("/api/topics", method="POST", body=new, headers=told(user))
-                assert answer[0] == status, answer
-            assert "AUTHORIZATION_FAILED" in answer[1].decode()
-            admin = told("admin:admin-secret")
+                response = console.ask(
+                    "/api/topics", method="POST", body=new, headers=auth_headers(user)
+                )
+                assert response[0] == status, response
+            assert "AUTHORIZATION_FAILED" in response[1].decode()
+            admin = auth_headers("admin:admin-secret")
             assert console.ask("/api/topics", method="POST", body=new, headers=admin)[0] == 201
             assert b'"news"' in console.ask("/api/topics", headers=admin)[1]
             assert (
-                b'"news"' not in console.ask("/api/topics", headers=told("alice:alice-secret"))[1]
+                b'"news"'
+                not in console.ask("/api/topics", headers=auth_headers("alice:alice-secret"))[1]
             )
             assert console.ask("/")[0] == 401
             subjects, new = "/api/registry/subjects", {"schema": '"int"'}
             for user, status in [("admin:admin-secret", 200), ("alice:alice-secret", 403)]:
-                path, headers = f"{subjects}/a/versions", told(user)
+                path, headers = f"{subjects}/a/versions", auth_headers(user)
                 assert console.ask(path, method="POST", body=new, headers=headers)[0] == status
                 assert console.ask(subjects, headers=headers)[0] == status
-            foreign = {**admin, "Sec-Fetch-Site": "cross-site"}
-            assert console.ask(f"{subjects}/a", method="DELETE", headers=foreign)[0] == 403
+            cross_site = {**admin, "Sec-Fetch-Site": "cross-site"}
+            assert console.ask(f"{subjects}/a", method="DELETE", headers=cross_site)[0] == 403
         finally:
             process.kill()

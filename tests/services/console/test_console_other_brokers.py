@@ -1,4 +1,4 @@
-"""The console on other Kafka brokers."""
+"""The console against Apache Kafka and kfake."""
 
 import os
 from collections.abc import Callable
@@ -16,13 +16,13 @@ from tidings.clock import SystemClock
 pytestmark = pytest.mark.real
 
 
-TRIES_MAX = 10_000
-"""Each try is a request to the broker."""
+ATTEMPTS_MAX = 10_000
+"""Each attempt sends a request, so the polling loop needs no sleep."""
 
 
-def wait_until(is_so: Callable[[], bool]) -> None:
-    """Poll until a condition holds, since Kafka applies changes shortly after responding."""
-    assert any(is_so() for _ in range(TRIES_MAX))
+def wait_until(condition: Callable[[], bool]) -> None:
+    """Poll until the condition holds; Kafka applies some changes after it has responded."""
+    assert any(condition() for _ in range(ATTEMPTS_MAX))
 
 
 @pytest.mark.parametrize(
@@ -30,7 +30,7 @@ def wait_until(is_so: Callable[[], bool]) -> None:
     [partial(brokers.kafka, is_measured=False), brokers.kfake],
     ids=["Apache Kafka", "kfake"],
 )
-def test_console_works_with_apache_kafka(start) -> None:
+def test_console_works_with_other_kafka_brokers(start) -> None:
     with ExitStack() as stack:
         try:
             broker = stack.enter_context(start())
@@ -42,11 +42,13 @@ def test_console_works_with_apache_kafka(start) -> None:
         console.send("POST", "topics", {"name": "news", "partitions": 2, "replicas": 1})
         producer = Producer({"bootstrap.servers": broker.address})
         for number in range(100):
-            at = SystemClock().now_ms() - 100 + number
-            producer.produce("news", b"record %d" % number, partition=number % 2, timestamp=at)
+            timestamp_ms = SystemClock().now_ms() - 100 + number
+            producer.produce(
+                "news", b"record %d" % number, partition=number % 2, timestamp=timestamp_ms
+            )
         producer.flush()
-        found, end = console.lines("news", find='"RECORD 7"', count=20)
-        assert [each["value"]["text"] for each in found] == [
+        records, end = console.lines("news", find='"RECORD 7"', count=20)
+        assert [record["value"]["text"] for record in records] == [
             *(f"record {number}" for number in reversed(range(70, 80))),
             "record 7",
         ]
@@ -55,7 +57,7 @@ def test_console_works_with_apache_kafka(start) -> None:
         assert (topic["name"], topic["records"]) == ("news", 100)
         console.send("PATCH", "topics/news", {"configs": {"retention.ms": "7000000"}})
         configs = console.get("topics/news")["configs"]
-        assert [each["value"] for each in configs if each["is_set"]] == ["7000000"]
+        assert [config["value"] for config in configs if config["is_set"]] == ["7000000"]
         console.send("POST", "group", {"to": "end", "topic": "news", "is_try": False}, id="g")
         console.send("POST", "group", {"to": "by", "value": -3, "is_try": False}, id="g")
         assert console.get("group", id="g")["lag"] == 6
@@ -70,15 +72,15 @@ def test_console_works_with_apache_kafka(start) -> None:
         for clients in {"user": "ann"}, {"user": None}:
             quota = {"clients": clients, "limits": {"producer_byte_rate": "1MiB"}}
             console.send("PATCH", "quotas", quota)
-            told = {"clients": clients, "limits": {"producer_byte_rate": 2**20}}
-            wait_until(lambda told=told: told in console.get("quotas"))
+            expected = {"clients": clients, "limits": {"producer_byte_rate": 2**20}}
+            wait_until(lambda expected=expected: expected in console.get("quotas"))
         console.send("PATCH", "brokers/configs", {"log.retention.ms": "1h"})
         wait_until(
             lambda: (
                 ("log.retention.ms", "3600000")
                 in [
-                    (each["name"], each["value"])
-                    for each in console.get("brokers/configs")["configs"]
+                    (config["name"], config["value"])
+                    for config in console.get("brokers/configs")["configs"]
                 ]
             )
         )

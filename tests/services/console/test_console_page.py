@@ -1,4 +1,4 @@
-"""The console's page in a real browser: Chromium, headless."""
+"""The console UI in headless Chromium."""
 
 import json
 import re
@@ -23,9 +23,9 @@ from tidings.testing.real_broker import RunningBroker
 
 pytestmark = pytest.mark.real
 
-EVIL = "<img src=x onerror=document.title='evil'><script>document.title='evil'</script>"
+XSS_PAYLOAD = "<img src=x onerror=document.title='evil'><script>document.title='evil'</script>"
 LONG_NAME = "n" * 249
-BIG_NUMBER = "12345678901234567890"
+BIG_INTEGER = "12345678901234567890"
 
 
 @pytest.fixture(scope="module")
@@ -34,13 +34,20 @@ def kafka() -> Iterator[RunningBroker]:
         running.create_topic("news", 2)
         running.create_topic("orders")
         running.create_topic(LONG_NAME)
-        evil = NewRecord(EVIL.encode(), EVIL.encode(), [(EVIL, EVIL.encode())])
-        number = NewRecord(b'{"n":%s,"list":[]}' % BIG_NUMBER.encode(), b"big")
-        running.append("news", [evil, number, *(b"line %d" % n for n in range(80))])
+        markup = NewRecord(
+            XSS_PAYLOAD.encode(), XSS_PAYLOAD.encode(), [(XSS_PAYLOAD, XSS_PAYLOAD.encode())]
+        )
+        number = NewRecord(b'{"n":%s,"list":[]}' % BIG_INTEGER.encode(), b"big")
+        running.append("news", [markup, number, *(b"line %d" % n for n in range(80))])
         with SchemaRegistryClient({"url": running.schema_registry_url}) as registry:
             for fields in ("id",), ("id", "note"), ("id", "note", "more"):
-                each = [{"name": name, "type": "int", "default": 0} for name in fields]
-                schema = {"type": "record", "name": "Order", "doc": EVIL, "fields": each}
+                definitions = [{"name": name, "type": "int", "default": 0} for name in fields]
+                schema = {
+                    "type": "record",
+                    "name": "Order",
+                    "doc": XSS_PAYLOAD,
+                    "fields": definitions,
+                }
                 registry.register_schema("orders-value", Schema(json.dumps(schema), "AVRO"))
         yield running
 
@@ -83,7 +90,7 @@ PAGES = {
 
 
 @pytest.mark.parametrize(("width", "dark"), [(390, True), (1280, False)])
-def test_every_page_fits_and_loads_nothing_from_other_sites(
+def test_every_page_fits_viewport_and_loads_no_external_resources(
     browser: Browser, console: Console, width: int, *, dark: bool
 ) -> None:
     for path, text in PAGES.items():
@@ -100,7 +107,7 @@ def test_every_page_fits_and_loads_nothing_from_other_sites(
         assert (brightness[0] < 128) == dark
 
 
-def test_produced_record_appears_in_the_list(
+def test_produced_record_appears_in_list(
     browser: Browser, console: Console, kafka: RunningBroker
 ) -> None:
     kafka.create_topic("empty")
@@ -119,11 +126,11 @@ def test_file_is_previewed_and_uploaded(
     page = Page(browser, f"{console.url}/topics/uploads")
     page.click("⋯")
     page.click("Upload a file…")
-    latin = list("Orders\n\nid;city;total\n007;Köln;1,5\n".encode("cp1252"))
+    cp1252_bytes = list("Orders\n\nid;city;total\n007;Köln;1,5\n".encode("cp1252"))
     page.sees(f"""(() => {{
       const input = document.querySelector("input[type=file]");
       const transfer = new DataTransfer();
-      transfer.items.add(new File([new Uint8Array({latin})], "orders.csv"));
+      transfer.items.add(new File([new Uint8Array({cp1252_bytes})], "orders.csv"));
       input.files = transfer.files;
       return input.dispatchEvent(new Event("change"));
     }})()""")
@@ -139,7 +146,9 @@ def test_file_is_previewed_and_uploaded(
 
 
 @pytest.mark.parametrize("strips", [True, False], ids=["stripped prefix", "forwarded prefix"])
-def test_console_works_under_a_sub_path(browser: Browser, console: Console, strips: bool) -> None:
+def test_console_works_behind_reverse_proxy_sub_path(
+    browser: Browser, console: Console, strips: bool
+) -> None:
     with reverse_proxy(console.url, "/tools/kafka", strips=strips) as url:
         page = Page(browser, f"{url}/topics/news/groups")
         page.click("ann")
@@ -150,7 +159,7 @@ def test_console_works_under_a_sub_path(browser: Browser, console: Console, stri
         assert page.sees("document.querySelector('header [aria-current]').innerText") == "Topics"
 
 
-def test_time_zone_is_named(browser: Browser, console: Console) -> None:
+def test_record_list_shows_browser_time_zone(browser: Browser, console: Console) -> None:
     page = Page(browser, f"{console.url}/topics/news")
     page.sees_text("Times in " + page.sees("Intl.DateTimeFormat().resolvedOptions().timeZone"))
 
@@ -180,7 +189,7 @@ def test_aborted_records_are_marked_and_can_be_hidden(
     producer.abort_transaction()
 
 
-def test_bidi_control_characters_are_shown(
+def test_bidi_control_characters_are_escaped(
     browser: Browser, console: Console, kafka: RunningBroker
 ) -> None:
     kafka.create_topic("marks")
@@ -188,23 +197,23 @@ def test_bidi_control_characters_are_shown(
     Page(browser, console.url + "/topics/marks").sees_text("invoice\\u202egpj.exe")
 
 
-def test_text_of_records_stays_text(browser: Browser, console: Console) -> None:
+def test_record_content_is_rendered_verbatim(browser: Browser, console: Console) -> None:
     page = Page(browser, console.url + "/topics/news?find=onerror")
-    page.sees_text(EVIL)
+    page.sees_text(XSS_PAYLOAD)
     page.sees("document.querySelector('.value mark').innerText === 'onerror'")
     page.sees("(document.querySelector('.row').click(), true)")
-    page.sees(f"document.querySelector('pre').innerText === {json.dumps(EVIL)}")
+    page.sees(f"document.querySelector('pre').innerText === {json.dumps(XSS_PAYLOAD)}")
     assert browser.run("document.querySelectorAll('main img, main script').length") == 0
     assert "evil" not in browser.run("document.title")
     assert browser.complaints() == []
     page = Page(browser, console.url + "/topics/news?find=big")
     page.sees("(document.querySelector('.row').click(), true)")
-    page.sees_text(f'{{\n  "n": {BIG_NUMBER},\n  "list": []\n}}')
+    page.sees_text(f'{{\n  "n": {BIG_INTEGER},\n  "list": []\n}}')
     assert browser.complaints() == []
 
 
-def test_details_and_forms_fit_a_narrow_screen(browser: Browser, console: Console) -> None:
-    # The record has a header with a long name, and the topic below a schema with one.
+def test_details_and_forms_fit_narrow_screen(browser: Browser, console: Console) -> None:
+    # The record has a long header name, and the second topic has a long schema label.
     page = Page(browser, console.url + "/topics/news?find=onerror", width=390)
     page.sees("(document.querySelector('.row').click(), true)")
     page.sees("document.querySelector('.details dd').getBoundingClientRect().width > 150")
@@ -214,20 +223,20 @@ def test_details_and_forms_fit_a_narrow_screen(browser: Browser, console: Consol
     assert browser.run("document.querySelector('dialog').scrollWidth") <= 390
 
 
-def test_long_json_is_shown_to_its_end(
+def test_large_json_value_is_shown_in_full(
     browser: Browser, console: Console, kafka: RunningBroker
 ) -> None:
     kafka.create_topic("long")
     kafka.append("long", [json.dumps({"list": [*range(100_000)]}).encode()])
     page = Page(browser, console.url + "/topics/long")
     row = "document.querySelector('.row')"
-    # The row is collapsed again while the rest is still loading.
+    # Collapse and reopen the row while the full value is still loading.
     page.sees(f"({row}.click(), {row}.click(), {row}.click(), true)")
     page.sees("/ 99999\\s+]\\s+}$/.test(document.querySelector('pre').textContent)")
     assert browser.complaints() == []
 
 
-def test_records_are_copied_as_the_command_line_prints_them(
+def test_copied_record_matches_consume_json_output(
     browser: Browser, console: Console, kafka: RunningBroker
 ) -> None:
     kafka.create_topic("mixed")
@@ -243,7 +252,7 @@ def test_records_are_copied_as_the_command_line_prints_them(
     assert copied == json.loads(printed.stdout)
 
 
-def test_record_with_a_schema_is_produced_again_as_plain_text(
+def test_avro_record_can_be_produced_again_as_plain_text(
     browser: Browser, console: Console, kafka: RunningBroker
 ) -> None:
     order = {"text": '{"id": 7}', "subject": "orders-value", "version": 1}
@@ -257,7 +266,7 @@ def test_record_with_a_schema_is_produced_again_as_plain_text(
     assert json.loads(kafka.records("orders")[-1].value or b"") == {"id": 7}
 
 
-def test_topic_is_found_and_read_by_keyboard(browser: Browser, console: Console) -> None:
+def test_topic_is_found_and_read_with_keyboard_only(browser: Browser, console: Console) -> None:
     page = Page(browser, console.url + "/groups")
     page.click("Topics")
     page.sees("document.activeElement.matches('input[type=search]')")
@@ -282,7 +291,7 @@ def test_older_records_are_loaded_on_demand(browser: Browser, console: Console) 
     page.sees("document.querySelectorAll('.row').length === 82")
 
 
-def test_new_records_appear_in_the_live_view(
+def test_new_records_appear_in_live_view(
     browser: Browser, console: Console, kafka: RunningBroker
 ) -> None:
     kafka.create_topic("live")
@@ -298,26 +307,26 @@ def test_new_records_appear_in_the_live_view(
     assert [record.value for record in kafka.records("live")] == [b"x"]
 
 
-def test_topic_is_deleted_only_after_a_confirmation(
+def test_topic_deletion_requires_confirmation(
     browser: Browser, console: Console, kafka: RunningBroker
 ) -> None:
     kafka.create_topic("old")
     kafka.append("old", [b"x"])
     page = Page(browser, console.url + "/topics/old")
-    for answer in ("Keep it", "Delete topic"):
+    for button in ("Keep it", "Delete topic"):
         page.click("⋯")
         page.click("Delete topic…")
         page.sees_text("1 record and all committed offsets for the topic will be deleted")
         assert browser.run("document.activeElement.innerText") == "Keep it"
-        page.click(answer)
+        page.click(button)
         page.sees("document.querySelector('dialog') === null")
-        if answer == "Keep it":
+        if button == "Keep it":
             assert kafka.records("old")
     page.sees("location.pathname === '/topics'")
     assert console.get("topics", find="old")["count"] == 0
 
 
-def test_offsets_move_as_previewed(browser: Browser, console: Console) -> None:
+def test_offset_reset_dialog_applies_preview(browser: Browser, console: Console) -> None:
     console.send("POST", "group", {"to": "start", "topic": "news", "is_try": False}, id="bob")
     page = Page(browser, console.url + "/groups/bob")
     page.sees_text("lag 82")
@@ -327,14 +336,14 @@ def test_offsets_move_as_previewed(browser: Browser, console: Console) -> None:
     page.sees_text("lag 0")
 
 
-def test_offset_of_a_single_partition_is_moved(
+def test_offset_reset_applies_to_single_partition(
     browser: Browser, console: Console, kafka: RunningBroker
 ) -> None:
     console.send("POST", "group", {"to": "end", "topic": "news", "is_try": False}, id="cid")
     before = kafka.committed("cid", "news")
     page = Page(browser, console.url + "/groups/cid")
-    of_one = "[aria-label='Reset the offset of partition 1']"
-    page.sees(f"(document.querySelector({json.dumps(of_one)}).click(), true)")
+    reset_button = "[aria-label='Reset the offset of partition 1']"
+    page.sees(f"(document.querySelector({json.dumps(reset_button)}).click(), true)")
     page.choose("To", "earliest: everything again")
     page.sees_text("1 partition will be reset:")
     page.click("Reset")
@@ -342,7 +351,7 @@ def test_offset_of_a_single_partition_is_moved(
     assert kafka.committed("cid", "news") == {**before, 1: 0}
 
 
-def test_group_shows_partitions_without_a_commit_and_links_to_the_next_record(
+def test_group_page_shows_uncommitted_partitions_and_links_to_next_record(
     browser: Browser, console: Console, kafka: RunningBroker
 ) -> None:
     kafka.create_topic("parcels", 2)
@@ -359,18 +368,20 @@ def test_group_shows_partitions_without_a_commit_and_links_to_the_next_record(
     assert page.sees(values) == "next,later"
 
 
-def test_sql_page_finds_topics_and_proposes_no_internal_one(
+def test_sql_page_filters_topics_and_suggests_no_internal_topic(
     browser: Browser, console: Console
 ) -> None:
     page = Page(browser, console.url + "/sql")
-    listed = "[...document.querySelectorAll('aside summary')].map((s) => s.firstChild.data).join()"
-    assert page.sees(listed).endswith(",_schemas")
+    topic_names = (
+        "[...document.querySelectorAll('aside summary')].map((s) => s.firstChild.data).join()"
+    )
+    assert page.sees(topic_names).endswith(",_schemas")
     assert "_schemas" not in page.sees("document.querySelector('textarea').value")
     page.type("aside input", "ORD ers")
-    assert page.sees(listed) == "orders"
+    assert page.sees(topic_names) == "orders"
 
 
-def test_search_continues_until_it_is_stopped(
+def test_search_continues_page_by_page_until_complete(
     browser: Browser, console: Console, kafka: RunningBroker
 ) -> None:
     kafka.create_topic("many", 1)
@@ -387,7 +398,7 @@ def test_search_continues_until_it_is_stopped(
     assert browser.run(offsets) == list(reversed(range(120)))
 
 
-def test_any_two_versions_of_a_schema_are_compared(browser: Browser, console: Console) -> None:
+def test_any_two_schema_versions_can_be_compared(browser: Browser, console: Console) -> None:
     page = Page(browser, console.url + "/schemas/orders-value")
     lines = "[...document.querySelectorAll('.%s')].map((each) => each.innerText).join()"
     page.choose("Compared with", "Changes since version 1")
@@ -398,7 +409,7 @@ def test_any_two_versions_of_a_schema_are_compared(browser: Browser, console: Co
     page.sees(f"{lines % 'removed'}.includes('more')")
 
 
-def test_new_topic_is_checked_while_it_is_typed(browser: Browser, console: Console) -> None:
+def test_new_topic_form_validates_while_typing(browser: Browser, console: Console) -> None:
     page = Page(browser, console.url + "/topics")
     page.click("New topic")
     page.type("dialog input", "a b")
@@ -414,14 +425,14 @@ def test_new_topic_is_checked_while_it_is_typed(browser: Browser, console: Conso
     page.click("Create topic")
     page.sees("location.pathname === '/topics/with.configs'")
     configs = console.get("topics/with.configs")["configs"]
-    assert {each["name"]: each["value"] for each in configs if each["is_set"]} == {
+    assert {config["name"]: config["value"] for config in configs if config["is_set"]} == {
         "cleanup.policy": "compact",
         "compression.type": "zstd",
         "retention.ms": "172800000",
     }
 
 
-def test_schema_is_checked_while_it_is_typed(browser: Browser, console: Console) -> None:
+def test_schema_form_checks_compatibility_while_typing(browser: Browser, console: Console) -> None:
     page = Page(browser, console.url + "/schemas/orders-value")
     assert browser.run("document.querySelectorAll('main img, main script').length") == 0
     page.click("New version")
@@ -441,7 +452,7 @@ def test_schema_is_checked_while_it_is_typed(browser: Browser, console: Console)
     assert console.get("registry/subjects/orders-value/versions") == [1, 2, 3]
 
 
-def test_page_waits_for_brokers_that_are_not_up_yet(browser: Browser) -> None:
+def test_page_recovers_when_broker_becomes_reachable(browser: Browser) -> None:
     port = free_port()
     with running_console("--broker", f"127.0.0.1:{port}") as console:
         page = Page(browser, console.url + "/groups")
@@ -451,18 +462,18 @@ def test_page_waits_for_brokers_that_are_not_up_yet(browser: Browser) -> None:
             assert browser.run("document.title") == "Groups · Tidings"
 
 
-def test_brokers_page_shows_their_activity(browser: Browser) -> None:
+def test_brokers_page_shows_cpu_and_request_activity(browser: Browser) -> None:
     options = ["--memory", "--port", "0", "--console-port", "0", "--metrics-port", "0"]
     command = [sys.executable, "-m", "tidings", "serve", *options]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout
-            said = "".join(process.stdout.readline() for _ in range(3))
-            match = re.search(r"console is at (\S+)", said)
-            assert match, said
+            output = "".join(process.stdout.readline() for _ in range(3))
+            match = re.search(r"console is at (\S+)", output)
+            assert match, output
             page = Page(browser, f"{match[1]}/brokers")
             page.sees_text("of a core")
-            # The page's own requests are among them.
+            # The page itself causes Metadata requests.
             page.sees_text("Metadata")
             process.kill()
             page.sees_text("The console is not responding")
@@ -470,7 +481,7 @@ def test_brokers_page_shows_their_activity(browser: Browser) -> None:
             process.kill()
 
 
-def test_linked_query_shows_a_table_and_a_chart(browser: Browser, console: Console) -> None:
+def test_sql_page_charts_sorts_and_cancels_queries(browser: Browser, console: Console) -> None:
     query = "select left(value, 4) as word, count(*) as n from news group by 1 order by 2 desc"
     page = Page(browser, console.url + f"/sql?q={quote(query)}")
     page.sees_text("3 rows. Read")
@@ -483,7 +494,7 @@ def test_linked_query_shows_a_table_and_a_chart(browser: Browser, console: Conso
     page.sees("document.querySelectorAll('.series path').length === 3")
     ticks = "[...document.querySelectorAll('.chart .%s')].map((tick) => tick.textContent)"
     assert page.sees(ticks % "y") == ["0", "5", "10", "15"]
-    assert len(page.sees(ticks % "x")) == 4  # one for each minute
+    assert len(page.sees(ticks % "x")) == 4  # one tick per minute
     page.sees_text("Download CSV")
     page.type("textarea", "select * from (values (10.5), (null), (2.5)) as sizes(size)")
     page.click("Run")

@@ -1,4 +1,4 @@
-"""The embedded console sends requests with its visitor's principal and address."""
+"""The embedded console sends requests with the visitor's principal and address."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -36,16 +36,16 @@ async def broker() -> AsyncIterator[Serving]:
     settings = BrokerSettings(
         listeners=(listener,), has_unnamed_listener=False, super_users=("User:admin",)
     )
-    async with serving(new_memory(), settings, open_listeners(settings)) as at_work:
-        await at_work.broker.log.create_topic("news")
-        users = at_work.broker.users
+    async with serving(new_memory(), settings, open_listeners(settings)) as server:
+        await server.broker.log.create_topic("news")
+        users = server.broker.users
         await users.change(ANN.name, dict(users.new_credentials(ANN.password)))
-        yield at_work
+        yield server
 
 
-def test_rights_limited_to_a_host_see_the_address_of_the_visitor() -> None:
+def test_host_acl_applies_to_visitor_address() -> None:
     async def main() -> list[list[str]]:
-        async with broker() as at_work:
+        async with broker() as server:
             acl = Acl(
                 ResourceType.TOPIC,
                 "news",
@@ -55,23 +55,23 @@ def test_rights_limited_to_a_host_see_the_address_of_the_visitor() -> None:
                 Operation.READ,
                 Permission.ALLOW,
             )
-            await at_work.broker.log.save_documents(dict([document(acl)]))
-            seen = []
+            await server.broker.log.save_documents(dict([document(acl)]))
+            visible_topics = []
             for host in ("10.0.0.7", "127.0.0.1"):
                 visitor = Visitor(host, ANN)
-                cluster = await reach_inside(at_work.broker, at_work.listening, visitor)
-                seen.append(list(await topics.summaries(cluster)))
-            return seen
+                cluster = await reach_inside(server.broker, server.listening, visitor)
+                visible_topics.append(list(await topics.summaries(cluster)))
+            return visible_topics
 
     assert asyncio.run(main()) == [["news"], []]
 
 
-def test_deleted_user_loses_access_to_pages() -> None:
+def test_deleted_user_loses_console_access() -> None:
     async def main() -> None:
-        async with broker() as at_work:
+        async with broker() as server:
             visitor = Visitor("127.0.0.1", ANN)
-            cluster = await reach_inside(at_work.broker, at_work.listening, visitor)
-            users = at_work.broker.users
+            cluster = await reach_inside(server.broker, server.listening, visitor)
+            users = server.broker.users
             await users.change(ANN.name, dict.fromkeys(users.credentials(ANN.name)))
             with pytest.raises(Unavailable, match="user ann no longer exists"):
                 await cluster.metadata([])

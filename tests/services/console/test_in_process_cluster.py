@@ -1,6 +1,7 @@
-"""The console in one of two brokers: the other one sees the address of the broker, not the visitor.
+"""Host ACLs for console requests that another broker coordinates.
 
-Broker 1 has the console. Broker 2 coordinates all groups and transactions.
+That broker sees the address of the console's broker instead of the visitor's. Broker 1 runs the
+console, and broker 2 coordinates all groups and transactions.
 """
 
 import asyncio
@@ -39,12 +40,12 @@ from tidings.web.users import User
 pytestmark = pytest.mark.real
 
 ANN = User("ann", "secret")
-HERE, AWAY = "127.0.0.1", "10.0.0.7"
-KINDS = (ResourceType.TOPIC, ResourceType.GROUP, ResourceType.TRANSACTIONAL_ID)
+LOCAL_HOST, REMOTE_HOST = "127.0.0.1", "10.0.0.7"
+RESOURCE_TYPES = (ResourceType.TOPIC, ResourceType.GROUP, ResourceType.TRANSACTIONAL_ID)
 
 
 class TwoBrokers(OneBroker):
-    """The brokers of the cluster. Broker 2 is preferred for everything."""
+    """A two-broker cluster in which broker 2 is always the preferred broker."""
 
     node_ids = (1, 2)
 
@@ -54,48 +55,50 @@ class TwoBrokers(OneBroker):
 
     def live(self, listener: Listener) -> Sequence[KnownBroker]:
         del listener
-        return [KnownBroker(node_id, HERE, port) for node_id, port in self._ports.items()]
+        return [KnownBroker(node_id, LOCAL_HOST, port) for node_id, port in self._ports.items()]
 
 
 class Member(Nobody):
     """The cluster membership of one broker."""
 
-    def __init__(self, settings: BrokerSettings, known: TwoBrokers) -> None:
+    def __init__(self, settings: BrokerSettings, brokers: TwoBrokers) -> None:
         super().__init__(settings)
-        self.known = known  # type: ignore[assignment]
+        self.known = brokers  # type: ignore[assignment]
 
 
-class Scene(NamedTuple):
-    """The broker with the console."""
+class ConsoleBroker(NamedTuple):
+    """The broker that runs the console."""
 
-    at_work: Serving
+    server: Serving
     stack: AsyncExitStack
 
-    async def visit(self, host: str) -> Cluster:
-        """Return the cluster as a visitor from an address sees it."""
-        who = Visitor(host, ANN)
-        cluster = await reach_inside(self.at_work.broker, self.at_work.listening, who)
+    async def connect(self, host: str) -> Cluster:
+        """Connect to the cluster as Ann, visiting from `host`."""
+        visitor = Visitor(host, ANN)
+        cluster = await reach_inside(self.server.broker, self.server.listening, visitor)
         self.stack.callback(cluster.close)
         return cluster
 
-    async def rule(
-        self, kind: ResourceType, host: str, operation: Operation, permission: Permission
+    async def add_acl(
+        self, resource_type: ResourceType, host: str, operation: Operation, permission: Permission
     ) -> None:
         """Create an ACL for Ann and a host."""
-        acl = Acl(kind, "*", PatternType.LITERAL, "User:ann", host, operation, permission)
-        await self.at_work.broker.log.save_documents(dict([document(acl)]))
+        acl = Acl(resource_type, "*", PatternType.LITERAL, "User:ann", host, operation, permission)
+        await self.server.broker.log.save_documents(dict([document(acl)]))
 
 
 @asynccontextmanager
-async def two_brokers() -> AsyncIterator[Scene]:
-    """Run both; Ann may do everything with topics, groups and transactional ids."""
+async def two_brokers() -> AsyncIterator[ConsoleBroker]:
+    """Run two brokers on which Ann has all operations on topics, groups and transactional ids."""
     order, blobs = MemoryOrderStore(), MemoryBlobStore()
     ports: dict[int, int] = {}
-    known = TwoBrokers(ports)
+    brokers = TwoBrokers(ports)
     async with AsyncExitStack() as stack:
-        running = []
-        for node_id in known.node_ids:
-            listener = ListenerSettings("in", HERE, 0, protocol=SecurityProtocol.SASL_PLAINTEXT)
+        servers = []
+        for node_id in brokers.node_ids:
+            listener = ListenerSettings(
+                "in", LOCAL_HOST, 0, protocol=SecurityProtocol.SASL_PLAINTEXT
+            )
             settings = BrokerSettings(
                 node_id=node_id,
                 listeners=(listener,),
@@ -105,92 +108,104 @@ async def two_brokers() -> AsyncIterator[Scene]:
             listening = open_listeners(settings)
             ports[node_id] = listening[0].told.port
 
-            async def surround(settings: BrokerSettings, _: Sequence[Listener]) -> Member:
-                return Member(settings, known)
+            async def membership(settings: BrokerSettings, _: Sequence[Listener]) -> Member:
+                return Member(settings, brokers)
 
             storage = Stores(order, blobs, "cluster")
-            running.append(
+            servers.append(
                 await stack.enter_async_context(
-                    serving(storage, settings, listening, surround=surround)
+                    serving(storage, settings, listening, surround=membership)
                 )
             )
-        scene = Scene(running[0], stack)
-        broker = scene.at_work.broker
+        console = ConsoleBroker(servers[0], stack)
+        broker = console.server.broker
         await broker.log.create_topic("news")
         await broker.users.change(ANN.name, dict(broker.users.new_credentials(ANN.password)))
-        for kind in KINDS:
-            await scene.rule(kind, "*", Operation.ALL, Permission.ALLOW)
-        for each in running:
-            await each.broker.log.barrier()
-        yield scene
+        for resource_type in RESOURCE_TYPES:
+            await console.add_acl(resource_type, "*", Operation.ALL, Permission.ALLOW)
+        for server in servers:
+            await server.broker.log.barrier()
+        yield console
 
 
-async def refusal_of(work: Awaitable[object]) -> str:
-    """Return the error of an action, or an empty string if it succeeds."""
+async def error_of(action: Awaitable[object]) -> str:
+    """Return the action's error code name, or an empty string on success."""
     try:
-        await work
-    except BrokerRefused as refused:
-        return refused.code.name
+        await action
+    except BrokerRefused as error:
+        return error.code.name
     return ""
 
 
-def test_host_denials_apply_when_another_broker_coordinates() -> None:
+def test_host_deny_acl_applies_when_another_broker_coordinates() -> None:
     async def main() -> None:
-        async with two_brokers() as scene:
-            here, away = await scene.visit(HERE), await scene.visit(AWAY)
-            await admin.commit(away, "readers", "news", {0: 0})
-            await scene.rule(ResourceType.TOPIC, AWAY, Operation.READ, Permission.DENY)
-            await scene.rule(ResourceType.TOPIC, AWAY, Operation.DESCRIBE, Permission.DENY)
-            await scene.rule(ResourceType.GROUP, AWAY, Operation.DELETE, Permission.DENY)
-            change = {
+        async with two_brokers() as console:
+            local, remote = await console.connect(LOCAL_HOST), await console.connect(REMOTE_HOST)
+            await admin.commit(remote, "readers", "news", {0: 0})
+            await console.add_acl(ResourceType.TOPIC, REMOTE_HOST, Operation.READ, Permission.DENY)
+            await console.add_acl(
+                ResourceType.TOPIC, REMOTE_HOST, Operation.DESCRIBE, Permission.DENY
+            )
+            await console.add_acl(
+                ResourceType.GROUP, REMOTE_HOST, Operation.DELETE, Permission.DENY
+            )
+            actions = {
                 "move": lambda cluster: admin.commit(cluster, "readers", "news", {0: 0}),
                 "forget": lambda cluster: group_details.forget_topic(
                     cluster, "readers", "news", [0]
                 ),
                 "delete": lambda cluster: admin.delete_group(cluster, "readers"),
-                # As the REST proxy does.
+                # The REST proxy joins groups this way.
                 "join": lambda cluster: GroupReader(
                     cluster, "members", UUID(int=1), starts_at_end=False
                 ).subscribe(["news"]),
             }
-            refused = {name: await refusal_of(tell(away)) for name, tell in change.items()}
-            assert refused == {
+            errors = {name: await error_of(action(remote)) for name, action in actions.items()}
+            assert errors == {
                 "move": "topic_authorization_failed",
                 "forget": "group_authorization_failed",
                 "delete": "group_authorization_failed",
                 "join": "topic_authorization_failed",
             }
-            assert await admin.committed(here, "readers") == {("news", 0): 0}
-            # The same user may do it from here.
-            assert {await refusal_of(tell(here)) for tell in change.values()} == {""}
+            assert await admin.committed(local, "readers") == {("news", 0): 0}
+            # The same user is allowed from the local address.
+            assert {await error_of(action(local)) for action in actions.values()} == {""}
 
     asyncio.run(main())
 
 
-def test_host_permissions_filter_what_another_broker_coordinates() -> None:
+def test_host_acls_filter_results_from_another_coordinator() -> None:
     async def main() -> None:
-        async with two_brokers() as scene:
-            here, away = await scene.visit(HERE), await scene.visit(AWAY)
-            await admin.commit(here, "readers", "news", {0: 0})
-            wish = {"transactional_id": "payments", "transaction_timeout": 1000}
-            assert (await here.first.ask("init_producer_id", **wish)).error_code == 0
+        async with two_brokers() as console:
+            local, remote = await console.connect(LOCAL_HOST), await console.connect(REMOTE_HOST)
+            await admin.commit(local, "readers", "news", {0: 0})
+            request = {"transactional_id": "payments", "transaction_timeout": 1000}
+            assert (await local.first.ask("init_producer_id", **request)).error_code == 0
 
-            async def seen(cluster: Cluster) -> list[str]:
+            async def visible_names(cluster: Cluster) -> list[str]:
                 groups = await group_details.listed_groups(cluster)
                 ids = await transactions.transactional_ids(cluster)
-                return [*(each.group for each in groups), *(name for name, *_ in ids)]
+                return [*(group.group for group in groups), *(name for name, *_ in ids)]
 
-            assert await seen(here) == await seen(away) == ["readers", "payments"]
-            assert (await group_details.group_details(away, "readers")).state == "Empty"
-            await scene.rule(ResourceType.TOPIC, AWAY, Operation.DESCRIBE, Permission.DENY)
-            assert await admin.committed(away, "readers") == {}
-            await scene.rule(ResourceType.TRANSACTIONAL_ID, AWAY, Operation.WRITE, Permission.DENY)
-            coordinator = await away.coordinator("payments", is_transaction=True)
-            refused = (await coordinator.ask("init_producer_id", **wish)).error_code
-            assert refused == ErrorCode.transactional_id_authorization_failed
-            for kind in (ResourceType.GROUP, ResourceType.TRANSACTIONAL_ID):
-                await scene.rule(kind, AWAY, Operation.DESCRIBE, Permission.DENY)
-            assert await seen(away) == []
-            assert await seen(here) == ["readers", "payments"]
+            assert (
+                await visible_names(local) == await visible_names(remote) == ["readers", "payments"]
+            )
+            assert (await group_details.group_details(remote, "readers")).state == "Empty"
+            await console.add_acl(
+                ResourceType.TOPIC, REMOTE_HOST, Operation.DESCRIBE, Permission.DENY
+            )
+            assert await admin.committed(remote, "readers") == {}
+            await console.add_acl(
+                ResourceType.TRANSACTIONAL_ID, REMOTE_HOST, Operation.WRITE, Permission.DENY
+            )
+            coordinator = await remote.coordinator("payments", is_transaction=True)
+            error_code = (await coordinator.ask("init_producer_id", **request)).error_code
+            assert error_code == ErrorCode.transactional_id_authorization_failed
+            for resource_type in (ResourceType.GROUP, ResourceType.TRANSACTIONAL_ID):
+                await console.add_acl(
+                    resource_type, REMOTE_HOST, Operation.DESCRIBE, Permission.DENY
+                )
+            assert await visible_names(remote) == []
+            assert await visible_names(local) == ["readers", "payments"]
 
     asyncio.run(main())

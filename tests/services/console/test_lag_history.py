@@ -1,3 +1,5 @@
+"""The console's lag history and its estimates of consumption rate and catch-up time."""
+
 import asyncio
 from contextlib import asynccontextmanager
 
@@ -8,24 +10,24 @@ from tidings.services.console.lag_history import LagHistory, Pace, Recording
 LAGS = [7, 5, 3]
 
 
-class NoAccess:
+class StubAccess:
     @asynccontextmanager
     async def cluster(self):
         yield None
 
 
-def test_lag_is_recorded_for_groups_that_were_not_opened(monkeypatch):
-    waiting = [*reversed(LAGS)]
-    everything_asked = asyncio.Event()
+def test_lag_is_recorded_for_groups_never_viewed(monkeypatch):
+    remaining = [*reversed(LAGS)]
+    last_poll = asyncio.Event()
 
     async def listed_groups(_cluster):
         return [ListedGroup("quiet", "Stable", "classic")]
 
     async def group_offsets(_cluster, group):
         assert group == "quiet"
-        lag = waiting.pop()
-        if not waiting:
-            everything_asked.set()
+        lag = remaining.pop()
+        if not remaining:
+            last_poll.set()
             await asyncio.Event().wait()
         return [GroupOffset("news", 0, 0, 0, lag)]
 
@@ -34,20 +36,20 @@ def test_lag_is_recorded_for_groups_that_were_not_opened(monkeypatch):
     monkeypatch.setattr(lag_history, "group_offsets", group_offsets)
 
     async def main():
-        history = LagHistory(NoAccess())
+        history = LagHistory(StubAccess())
         history.visited()
         async with asyncio.TaskGroup() as tasks:
-            following = tasks.create_task(history.run())
-            await everything_asked.wait()
-            following.cancel()
+            poller = tasks.create_task(history.run())
+            await last_poll.wait()
+            poller.cancel()
         recording = history.look("quiet", [GroupOffset("news", 0, 0, 0, LAGS[-1])])
         return [sample.lag for sample in recording.samples]
 
     assert asyncio.run(main()) == LAGS
 
 
-def recorded(*samples, moved_at_s=None):
-    """Return a recording of (seconds, committed offset, end offset)."""
+def recording_of(*samples, moved_at_s=None):
+    """Build a recording from (seconds, committed offset, end offset) samples."""
     recording = Recording()
     for at_s, committed, end in samples:
         if at_s == moved_at_s:
@@ -56,27 +58,29 @@ def recorded(*samples, moved_at_s=None):
     return recording
 
 
-def test_pace_tells_how_fast_a_group_reads_and_when_it_has_caught_up():
-    assert recorded((0, 100, 1000)).pace() is None
-    assert recorded((0, 100, 1000), (10, 300, 1000)).pace() == Pace(20, 35)
-    # Records arrive as fast as it reads, or faster.
-    assert recorded((0, 100, 1000), (10, 300, 1200)).pace() == Pace(20, None)
-    assert recorded((0, 100, 1000), (10, 300, 1300)).pace() == Pace(20, None)
-    assert recorded((0, 900, 1000), (10, 1000, 1000)).pace() == Pace(10, 0)
+def test_pace_gives_consumption_rate_and_time_to_catch_up():
+    assert recording_of((0, 100, 1000)).pace() is None
+    assert recording_of((0, 100, 1000), (10, 300, 1000)).pace() == Pace(20, 35)
+    # A group never catches up if records arrive at least as fast as it consumes them.
+    assert recording_of((0, 100, 1000), (10, 300, 1200)).pace() == Pace(20, None)
+    assert recording_of((0, 100, 1000), (10, 300, 1300)).pace() == Pace(20, None)
+    assert recording_of((0, 900, 1000), (10, 1000, 1000)).pace() == Pace(10, 0)
     # Only the last minute counts.
-    assert recorded((0, 0, 9000), (100, 4000, 9000), (110, 5000, 9000)).pace() == Pace(100, 40)
+    assert recording_of((0, 0, 9000), (100, 4000, 9000), (110, 5000, 9000)).pace() == Pace(100, 40)
 
 
-def test_moved_offsets_do_not_count_as_reading():
-    moves = (0, 100, 1000), (10, 900, 1000), (20, 910, 1000)
-    assert recorded(*moves, moved_at_s=10).pace() == Pace(1, 90)
-    # Another tool moved them back.
-    assert recorded((0, 900, 1000), (10, 100, 1000), (20, 110, 1000)).pace() == Pace(1, 890)
+def test_offset_reset_does_not_count_as_consumption():
+    samples = (0, 100, 1000), (10, 900, 1000), (20, 910, 1000)
+    assert recording_of(*samples, moved_at_s=10).pace() == Pace(1, 90)
+    # A backward jump is an offset reset by another tool.
+    assert recording_of((0, 900, 1000), (10, 100, 1000), (20, 110, 1000)).pace() == Pace(1, 890)
 
 
-def test_first_commit_in_a_partition_does_not_look_like_new_records():
+def test_first_commit_in_partition_does_not_count_as_produced_records():
     recording = Recording()
     for at_s, offsets in [(0, [None]), (10, [100, 100]), (20, [200, 200])]:
-        each = [GroupOffset("news", n, offset, 0, 1000) for n, offset in enumerate(offsets)]
-        recording.add(at_s * 1000, each)
+        group_offsets = [
+            GroupOffset("news", n, offset, 0, 1000) for n, offset in enumerate(offsets)
+        ]
+        recording.add(at_s * 1000, group_offsets)
     assert recording.pace() == Pace(10, 160)

@@ -1,7 +1,7 @@
-"""Every task, command and page, as a user without permissions, with one topic, or anonymous.
+"""Authorization of every command and console endpoint, for restricted and anonymous users.
 
-The broker has the shared topic `news`, and secrets that only the admin may see. Requests for a
-secret are denied, and lists omit it.
+The broker has the shared topic `news` and secret resources that only the admin may see. Requests
+for a secret resource are denied, and listings omit it.
 """
 
 import asyncio
@@ -33,8 +33,8 @@ pytestmark = pytest.mark.real
 ACLS_PAGE = ROOT / "docs" / "acls.md"
 
 PASSWORDS = {"admin": "first secret", "stranger": "second", "reader": "third"}
-OTHERS = ["stranger", "reader", None]
-"""A user without permissions, one who may read and write `news`, and an anonymous client."""
+RESTRICTED_USERS = ["stranger", "reader", None]
+"""A user without ACLs, a user who may read and write `news`, and an anonymous client."""
 
 SECRETS = {"topic": "hidden-plans", "group": "hidden-readers", "id": "hidden-id"}
 OWN = {"topic": "news", "group": "readers", "id": "own-id"}
@@ -46,36 +46,42 @@ class Task(NamedTuple):
 
     task: str
     command: list[str] | tuple[str, dict[str, Any]]
-    """A command, or the name of an API with the fields of a request."""
-    may_reader: bool = False
-    """Whether the reader may do it with `news` and the group `readers`."""
+    """CLI arguments, or an API name and its request fields."""
+    is_reader_allowed: bool = False
+    """Whether the user `reader` may do this on the topic `news` and the group `readers`."""
 
 
 TASKS = [
-    Task("produce", ["produce", "{topic}"], may_reader=True),
+    Task("produce", ["produce", "{topic}"], is_reader_allowed=True),
     Task(
         "produce in transactions",
         ("init_producer_id", {"transactional_id": "{id}", "transaction_timeout": 1000}),
     ),
-    Task("consume", ["consume", "{topic}"], may_reader=True),
-    Task("consume", ["consume", "{topic}", "--group", "{group}"], may_reader=True),
+    Task("consume", ["consume", "{topic}"], is_reader_allowed=True),
+    Task("consume", ["consume", "{topic}", "--group", "{group}"], is_reader_allowed=True),
     Task(
-        "consume", ["export", "{topic}", "--to", "{file}.parquet", "--overwrite"], may_reader=True
+        "consume",
+        ["export", "{topic}", "--to", "{file}.parquet", "--overwrite"],
+        is_reader_allowed=True,
     ),
-    Task("consume", ["sql", 'select * from "{topic}"'], may_reader=True),
+    Task("consume", ["sql", 'select * from "{topic}"'], is_reader_allowed=True),
     Task("run a Kafka Streams application", ("streams_group_describe", {"group_ids": ["{group}"]})),
-    Task("see topics, partitions and offsets", ["topics", "describe", "{topic}"], may_reader=True),
+    Task(
+        "see topics, partitions and offsets",
+        ["topics", "describe", "{topic}"],
+        is_reader_allowed=True,
+    ),
     Task("create topics, also by using one that does not exist", ["topics", "create", "{topic}-2"]),
     Task("delete topics or records", ["topics", "delete", "{topic}"]),
     Task("delete topics or records", ["topics", "purge", "{topic}", "--before", "latest", "--yes"]),
     Task("add partitions", ["topics", "alter", "{topic}", "--partitions", "7"]),
     Task("see or change configs", ["topics", "alter", "{topic}", "--config", "retention.ms=1h"]),
     Task("see or change configs", ["tables", "rebuild", "{topic}", "--no-wait"]),
-    Task("see a group and its offsets", ["groups", "describe", "{group}"], may_reader=True),
+    Task("see a group and its offsets", ["groups", "describe", "{group}"], is_reader_allowed=True),
     Task(
         "see a group and its offsets",
         ["groups", "reset", "{group}", "--topic", "{topic}", "--to", "earliest", "--yes"],
-        may_reader=True,
+        is_reader_allowed=True,
     ),
     Task("delete a group", ["groups", "delete", "{group}"]),
     Task("see or change ACLs and users", ["acls", "list"]),
@@ -94,12 +100,12 @@ TASKS = [
     Task("produce in transactions", ["transactions", "abort", "{id}"]),
 ]
 
-LISTS = [["topics", "list"], ["groups", "list"], ["transactions", "list"], ["health"]]
+LIST_COMMANDS = [["topics", "list"], ["groups", "list"], ["transactions", "list"], ["health"]]
 """Commands that any authenticated user may run, with filtered results."""
 
 ACL = {"principal": "reader", "resource": "topic", "name": "news"}
 
-PAGES: list[tuple[str, str, object]] = [
+ENDPOINTS: list[tuple[str, str, object]] = [
     ("GET", "/api/about", None),
     ("GET", "/api/topic-configs", None),
     ("GET", "/api/topics", None),
@@ -146,8 +152,8 @@ PAGES: list[tuple[str, str, object]] = [
 ]
 
 
-class Place(NamedTuple):
-    """A running broker."""
+class Server(NamedTuple):
+    """The addresses and the users file of a running broker."""
 
     address: str
     console: Console
@@ -155,17 +161,17 @@ class Place(NamedTuple):
     file: Path
 
 
-def url_for(place: Place, user: str, path: str) -> str:
-    """Return a page URL that contains a user's credentials."""
+def url_for(server: Server, user: str, path: str) -> str:
+    """Return a console URL with the user's credentials embedded."""
     login = f"{user}:{quote(PASSWORDS[user])}@"
-    return place.console.url.replace("://", f"://{login}") + path
+    return server.console.url.replace("://", f"://{login}") + path
 
 
-def run(place: Place, user: str | None, *command: str) -> Result:
+def run(server: Server, user: str | None, *command: str) -> Result:
     login = [] if user is None else ["--user", user]
     return CliRunner().invoke(
         main,
-        [*command, "--broker", place.address, *login],
+        [*command, "--broker", server.address, *login],
         input=f"{CONTENT}\n",
         env={"TIDINGS_PASSWORD": PASSWORDS.get(user or "", "")},
     )
@@ -179,9 +185,9 @@ def headers_of(user: str | None) -> dict[str, str]:
 
 
 @pytest.fixture(scope="module")
-def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
+def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     file = tmp_path_factory.mktemp("users") / "users"
-    file.write_text("".join(f"{name}:{word}\n" for name, word in PASSWORDS.items()))
+    file.write_text("".join(f"{name}:{password}\n" for name, password in PASSWORDS.items()))
     command = [sys.executable, "-m", "tidings", "serve", "--memory", "--log-format", "json"]
     command += ["--listen", "SASL_PLAINTEXT://127.0.0.1:0", "--users-file", str(file)]
     command += ["--super-users", "User:admin", "--metrics-port", "0"]
@@ -189,40 +195,40 @@ def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout
-            told = json.loads(process.stdout.readline())
-            found = Place(
-                told["address"], Console(told["console"]), Console(told["schema_registry"]), file
+            ready = json.loads(process.stdout.readline())
+            running = Server(
+                ready["address"], Console(ready["console"]), Console(ready["schema_registry"]), file
             )
-            fill(found)
-            yield found
+            populate(running)
+            yield running
         finally:
             process.kill()
 
 
-def fill(place: Place) -> None:
-    """Create the secrets and the reader's resources."""
+def populate(server: Server) -> None:
+    """Create the secret resources, and the reader's resources and ACLs."""
     for names in (SECRETS, OWN):
         for command in (
             ["produce", names["topic"]],
             ["consume", names["topic"], "--group", names["group"]],
         ):
-            assert run(place, "admin", *command).exit_code == 0
-        wish = {"transactional_id": names["id"], "transaction_timeout": 1000}
-        assert ask(place, "admin", "init_producer_id", wish).error_code == 0
+            assert run(server, "admin", *command).exit_code == 0
+        request = {"transactional_id": names["id"], "transaction_timeout": 1000}
+        assert send_request(server, "admin", "init_producer_id", request).error_code == 0
     for right in (["--allow", "read,write", "--topic", "news"], ["--allow", "read", "--group"]):
         names = [OWN["group"]] if right[-1] == "--group" else []
-        added = run(place, "admin", "acls", "add", "--principal", "reader", *right, *names)
-        assert added.exit_code == 0, added.output
+        result = run(server, "admin", "acls", "add", "--principal", "reader", *right, *names)
+        assert result.exit_code == 0, result.output
     path, schema = "/subjects/hidden-plans-value/versions", {"schema": '"string"'}
-    status, _ = place.registry.ask(path, method="POST", body=schema, headers=headers_of("admin"))
+    status, _ = server.registry.ask(path, method="POST", body=schema, headers=headers_of("admin"))
     assert status == 200
 
 
-def ask(place: Place, user: str | None, module: str, values: dict[str, Any]) -> Any:
+def send_request(server: Server, user: str | None, module: str, values: dict[str, Any]) -> Any:
     """Send a Kafka request."""
 
     async def main_() -> Any:
-        host, port = place.address.split(":")
+        host, port = server.address.split(":")
         login = None if user is None else ClientLogin(user, PASSWORDS[user])
         security = OPEN if login is None else ClientSecurity(login=login)
         cluster = await reach((host, int(port)), security=security)
@@ -234,35 +240,37 @@ def ask(place: Place, user: str | None, module: str, values: dict[str, Any]) -> 
     return asyncio.run(main_())
 
 
-def carry_out(
-    place: Place, user: str | None, task: Task, names: dict[str, str]
+def run_task(
+    server: Server, user: str | None, task: Task, names: dict[str, str]
 ) -> tuple[bool, str]:
     """Return whether the task succeeded, and its output."""
     if isinstance(task.command, list):
-        password_file = place.file.with_name("password")
+        password_file = server.file.with_name("password")
         password_file.write_text("a new password\n")
         names = {**names, "file": str(password_file)}
-        done = run(place, user, *(word.format_map(names) for word in task.command))
-        assert done.exit_code != 2, done.output
-        return done.exit_code == 0, done.output
+        result = run(server, user, *(word.format_map(names) for word in task.command))
+        assert result.exit_code != 2, result.output
+        return result.exit_code == 0, result.output
     module, values = task.command
-    told = json.loads(re.sub(r"\{(id|group)\}", lambda found: names[found[1]], json.dumps(values)))
+    fields = json.loads(
+        re.sub(r"\{(id|group)\}", lambda match: names[match[1]], json.dumps(values))
+    )
     try:
-        answer = ask(place, user, module, told)
-    except Exception as error:  # noqa: BLE001 -- its text counts
+        response = send_request(server, user, module, fields)
+    except Exception as error:  # noqa: BLE001 -- the caller checks the message
         return False, str(error)
-    code = answer.error_code if hasattr(answer, "error_code") else answer.groups[0].error_code
-    return code == 0, str(answer)
+    code = response.error_code if hasattr(response, "error_code") else response.groups[0].error_code
+    return code == 0, str(response)
 
 
-def has_secret(text: str, *asked: str) -> bool:
-    """Whether a text reveals any secret besides the names in `asked`."""
-    for name in asked:
+def has_secret(text: str, *requested: str) -> bool:
+    """Return whether `text` reveals a secret other than the requested names."""
+    for name in requested:
         text = text.replace(name, "")
     return "hidden" in text or CONTENT in text
 
 
-def secrets(place: Place) -> list[str]:
+def admin_view(server: Server) -> list[str]:
     """Return the admin's view of the secrets, which other users must not be able to change."""
     commands = [
         ["topics", "describe", "hidden-plans"],
@@ -273,97 +281,96 @@ def secrets(place: Place) -> list[str]:
         ["acls", "list"],
         ["users", "list"],
     ]
-    return [run(place, "admin", *command).output for command in commands]
+    return [run(server, "admin", *command).output for command in commands]
 
 
-def test_every_row_of_the_table_and_every_command_is_tried() -> None:
+def test_every_documented_permission_and_command_is_covered() -> None:
     table = ACLS_PAGE.read_text().partition("| to | a client needs |")[2].partition("\n\n")[0]
     rows = {line.split("|")[1].strip() for line in table.splitlines()[2:]}
     assert {task.task for task in TASKS} == rows
-    tried = [*(task.command for task in TASKS if isinstance(task.command, list)), *LISTS]
-    known = set()
+    covered = [*(task.command for task in TASKS if isinstance(task.command, list)), *LIST_COMMANDS]
+    broker_commands = set()
     for name in main.list_commands(click.Context(main)):
         command = main.get_command(click.Context(main), name)
         parts = command.commands if isinstance(command, click.Group) else {"": command}
-        for part, each in parts.items():
-            if any(parameter.name == "broker" for parameter in each.params):
-                known.add((name, part) if part else (name,))
-    # The console has its own test below.
-    assert known - {("console",)} == {
-        tuple(words[:2]) if tuple(words[:2]) in known else (words[0],) for words in tried
+        for part, subcommand in parts.items():
+            if any(parameter.name == "broker" for parameter in subcommand.params):
+                broker_commands.add((name, part) if part else (name,))
+    # The console is covered by the endpoint tests.
+    assert broker_commands - {("console",)} == {
+        tuple(arguments[:2]) if tuple(arguments[:2]) in broker_commands else (arguments[0],)
+        for arguments in covered
     }
 
 
-def test_every_page_is_tried() -> None:
-    application = console_application(None, "")  # type: ignore[arg-type] # nothing is asked
-    tried = {(method, path.partition("?")[0]) for method, path, _ in PAGES}
+def test_every_console_route_is_covered() -> None:
+    application = console_application(None, "")  # type: ignore[arg-type] # never called
+    covered = {(method, path.partition("?")[0]) for method, path, _ in ENDPOINTS}
     for route in application.routes:
         methods = set(getattr(route, "methods", None) or ()) - {"HEAD"}
         path = route.path  # type: ignore[attr-defined]
         if path.startswith("/api/") and "{path:path}" not in path:
-            assert {(method, path) for method in methods} <= tried
+            assert {(method, path) for method in methods} <= covered
 
 
-@pytest.mark.parametrize("user", OTHERS)
-def test_tasks_are_refused_without_their_rights(place: Place, user: str | None) -> None:
-    before = secrets(place)
+@pytest.mark.parametrize("user", RESTRICTED_USERS)
+def test_unauthorized_tasks_are_denied_and_leak_nothing(server: Server, user: str | None) -> None:
+    before = admin_view(server)
     for task in TASKS:
-        is_done, told = carry_out(place, user, task, SECRETS)
-        assert not is_done, (task, told)
-        assert not has_secret(told, *SECRETS.values()), (task, told)
-        if not task.may_reader:
-            is_done, told = carry_out(place, user, task, OWN)
-            assert not is_done, (task, told)
-    for command in LISTS:
-        done = run(place, user, *command)
-        assert (done.exit_code == 0) == (user is not None), done.output
-        assert not has_secret(done.output), done.output
-    assert secrets(place) == before
+        succeeded, output = run_task(server, user, task, SECRETS)
+        assert not succeeded, (task, output)
+        assert not has_secret(output, *SECRETS.values()), (task, output)
+        if not task.is_reader_allowed:
+            succeeded, output = run_task(server, user, task, OWN)
+            assert not succeeded, (task, output)
+    for command in LIST_COMMANDS:
+        result = run(server, user, *command)
+        assert (result.exit_code == 0) == (user is not None), result.output
+        assert not has_secret(result.output), result.output
+    assert admin_view(server) == before
 
 
-def test_tasks_are_done_with_their_rights(place: Place) -> None:
+def test_authorized_tasks_succeed(server: Server) -> None:
     for task in TASKS:
-        if task.may_reader:
-            is_done, told = carry_out(place, "reader", task, OWN)
-            assert is_done, (task, told)
+        if task.is_reader_allowed:
+            succeeded, output = run_task(server, "reader", task, OWN)
+            assert succeeded, (task, output)
 
 
-@pytest.mark.parametrize("user", OTHERS)
-def test_pages_show_and_change_only_what_a_user_may(place: Place, user: str | None) -> None:
-    before = secrets(place)
+@pytest.mark.parametrize("user", RESTRICTED_USERS)
+def test_console_endpoints_deny_changes_and_leak_nothing(server: Server, user: str | None) -> None:
+    before = admin_view(server)
     # Data cached for the admin must not reach other users.
-    for who in ("admin", user):
-        for method, path, body in PAGES:
-            if who == "admin" and method != "GET":
+    for caller in ("admin", user):
+        for method, path, body in ENDPOINTS:
+            if caller == "admin" and method != "GET":
                 continue
             names = {**SECRETS, "partition:int": "0", "offset:int": "0"}
-            asked = path
+            target = path
             for name, value in names.items():
-                asked = asked.replace(f"{{{name}}}", value)
-            url, _, query = asked.partition("?")
+                target = target.replace(f"{{{name}}}", value)
+            url, _, query = target.partition("?")
             pairs = dict([query.split("=")]) if query else None
-            status, answer = place.console.ask(
-                url, pairs, method=method, body=body, headers=headers_of(who)
+            status, response = server.console.ask(
+                url, pairs, method=method, body=body, headers=headers_of(caller)
             )
-            if who == "admin":
-                assert status == 200, (asked, answer)
+            if caller == "admin":
+                assert status == 200, (target, response)
                 continue
-            assert not has_secret(answer.decode(), *SECRETS.values()), (asked, answer)
-            assert (status == 401) == (user is None), (asked, status)
-            assert method == "GET" or status >= 400, (method, asked, answer)
-    status, answer = place.registry.ask("/subjects", headers=headers_of(user))
-    assert status == (401 if user is None else 403), answer
-    assert secrets(place) == before
+            assert not has_secret(response.decode(), *SECRETS.values()), (target, response)
+            assert (status == 401) == (user is None), (target, status)
+            assert method == "GET" or status >= 400, (method, target, response)
+    status, response = server.registry.ask("/subjects", headers=headers_of(user))
+    assert status == (401 if user is None else 403), response
+    assert admin_view(server) == before
 
 
-def test_new_user_may_do_what_the_admin_allows_in_the_console(
-    place: Place, browser: Browser
-) -> None:
+def test_user_and_acls_created_in_console_take_effect(server: Server, browser: Browser) -> None:
     def ask_as_alice(path: str) -> int:
         login = b64encode(b"alice:secret").decode()
-        return place.console.ask(path, headers={"Authorization": f"Basic {login}"})[0]
+        return server.console.ask(path, headers={"Authorization": f"Basic {login}"})[0]
 
-    page = Page(browser, url_for(place, "admin", "/access"))
+    page = Page(browser, url_for(server, "admin", "/access"))
     page.click("New user")
     page.type("dialog input", "alice")
     page.type("dialog input[type=password]", "secret")
@@ -380,16 +387,16 @@ def test_new_user_may_do_what_the_admin_allows_in_the_console(
     page.sees(f"{rows}.length === 2 && /alice\\s+read\\s+topics new\\*/.test({rows}[0])")
     page.click("Users")
     page.sees_text("SCRAM-SHA-256")
-    # The last row's button, as `click` takes it, is that of the user "stranger".
+    # `page.click` would pick the button in the last row, which belongs to `stranger`.
     page.sees("(document.querySelectorAll('tbody tr')[1].querySelector('.bad').click(), true)")
     page.sees_text("Delete the user alice?")
     page.click("Delete user")
     page.sees_text("Deleted alice")
     assert ask_as_alice("/api/topics/news") == 401
-    assert "alice" not in run(place, "admin", "acls", "list").output
+    assert "alice" not in run(server, "admin", "acls", "list").output
 
 
-def test_page_names_the_right_that_a_user_lacks(place: Place, browser: Browser) -> None:
+def test_authorization_error_page_names_missing_acl(server: Server, browser: Browser) -> None:
     for path, right, resource, option in (
         ("/access", "describe", "the cluster", "--cluster"),
         ("/access/acls", "describe", "the cluster", "--cluster"),
@@ -399,14 +406,14 @@ def test_page_names_the_right_that_a_user_lacks(place: Place, browser: Browser) 
         ("/topics/hidden-plans", "describe", "the topic hidden-plans", "--topic hidden-plans"),
         ("/groups/it's", "describe", "the group it's", r"--group 'it'\''s'"),
     ):
-        page = Page(browser, url_for(place, "reader", path))
+        page = Page(browser, url_for(server, "reader", path))
         page.sees_text(f"This requires the right {right} on {resource}.")
         page.sees_text(f"--principal reader --allow {right} {option}")
 
 
-def test_user_with_one_topic_sees_it(place: Place) -> None:
+def test_reader_sees_authorized_topic_and_group(server: Server) -> None:
     for path in ("/api/topics", "/api/topics/news", "/api/topics/news/records", "/api/groups"):
-        status, answer = place.console.ask(path, headers=headers_of("reader"))
+        status, response = server.console.ask(path, headers=headers_of("reader"))
         assert status == 200
-        assert b"error" not in answer
-        assert b"news" in answer or CONTENT.encode() in answer
+        assert b"error" not in response
+        assert b"news" in response or CONTENT.encode() in response

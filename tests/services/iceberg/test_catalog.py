@@ -1,4 +1,4 @@
-"""A table is readable by the users who may read its topic."""
+"""The Iceberg REST catalog: authentication, authorization and vended S3 credentials."""
 
 import asyncio
 import hmac
@@ -51,7 +51,7 @@ CONTENT = b"0123456789"
 METADATA = {"location": "s3://tidings/table", "last-sequence-number": 7}
 
 
-class Answer(NamedTuple):
+class Response(NamedTuple):
     status: int
     headers: Mapping[str, str]
     body: bytes
@@ -73,12 +73,12 @@ class Catalog:
         application = catalog_application(broker, *store)
         self._guarded = Guard(application, is_user, knows_logins=True)
 
-    async def ask(
+    async def request(
         self, path: str, *, method: str = "GET", body: bytes = b"", **headers: str
-    ) -> Answer:
-        told: list[dict[str, Any]] = []
+    ) -> Response:
+        messages: list[dict[str, Any]] = []
         path, _, query = path.partition("?")
-        names = {"host": "tables.test", **headers}
+        request_headers = {"host": "tables.test", **headers}
         scope = {
             "type": "http",
             "method": method,
@@ -89,7 +89,8 @@ class Catalog:
             "server": ("127.0.0.1", 8181),
             "client": ("127.0.0.1", 5000),
             "headers": [
-                (name.replace("_", "-").encode(), value.encode()) for name, value in names.items()
+                (name.replace("_", "-").encode(), value.encode())
+                for name, value in request_headers.items()
             ],
         }
 
@@ -97,25 +98,29 @@ class Catalog:
             return {"type": "http.request", "body": body}
 
         async def send(message: dict[str, Any]) -> None:
-            told.append(message)
+            messages.append(message)
 
         await self._guarded(scope, receive, send)  # type: ignore[arg-type] # plain dictionaries
-        found = {name.decode(): value.decode() for name, value in told[0]["headers"]}
-        return Answer(told[0]["status"], found, b"".join(each.get("body", b"") for each in told))
+        response_headers = {name.decode(): value.decode() for name, value in messages[0]["headers"]}
+        return Response(
+            messages[0]["status"],
+            response_headers,
+            b"".join(message.get("body", b"") for message in messages),
+        )
 
     async def keys(self, user: str) -> tuple[str, str]:
-        """Return the keys with which a user may read files."""
-        config = (await self.ask(TABLE, authorization=basic(user))).json["config"]
+        """Return the S3 access key id and secret that the catalog vends to the user."""
+        config = (await self.request(TABLE, authorization=basic_auth(user))).json["config"]
         return config["s3.access-key-id"], config["s3.secret-access-key"]
 
-    async def file(self, keys: tuple[str, str], path: str = FILE, **headers: str) -> Answer:
-        """Request a file as an S3 client does."""
+    async def file(self, keys: tuple[str, str], path: str = FILE, **headers: str) -> Response:
+        """Send a signed S3 GET request for a table file."""
         now = datetime.fromtimestamp(self.broker.clock.now_ms() / 1000, UTC)
-        return await self.ask(path, **signed(keys, path, now), **headers)
+        return await self.request(path, **sigv4_headers(keys, path, now), **headers)
 
 
 class SlowBlobs:
-    """A slow blob store that counts its calls."""
+    """A blob store whose reads are counted and take one second."""
 
     def __init__(self, inner: BlobStore) -> None:
         self._inner = inner
@@ -127,34 +132,34 @@ class SlowBlobs:
         return await self._inner.get(name)
 
 
-def basic(user: str, password: str | None = None) -> str:
+def basic_auth(user: str, password: str | None = None) -> str:
     return "Basic " + b64encode(f"{user}:{password or user + chr(39) + 's'}".encode()).decode()
 
 
-def signed(keys: tuple[str, str], path: str, now: datetime) -> dict[str, str]:
-    """Return the signature headers of a GET, implemented from AWS's documentation."""
-    at, scope = f"{now:%Y%m%dT%H%M%SZ}", f"{now:%Y%m%d}/us-east-1/s3/aws4_request"
+def sigv4_headers(keys: tuple[str, str], path: str, now: datetime) -> dict[str, str]:
+    """Return SigV4 headers for a GET request, computed independently of the code under test."""
+    timestamp, scope = f"{now:%Y%m%dT%H%M%SZ}", f"{now:%Y%m%d}/us-east-1/s3/aws4_request"
     payload, names = sha256(b"").hexdigest(), "host;x-amz-content-sha256;x-amz-date"
     canonical = (
-        f"GET\n{path}\n\nhost:tables.test\nx-amz-content-sha256:{payload}\nx-amz-date:{at}\n\n"
+        f"GET\n{path}\n\nhost:tables.test\nx-amz-content-sha256:{payload}\nx-amz-date:{timestamp}\n\n"
         f"{names}\n{payload}"
     )
     key = f"AWS4{keys[1]}".encode()
     for part in scope.split("/"):
         key = hmac.digest(key, part.encode(), "sha256")
-    text = f"AWS4-HMAC-SHA256\n{at}\n{scope}\n{sha256(canonical.encode()).hexdigest()}"
-    value = hmac.digest(key, text.encode(), "sha256").hex()
+    text = f"AWS4-HMAC-SHA256\n{timestamp}\n{scope}\n{sha256(canonical.encode()).hexdigest()}"
+    signature = hmac.digest(key, text.encode(), "sha256").hex()
     credential = f"Credential={keys[0]}/{scope}"
     return {
-        "x_amz_date": at,
+        "x_amz_date": timestamp,
         "x_amz_content_sha256": payload,
         "authorization": (
-            f"AWS4-HMAC-SHA256 {credential}, SignedHeaders={names}, Signature={value}"
+            f"AWS4-HMAC-SHA256 {credential}, SignedHeaders={names}, Signature={signature}"
         ),
     }
 
 
-def reads(user: str) -> dict[str, bytes | None]:
+def read_acl(user: str) -> dict[str, bytes | None]:
     acl = Acl(
         *(ResourceType.TOPIC, "orders", PatternType.LITERAL),
         *(f"User:{user}", "*", Operation.READ, Permission.ALLOW),
@@ -164,7 +169,7 @@ def reads(user: str) -> dict[str, bytes | None]:
 
 @asynccontextmanager
 async def serving(store: tuple[str, str] = ("s3://tidings/", "")) -> AsyncIterator[Catalog]:
-    """Serve the table `orders`, which alice may read, and another one."""
+    """Serve the tables `orders`, which alice may read, and `others`, which she may not."""
     order, blobs = MemoryOrderStore(is_exclusive=True), MemoryBlobStore()
     clock = SimClock(asyncio.get_running_loop().time)
     log = Log(order, blobs, peers=NoPeers("0"), clock=clock, rng=Random(1))
@@ -180,7 +185,7 @@ async def serving(store: tuple[str, str] = ("s3://tidings/", "")) -> AsyncIterat
                 table_name(topic): msgspec.msgpack.encode(table),
                 reserved_name(topic_id, origin): msgspec.msgpack.encode(ReservedFiles(0, [0, 1])),
             }
-            await log.save_documents({**names, **reads("alice")})
+            await log.save_documents({**names, **read_acl("alice")})
             metadata = METADATA | {"location": f"{store[0]}table"}
             await blobs.put(f"table/{origin}/0", json.dumps(metadata).encode())
             await blobs.put(f"table/{origin}/1", CONTENT)
@@ -189,37 +194,39 @@ async def serving(store: tuple[str, str] = ("s3://tidings/", "")) -> AsyncIterat
 
 
 @on_virtual_time
-async def test_table_requires_read_access_to_its_topic() -> None:
+async def test_table_requires_read_acl_on_topic() -> None:
     async with serving() as catalog:
-        assert (await catalog.ask(TABLE)).status == 401
-        assert (await catalog.ask(TABLE, authorization=basic("alice", "no"))).status == 401
-        loaded = await catalog.ask(TABLE, authorization=basic("alice"))
+        assert (await catalog.request(TABLE)).status == 401
+        assert (await catalog.request(TABLE, authorization=basic_auth("alice", "no"))).status == 401
+        loaded = await catalog.request(TABLE, authorization=basic_auth("alice"))
         assert loaded.json["metadata"] == METADATA
         assert loaded.json["config"]["s3.endpoint"] == "http://tables.test"
-        assert (await catalog.ask(TABLE, authorization=basic("carol"))).status == 403
-        listed = "/v1/namespaces/topics/tables"
+        assert (await catalog.request(TABLE, authorization=basic_auth("carol"))).status == 403
+        tables_path = "/v1/namespaces/topics/tables"
         for user, expected in (("alice", ["orders"]), ("admin", ["orders", "others"])):
-            found = (await catalog.ask(listed, authorization=basic(user))).json["identifiers"]
-            assert [each["name"] for each in found] == expected
+            identifiers = (await catalog.request(tables_path, authorization=basic_auth(user))).json[
+                "identifiers"
+            ]
+            assert [table["name"] for table in identifiers] == expected
 
 
 @on_virtual_time
-async def test_token_replaces_the_login_for_an_hour() -> None:
+async def test_oauth_token_is_valid_for_one_hour() -> None:
     async with serving() as catalog:
         form = b"grant_type=client_credentials&client_id=alice&client_secret=alice%27s"
         login = "/v1/oauth/tokens"
-        given = (await catalog.ask(login, method="POST", body=form)).json["access_token"]
-        assert (await catalog.ask(TABLE, authorization=f"Bearer {given}")).status == 200
-        for garbled in (f"{given}x", f"{given}ä"):
-            assert (await catalog.ask(TABLE, authorization=f"Bearer {garbled}")).status == 401
-        refused = await catalog.ask(login, method="POST", body=form + b"x")
-        assert (refused.status, refused.json["error"]) == (401, "invalid_client")
+        token = (await catalog.request(login, method="POST", body=form)).json["access_token"]
+        assert (await catalog.request(TABLE, authorization=f"Bearer {token}")).status == 200
+        for invalid in (f"{token}x", f"{token}ä"):
+            assert (await catalog.request(TABLE, authorization=f"Bearer {invalid}")).status == 401
+        response = await catalog.request(login, method="POST", body=form + b"x")
+        assert (response.status, response.json["error"]) == (401, "invalid_client")
         await asyncio.sleep(3601)
-        assert (await catalog.ask(TABLE, authorization=f"Bearer {given}")).status == 401
+        assert (await catalog.request(TABLE, authorization=f"Bearer {token}")).status == 401
 
 
 @on_virtual_time
-async def test_key_opens_the_files_of_one_table_while_its_user_may_read_it() -> None:
+async def test_vended_key_is_limited_to_one_table_and_follows_acls() -> None:
     async with serving() as catalog:
         keys = await catalog.keys("alice")
         assert (await catalog.file(keys)).body == CONTENT
@@ -234,78 +241,84 @@ async def test_key_opens_the_files_of_one_table_while_its_user_may_read_it() -> 
         assert (await catalog.file((keys[0], keys[1] + "x"))).status == 403
         assert (await catalog.file(keys, "/tidings/table/b1/1")).status == 404
         assert (await catalog.file(keys, "/tidings/table/a1/7")).status == 404
-        assert (await catalog.ask(FILE)).status == 403
-        old = signed(keys, FILE, datetime.fromtimestamp(0, UTC))
-        assert (await catalog.ask(FILE, **old)).status == 403
-        await catalog.broker.log.save_documents(dict.fromkeys(reads("alice")))
+        assert (await catalog.request(FILE)).status == 403
+        expired_signature = sigv4_headers(keys, FILE, datetime.fromtimestamp(0, UTC))
+        assert (await catalog.request(FILE, **expired_signature)).status == 403
+        await catalog.broker.log.save_documents(dict.fromkeys(read_acl("alice")))
         assert (await catalog.file(keys)).status == 403
 
 
 @on_virtual_time
-async def test_many_range_reads_of_a_file_cause_few_blob_reads() -> None:
+async def test_concurrent_range_requests_share_blob_reads() -> None:
     async with serving() as catalog:
         keys, blobs = await catalog.keys("alice"), SlowBlobs(catalog.broker.blobs)
         catalog.broker.blobs = blobs
         async with asyncio.TaskGroup() as tasks:
-            asked = [tasks.create_task(catalog.file(keys, range=f"bytes={n}-")) for n in range(10)]
-        assert [each.result().body for each in asked] == [CONTENT[n:] for n in range(10)]
+            requests = [
+                tasks.create_task(catalog.file(keys, range=f"bytes={n}-")) for n in range(10)
+            ]
+        assert [task.result().body for task in requests] == [CONTENT[n:] for n in range(10)]
         assert blobs.reads <= READS_MAX
 
 
 @on_virtual_time
-async def test_key_expires_at_the_announced_time_and_can_be_refreshed() -> None:
+async def test_vended_key_expires_on_time_and_can_be_refreshed() -> None:
     async with serving() as catalog:
-        config = (await catalog.ask(TABLE, authorization=basic("alice"))).json["config"]
+        config = (await catalog.request(TABLE, authorization=basic_auth("alice"))).json["config"]
         keys = config["s3.access-key-id"], config["s3.secret-access-key"]
-        left_ms = int(config["s3.session-token-expires-at-ms"]) - catalog.broker.clock.now_ms()
-        await asyncio.sleep(left_ms / 1000 - 1)
+        remaining_ms = int(config["s3.session-token-expires-at-ms"]) - catalog.broker.clock.now_ms()
+        await asyncio.sleep(remaining_ms / 1000 - 1)
         assert (await catalog.file(keys)).status == 200
         await asyncio.sleep(2)
         assert (await catalog.file(keys)).status == 403
         refresh = "/" + config["client.refresh-credentials-endpoint"]
-        assert (await catalog.ask(refresh, authorization=basic("carol"))).status == 403
-        response = await catalog.ask(refresh, authorization=basic("alice"))
+        assert (await catalog.request(refresh, authorization=basic_auth("carol"))).status == 403
+        response = await catalog.request(refresh, authorization=basic_auth("alice"))
         (credential,) = response.json["storage-credentials"]
         keys = tuple(credential["config"][f"s3.{name}"] for name in KEY_NAMES)
         assert (await catalog.file(keys)).body == CONTENT
 
 
 @on_virtual_time
-async def test_tables_that_share_a_folder_get_keys_for_distinct_prefixes() -> None:
+async def test_tables_in_same_folder_get_keys_for_distinct_prefixes() -> None:
     async with serving() as catalog:
         for topic, origin in (("orders", "a1"), ("others", "b1")):
             path = TABLE.replace("orders", topic)
-            table = (await catalog.ask(path, authorization=basic("admin"))).json
+            table = (await catalog.request(path, authorization=basic_auth("admin"))).json
             tag = origin_tag(catalog.broker.log.state.topics[topic].topic_id)
             prefixes = [credential["prefix"] for credential in table["storage-credentials"]]
-            own = (tag, f"metadata/{tag}", f"{origin}/")
-            assert prefixes == [f"s3://tidings/table/{prefix}" for prefix in own]
+            expected = (tag, f"metadata/{tag}", f"{origin}/")
+            assert prefixes == [f"s3://tidings/table/{prefix}" for prefix in expected]
 
 
 @on_virtual_time
-async def test_metadata_file_has_the_name_that_the_specification_requires() -> None:
+async def test_metadata_file_name_follows_specification() -> None:
     async with serving(BROKER_ONLY) as catalog:
-        address = (await catalog.ask(TABLE, authorization=basic("alice"))).json["metadata-location"]
+        address = (await catalog.request(TABLE, authorization=basic_auth("alice"))).json[
+            "metadata-location"
+        ]
         assert re.fullmatch(r"s3://tidings/table/.*/00007-[0-9a-f-]{36}\.metadata\.json", address)
         file = await catalog.file(await catalog.keys("alice"), address.removeprefix("s3:/"))
         assert file.json == METADATA
 
 
 @on_virtual_time
-async def test_reader_with_its_own_credentials_gets_a_metadata_file_that_is_in_s3() -> None:
+async def test_metadata_location_is_real_s3_object_without_vended_credentials() -> None:
     async with serving(addresses_in("s3://bucket/logs")) as catalog:
-        login = {"authorization": basic("alice")}
-        own = (await catalog.ask(TABLE, **login)).json["metadata-location"]
-        assert re.fullmatch(r"s3://bucket/logs/\w+/table/a1/0\.avro", own)
-        vended = await catalog.ask(TABLE, x_iceberg_access_delegation="vended-credentials", **login)
+        login = {"authorization": basic_auth("alice")}
+        direct = (await catalog.request(TABLE, **login)).json["metadata-location"]
+        assert re.fullmatch(r"s3://bucket/logs/\w+/table/a1/0\.avro", direct)
+        vended = await catalog.request(
+            TABLE, x_iceberg_access_delegation="vended-credentials", **login
+        )
         assert vended.json["metadata-location"].endswith(".metadata.json")
-        for address in (own, vended.json["metadata-location"]):
+        for address in (direct, vended.json["metadata-location"]):
             file = await catalog.file(await catalog.keys("alice"), address.removeprefix("s3:/"))
             assert file.json["last-sequence-number"] == 7
 
 
 @on_virtual_time
-async def test_existence_checks_have_the_statuses_of_the_specification() -> None:
+async def test_existence_checks_return_specified_status_codes() -> None:
     async with serving() as catalog:
         for method, path, status in (
             ("HEAD", TABLE, 204),
@@ -314,18 +327,18 @@ async def test_existence_checks_have_the_statuses_of_the_specification() -> None
             ("GET", "/v1/namespaces?parent=topics", 200),
             ("GET", "/v1/namespaces?parent=other", 404),
         ):
-            response = await catalog.ask(path, method=method, authorization=basic("admin"))
+            response = await catalog.request(path, method=method, authorization=basic_auth("admin"))
             assert response.status == status, path
 
 
 @on_virtual_time
-async def test_table_status_requires_read_access_to_its_topic() -> None:
+async def test_table_status_requires_read_acl_on_topic() -> None:
     async with serving() as catalog:
         broker = catalog.broker
         broker.catalog = "http://tables.test"
-        for user, is_told in (("alice", True), ("carol", False), ("admin", True)):
+        for user, is_visible in (("alice", True), ("carol", False), ("admin", True)):
             status = table_status(broker, Client("127.0.0.1", f"User:{user}"), "orders")
-            assert (status is not None) == is_told
+            assert (status is not None) == is_visible
         await broker.log.append(TopicPartition("orders", 0), b"x", 3)
         status = table_status(broker, Client("127.0.0.1", "User:alice"), "orders")
         assert status is not None
@@ -335,27 +348,30 @@ async def test_table_status_requires_read_access_to_its_topic() -> None:
 @pytest.mark.parametrize(
     "url", ["s3://bucket", "s3://bucket/some/path/", "s3a://bucket/path?region=x"]
 )
-def test_s3_file_address_is_its_real_location(url: str) -> None:
+def test_s3_file_address_matches_object_key(url: str) -> None:
     prefix, suffix = addresses_in(url)
     store = S3BlobStore("s3://bucket?region=x", "journal")
     folder = urlsplit(url).path.strip("/")
     key = f"{folder}/{store._key('table/a1/7')}".lstrip("/")
     assert f"{prefix}table/a1/7{suffix}" == f"s3://bucket/{key}"
     assert name_in(f"{prefix}table/a1/7{suffix}") == "table/a1/7"
-    # Spark reads no manifest with another name.
+    # Spark reads a manifest only if its name ends in .avro.
     assert suffix == ".avro"
 
 
-def test_other_stores_use_addresses_served_by_the_broker() -> None:
+def test_non_s3_stores_use_broker_served_addresses() -> None:
     assert addresses_in("postgres://host/db") == addresses_in("") == ("s3://tidings/", ".avro")
-    # As after a move from there to S3.
+    # A broker-served address must still resolve after a move to S3.
     assert name_in("s3://tidings/table/a1/7") == "table/a1/7"
 
 
-def test_s3_readers_receive_the_endpoint() -> None:
+def test_s3_readers_receive_endpoint() -> None:
     """Without the endpoint, readers default to AWS S3."""
     url = "s3://bucket/path?endpoint=http://127.0.0.1:9000&region=here"
-    place = {"s3.endpoint": "http://127.0.0.1:9000", "s3.path-style-access": "true"}
-    assert access_of(url, {}) == place | {"s3.region": "here", "client.region": "here"}
-    assert access_of("s3://bucket", {"AWS_ENDPOINT_URL": place["s3.endpoint"]}) == place
+    endpoint_config = {"s3.endpoint": "http://127.0.0.1:9000", "s3.path-style-access": "true"}
+    assert access_of(url, {}) == endpoint_config | {"s3.region": "here", "client.region": "here"}
+    assert (
+        access_of("s3://bucket", {"AWS_ENDPOINT_URL": endpoint_config["s3.endpoint"]})
+        == endpoint_config
+    )
     assert access_of("s3://bucket", {"REGION": "x", "AWS_SECRET_ACCESS_KEY": "y"}) == {}

@@ -20,33 +20,35 @@ def table() -> KeptTable:
     return KeptTable()
 
 
-def test_evolving_topic_loses_no_record_and_gets_all_fields(table: KeptTable) -> None:
-    months = [
+def test_evolving_records_add_fields_and_lose_no_data(table: KeptTable) -> None:
+    versions = [
         {"id": "a", "total": 4},
-        {"id": "b", "total": 7.5},  # cents
-        {"id": "c", "total": 1, "city": {"name": "Ulm"}},  # addresses
+        {"id": "b", "total": 7.5},  # a float in an integer field
+        {"id": "c", "total": 1, "city": {"name": "Ulm"}},  # a new nested field
         {"id": "d", "total": 1, "city": {"name": "Ulm", "zip": "89073"}, "items": [{"sku": "x"}]},
-        {"id": "e", "total": "12 EUR", "city": {"name": "Ulm"}},  # a mistake
+        {"id": "e", "total": "12 EUR", "city": {"name": "Ulm"}},  # a string in a numeric field
         {"id": "f", "total": None, "items": []},
-        {"ID": "g", "total": 2},  # another team, another spelling
+        {"ID": "g", "total": 2},  # a name that differs only in case
         {"id": 8, "total": 2},
         {"id": "i", "items": [{"sku": "y", "count": 2}], "account": 2**60 + 1},
         {"id": "j", "account": 17},
         {"id": "k", "total": 2**53 + 1},  # a double would lose a digit
         ["no", "object"],
     ]
-    for month in months:
-        table.append_json(month)
+    for version in versions:
+        table.append_json(version)
     values, raw = table.column("value"), table.column("raw")
-    misfits = {place for place, each in enumerate(raw) if each is not None}
-    assert misfits == {1, 4, 6, 7, 11}
-    assert all(json.loads(raw[place]) == months[place] for place in misfits)
-    for place in {*range(12)} - misfits:
-        assert all(same(sent, values[place][name]) for name, sent in months[place].items()), place
+    raw_rows = {index for index, cell in enumerate(raw) if cell is not None}
+    assert raw_rows == {1, 4, 6, 7, 11}
+    assert all(json.loads(raw[index]) == versions[index] for index in raw_rows)
+    for index in {*range(12)} - raw_rows:
+        assert all(
+            same(original, values[index][name]) for name, original in versions[index].items()
+        ), index
     assert (values[4]["id"], values[4]["total"], values[4]["city"]["name"]) == ("e", None, "Ulm")
 
 
-def test_misfits_among_many_new_records_do_not_change_the_others(table: KeptTable) -> None:
+def test_malformed_records_do_not_affect_rest_of_batch(table: KeptTable) -> None:
     table.append_json({"n": 0})
     lines = [b'{"n": %d}' % number for number in range(1, 200)]
     lines[10:10] = [
@@ -64,38 +66,38 @@ def test_misfits_among_many_new_records_do_not_change_the_others(table: KeptTabl
     table.append(lines)
     values, raw = table.column("value")[1:], table.column("raw")[1:]
     assert [value["n"] for value in values[:10] + values[19:-3]] == [*range(1, 200), 5, 6]
-    assert [each for each in raw if each is not None] == [*lines[10:18], *lines[-3:]]
+    assert [cell for cell in raw if cell is not None] == [*lines[10:18], *lines[-3:]]
     assert (values[18], raw[18]) == (None, None)
 
 
 @pytest.mark.parametrize(
-    ("first", "then", "misfit"),
+    ("first", "second", "expected_raw"),
     [
         (b"hello", b'{"a":1}', None),
         (b"hello", b"\xff\xfe", b"\xff\xfe"),
         (b"\xff\xfe", b"hello", None),
-        (b"\0\0\0\5", b"\0\0\0\xff", None),  # numbers of a Java client
+        (b"\0\0\0\5", b"\0\0\0\xff", None),  # big-endian integers, as Java clients send
         (b'{"a":1}', b"hello", b"hello"),
     ],
 )
-def test_first_values_determine_the_column_type(
-    table: KeptTable, first: bytes, then: bytes, misfit: bytes | None
+def test_first_values_determine_column_type(
+    table: KeptTable, first: bytes, second: bytes, expected_raw: bytes | None
 ) -> None:
     table.append([first], keys=[first])
-    table.append([then], keys=[then])
-    assert table.column("raw")[1] == misfit
-    assert (table.column("value")[1] is None) == (misfit is not None)
-    if misfit is not None:
-        assert table.column("raw_key")[1] == misfit
+    table.append([second], keys=[second])
+    assert table.column("raw")[1] == expected_raw
+    assert (table.column("value")[1] is None) == (expected_raw is not None)
+    if expected_raw is not None:
+        assert table.column("raw_key")[1] == expected_raw
 
 
-def test_fields_that_readers_could_confuse_are_misfits(table: KeptTable) -> None:
+def test_ambiguous_field_names_go_to_raw(table: KeptTable) -> None:
     table.append_json({"a": {"b": 1}})
     table.append_json({"a.b": 1}, {"A": 1}, {"": 1}, {"a": {"c.d": 1}})
-    assert [each is None for each in table.column("raw")] == [True, False, False, False, True]
+    assert [cell is None for cell in table.column("raw")] == [True, False, False, False, True]
 
 
-def test_fields_that_only_a_data_file_could_confuse_are_kept_apart(table: KeptTable) -> None:
+def test_fields_with_same_sanitized_name_stay_distinct(table: KeptTable) -> None:
     first, second = {"a b": 1, "a_x20b": 2, "1": 3}, {"_1": 4, "a b": 5}
     table.append_json(first)
     table.append_json(second)
@@ -103,13 +105,13 @@ def test_fields_that_only_a_data_file_could_confuse_are_kept_apart(table: KeptTa
     assert table.column("value") == [missing | first, missing | second]
 
 
-def test_null_field_does_not_fix_a_type(table: KeptTable) -> None:
+def test_null_value_does_not_determine_field_type(table: KeptTable) -> None:
     table.append_json({"id": 1, "ID": None, "": None}, {"id": 2, "more": None}, {"more": "x"})
     assert table.column("raw") == [None] * 3
-    assert [each["more"] for each in table.column("value")] == [None, None, "x"]
+    assert [value["more"] for value in table.column("value")] == [None, None, "x"]
 
 
-def test_object_that_turns_out_to_be_a_map_gets_no_more_fields(table: KeptTable) -> None:
+def test_struct_with_too_many_keys_stops_growing_until_rebuilt_as_map(table: KeptTable) -> None:
     table.append_json({"stock": {"first": 1}})
     table.append_json(*({"n": 1, "stock": {f"sku{number}": 1}} for number in range(1100)))
     assert table.column("value")[1] == {"stock": {"first": None}, "n": 1}
@@ -132,7 +134,7 @@ FILLED = {
 }
 
 
-def test_empty_lists_and_objects_are_kept_and_get_their_types_later(table: KeptTable) -> None:
+def test_empty_lists_and_objects_get_types_from_later_records(table: KeptTable) -> None:
     table.append_json(*[ALWAYS_EMPTY] * 2)
     assert table.column("value") == [ALWAYS_EMPTY | {"more": "{}"}] * 2
     table.append_json(FILLED)
@@ -143,11 +145,13 @@ def test_empty_lists_and_objects_are_kept_and_get_their_types_later(table: KeptT
         FILLED | {"address": {"city": 5, "zip": None}},
     ]
     assert table.column("raw") == [None] * 4
-    operations = [each["summary"]["operation"] for each in json.loads(table.base)["snapshots"]]
+    operations = [
+        snapshot["summary"]["operation"] for snapshot in json.loads(table.base)["snapshots"]
+    ]
     assert operations == ["append", "replace", "append", "replace", "append"]
 
 
-def test_large_table_stores_late_items_as_json_until_it_is_rebuilt(
+def test_large_table_stores_late_typed_values_as_json_until_rebuild(
     table: KeptTable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(append, "RETYPED_BYTES_MAX", 0)
@@ -161,7 +165,7 @@ def test_large_table_stores_late_items_as_json_until_it_is_rebuilt(
     assert values == [([], {"a": None}), *[([{"n": 1}], {"a": 1})] * 2]
 
 
-def test_hint_applies_to_a_new_field_and_to_an_old_one_after_a_rebuild(table: KeptTable) -> None:
+def test_type_hint_applies_to_existing_fields_only_after_rebuild(table: KeptTable) -> None:
     table.append_json({"id": "n/a", "total": 4, "at": "2026-01-31", "more": {"a": [1]}})
     table.hints = (
         "value.id:long,value.total:double,value.new:double,value.at:date,value.more:string"
@@ -191,20 +195,20 @@ def test_hint_applies_to_a_new_field_and_to_an_old_one_after_a_rebuild(table: Ke
     assert others == [None, b"not JSON", None, None]
 
 
-def test_empty_object_can_become_a_map(table: KeptTable) -> None:
+def test_empty_object_can_become_map(table: KeptTable) -> None:
     table.append_json({"stock": {}})
     table.hints = "value.stock:map"
     table.append_json({"stock": {"a": 1}})
     assert [row["value"]["stock"] for row in table.rows()] == [[], [("a", 1)]]
 
 
-def test_hint_in_another_case_does_not_displace_a_field(table: KeptTable) -> None:
+def test_type_hint_with_different_case_leaves_field_unchanged(table: KeptTable) -> None:
     table.append_json({"userId": 1})
     table.rebuild("value.userid:double")
     assert (table.column("value"), table.column("raw")) == ([{"userId": 1}], [None])
 
 
-def test_rebuild_can_turn_strings_into_objects(table: KeptTable) -> None:
+def test_rebuild_converts_string_column_to_struct(table: KeptTable) -> None:
     table.append([b"hello"], keys=[b"k"])
     table.append_json({"id": 1})
     table.rebuild("value.id:long")
@@ -212,7 +216,7 @@ def test_rebuild_can_turn_strings_into_objects(table: KeptTable) -> None:
     assert table.column("key") == ["k", None]
 
 
-def test_rows_that_were_typed_before_a_rebuild_are_not_added_after_it(table: KeptTable) -> None:
+def test_append_prepared_before_rebuild_is_discarded(table: KeptTable) -> None:
     table.append_json({"n": 1})
     addition = append.Addition(table.topic, table.base, table.schemas, table.store)
     addition.add([batch_of([RecordFields(0, None, b'{"n": 2}', ())], 1)])
@@ -228,21 +232,21 @@ def test_every_record_is_recoverable_after_commits_merges_and_rebuilds(
     rng = Random(seed)
     monkeypatch.setattr(upkeep, "MERGED_FILES_MIN", 2)
     monkeypatch.setattr(append, "RETYPED_BYTES_MAX", rng.choice([0, 2**20]))
-    sent: list[tuple[bytes | None, dict | None]] = []
+    produced: list[tuple[bytes | None, dict | None]] = []
     for _ in range(4):
         records = [
             (json.dumps(value).encode(), value) if isinstance(value, dict) else (value, None)
             for value in random_records(rng, rng.randint(1, 4))
         ]
-        sent += records
+        produced += records
         table.append([data for data, _ in records])
         rng.choice([table.merge, lambda: table.rebuild(""), lambda: None])()
-        for (data, value), row in zip(sent, table.rows(), strict=True):
+        for (data, value), row in zip(produced, table.rows(), strict=True):
             assert recoverable(data, value, row.get("value"), row["raw"]), (value, row)
-    assert len(table.read()) == len(sent)
+    assert len(table.read()) == len(produced)
 
 
-def test_tombstones_and_empty_objects_need_no_type(table: KeptTable) -> None:
+def test_tombstones_and_empty_objects_do_not_determine_type(table: KeptTable) -> None:
     table.append([None])
     assert "value" not in table.read().column_names
     table.append([b"{}", b'{"a":{}}', None])
@@ -257,7 +261,7 @@ def test_tombstones_and_empty_objects_need_no_type(table: KeptTable) -> None:
     assert table.column("raw") == [None] * 5
 
 
-def test_commit_size_is_bounded_by_memory(
+def test_commit_size_is_limited_by_row_count(
     table: KeptTable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(append, "ROWS_MAX", 3)
@@ -266,7 +270,7 @@ def test_commit_size_is_bounded_by_memory(
     assert [addition.add([batch, batch]) for _ in range(2)] == [2, 0]
 
 
-def test_unreadable_batches_become_rows(table: KeptTable) -> None:
+def test_corrupt_batch_is_kept_as_raw_row(table: KeptTable) -> None:
     good = [batch_of([RecordFields(0, None, b'{"n":%d}' % n, ())], n) for n in range(6)]
     broken = replace(good[3], data=good[3].data[:-3])
     empty = replace(good[4], data=KeyedBatches().empty(good[4].data))
@@ -275,52 +279,52 @@ def test_unreadable_batches_become_rows(table: KeptTable) -> None:
     assert table.column("raw") == [None, None, None, broken.data, None]
 
 
-def test_header_is_text_or_raw(table: KeptTable) -> None:
+def test_non_utf8_header_value_goes_to_raw(table: KeptTable) -> None:
     table.append([b"x"], headers=[("a", b""), ("b", b"\xff"), ("c", None)])
     (headers,) = table.column("headers")
-    assert [tuple(each.values()) for each in headers] == [
+    assert [tuple(header.values()) for header in headers] == [
         ("a", "", None),
         ("b", None, b"\xff"),
         ("c", None, None),
     ]
 
 
-def rows_of(table: KeptTable) -> str:
+def rows_as_text(table: KeptTable) -> str:
     """Return all rows as text. PyIceberg 0.12 reads a null list of objects as an empty one."""
     return str(table.read().to_pylist()).replace("[]", "None")
 
 
-def test_merged_files_have_the_same_rows_also_of_earlier_types(table: KeptTable) -> None:
+def test_merge_preserves_rows_across_schema_versions(table: KeptTable) -> None:
     for number in range(16):
         table.append_json({"n": number, f"f{number % 3}": [{"x": str(number)}]})
-    before = rows_of(table)
+    before = rows_as_text(table)
     assert table.merge()
-    assert rows_of(table) == before
+    assert rows_as_text(table) == before
     assert not table.merge()
     summary = json.loads(table.base or b"")["snapshots"][-1]["summary"]
     assert (summary["operation"], summary["total-data-files"]) == ("replace", "1")
     assert summary["total-records"] == "16"
 
 
-def test_expired_snapshots_are_deleted_with_their_files_and_schemas(table: KeptTable) -> None:
+def test_snapshot_expiry_deletes_unused_files_and_schemas(table: KeptTable) -> None:
     table.append_json({"old": 1})
     first = table.names()
     table.now_ms += 25 * 60 * 60 * 1000
     table.append_json({"new": 1})
     metadata = json.loads(table.base or b"")
     assert (len(metadata["snapshots"]), len(metadata["schemas"])) == (1, 1)
-    # The list of the first snapshot; its manifest and rows are still in the table.
+    # Only the first manifest list is deleted; its manifest and data file are still in use.
     assert len([name for name in first if name not in table.names()]) == 1
     assert len(table.column("value")) == 2
 
 
-def test_retention_of_a_table_drops_files_by_their_newest_record(table: KeptTable) -> None:
-    began_ms = table.now_ms
+def test_table_retention_drops_files_by_newest_record(table: KeptTable) -> None:
+    start_ms = table.now_ms
     for number in range(4):
         table.append_json({"n": number}, {"n": number})
         table.now_ms += 1000
-    assert not table.drop(began_ms)
-    assert table.drop(began_ms + 1001)
+    assert not table.drop(start_ms)
+    assert table.drop(start_ms + 1001)
     assert table.column("offset") == [4, 5, 6, 7]
     table.append_json({"n": 4})
     assert table.drop(table.now_ms + 1)
@@ -329,8 +333,8 @@ def test_retention_of_a_table_drops_files_by_their_newest_record(table: KeptTabl
     assert table.column("offset") == [9]
 
 
-def test_files_are_below_the_address_of_their_table(table: KeptTable) -> None:
-    """DuckDB uses the catalog's keys only there, and otherwise looks for files at Amazon."""
+def test_files_are_stored_under_table_location(table: KeptTable) -> None:
+    """DuckDB uses vended credentials only for paths under the table location."""
     table.append_json({"n": 1})
     assert table.base is not None
     metadata = json.loads(table.base)

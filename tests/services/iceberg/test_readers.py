@@ -29,31 +29,30 @@ from tests.support.iceberg.table_broker import (
 
 pytestmark = pytest.mark.real
 
-ORDERS = 1000
+ORDER_COUNT = 1000
 
-PAID = range(0, ORDERS, 10)
-"""The orders that the topic `payments` has."""
+PAID_ORDER_IDS = range(0, ORDER_COUNT, 10)
 
-ENABLE = ("table.enable=true", "table.interval=1s")
+TABLE_CONFIGS = ("table.enable=true", "table.interval=1s")
 
 PAGE = ROOT / "docs" / "tables.md"
 
 
 def example(language: str, catalog: str) -> str:
     """Return the first example in a language from docs/tables.md, adapted to this catalog."""
-    found = re.search(rf"```{language}\n(.*?)```", PAGE.read_text(), re.DOTALL)
-    assert found is not None
-    return found[1].replace("http://127.0.0.1:8181", catalog)
+    match = re.search(rf"```{language}\n(.*?)```", PAGE.read_text(), re.DOTALL)
+    assert match is not None
+    return match[1].replace("http://127.0.0.1:8181", catalog)
 
 
 @pytest.fixture(scope="module")
 def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TableBroker]:
-    """A broker with the tables `orders` and `payments`. Not all orders are committed."""
+    """A broker with the tables `orders` and `payments`. `orders` has an aborted transaction."""
     with running_broker(tmp_path_factory.mktemp("tables")) as running:
         produce(running.address)
-        send(running, "payments", *({"order_id": number, "fee": 0.5} for number in PAID))
-        for topic, count in (("orders", ORDERS + 1), ("payments", len(PAID))):
-            running.alter(topic, *ENABLE)
+        send(running, "payments", *({"order_id": number, "fee": 0.5} for number in PAID_ORDER_IDS))
+        for topic, count in (("orders", ORDER_COUNT + 1), ("payments", len(PAID_ORDER_IDS))):
+            running.alter(topic, *TABLE_CONFIGS)
             running.wait_for_rows(topic, count)
         yield running
 
@@ -75,7 +74,7 @@ def produce(address: str) -> None:
     producer.init_transactions()
     for is_commit in (False, True):
         producer.begin_transaction()
-        for number in range(ORDERS):
+        for number in range(ORDER_COUNT):
             order = {"id": number, "total": number / 2, "city": {"name": "Ulm"}}
             producer.produce("orders", json.dumps(order), f"k{number}", headers={"h": b"1"})
         producer.produce("orders", b"no order")
@@ -85,36 +84,38 @@ def produce(address: str) -> None:
 
 @pytest.fixture(scope="module")
 def table(catalog: str) -> Table:
-    names: dict[str, Any] = {}
-    exec(example("py", catalog), names)
-    found: Table = names["table"]
-    return found
+    namespace: dict[str, Any] = {}
+    exec(example("py", catalog), namespace)
+    loaded: Table = namespace["table"]
+    return loaded
 
 
-def test_pyiceberg_finds_the_committed_records(table: Table) -> None:
+def test_pyiceberg_reads_only_committed_records(table: Table) -> None:
     rows = table.scan().to_arrow().sort_by("offset").to_pylist()
-    assert len(rows) == ORDERS + 1
+    assert len(rows) == ORDER_COUNT + 1
     assert [row["key"] for row in rows[:2]] == ["k0", "k1"]
     assert rows[1]["value"] == {"id": 1, "total": 0.5, "city": {"name": "Ulm"}}
     assert rows[1]["headers"] == [{"key": "h", "value": "1", "raw": None}]
     assert (rows[-1]["value"], rows[-1]["raw"]) == (None, b"no order")
     orders, payments = (
-        each.scan().to_arrow().select(["value"]).flatten()
-        for each in (table, table.catalog.load_table("topics.payments"))
+        source.scan().to_arrow().select(["value"]).flatten()
+        for source in (table, table.catalog.load_table("topics.payments"))
     )
     joined = orders.select(["value.id"]).join(payments, "value.id", "value.order_id", "inner")
-    assert len(joined) == len(PAID)
+    assert len(joined) == len(PAID_ORDER_IDS)
 
 
-def test_polars_finds_the_committed_records(table: Table, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_polars_filters_and_joins_tables(table: Table, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("POLARS_ICEBERG_PLANNER", "pyiceberg")
     rows = polars.scan_iceberg(table).filter(polars.col("value").struct.field("total") >= 10)
-    assert rows.select(polars.len()).collect().item() == ORDERS - 20
+    assert rows.select(polars.len()).collect().item() == ORDER_COUNT - 20
     orders, payments = (
-        polars.scan_iceberg(each).select("value").unnest("value")
-        for each in (table, table.catalog.load_table("topics.payments"))
+        polars.scan_iceberg(source).select("value").unnest("value")
+        for source in (table, table.catalog.load_table("topics.payments"))
     )
-    assert len(orders.join(payments, left_on="id", right_on="order_id").collect()) == len(PAID)
+    assert len(orders.join(payments, left_on="id", right_on="order_id").collect()) == len(
+        PAID_ORDER_IDS
+    )
 
 
 def test_duckdb_joins_two_tables_and_cannot_write(catalog: str) -> None:
@@ -123,21 +124,21 @@ def test_duckdb_joins_two_tables_and_cannot_write(catalog: str) -> None:
         assert connection.execute(example_query).fetchall()
         query = 'SELECT count(*), count(DISTINCT "offset"), sum(value.total) FROM {}'
         (result,) = connection.execute(query.format("tidings.topics.orders")).fetchall()
-        assert result == (ORDERS + 1, ORDERS + 1, sum(range(ORDERS)) / 2)
+        assert result == (ORDER_COUNT + 1, ORDER_COUNT + 1, sum(range(ORDER_COUNT)) / 2)
         join = """SELECT sum(o.value.id) FROM tidings.topics.orders o
             JOIN tidings.topics.payments p ON p.value.order_id = o.value.id"""
-        assert connection.execute(join).fetchall() == [(sum(PAID),)]
+        assert connection.execute(join).fetchall() == [(sum(PAID_ORDER_IDS),)]
         with pytest.raises(duckdb.Error, match=re.escape("403")):
             connection.execute("INSERT INTO tidings.topics.orders (partition) VALUES (1)")
 
 
-def test_documented_view_has_the_last_record_of_each_key(broker: TableBroker) -> None:
+def test_documented_view_returns_last_record_per_key(broker: TableBroker) -> None:
     changes = [("a", {"n": 1}), ("b", {"n": 2}), ("a", {"n": 3}), ("b", None), (None, {"n": 4})]
     producer = Producer({"bootstrap.servers": broker.address})
     for key, value in changes:
         producer.produce("stock", value and json.dumps(value), key)
     producer.flush()
-    broker.alter("stock", *ENABLE)
+    broker.alter("stock", *TABLE_CONFIGS)
     broker.wait_for_rows("stock", len(changes))
     (view,) = re.findall(r"CREATE VIEW.*?;", PAGE.read_text(), re.DOTALL)
     with duckdb_reader(broker.catalog) as connection:
@@ -145,7 +146,7 @@ def test_documented_view_has_the_last_record_of_each_key(broker: TableBroker) ->
         assert connection.sql("SELECT key, value.n FROM current_orders").fetchall() == [("a", 3)]
 
 
-def test_renamed_field_has_the_earlier_rows(broker: TableBroker) -> None:
+def test_renamed_field_includes_earlier_rows(broker: TableBroker) -> None:
     with SchemaRegistryClient({"url": broker.registry}) as registry:
         for count, field in enumerate([{"name": "sum"}, {"name": "total", "aliases": ["sum"]}], 1):
             schema = {"type": "record", "name": "Bill", "fields": [field | {"type": "int"}]}
@@ -153,16 +154,16 @@ def test_renamed_field_has_the_earlier_rows(broker: TableBroker) -> None:
             producer = Producer({"bootstrap.servers": broker.address})
             producer.produce("bills", b"\0" + schema_id.to_bytes(4) + bytes([2 * count]))
             producer.flush()
-            broker.alter("bills", *ENABLE)
+            broker.alter("bills", *TABLE_CONFIGS)
             broker.wait_for_rows("bills", count)
     with duckdb_reader(broker.catalog) as connection:
         rows = connection.sql('SELECT value FROM tidings.topics.bills ORDER BY "offset"').fetchall()
         assert rows == [({"total": 1},), ({"total": 2},)]
 
 
-def test_rebuild_corrects_a_type_without_the_topic(broker: TableBroker) -> None:
+def test_rebuild_changes_type_after_topic_is_purged(broker: TableBroker) -> None:
     send(broker, "prices", {"total": 4})
-    broker.alter("prices", *ENABLE)
+    broker.alter("prices", *TABLE_CONFIGS)
     broker.wait_for_rows("prices", 1)
     send(broker, "prices", {"total": 7.5})
     broker.wait_for_rows("prices", 2)
@@ -177,19 +178,19 @@ def test_rebuild_corrects_a_type_without_the_topic(broker: TableBroker) -> None:
         assert connection.execute(query).fetchall() == [(4, None), (7.5, None), (0.5, None)]
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="it finds the worker in /proc")
+@pytest.mark.skipif(sys.platform != "linux", reason="requires /proc")
 @pytest.mark.parametrize("is_busy", [False, True])
-def test_table_grows_after_its_worker_was_killed(broker: TableBroker, is_busy: bool) -> None:
+def test_table_grows_after_worker_is_killed(broker: TableBroker, is_busy: bool) -> None:
     topic = f"killed-{is_busy}"
     send(broker, topic, {"n": 0})
-    broker.alter(topic, *ENABLE)
+    broker.alter(topic, *TABLE_CONFIGS)
     broker.wait_for_rows(topic, 1)
-    lists = Path(f"/proc/{broker.process.pid}/task").glob("*/children")
-    (worker,) = [int(child) for children in lists for child in children.read_text().split()]
+    child_lists = Path(f"/proc/{broker.process.pid}/task").glob("*/children")
+    (worker,) = [int(child) for children in child_lists for child in children.read_text().split()]
     if is_busy:
         os.kill(worker, signal.SIGSTOP)
         send(broker, topic, {"n": 1})
-        # The broker uses the worker as soon as the record is due, which is within its interval.
+        # Wait longer than `table.interval`, so that the broker is using the stopped worker.
         produced_s = time.perf_counter()
         eventually(lambda: time.perf_counter() > produced_s + 2)
     os.kill(worker, signal.SIGKILL)
@@ -209,10 +210,10 @@ def test_table_grows_after_its_worker_was_killed(broker: TableBroker, is_busy: b
         ("GET", "tidings/table/0/1"),
     ],
 )
-def test_external_writer_and_reader_without_a_key_are_rejected(
+def test_external_writes_and_unsigned_reads_are_rejected(
     catalog: str, method: str, path: str
 ) -> None:
-    with pytest.raises(HTTPError) as refused:
+    with pytest.raises(HTTPError) as error:
         urllib.request.urlopen(urllib.request.Request(f"{catalog}/{path}", b"", method=method))
-    assert refused.value.code == 403
-    assert re.search("Only the brokers write tables|Sign requests", refused.value.read().decode())
+    assert error.value.code == 403
+    assert re.search("Only the brokers write tables|Sign requests", error.value.read().decode())

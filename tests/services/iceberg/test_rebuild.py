@@ -1,4 +1,4 @@
-"""A rebuild converts old rows like new ones, and another rebuild can undo it."""
+"""A rebuild types existing rows the same way as new rows, and another rebuild can undo it."""
 
 import json
 from decimal import Decimal
@@ -14,7 +14,7 @@ HINTS = [
     *("date", "date(days)", "time", "timestamp(s)", "timestamptz", "timestamptz(ms)"),
 ]
 
-KINDS = [
+VALUE_GROUPS = [
     ["1.10", "1.1", "5", "007", " 1", "1e3", "true", "null", "{}", "[1]", "", "x"],
     ["2026-01-31", "20260131", "10:00", "2026-01-31T10:00:00+02:00", "2026-01-31T10:00:00.000Z"],
     [0, 5, 19_753, -1, 1_700_000_000, 2**53 + 1],
@@ -26,12 +26,12 @@ KINDS = [
 
 
 def random_values(rng: Random) -> list:
-    """Return values of one kind, among a few of another."""
-    usual, other = rng.choice(KINDS), rng.choice(KINDS)
-    return [*usual, *rng.sample(other, rng.randrange(2)), None]
+    """Return one group of values, a null, and possibly one value from another group."""
+    typical, other = rng.choice(VALUE_GROUPS), rng.choice(VALUE_GROUPS)
+    return [*typical, *rng.sample(other, rng.randrange(2)), None]
 
 
-def table_of(values: list, hint: str = "") -> KeptTable:
+def build_table(values: list, hint: str = "") -> KeptTable:
     table = KeptTable()
     table.hints = hint and f"value.x:{hint}"
     table.append_json(*({"id": number, "x": value} for number, value in enumerate(values)))
@@ -43,15 +43,15 @@ def cells(table: KeptTable) -> list:
 
 
 @pytest.mark.parametrize("hint", [*HINTS, "string"])
-def test_old_rows_equal_new_rows_after_any_earlier_hint(hint: str) -> None:
+def test_rebuilt_rows_equal_fresh_rows_regardless_of_earlier_hints(hint: str) -> None:
     rng = Random(hint)
     for _ in range(3):
         values = random_values(rng)
-        table = table_of(values)
+        table = build_table(values)
         earlier = rng.sample(HINTS, rng.randrange(3))
         for name in [*earlier, hint]:
             table.rebuild(f"value.x:{name}")
-        expected = cells(table_of(values, hint))
+        expected = cells(build_table(values, hint))
         for value, cell, new_cell in zip(values, cells(table), expected, strict=True):
             # A numeric column does not record whether its number was written as 5 or as 5.0.
             is_number = hint == "string" and type(value) in (int, float)
@@ -60,17 +60,17 @@ def test_old_rows_equal_new_rows_after_any_earlier_hint(hint: str) -> None:
             assert row["raw"] is None or same(value, json.loads(row["raw"]).get("x")), earlier
 
 
-@pytest.mark.parametrize("values", KINDS)
+@pytest.mark.parametrize("values", VALUE_GROUPS)
 @pytest.mark.parametrize("hint", ["long", "map"])
-def test_hint_string_can_be_undone(values: list, hint: str) -> None:
-    table = table_of(values, "string")
+def test_string_type_hint_is_reversible(values: list, hint: str) -> None:
+    table = build_table(values, "string")
     assert {row["raw"] for row in table.rows()} == {None}
     table.rebuild(f"value.x:{hint}")
-    assert cells(table) == cells(table_of(values, hint))
+    assert cells(table) == cells(build_table(values, hint))
 
 
-def test_raw_keeps_only_the_rows_that_cannot_be_restored() -> None:
-    table = table_of(["2026-01-31", "20260131"])
+def test_rebuild_sets_raw_only_for_lossy_conversions() -> None:
+    table = build_table(["2026-01-31", "20260131"])
     table.rebuild("value.x:date")
     assert table.column("raw") == [None, b'{"id":1,"x":"20260131"}']
     table.rebuild("value.x:string")
@@ -78,8 +78,8 @@ def test_raw_keeps_only_the_rows_that_cannot_be_restored() -> None:
 
 
 @pytest.mark.parametrize("hint", ["string", "binary"])
-def test_whole_value_can_become_plain_and_back(hint: str) -> None:
-    table = table_of(["1.10"])
+def test_value_survives_rebuild_to_string_or_binary_and_back(hint: str) -> None:
+    table = build_table(["1.10"])
     table.rebuild(f"value:{hint}")
     table.rebuild("value.x:string")
     assert (table.column("value"), table.column("raw")) == ([{"id": 0, "x": "1.10"}], [None])

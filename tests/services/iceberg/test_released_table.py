@@ -1,7 +1,8 @@
-"""A table that the release 3045ee27 wrote keeps opening and growing, and can be rebuilt.
+"""A table written by release 3045ee27 can be read, appended to and rebuilt.
 
-It has 1,200 records such as {"n": 7, "city": "Köln", "item": {"id": 0}}, with doubles for numbers.
-Every hundredth is not JSON. The first 300 of partition 0 were deleted from the topic.
+It contains 1,200 records such as {"n": 7, "city": "Köln", "item": {"id": 0}}, with numbers stored
+as doubles. Every hundredth record is not JSON. The first 300 records of partition 0 were deleted
+from the topic.
 """
 
 import tarfile
@@ -23,7 +24,7 @@ FROM tidings.topics.orders o LEFT JOIN tidings.topics.payments p ON p.value.n = 
 """
 
 
-def test_released_table_grows_joins_and_gets_integers(tmp_path: Path) -> None:
+def test_released_table_supports_append_join_and_rebuild(tmp_path: Path) -> None:
     with tarfile.open(ARCHIVE) as archive:
         archive.extractall(tmp_path, filter="data")
     (tmp_path / "tables").rename(tmp_path / "data")

@@ -1,6 +1,6 @@
-"""Generated topics give the same rows in a query, in the table and in an export, and lose nothing.
+"""SQL queries, Iceberg tables and exports of generated topics agree and lose no data.
 
-The test uses only the command line, a Kafka client and outside readers. For more seeds:
+The test uses only the command line, a Kafka client and external readers. To run more seeds:
 
     TIDINGS_TABLE_SEEDS=100 pytest tests/services/iceberg/test_same_rows.py
 """
@@ -52,12 +52,12 @@ QUERIES = [
 
 def expected_results(records: list["Record"]) -> list[list[tuple]]:
     """Return the results of `QUERIES`, computed without SQL."""
-    decoded = [record for record in records if record.sent is not None]
-    values = [record.sent for record in decoded]
+    decoded = [record for record in records if record.value is not None]
+    values = [record.value for record in decoded]
     ids = [value["id"] for value in values]
     kinds = [value["kind"] for value in values if value["id"] % 3 == 1]
     tags = [value["tags"] for value in values if isinstance(value.get("tags"), list)]
-    joined = [a for a in records for b in decoded if a.key == b.key and b.sent["kind"] == "b"]
+    joined = [a for a in records for b in decoded if a.key == b.key and b.value["kind"] == "b"]
     return [
         [(len(records), sum(ids), max(f"n{number}" for number in ids), max(ids) // 7)],
         [(kind, kinds.count(kind)) for kind in sorted(set(kinds))],
@@ -70,11 +70,11 @@ def expected_results(records: list["Record"]) -> list[list[tuple]]:
 class Record(NamedTuple):
     key: bytes
     data: bytes | None
-    sent: dict | None
-    """The value that it encodes; None for a tombstone or a malformed record."""
+    value: dict | None
+    """The decoded value, or None for a tombstone or a malformed record."""
 
 
-def avro_schema(*more: dict) -> dict:
+def avro_schema(*extra_fields: dict) -> dict:
     price = {"type": "bytes", "logicalType": "decimal", "precision": 64, "scale": 2}
     fields = {
         "id": "int",
@@ -83,8 +83,8 @@ def avro_schema(*more: dict) -> dict:
         "price": ["null", price],
         "stock": {"type": "map", "values": "long"},
     }
-    listed = [{"name": name, "type": type_} for name, type_ in fields.items()]
-    return {"type": "record", "name": "Order", "fields": [*listed, *more]}
+    definitions = [{"name": name, "type": type_} for name, type_ in fields.items()]
+    return {"type": "record", "name": "Order", "fields": [*definitions, *extra_fields]}
 
 
 AVRO = [avro_schema(), avro_schema({"name": "day", "type": {"type": "int", "logicalType": "date"}})]
@@ -144,7 +144,9 @@ class Generator:
             "address": [{"city": "Ulm"}, {"City": "Ulm"}] if is_late else [{"city": None}, {}],
             "late": [True, [True]] if is_late else [None],
         }
-        value |= {name: rng.choice(some) for name, some in optional.items() if rng.random() < 0.3}
+        value |= {
+            name: rng.choice(choices) for name, choices in optional.items() if rng.random() < 0.3
+        }
         return prefix + json.dumps(value).encode(), value
 
     def _avro(self, value: dict, *, is_late: bool) -> tuple[bytes, dict]:
@@ -162,9 +164,11 @@ class Generator:
             payload = b"\x02\x02" + common + b"\x30\x09"
             value = {"id": value["id"], "kind": value["kind"], "cents": 9}
         else:
-            member, sent = (b"\x28\x03", {"robot": 3}) if is_late else (b"\x22\x01u", {"user": "u"})
+            member, member_fields = (
+                (b"\x28\x03", {"robot": 3}) if is_late else (b"\x22\x01u", {"user": "u"})
+            )
             payload = b"\0" + common + b"\x1a\x01x" * len(value["tags"]) + member
-            value |= sent
+            value |= member_fields
         return self._prefix("PROTOBUF", PROTOBUF) + payload, value
 
 
@@ -172,7 +176,7 @@ Records = dict[tuple[int, int], Record]
 
 
 def produce(broker: TableBroker, topic: str, generator: Generator) -> Records:
-    """Write three rounds of records, each into a commit of its own. Return the committed ones."""
+    """Produce three rounds of records, one table commit each; return the committed records."""
     admin = AdminClient({"bootstrap.servers": broker.address})
     committed: Records = {}
     for round_ in range(3):
@@ -186,11 +190,11 @@ def produce(broker: TableBroker, topic: str, generator: Generator) -> Records:
             for number in range(round_ * ROUND_RECORDS, (round_ + 1) * ROUND_RECORDS):
                 record = generator.record(number)
 
-                def note(_error, message, record=record, is_aborted=is_aborted) -> None:
+                def on_delivery(_error, message, record=record, is_aborted=is_aborted) -> None:
                     if not is_aborted:
                         committed[message.partition(), message.offset()] = record
 
-                options = {"timestamp": 1_700_000_000_000 + number, "on_delivery": note}
+                options = {"timestamp": 1_700_000_000_000 + number, "on_delivery": on_delivery}
                 producer.produce(topic, record.data, record.key, number % partitions, **options)
             producer.flush(TIMEOUT_S)
             (producer.abort_transaction if is_aborted else producer.commit_transaction)(TIMEOUT_S)
@@ -198,21 +202,21 @@ def produce(broker: TableBroker, topic: str, generator: Generator) -> Records:
     return committed
 
 
-def remaining(broker: TableBroker, topic: str) -> list[tuple[int, int]]:
-    """Return the partition and offset of each record that a consumer gets."""
+def remaining_offsets(broker: TableBroker, topic: str) -> list[tuple[int, int]]:
+    """Return the partition and offset of every record still in the topic."""
     options = {"group.id": "unused", "enable.partition.eof": True, "enable.auto.commit": False}
     consumer = Consumer({"bootstrap.servers": broker.address, "fetch.wait.max.ms": 10, **options})
     consumer.assign([TopicPartition(topic, number, -2) for number in range(2)])
-    places, ends = [], 0
+    positions, ends = [], 0
     while ends < 2:
         message = consumer.poll(TIMEOUT_S)
         if message.error() is None:
-            places.append((message.partition(), message.offset()))
+            positions.append((message.partition(), message.offset()))
         else:
             assert message.error().code() == KafkaError._PARTITION_EOF
             ends += 1
     consumer.close()
-    return sorted(places)
+    return sorted(positions)
 
 
 def run(broker: TableBroker, file: Path, *arguments: str) -> pa.Table:
@@ -223,30 +227,33 @@ def run(broker: TableBroker, file: Path, *arguments: str) -> pa.Table:
 
 
 def check_rows(rows: pa.Table, records: Records, reader: str) -> None:
-    by_place = {(row["partition"], row["offset"]): row for row in rows.to_pylist()}
+    by_position = {(row["partition"], row["offset"]): row for row in rows.to_pylist()}
     assert len(rows) == len(records), reader
-    assert sorted(by_place) == sorted(records), reader
-    for place, (key, data, sent) in records.items():
-        row = by_place[place]
+    assert sorted(by_position) == sorted(records), reader
+    for position, (key, data, expected) in records.items():
+        row = by_position[position]
         assert row["key"] == key.decode(), (reader, row)
         value = row["value"]
         if isinstance(value, dict):
-            # SQL ignores case, so it numbers such a field.
-            value = json_names(value)
-            if sent is not None:
-                assert (value["id"], value["kind"]) == (sent["id"], sent["kind"]), (reader, row)
+            # SQL appends a suffix to fields whose names differ only in case.
+            value = strip_case_suffixes(value)
+            if expected is not None:
+                assert (value["id"], value["kind"]) == (expected["id"], expected["kind"]), (
+                    reader,
+                    row,
+                )
                 assert type(value["id"]) is int, (reader, row)
         elif reader != "export":
-            assert sent is None, f"{reader}: a conflict in one field cost the whole row {row}"
-        elif sent is not None and value != data:
-            continue  # Among malformed records, an export has the others as JSON text.
-        assert recoverable(data, sent, value, row.get("raw")), (reader, sent, row)
+            assert expected is None, f"{reader}: a type conflict nulled the whole row {row}"
+        elif expected is not None and value != data:
+            continue  # With malformed records in the topic, an export falls back to JSON strings.
+        assert recoverable(data, expected, value, row.get("raw")), (reader, expected, row)
 
 
-def json_names(value: object) -> object:
+def strip_case_suffixes(value: object) -> object:
     if not isinstance(value, dict):
         return value
-    return {name.removesuffix("_1"): json_names(item) for name, item in value.items()}
+    return {name.removesuffix("_1"): strip_case_suffixes(item) for name, item in value.items()}
 
 
 @pytest.fixture(scope="module")
@@ -256,7 +263,7 @@ def broker(tmp_path_factory: pytest.TempPathFactory):
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_query_table_and_export_agree_with_the_records(broker, seed, tmp_path) -> None:
+def test_query_table_and_export_match_produced_records(broker, seed, tmp_path) -> None:
     topic, generator, file = f"t{seed}", Generator(broker, seed), tmp_path / "rows.parquet"
     cleanup = ("none", "retention", "compaction")[seed % 3]
     configs = {"table.enable": "true", "table.interval": "1s", "retention.ms": "-1"}
@@ -264,18 +271,20 @@ def test_query_table_and_export_agree_with_the_records(broker, seed, tmp_path) -
     admin.create_topics([NewTopic(topic, 1, 1, config=configs)])[topic].result(TIMEOUT_S)
     records = produce(broker, topic, generator)
 
-    kept = sorted(records)
+    retained = sorted(records)
     if cleanup == "retention":
-        kept = kept[generator.rng.randrange(ROUND_RECORDS) :]
-        for deletion in admin.delete_records([TopicPartition(topic, *kept[0])]).values():
+        retained = retained[generator.rng.randrange(ROUND_RECORDS) :]
+        for deletion in admin.delete_records([TopicPartition(topic, *retained[0])]).values():
             deletion.result(TIMEOUT_S)
     elif cleanup == "compaction":
-        kept = sorted({(place[0], records[place].key): place for place in kept}.values())
+        retained = sorted(
+            {(position[0], records[position].key): position for position in retained}.values()
+        )
         compact = ("cleanup.policy=compact", "min.cleanable.dirty.ratio=0", "segment.ms=1")
         broker.alter(topic, *compact, f"delete.retention.ms={2**62}")
-        eventually(lambda: remaining(broker, topic) == kept)
+        eventually(lambda: remaining_offsets(broker, topic) == retained)
         broker.alter(topic, "cleanup.policy=delete")
-    in_topic = {place: records[place] for place in kept}
+    in_topic = {position: records[position] for position in retained}
 
     with duckdb_reader(broker.catalog) as connection:
         rows = connection.sql(f"from tidings.topics.{topic}").to_arrow_table()

@@ -1,4 +1,4 @@
-"""Types that registered schemas give to a table."""
+"""Table column types derived from registered schemas."""
 
 import io
 import json
@@ -16,7 +16,7 @@ from tidings.data.schemas.avro_types import AvroReader
 from tidings.data.schemas.catalog import Catalog
 from tidings.data.schemas.topic_records import SCHEMA, Key, SchemaVersion
 
-AT = datetime(2026, 12, 24, 18, 0, tzinfo=UTC)
+MOMENT = datetime(2026, 12, 24, 18, 0, tzinfo=UTC)
 
 
 def register(table: KeptTable, *schemas: tuple[str, str]) -> None:
@@ -35,12 +35,12 @@ def framed(schema_id: int, payload: bytes) -> bytes:
     return b"\0" + schema_id.to_bytes(4, "big") + payload
 
 
-def avro(*fields: tuple[str, Any]) -> str:
-    told = [{"name": name, "type": kind} for name, kind in fields]
-    return json.dumps({"type": "record", "name": "Order", "fields": told})
+def avro_schema(*fields: tuple[str, Any]) -> str:
+    definitions = [{"name": name, "type": kind} for name, kind in fields]
+    return json.dumps({"type": "record", "name": "Order", "fields": definitions})
 
 
-def written(text: str, value: object) -> bytes:
+def encode_avro(text: str, value: object) -> bytes:
     stream = io.BytesIO()
     fastavro.schemaless_writer(stream, fastavro.parse_schema(json.loads(text)), value)
     return stream.getvalue()
@@ -51,8 +51,8 @@ def table() -> KeptTable:
     return KeptTable()
 
 
-def test_avro_values_have_the_types_of_their_schema(table: KeptTable) -> None:
-    text = avro(
+def test_avro_schema_determines_column_types(table: KeptTable) -> None:
+    text = avro_schema(
         ("id", "int"),
         ("at", {"type": "long", "logicalType": "timestamp-millis"}),
         ("day", ["null", {"type": "int", "logicalType": "date"}]),
@@ -61,25 +61,25 @@ def test_avro_values_have_the_types_of_their_schema(table: KeptTable) -> None:
         ("either", ["string", "long"]),
     )
     register(table, ("AVRO", text))
-    value = {"id": 7, "at": AT, "day": date(2026, 12, 24), "price": Decimal("9.50")}
+    value = {"id": 7, "at": MOMENT, "day": date(2026, 12, 24), "price": Decimal("9.50")}
     value |= {"tags": {"a": 1}, "either": 5}
-    table.append([framed(1, written(text, value)), None, framed(9, b"")])
-    found = {**value, "tags": [("a", 1)], "either": "5"}
-    assert table.column("value") == [found, None, None]
+    table.append([framed(1, encode_avro(text, value)), None, framed(9, b"")])
+    expected = {**value, "tags": [("a", 1)], "either": "5"}
+    assert table.column("value") == [expected, None, None]
     assert table.column("raw") == [None, None, framed(9, b"")]
 
 
-def test_next_version_of_a_schema_adds_fields_and_widens_numbers(table: KeptTable) -> None:
+def test_new_schema_version_adds_fields_and_widens_numbers(table: KeptTable) -> None:
     texts = [
-        avro(("id", "int")),
-        avro(("id", "long"), ("name", "string")),
-        avro(("id", "string")),
+        avro_schema(("id", "int")),
+        avro_schema(("id", "long"), ("name", "string")),
+        avro_schema(("id", "string")),
     ]
     register(table, *(("AVRO", text) for text in texts))
-    sent = [{"id": 1}, {"id": 2**40, "name": "b"}, {"id": "c"}]
+    originals = [{"id": 1}, {"id": 2**40, "name": "b"}, {"id": "c"}]
     values = [
-        framed(number, written(text, value))
-        for number, (text, value) in enumerate(zip(texts, sent, strict=True), start=1)
+        framed(number, encode_avro(text, value))
+        for number, (text, value) in enumerate(zip(texts, originals, strict=True), start=1)
     ]
     for value in values:
         table.append([value])
@@ -91,13 +91,13 @@ def test_next_version_of_a_schema_adds_fields_and_widens_numbers(table: KeptTabl
     assert table.column("raw") == [None, None, values[2]]
 
 
-def test_decimal_is_widened_and_keeps_its_scale(table: KeptTable) -> None:
+def test_decimal_precision_widens_but_scale_is_fixed(table: KeptTable) -> None:
     prices = [(3, 2, "1.50"), (20, 2, "123456789012345678.90"), (9, 3, "0.250"), (9, 3, "0.125")]
     decimal = {"type": "bytes", "logicalType": "decimal"}
-    texts = [avro(("price", decimal | {"precision": p, "scale": s})) for p, s, _ in prices]
+    texts = [avro_schema(("price", decimal | {"precision": p, "scale": s})) for p, s, _ in prices]
     register(table, *(("AVRO", text) for text in texts))
     for number, (text, (_, _, price)) in enumerate(zip(texts, prices, strict=True), 1):
-        table.append([framed(number, written(text, {"price": Decimal(price)}))])
+        table.append([framed(number, encode_avro(text, {"price": Decimal(price)}))])
     expected = [*(Decimal(price) for _, _, price in prices[:3]), None]
     assert [value["price"] for value in table.column("value")] == expected
     assert [raw is not None for raw in table.column("raw")] == [False, False, False, True]
@@ -105,18 +105,20 @@ def test_decimal_is_widened_and_keeps_its_scale(table: KeptTable) -> None:
     assert [value["price"] for value in table.column("value")] == [Decimal(p) for *_, p in prices]
 
 
-def test_unions_and_times_of_day_are_strings_in_every_commit(table: KeptTable) -> None:
-    text = avro(
+def test_union_and_time_of_day_columns_are_strings(table: KeptTable) -> None:
+    text = avro_schema(
         ("either", ["string", "long"]), ("at", {"type": "int", "logicalType": "time-millis"})
     )
     register(table, ("AVRO", text))
     for either in (5, "x", 6):
-        table.append([framed(1, written(text, {"either": either, "at": 1000}))])
-    assert table.column("value") == [{"either": each, "at": "00:00:01"} for each in "5x6"]
+        table.append([framed(1, encode_avro(text, {"either": either, "at": 1000}))])
+    assert table.column("value") == [
+        {"either": text_value, "at": "00:00:01"} for text_value in "5x6"
+    ]
     assert table.column("raw") == [None] * 3
 
 
-def test_protobuf_values_have_the_types_of_their_message(table: KeptTable) -> None:
+def test_protobuf_schema_determines_column_types(table: KeptTable) -> None:
     text = (
         'syntax = "proto3"; import "google/protobuf/timestamp.proto"; enum Kind { A = 0; B = 1; } '
         "message Order { int32 id = 1; Kind kind = 2; repeated string tags = 3; Order parent = 4; "
@@ -138,7 +140,7 @@ def test_protobuf_values_have_the_types_of_their_message(table: KeptTable) -> No
     }
 
 
-def test_json_schema_types_numbers_that_json_alone_would_not(table: KeptTable) -> None:
+def test_json_schema_determines_integer_type(table: KeptTable) -> None:
     schema = {"type": "object", "properties": {"id": {"type": "integer"}, "more": {}}}
     register(table, ("JSON", json.dumps(schema)))
     table.append([framed(1, b'{"id": 1, "more": {"x": "y"}, "new": true}'), b'{"id": 2}'])
@@ -149,24 +151,24 @@ def test_json_schema_types_numbers_that_json_alone_would_not(table: KeptTable) -
     assert table.read().schema.field("value").type.field("id").type.bit_width == 64
 
 
-def doubled(count: int) -> dict[str, Any]:
-    """Return an Avro schema of nested records, each with two fields of the next type."""
+def doubling_schema(count: int) -> dict[str, Any]:
+    """Return a nested Avro schema whose number of fields doubles with each level."""
     schema: dict[str, Any] = {"type": "record", "name": "R0", "fields": []}
     for number in range(1, count):
         fields = [("a", schema), ("b", f"R{number - 1}")]
         schema = {
             "type": "record",
             "name": f"R{number}",
-            "fields": [{"name": name, "type": ["null", each]} for name, each in fields],
+            "fields": [{"name": name, "type": ["null", field_type]} for name, field_type in fields],
         }
     return schema
 
 
-def test_schema_with_billions_of_fields_is_handled_quickly(table: KeptTable, monkeypatch) -> None:
+def test_schema_with_billions_of_fields_falls_back_to_raw(table: KeptTable, monkeypatch) -> None:
     monkeypatch.setattr(declared_types, "FIELDS_MAX", 100)
-    schema = doubled(40)
+    schema = doubling_schema(40)
     register(table, ("AVRO", json.dumps(schema)))
     value = framed(1, b"\0\0")
     table.append([value, value])
     assert table.column("raw") == [value, value]
-    assert not is_known(AvroReader().read(schema)), "queries read such values one by one"
+    assert not is_known(AvroReader().read(schema)), "bulk decoding must be disabled"

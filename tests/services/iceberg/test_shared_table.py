@@ -1,4 +1,4 @@
-"""Tables on the shared stores of a cluster."""
+"""Iceberg tables on the shared stores of a cluster."""
 
 import contextlib
 import json
@@ -23,7 +23,7 @@ pytestmark = pytest.mark.real
 
 WAIT_TIMEOUT_S = 120.0
 
-RECORDS = 1000
+RECORD_COUNT = 1000
 
 NODES = (1, 2)
 
@@ -33,31 +33,31 @@ def two_brokers() -> Iterator[dict[int, tuple[Server, str]]]:
     """Run two brokers; yield each with the address of its catalog, by node id."""
     with contextlib.ExitStack() as stack:
         store = databases.postgres_url(stack.enter_context(databases.postgres()).address)
-        found = {}
+        by_node = {}
         for node in NODES:
             port = free_port()
             options = ["--store", store, "--node-id", str(node), "--tables-port", str(port)]
             options += ["--no-console", "--no-schema-registry"]
-            found[node] = member(stack, options), f"http://127.0.0.1:{port}"
-        for broker, _ in found.values():
+            by_node[node] = member(stack, options), f"http://127.0.0.1:{port}"
+        for broker, _ in by_node.values():
             broker.begin_start()
-        for broker, _ in found.values():
+        for broker, _ in by_node.values():
             broker.await_ready()
-        yield found
+        yield by_node
 
 
 def produce(address: str, first: int) -> None:
     producer = Producer({"bootstrap.servers": address, "log_level": 0})
-    for number in range(first, first + RECORDS):
+    for number in range(first, first + RECORD_COUNT):
         producer.produce("orders", json.dumps({"id": number}))
     assert producer.flush(WAIT_TIMEOUT_S) == 0
 
 
-def rows_of(catalog: str) -> int:
-    """Return how many rows the table has; 0 without one."""
+def row_count(catalog: str) -> int:
+    """Return the table's row count, or 0 if the table does not exist yet."""
     try:
-        with urllib.request.urlopen(f"{catalog}/v1/namespaces/topics/tables/orders") as answer:
-            snapshots = json.load(answer)["metadata"]["snapshots"]
+        with urllib.request.urlopen(f"{catalog}/v1/namespaces/topics/tables/orders") as response:
+            snapshots = json.load(response)["metadata"]["snapshots"]
     except HTTPError as error:
         error.close()
         return 0
@@ -65,26 +65,26 @@ def rows_of(catalog: str) -> int:
 
 
 def wait_for_rows(catalog: str, count: int) -> None:
-    eventually(lambda: rows_of(catalog) >= count)
+    eventually(lambda: row_count(catalog) >= count)
 
 
-def test_table_has_each_record_once_after_its_writer_is_killed() -> None:
+def test_table_has_each_record_once_after_writer_is_killed() -> None:
     with obtained(two_brokers) as brokers:
         writer = preferred("table/orders", NODES)
         (other,) = (node for node in NODES if node != writer)
-        (killed, _), (left, catalog) = brokers[writer], brokers[other]
+        (victim, _), (survivor, catalog) = brokers[writer], brokers[other]
         configs = {"table.enable": "true", "table.interval": "1s"}
-        client = AdminClient({"bootstrap.servers": left.address})
+        client = AdminClient({"bootstrap.servers": survivor.address})
         client.create_topics([NewTopic("orders", 2, 1, config=configs)])["orders"].result()
-        produce(left.address, 0)
+        produce(survivor.address, 0)
         wait_for_rows(catalog, 1)
-        produce(left.address, RECORDS)
-        killed.kill()
-        produce(left.address, 2 * RECORDS)
-        wait_for_rows(catalog, 3 * RECORDS)
+        produce(survivor.address, RECORD_COUNT)
+        victim.kill()
+        produce(survivor.address, 2 * RECORD_COUNT)
+        wait_for_rows(catalog, 3 * RECORD_COUNT)
         table = load_catalog("tidings", uri=catalog).load_table("topics.orders")
         ids = [value["id"] for value in table.scan().to_arrow()["value"].to_pylist()]
-        assert sorted(ids) == list(range(3 * RECORDS))
+        assert sorted(ids) == list(range(3 * RECORD_COUNT))
 
 
 @contextlib.contextmanager
@@ -99,7 +99,7 @@ def broker_on_s3() -> Iterator[TableBroker]:
         yield TableBroker(None, broker.address, f"http://127.0.0.1:{port}", "")
 
 
-def test_duckdb_joins_two_tables_that_share_a_location_in_s3() -> None:
+def test_duckdb_joins_two_tables_in_same_s3_location() -> None:
     with obtained(broker_on_s3) as broker, duckdb_reader(broker.catalog) as connection:
         producer = Producer({"bootstrap.servers": broker.address})
         for topic in ("orders", "payments"):

@@ -20,9 +20,9 @@ from tidings.stores.memory import MemoryBlobStore
 from tidings.testing.loop import run
 from tidings.types import TopicPartition
 
-TROUBLE_S = 40.0
+FAULTS_S = 40.0
 
-TIDY_S = 30.0
+CLEANUP_S = 30.0
 """Enough time for all cleanup steps."""
 
 
@@ -31,7 +31,7 @@ class SlowBlobs:
 
     def __init__(self, inner: Archive) -> None:
         self._inner = inner
-        self._pause_s = 2 * TIDY_S
+        self._pause_s = 2 * CLEANUP_S
 
     async def put(self, name: str, data: bytes) -> None:
         await self._inner.put(name, data)
@@ -43,7 +43,7 @@ class SlowBlobs:
 
 
 @pytest.fixture(autouse=True)
-def impatience(monkeypatch: pytest.MonkeyPatch) -> None:
+def short_delays(monkeypatch: pytest.MonkeyPatch) -> None:
     """Shorten the retry and deletion delays to fit a short run."""
     monkeypatch.setattr(writer, "PAUSE_S", 0.5)
     monkeypatch.setattr(files, "RESERVED_MS_MAX", 2_000)
@@ -52,7 +52,7 @@ def impatience(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def check_files_are_verified(world: TableWorld) -> None:
-    """Check that every needed file must exist for `verify` and `copy`, and has a checksum."""
+    """Check that `verify` and `copy` cover every live file, and that reads detect damage."""
     assert sorted(dict(committed_files(world.log.state))) == sorted(world.files_needed())
     copier = BlobCopier(MemoryBlobStore(), check_claim=lambda: asyncio.sleep(0))
     assert set(await copier.copy(MemoryBlobStore(), world.log.state)) >= set(world.files_needed())
@@ -65,96 +65,96 @@ async def check_files_are_verified(world: TableWorld) -> None:
 
 @pytest.mark.parametrize("seed", range(8))
 def test_table_has_each_committed_record_once_under_faults(seed: int) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with asyncio.timeout(3600), asyncio.TaskGroup() as tasks:
             world = TableWorld(seed, tasks)
             driver = tasks.create_task(world.log.run())
             await world.create()
-            async with asyncio.TaskGroup() as trouble:
-                trouble.create_task(world.churn(TROUBLE_S))
+            async with asyncio.TaskGroup() as faults:
+                faults.create_task(world.churn(FAULTS_S))
                 for node in ("n0", "n1"):
-                    trouble.create_task(world.keep_writing(node, 0.03, TROUBLE_S))
-            healthy = tasks.create_task(world.write("n0", 0, None, None))
+                    faults.create_task(world.keep_writing(node, 0.03, FAULTS_S))
+            healthy_writer = tasks.create_task(world.write("n0", 0, None, None))
             document = await world.written()
             assert len(document.offsets) == 2
-            await asyncio.sleep(TIDY_S)
+            await asyncio.sleep(CLEANUP_S)
             world.judge()
             assert world.files_left() == world.files_needed()
             await check_files_are_verified(world)
-            assert len(world.states) > 10, f"the table of {TOPIC} was hardly written"
-            healthy.cancel()
+            assert len(world.states) > 10, f"too few commits to the table of {TOPIC}"
+            healthy_writer.cancel()
             driver.cancel()
 
-    run(scene())
+    run(main())
 
 
 @pytest.mark.parametrize("seed", range(2))
 def test_rebuilds_lose_no_row_under_faults(seed: int) -> None:
     async def request_rebuilds(world: TableWorld) -> None:
-        for _ in range(int(TROUBLE_S / 4)):
+        for _ in range(int(FAULTS_S / 4)):
             await asyncio.sleep(4)
             with suppress(UnknownTopicOrPartition):
                 await world.log.alter_topic(TOPIC, {"table.rebuild": "true"})
 
-    async def scene() -> None:
+    async def main() -> None:
         async with asyncio.timeout(3600), asyncio.TaskGroup() as tasks:
             world = TableWorld(seed, tasks)
             driver = tasks.create_task(world.log.run())
             await world.create()
-            async with asyncio.TaskGroup() as trouble:
-                trouble.create_task(world.churn(TROUBLE_S))
-                trouble.create_task(request_rebuilds(world))
+            async with asyncio.TaskGroup() as faults:
+                faults.create_task(world.churn(FAULTS_S))
+                faults.create_task(request_rebuilds(world))
                 for node in ("n0", "n1"):
-                    trouble.create_task(world.keep_writing(node, 0.03, TROUBLE_S))
-            healthy = tasks.create_task(world.write("n0", 0, None, None))
+                    faults.create_task(world.keep_writing(node, 0.03, FAULTS_S))
+            healthy_writer = tasks.create_task(world.write("n0", 0, None, None))
             await world.produce(0, 1)
             before = await world.written()
             await world.log.alter_topic(TOPIC, {"table.rebuild": "true"})
-            await asyncio.sleep(TIDY_S)
+            await asyncio.sleep(CLEANUP_S)
             assert "table.rebuild" not in world.log.state.topics[TOPIC].configs
             old, new = (
                 json.loads(world.blobs.all[document.metadata])[-1]
                 for document in (before, await world.written())
             )
             assert new
-            assert not {*old} & {*new}, "every file was rewritten"
+            assert not {*old} & {*new}, "some files were not rewritten"
             world.judge()
             assert world.files_left() == world.files_needed()
-            healthy.cancel()
+            healthy_writer.cancel()
             driver.cancel()
 
-    run(scene())
+    run(main())
 
 
-def test_file_that_was_deleted_before_its_slow_writer_named_it_is_written_again() -> None:
-    async def scene() -> None:
+def test_file_cleaned_up_before_slow_writer_commits_is_rewritten() -> None:
+    async def main() -> None:
         async with asyncio.timeout(3600), asyncio.TaskGroup() as tasks:
             world = TableWorld(0, tasks)
             driver = tasks.create_task(world.log.run())
             await world.create()
             await world.produce(0, 3)
-            names = files.Files(
+            table_files = files.Files(
                 world.log, SlowBlobs(world.blobs), world.clock, Random(1), world.topic_id
             )
             format_ = PlainFormat(world.blobs.get)
-            table = Table(world.log, world.blobs, world.clock, names, format_, topic=TOPIC)
-            slow = tasks.create_task(table.append())
+            table = Table(world.log, world.blobs, world.clock, table_files, format_, topic=TOPIC)
+            slow_append = tasks.create_task(table.append())
             cleaner = cleanup.Cleaner(world.log, world.blobs, world.clock, format_)
-            for _ in range(int(TIDY_S)):
+            for _ in range(int(CLEANUP_S)):
                 await asyncio.sleep(1)
                 await cleaner.look(lambda _: True)
             assert not world.files_left()
-            await slow
+            await slow_append
             await table.append()
             assert (await world.written()).offsets == [3, 0]
             world.judge()
             driver.cancel()
 
-    run(scene())
+    run(main())
 
 
-def test_partial_commit_is_followed_immediately_by_the_next() -> None:
-    async def scene() -> None:
+def test_partial_commit_is_followed_immediately_by_next_commit() -> None:
+    async def main() -> None:
         async with asyncio.timeout(600), asyncio.TaskGroup() as tasks:
             world = TableWorld(0, tasks)
             driver = tasks.create_task(world.log.run())
@@ -162,70 +162,72 @@ def test_partial_commit_is_followed_immediately_by_the_next() -> None:
             await world.log.alter_topic(TOPIC, {"table.interval": "1h"})
             for _ in range(3 * BATCHES_MAX):
                 await world.produce(0, 1)
-            writing = tasks.create_task(world.write("n0", 0, None, None))
+            writer_task = tasks.create_task(world.write("n0", 0, None, None))
             assert (await world.written()).offsets == [3 * BATCHES_MAX, 0]
-            writing.cancel()
+            writer_task.cancel()
             driver.cancel()
 
-    run(scene())
+    run(main())
 
 
-def test_table_is_written_by_another_broker_if_the_preferred_one_writes_none() -> None:
-    async def scene() -> None:
+def test_other_broker_writes_table_if_preferred_broker_does_not() -> None:
+    async def main() -> None:
         async with asyncio.timeout(3600), asyncio.TaskGroup() as tasks:
             world = TableWorld(0, tasks)
             driver = tasks.create_task(world.log.run())
             await world.create()
             await world.produce(0, 3)
-            writing = tasks.create_task(world.write("n0", 0, None, None, is_preferred=False))
+            writer_task = tasks.create_task(world.write("n0", 0, None, None, is_preferred=False))
             assert (await world.written()).offsets == [3, 0]
             await world.log.delete_topic(TOPIC)
-            await asyncio.sleep(TIDY_S)
+            await asyncio.sleep(CLEANUP_S)
             await world.log.barrier()
             assert not world.files_left()
             assert not [name for name in world.log.state.shared.by_name if "table" in name]
-            writing.cancel()
+            writer_task.cancel()
             driver.cancel()
 
-    run(scene())
+    run(main())
 
 
-def test_table_leaves_a_nearly_full_disk_room_for_deletions() -> None:
-    async def scene() -> None:
+def test_table_writes_pause_when_disk_is_nearly_full() -> None:
+    async def main() -> None:
         async with asyncio.timeout(3600), asyncio.TaskGroup() as tasks:
             world = TableWorld(0, tasks)
             driver = tasks.create_task(world.log.run())
             await world.create()
             await world.produce(0, 3)
             format_ = PlainFormat(world.blobs.get)
-            keeper = writer.Writer(
+            table_writer = writer.Writer(
                 world.log, world.blobs, world.clock, format_, lambda _: True, rng=Random(1)
             )
             world.order.free_bytes = RESERVE_BYTES - 1
-            writing = tasks.create_task(keeper.run())
+            writer_task = tasks.create_task(table_writer.run())
             await asyncio.sleep(10)
             assert not world.files_left()
-            # Retention may free space, though the table lacks the records.
+            # Retention may free space even though the records are not in the table yet.
             assert TableRetention(world.log, lambda: 0).first(TopicPartition(TOPIC, 0)) is None
             world.order.free_bytes = 10**12
             assert (await world.written()).offsets == [3, 0]
-            writing.cancel()
+            writer_task.cancel()
             driver.cancel()
 
-    run(scene())
+    run(main())
 
 
-def test_records_that_a_table_dropped_do_not_come_back(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(writer, "DROP_INTERVAL_S", TIDY_S)
+def test_records_dropped_by_table_retention_are_not_added_again(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(writer, "DROP_INTERVAL_S", CLEANUP_S)
 
-    async def scene() -> None:
+    async def main() -> None:
         async with asyncio.timeout(DAY_S), asyncio.TaskGroup() as tasks:
             world = TableWorld(0, tasks)
             driver = tasks.create_task(world.log.run())
             await world.create()
             await world.log.alter_topic(TOPIC, {**CONFIGS, "table.retention": "20s"})
             await world.produce(0, 3)
-            writing = tasks.create_task(world.write("n0", 0, None, None))
+            writer_task = tasks.create_task(world.write("n0", 0, None, None))
             assert (await world.written()).files == 1
             await asyncio.sleep(writer.DROP_INTERVAL_S + 1)
             await world.log.barrier()
@@ -235,7 +237,7 @@ def test_records_that_a_table_dropped_do_not_come_back(monkeypatch: pytest.Monke
             await world.produce(0, 2)
             document = await world.written()
             assert (document.offsets, document.files) == ([5, 0], 1)
-            writing.cancel()
+            writer_task.cancel()
             driver.cancel()
 
-    run(scene())
+    run(main())

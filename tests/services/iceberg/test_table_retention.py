@@ -1,4 +1,4 @@
-"""Retention and compaction wait for the table of a topic."""
+"""Retention and compaction wait until records have been written to the topic's table."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -22,81 +22,81 @@ from tidings.protocol.batches.records import RecordFields, encode_batch
 from tidings.testing.clock import SimClock
 from tidings.types import Offset, TopicPartition
 
-NAME = TopicPartition("orders", 0)
+PARTITION = TopicPartition("orders", 0)
 
 SETTINGS = BrokerSettings(retention_check_interval_ms=1_000, compaction_interval_ms=1_000)
 
-KEPT_S = 60.0
+GRACE_S = 60.0
 
 
 @asynccontextmanager
-async def broker_on(stores: Stores, life: int) -> AsyncIterator[Broker]:
+async def running_broker(stores: Stores, seed: int) -> AsyncIterator[Broker]:
     clock = SimClock(asyncio.get_running_loop().time)
-    around = await alone(SETTINGS, [])
-    async with working(stores, around, Runtime(clock=clock, rng=Random(life))) as broker:
+    membership = await alone(SETTINGS, [])
+    async with working(stores, membership, Runtime(clock=clock, rng=Random(seed))) as broker:
         await broker.log.wait_until_recovered()
         yield broker
 
 
-async def expire(broker: Broker) -> None:
+async def append_expired(broker: Broker) -> None:
     """Append a record that has already expired."""
-    old = encode_batch([RecordFields(0, None, b"x", ())], Compression.NONE)
-    await broker.log.append(NAME, old, max_timestamp_ms=0)
+    batch = encode_batch([RecordFields(0, None, b"x", ())], Compression.NONE)
+    await broker.log.append(PARTITION, batch, max_timestamp_ms=0)
 
 
-def first_offset(broker: Broker) -> int:
-    return broker.log.state.log_start_offset(NAME)
+def log_start_offset(broker: Broker) -> int:
+    return broker.log.state.log_start_offset(PARTITION)
 
 
 @on_virtual_time
-async def test_record_missing_from_the_table_is_retained_from_startup(
+async def test_retention_waits_for_table_during_grace_period(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(table_retention, "PROTECTION_S_MAX", KEPT_S)
+    monkeypatch.setattr(table_retention, "PROTECTION_S_MAX", GRACE_S)
     stores = new_memory()
     configs = {"table.enable": "true", "retention.ms": "1000"}
-    async with broker_on(stores, 1) as broker:
-        await broker.log.create_topic(NAME.topic, configs=configs)
-        await expire(broker)
-    async with broker_on(stores, 2) as broker:
-        await asyncio.sleep(KEPT_S / 2)
-        assert first_offset(broker) == 0
-        await asyncio.sleep(KEPT_S)
-        assert first_offset(broker) == 1
+    async with running_broker(stores, 1) as broker:
+        await broker.log.create_topic(PARTITION.topic, configs=configs)
+        await append_expired(broker)
+    async with running_broker(stores, 2) as broker:
+        await asyncio.sleep(GRACE_S / 2)
+        assert log_start_offset(broker) == 0
+        await asyncio.sleep(GRACE_S)
+        assert log_start_offset(broker) == 1
         # After a long idle period, the next record gets the full grace period.
-        topic_id = broker.log.state.topics[NAME.topic].topic_id
+        topic_id = broker.log.state.topics[PARTITION.topic].topic_id
         table = msgspec.msgpack.encode(TableDocument(topic_id, "", [1]))
-        await broker.log.save_documents({table_name(NAME.topic): table})
-        await asyncio.sleep(2 * KEPT_S)
-        await expire(broker)
-        await asyncio.sleep(KEPT_S / 2)
-        assert first_offset(broker) == 1
+        await broker.log.save_documents({table_name(PARTITION.topic): table})
+        await asyncio.sleep(2 * GRACE_S)
+        await append_expired(broker)
+        await asyncio.sleep(GRACE_S / 2)
+        assert log_start_offset(broker) == 1
 
 
 @on_virtual_time
-async def test_compaction_keeps_records_missing_from_the_table() -> None:
+async def test_compaction_keeps_records_not_yet_in_table() -> None:
     stores = new_memory()
-    compacting = {
+    configs = {
         "cleanup.policy": "compact",
         "segment.ms": "1",
         "min.cleanable.dirty.ratio": "0.01",
     }
-    async with broker_on(stores, 1) as broker:
+    async with running_broker(stores, 1) as broker:
         log = broker.log
-        await log.create_topic(NAME.topic, configs={**compacting, "table.enable": "true"})
-        await log.create_topic("other", configs=compacting)
-        for name in [NAME, TopicPartition("other", 0)] * 3:
-            same = encode_batch([RecordFields(0, b"key", b"x", ())], Compression.NONE)
-            await log.append(name, same)
+        await log.create_topic(PARTITION.topic, configs={**configs, "table.enable": "true"})
+        await log.create_topic("other", configs=configs)
+        for name in [PARTITION, TopicPartition("other", 0)] * 3:
+            record_batch = encode_batch([RecordFields(0, b"key", b"x", ())], Compression.NONE)
+            await log.append(name, record_batch)
 
-        async def left(name: TopicPartition) -> list[int]:
-            await asyncio.sleep(KEPT_S)
-            found = await log.fetch(name, Offset(0), 1_000_000)
-            return [each.base_offset for each in found if read_header(each.data).record_count]
+        async def remaining_offsets(name: TopicPartition) -> list[int]:
+            await asyncio.sleep(GRACE_S)
+            batches = await log.fetch(name, Offset(0), 1_000_000)
+            return [batch.base_offset for batch in batches if read_header(batch.data).record_count]
 
-        assert await left(TopicPartition("other", 0)) == [2]
-        assert await left(NAME) == [0, 1, 2]
-        topic_id = log.state.topics[NAME.topic].topic_id
+        assert await remaining_offsets(TopicPartition("other", 0)) == [2]
+        assert await remaining_offsets(PARTITION) == [0, 1, 2]
+        topic_id = log.state.topics[PARTITION.topic].topic_id
         table = msgspec.msgpack.encode(TableDocument(topic_id, "", [3]))
-        await log.save_documents({table_name(NAME.topic): table})
-        assert await left(NAME) == [2]
+        await log.save_documents({table_name(PARTITION.topic): table})
+        assert await remaining_offsets(PARTITION) == [2]

@@ -1,4 +1,4 @@
-"""The registry over HTTP, as clients and browsers reach it."""
+"""The schema registry's HTTP layer: content types, errors, size limits and origin checks."""
 
 import json
 from urllib.error import HTTPError
@@ -19,7 +19,7 @@ def url():
         yield kafka.schema_registry_url
 
 
-def answer(url, method="GET", body=None, **headers):
+def http_request(url, method="GET", body=None, **headers):
     """Return the status, content type and body of a response."""
     request = Request(url, body, headers, method=method)
     try:
@@ -30,37 +30,37 @@ def answer(url, method="GET", body=None, **headers):
             return error.code, error.headers["content-type"], error.read()
 
 
-def test_application_answers_in_json_and_schemas_as_text(url):
+def test_responses_use_registry_content_type(url):
     path = f"{url}/subjects/a%2Fb%3Fc/versions"
     json_type = "application/vnd.schemaregistry.v1+json"
-    assert answer(path, "POST", SCHEMA) == (200, json_type, b'{"id":1}')
-    assert answer(f"{url}/subjects") == (200, json_type, b'["a/b?c"]')
-    assert answer(f"{path}/1/schema?x=%zz") == (200, json_type, b'"int"')
-    assert answer(f"{url}/subjects", "HEAD") == (200, json_type, b"")
+    assert http_request(path, "POST", SCHEMA) == (200, json_type, b'{"id":1}')
+    assert http_request(f"{url}/subjects") == (200, json_type, b'["a/b?c"]')
+    assert http_request(f"{path}/1/schema?x=%zz") == (200, json_type, b'"int"')
+    assert http_request(f"{url}/subjects", "HEAD") == (200, json_type, b"")
 
 
-def test_error_response_has_a_reason(url):
-    status, _, body = answer(f"{url}/subjects/none/versions")
+def test_error_response_has_code_and_message(url):
+    status, _, body = http_request(f"{url}/subjects/none/versions")
     assert status == 404
     assert json.loads(body) == {"error_code": 40401, "message": "Subject 'none' not found."}
 
 
 def test_cross_site_changes_are_rejected(url):
     path = f"{url}/subjects/page/versions"
-    assert answer(path, "POST", SCHEMA, Origin="http://elsewhere.example")[0] == 403
-    assert answer(path)[0] == 404
-    assert answer(f"{url}/subjects", Origin="http://elsewhere.example")[0] == 200
+    assert http_request(path, "POST", SCHEMA, Origin="http://elsewhere.example")[0] == 403
+    assert http_request(path)[0] == 404
+    assert http_request(f"{url}/subjects", Origin="http://elsewhere.example")[0] == 200
 
 
-def test_application_takes_large_schemas_within_bounds(url):
+def test_schema_and_request_size_limits_are_enforced(url):
     for size, status in ((400_000, 200), (950_000, 422), (5_000_000, 413)):
         schema = {"type": "enum", "name": "E", "symbols": ["A"], "doc": '"' * (size // 4)}
         body = json.dumps({"schema": json.dumps(schema)}).encode()
-        assert answer(f"{url}/subjects/large/versions", "POST", body)[0] == status
+        assert http_request(f"{url}/subjects/large/versions", "POST", body)[0] == status
 
 
 @pytest.mark.parametrize(
-    ("accept", "status", "kind"),
+    ("accept", "status", "content_type"),
     [
         ("*/*", 200, "application/vnd.schemaregistry.v1+json"),
         ("application/json", 200, "application/json"),
@@ -68,5 +68,5 @@ def test_application_takes_large_schemas_within_bounds(url):
         ("text/html", 406, "application/vnd.schemaregistry.v1+json"),
     ],
 )
-def test_application_answers_in_a_type_that_the_client_accepts(url, accept, status, kind):
-    assert answer(f"{url}/subjects", Accept=accept)[:2] == (status, kind)
+def test_content_type_follows_accept_header(url, accept, status, content_type):
+    assert http_request(f"{url}/subjects", Accept=accept)[:2] == (status, content_type)

@@ -1,4 +1,4 @@
-"""The schemas of one registry, copied to another as docs/schema-registry.md says."""
+"""Migrate a registry by copying `_schemas`, as described in docs/schema-registry.md."""
 
 import json
 import re
@@ -24,7 +24,7 @@ def record(name):
     return Schema(json.dumps({"type": "record", "name": name, "fields": []}), "AVRO")
 
 
-def test_copied_topic_has_the_same_schemas_and_ids():
+def test_copied_topic_preserves_schemas_and_ids():
     create, copy = re.findall(
         r"^(tidings topics create.*|kcat .*)$", DOCUMENT.read_text(), re.MULTILINE
     )
@@ -50,6 +50,6 @@ def test_copied_topic_has_the_same_schemas_and_ids():
             assert registry.get_subjects(deleted=True) == ["hidden", "kept"]
             assert registry.register_schema("new", record("new")) == 4
         copied = new.records("_schemas")[: len(old.records("_schemas"))]
-        assert [(each.key, each.value) for each in copied] == [
-            (each.key, each.value) for each in old.records("_schemas")
+        assert [(message.key, message.value) for message in copied] == [
+            (message.key, message.value) for message in old.records("_schemas")
         ]

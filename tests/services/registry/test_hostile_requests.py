@@ -10,7 +10,6 @@ from tidings.services.registry.requests import Refused, Request
 from tidings.services.registry.routes import ROUTES, handle
 
 SCHEMA = json.dumps({"type": "record", "name": "R", "fields": [{"name": "a", "type": "int"}]})
-MESSAGE = 'syntax = "proto3"; message A { int32 a = 1; }'
 
 words = st.sampled_from(
     [
@@ -32,7 +31,7 @@ words = st.sampled_from(
         "²",
     ]
 )
-anything = st.recursive(
+json_values = st.recursive(
     st.none() | st.booleans() | st.integers(-2, 2**70) | st.floats() | words
     | st.sampled_from([SCHEMA, '"int"', "{}", "BACKWARD", "FULL", "IMPORT", "JSON", "READWRITE"]),
     lambda inner: st.lists(inner, max_size=2) | st.dictionaries(words, inner, max_size=2),
@@ -43,21 +42,22 @@ references = st.lists(
     max_size=2,
 )
 bodies = st.one_of(
-    anything,
+    json_values,
     st.fixed_dictionaries(
         {},
         optional={
-            "schema": st.sampled_from([SCHEMA, '"int"', '{"type":"object"}', "{", ""]) | anything,
-            "schemaType": st.sampled_from(["AVRO", "JSON", "XML"]) | anything,
-            "references": references | anything,
-            "metadata": st.just({"properties": {"a": "1"}}) | anything,
-            "ruleSet": anything,
-            "id": st.integers(-2, 5) | anything,
-            "version": st.integers(-2, 5) | anything,
-            "compatibility": anything,
-            "compatibilityGroup": anything,
-            "normalize": anything,
-            "mode": anything,
+            "schema": st.sampled_from([SCHEMA, '"int"', '{"type":"object"}', "{", ""])
+            | json_values,
+            "schemaType": st.sampled_from(["AVRO", "JSON", "XML"]) | json_values,
+            "references": references | json_values,
+            "metadata": st.just({"properties": {"a": "1"}}) | json_values,
+            "ruleSet": json_values,
+            "id": st.integers(-2, 5) | json_values,
+            "version": st.integers(-2, 5) | json_values,
+            "compatibility": json_values,
+            "compatibilityGroup": json_values,
+            "normalize": json_values,
+            "mode": json_values,
         },
     ),
 )
@@ -96,25 +96,25 @@ def requests(draw):
     return Request(method, parts, draw(queries), json.dumps(body).encode())
 
 
-sound = st.builds(
-    lambda subject, schema, more: Request(
+valid_requests = st.builds(
+    lambda subject, schema, extra_fields: Request(
         "POST",
         ["subjects", subject, "versions"],
         {},
-        json.dumps({"schema": schema} | more).encode(),
+        json.dumps({"schema": schema} | extra_fields).encode(),
     ),
     st.sampled_from(["a", "b"]),
     st.sampled_from([SCHEMA, SCHEMA.replace('"a"', '"b"'), '"int"', '"long"']),
-    st.fixed_dictionaries({}, optional={"metadata": anything, "ruleSet": anything}),
+    st.fixed_dictionaries({}, optional={"metadata": json_values, "ruleSet": json_values}),
 )
 
 
 @settings(max_examples=100)
-@given(st.lists(sound | requests(), min_size=5, max_size=30))
-def test_registry_answers_or_refuses_every_request(asked):
+@given(st.lists(valid_requests | requests(), min_size=5, max_size=30))
+def test_random_requests_succeed_or_fail_with_4xx(generated):
     client = RegistryClient()
     statuses = []
-    for request in asked:
+    for request in generated:
         try:
             records = handle(client.registry, request).records
         except Refused as error:
@@ -124,6 +124,6 @@ def test_registry_answers_or_refuses_every_request(asked):
             client.records.append(record)
             client.registry.catalog.apply(*record)
     assert all(400 <= status < 500 for status in statuses)
-    again = RegistryClient(client.records).registry.catalog
-    assert again.subjects == client.registry.catalog.subjects
-    assert again.settings == client.registry.catalog.settings
+    replayed = RegistryClient(client.records).registry.catalog
+    assert replayed.subjects == client.registry.catalog.subjects
+    assert replayed.settings == client.registry.catalog.settings

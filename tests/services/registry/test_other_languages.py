@@ -16,17 +16,17 @@ pytestmark = pytest.mark.real
 WAIT_TIMEOUT_S = 120.0
 
 
-def seen(*command: str) -> Iterator[tuple[str, Any]]:
+def run_client(*command: str) -> Iterator[tuple[str, Any]]:
     with broker() as kafka:
-        done = subprocess.run(
+        process = subprocess.run(
             [*command, kafka.schema_registry_url],
             capture_output=True,
             text=True,
             timeout=WAIT_TIMEOUT_S,
             check=False,
         )
-    assert done.returncode == 0, done.stderr
-    for line in done.stdout.splitlines():
+    assert process.returncode == 0, process.stderr
+    for line in process.stdout.splitlines():
         yield from json.loads(line).items()
 
 
@@ -34,9 +34,9 @@ def test_registry_works_with_franz_go() -> None:
     with needed():
         client = fetched.registry_go_client()
     order = {"type": "record", "name": "Order", "fields": [{"name": "id", "type": "long"}]}
-    found = dict(seen(str(client)))
-    assert json.loads(found.pop("by id")) == order
-    assert found == {
+    results = dict(run_client(str(client)))
+    assert json.loads(results.pop("by id")) == order
+    assert results == {
         "created": [1, 1],
         "looked up": 1,
         "refused with": 40901,
@@ -53,10 +53,10 @@ def test_registry_works_with_franz_go() -> None:
     }
 
 
-def test_registry_works_with_clients_of_npm() -> None:
+def test_registry_works_with_npm_clients() -> None:
     with needed():
         script = fetched.registry_npm_client()
-    assert dict(seen(fetched.program("node"), str(script))) == {
+    assert dict(run_client(fetched.program("node"), str(script))) == {
         "confluent avro": {"id": 7},
         "confluent json": {"id": 7},
         "confluent registers by itself": {"id": 7},

@@ -1,3 +1,5 @@
+"""The schema registry's REST API, called without HTTP or a broker."""
+
 import json
 
 import pytest
@@ -7,15 +9,15 @@ from tidings.data.schemas.topic_records import SCHEMA, Key, SchemaVersion
 from tidings.services.registry.requests import Refused
 
 
-def record(*fields, name="Order", **more):
-    """Return an Avro record; a field with a default is `name=default`."""
-    made = []
+def record(*fields, name="Order", **attributes):
+    """Return an Avro record schema with int fields, given as `name` or `name=default`."""
+    definitions = []
     for field in fields:
-        name_of, _, default = field.partition("=")
-        made.append(
-            {"name": name_of, "type": "int"} | ({"default": int(default)} if default else {})
+        field_name, _, default = field.partition("=")
+        definitions.append(
+            {"name": field_name, "type": "int"} | ({"default": int(default)} if default else {})
         )
-    return {"type": "record", "name": name, "fields": made, **more}
+    return {"type": "record", "name": name, "fields": definitions, **attributes}
 
 
 @pytest.fixture
@@ -23,14 +25,14 @@ def client():
     return RegistryClient()
 
 
-def test_register_equal_schema_gets_its_id_again(client):
+def test_equivalent_schema_gets_same_id(client):
     assert client.register("a", record("x")) == 1
     assert client.register("a", json.dumps(record("x"), indent=2)) == 1
     assert client.register("a", dict(reversed(record("x").items()))) == 1
     assert client.get("/subjects/a/versions") == [1]
 
 
-def test_register_equal_schema_in_another_subject_shares_the_id(client):
+def test_same_schema_shares_id_across_subjects(client):
     assert client.register("a", record("x")) == client.register("b", record("x")) == 1
     assert client.register("b", record("x", "y=1")) == 2
     assert client.get("/schemas/ids/1/versions") == [
@@ -40,13 +42,13 @@ def test_register_equal_schema_in_another_subject_shares_the_id(client):
     assert client.get("/schemas/ids/2/subjects") == ["b"]
 
 
-def test_register_changed_doc_is_a_new_version(client):
+def test_changed_doc_creates_new_version(client):
     assert client.register("a", record("x")) == 1
     assert client.register("a", record("x", doc="why")) == 2
     assert client.get("/subjects/a/versions") == [1, 2]
 
 
-def test_register_incompatible_schema_is_refused_with_the_reason(client):
+def test_incompatible_schema_is_rejected_with_reason(client):
     client.register("a", record("x"))
     with pytest.raises(
         Refused,
@@ -68,23 +70,23 @@ def test_register_incompatible_schema_is_refused_with_the_reason(client):
         ("BACKWARD_TRANSITIVE", []),
     ],
 )
-def test_compatibility_level_decides_what_is_allowed(client, level, allowed):
+def test_compatibility_level_determines_allowed_changes(client, level, allowed):
     client.put("/config", {"compatibility": "NONE"})
     client.register("a", record("p"))
     client.register("a", record("x", "z"))
     client.put("/config", {"compatibility": level})
     schemas = {"worse": record("y"), "more": record("x", "z", "y"), "less": record("x")}
-    found = [
+    compatible = [
         name
         for name, schema in schemas.items()
         if client.post("/compatibility/subjects/a/versions", {"schema": json.dumps(schema)})[
             "is_compatible"
         ]
     ]
-    assert found == allowed
+    assert compatible == allowed
 
 
-def test_compatibility_check_returns_the_reason_on_request(client):
+def test_verbose_compatibility_check_returns_reason(client):
     client.register("a", record("x"))
     url, body = "/compatibility/subjects/a/versions/latest", {"schema": json.dumps(record("y"))}
     assert client.post(url, body) == {"is_compatible": False}
@@ -96,13 +98,13 @@ def test_compatibility_check_returns_the_reason_on_request(client):
     assert client.post(url.replace("/a/", "/new/"), body) == {"is_compatible": True}
 
 
-def test_format_cannot_change(client):
+def test_schema_type_cannot_change_within_subject(client):
     client.register("a", record("x"))
     with pytest.raises(Refused, match="version 1 is AVRO, not JSON"):
         client.register("a", {"type": "object"}, schemaType="JSON")
 
 
-# Ids --------------------------------------------------------------------------------------------
+# Schema ids -------------------------------------------------------------------------------------
 
 
 def test_i3_id_is_never_reused(client):
@@ -115,22 +117,22 @@ def test_i3_id_is_never_reused(client):
         assert RegistryClient(records).register("b", record("z", name="New")) == 3
 
 
-def test_registry_is_the_same_after_compaction(client):
+def test_registry_state_survives_compaction(client):
     client.register("a", record("x"))
     client.register("a", record("x", "y=1"))
     client.put("/config/a", {"compatibility": "FULL"})
     client.put("/config/b", {"compatibility": "FULL"})
     client.delete("/config/b")
     client.delete("/subjects/a/versions/1")
-    again = RegistryClient(compacted(client.records))
-    assert again.registry.catalog.subjects == client.registry.catalog.subjects
-    assert again.registry.catalog.settings == client.registry.catalog.settings
+    replayed = RegistryClient(compacted(client.records))
+    assert replayed.registry.catalog.subjects == client.registry.catalog.subjects
+    assert replayed.registry.catalog.settings == client.registry.catalog.settings
 
 
-# Deleting ---------------------------------------------------------------------------------------
+# Deletion ---------------------------------------------------------------------------------------
 
 
-def test_soft_delete_hides_a_version_but_not_its_id(client):
+def test_soft_deleted_version_is_hidden_but_id_resolves(client):
     client.register("a", record("x"))
     client.register("a", record("x", "y=1"))
     assert client.delete("/subjects/a/versions/2") == 2
@@ -144,7 +146,7 @@ def test_soft_delete_hides_a_version_but_not_its_id(client):
     assert client.get("/subjects/a/versions") == [1, 3]
 
 
-def test_subject_is_deleted_softly_and_then_permanently(client):
+def test_permanent_subject_delete_requires_soft_delete_first(client):
     client.register("a", record("x"))
     client.put("/config/a", {"compatibility": "FULL"})
     assert client.code("DELETE", "/subjects/a?permanent=true") == 40405
@@ -166,8 +168,8 @@ def test_referenced_schema_cannot_be_deleted(client):
     assert client.get("/subjects/money/versions/1/referencedby") == [2]
     assert client.code("DELETE", "/subjects/money") == 42206
     resolved = client.get("/subjects/a/versions/1?format=resolved")["schema"]
-    found = client.post("/subjects/a", {"schema": resolved})
-    assert found["references"][0].version == 1
+    version = client.post("/subjects/a", {"schema": resolved})
+    assert version["references"][0].version == 1
     client.delete("/subjects/a")
     client.delete("/subjects/money")
     assert client.code("DELETE", "/subjects/money?permanent=true") == 42206
@@ -176,7 +178,7 @@ def test_referenced_schema_cannot_be_deleted(client):
 # Settings ---------------------------------------------------------------------------------------
 
 
-def test_config_has_two_names_for_the_level(client):
+def test_compatibility_config_is_read_set_and_deleted(client):
     assert client.get("/config") == {"compatibilityLevel": "BACKWARD"}
     assert client.put("/config", {"compatibility": "FULL"}) == {"compatibility": "FULL"}
     assert client.get("/config/a?defaultToGlobal=true") == {"compatibilityLevel": "FULL"}
@@ -188,24 +190,27 @@ def test_config_has_two_names_for_the_level(client):
     assert client.get("/config") == {"compatibilityLevel": "BACKWARD"}
 
 
-def test_lenient_policy_lets_json_objects_get_properties(client):
+def test_lenient_policy_allows_new_json_properties(client):
     def schema(**properties):
         return {"type": "object", "properties": properties}
 
     json_type = {"schemaType": "JSON"}
     text, number = {"type": "string"}, {"type": "number"}
     client.register("a", schema(x=text), **json_type)
-    url, more = "/subjects/a/versions", {"schema": json.dumps(schema(x=text, y=text)), **json_type}
-    assert client.code("POST", url, more) == 40901
+    url, extended = (
+        "/subjects/a/versions",
+        {"schema": json.dumps(schema(x=text, y=text)), **json_type},
+    )
+    assert client.code("POST", url, extended) == 40901
     assert client.code("PUT", "/config/a", {"compatibilityPolicy": "LAX"}) == 42203
     client.put("/config/a", {"compatibilityPolicy": "LENIENT"})
-    assert client.post(url, more) == {"id": 2}
+    assert client.post(url, extended) == {"id": 2}
     assert client.register("a", schema(x=text) | {"additionalProperties": True}, **json_type) == 3
     changed = {"schema": json.dumps(schema(x=number)), **json_type}
     assert client.code("POST", url, changed) == 40901
 
 
-def test_mode_readonly_refuses_changes(client):
+def test_readonly_mode_rejects_changes(client):
     client.register("a", record("x"))
     client.put("/mode", {"mode": "READONLY"})
     assert client.code("POST", "/subjects/a/versions", {"schema": '"int"'}) == 42205
@@ -216,7 +221,7 @@ def test_mode_readonly_refuses_changes(client):
     assert client.code("PUT", "/mode", {"mode": "FORWARD"}) == 42204
 
 
-def test_import_mode_accepts_given_ids_and_versions(client):
+def test_import_mode_accepts_explicit_ids_and_versions(client):
     client.register("a", record("x"))
     assert client.code("POST", "/subjects/b/versions", {"schema": '"int"', "id": 9}) == 42205
     assert client.code("PUT", "/mode", {"mode": "IMPORT"}) == 42205
@@ -232,22 +237,22 @@ def test_import_mode_accepts_given_ids_and_versions(client):
 
 def test_normalization_merges_equivalent_schemas(client):
     client.put("/config", {"normalize": True, "compatibility": "NONE"})
-    text = client.register("a", '{"type": "object", "title": "x"}', schemaType="JSON")
-    assert client.get(f"/schemas/ids/{text}/schema") == '{"title":"x","type":"object"}'
-    assert client.register("b", '{"title": "x", "type": "object"}', schemaType="JSON") == text
+    schema_id = client.register("a", '{"type": "object", "title": "x"}', schemaType="JSON")
+    assert client.get(f"/schemas/ids/{schema_id}/schema") == '{"title":"x","type":"object"}'
+    assert client.register("b", '{"title": "x", "type": "object"}', schemaType="JSON") == schema_id
 
 
-def test_config_compatibility_group_leaves_out_other_versions(client):
+def test_compatibility_group_limits_versions_compared(client):
     client.put("/config/a", {"compatibilityGroup": "major"})
     client.register("a", record("x"), metadata={"properties": {"major": "1"}})
-    two = {"metadata": {"properties": {"major": "2"}}}
-    assert client.register("a", record("y"), **two) == 2
+    major_2 = {"metadata": {"properties": {"major": "2"}}}
+    assert client.register("a", record("y"), **major_2) == 2
     body = {"schema": json.dumps(record("z"))}
-    assert client.code("POST", "/subjects/a/versions", body | two) == 40901
+    assert client.code("POST", "/subjects/a/versions", body | major_2) == 40901
     assert client.get("/subjects/a/metadata?key=major&value=1")["version"] == 1
 
 
-def test_register_without_rules_keeps_those_of_the_latest_version(client):
+def test_new_version_inherits_rule_set_if_none_is_given(client):
     rules = {"ruleSet": {"domainRules": [{"name": "checkX"}]}}
     client.register("a", record("x"), **rules)
     assert client.register("a", record("x")) == 1
@@ -255,7 +260,7 @@ def test_register_without_rules_keeps_those_of_the_latest_version(client):
     assert client.get("/subjects/a/versions/2")["ruleSet"] == rules["ruleSet"]
 
 
-def test_contexts_have_ids_of_their_own(client):
+def test_contexts_have_separate_id_sequences(client):
     assert client.register("a", record("x")) == 1
     assert client.register(":.test:a", record("q")) == 1
     assert client.get("/contexts") == [".", ".test"]
@@ -289,11 +294,11 @@ def test_subject_may_have_slashes_and_colons(client):
         {"schema": json.dumps({"type": "fixed", "name": "a" * 910_000, "size": 1})},
     ],
 )
-def test_register_of_an_invalid_schema_is_refused(client, body):
+def test_invalid_schema_is_rejected(client, body):
     assert client.code("POST", "/subjects/a/versions", body) in (42201, 42209)
 
 
-def test_invalid_version_number_is_refused(client):
+def test_invalid_version_number_is_rejected(client):
     client.register("a", record("x"))
     for version in ("0", "-2", "x", str(2**31)):
         assert client.code("GET", f"/subjects/a/versions/{version}") == 42202
@@ -303,7 +308,7 @@ def test_invalid_version_number_is_refused(client):
 
 
 @pytest.mark.parametrize(
-    ("kind", "around", "inside"),
+    ("kind", "wrapper", "leaf"),
     [
         ("AVRO", '{"type":"array","items":%s}', '"int"'),
         ("JSON", '{"items":%s}', "{}"),
@@ -311,57 +316,57 @@ def test_invalid_version_number_is_refused(client):
         ("JSON", '{"properties":{"a":%s}}', "{}"),
     ],
 )
-def test_schema_that_is_nested_too_deeply_is_refused(client, kind, around, inside):
-    """A schema of the maximum depth can still be compared."""
+def test_schema_beyond_nesting_limit_is_rejected(client, kind, wrapper, leaf):
+    """Also checks that a schema at the limit can be registered and compared."""
 
     def nested(levels, text):
-        for _ in range(levels // (around.count("{") + around.count("["))):
-            text = around % text
+        for _ in range(levels // (wrapper.count("{") + wrapper.count("["))):
+            text = wrapper % text
         return {"schema": text, "schemaType": kind}
 
-    deepest = 98
-    assert client.post("/subjects/a/versions", nested(deepest, inside)) == {"id": 1}
-    changed = nested(deepest, '{"type":"string"}')
+    depth_max = 98
+    assert client.post("/subjects/a/versions", nested(depth_max, leaf)) == {"id": 1}
+    changed = nested(depth_max, '{"type":"string"}')
     assert client.code("POST", "/subjects/a/versions", changed) == 40901
     for levels in (102, 900, 5_000):
-        assert client.code("POST", "/subjects/a/versions", nested(levels, inside)) == 42201
+        assert client.code("POST", "/subjects/a/versions", nested(levels, leaf)) == 42201
 
 
 # Contexts and GUIDs -----------------------------------------------------------------------------
 
 
-def test_url_may_begin_with_a_context(client):
+def test_context_url_prefix_scopes_subjects_and_schemas(client):
     client.register("a", record("x"))
     for context in ("/contexts/.test", "/contexts/:.test:", "/contexts/test"):
         assert client.post(f"{context}/subjects/a/versions", {"schema": '"int"'}) == {"id": 1}
     assert client.get("/subjects") == [":.test:a", "a"]
-    test = "/contexts/.test"
-    assert client.get(f"{test}/subjects") == [":.test:a"]
-    assert client.get(f"{test}/subjects/:.test:a/versions") == [1]
-    assert client.get(f"{test}/schemas/ids/1") == {"schema": '"int"'}
-    assert [each["subject"] for each in client.get(f"{test}/schemas")] == [":.test:a"]
+    prefix = "/contexts/.test"
+    assert client.get(f"{prefix}/subjects") == [":.test:a"]
+    assert client.get(f"{prefix}/subjects/:.test:a/versions") == [1]
+    assert client.get(f"{prefix}/schemas/ids/1") == {"schema": '"int"'}
+    assert [schema["subject"] for schema in client.get(f"{prefix}/schemas")] == [":.test:a"]
     assert client.get("/contexts/./subjects/a/versions/1")["schema"] != '"int"'
     assert client.get("/contexts") == [".", ".test"]
 
 
-def test_url_with_a_context_leads_to_its_settings(client):
-    test = "/contexts/.test"
-    client.put(f"{test}/config", {"compatibility": "NONE"})
-    client.put(f"{test}/mode/b", {"mode": "READONLY"})
+def test_context_url_prefix_scopes_config_and_mode(client):
+    prefix = "/contexts/.test"
+    client.put(f"{prefix}/config", {"compatibility": "NONE"})
+    client.put(f"{prefix}/mode/b", {"mode": "READONLY"})
     assert client.get("/config/:.test:a?defaultToGlobal=true") == {"compatibilityLevel": "NONE"}
     assert client.get("/config") == {"compatibilityLevel": "BACKWARD"}
     assert client.get("/mode/:.test:b") == {"mode": "READONLY"}
     body = {"schema": '"int"'}
-    assert client.code("POST", f"{test}/subjects/b/versions", body) == 42205
-    url = f"{test}/compatibility/subjects/a/versions/latest"
+    assert client.code("POST", f"{prefix}/subjects/b/versions", body) == 42205
+    url = f"{prefix}/compatibility/subjects/a/versions/latest"
     assert client.post(url, body) == {"is_compatible": True}
 
 
-def test_schema_is_found_by_its_guid_in_every_context(client):
+def test_schema_guid_resolves_across_contexts(client):
     client.register("a", '"int"')
     client.register("b", '"long"')
     client.register(":.test:b", '"long"')
-    # The MD5 of the text.
+    # The GUID is the MD5 hash of the schema text.
     guid = "e1dd9a1e-f98b-451b-5369-0370b393966b"
     assert client.get(f"/schemas/guids/{guid}") == {"schema": '"long"'}
     assert client.get(f"/schemas/guids/{guid.upper()}/ids") == [
@@ -371,7 +376,7 @@ def test_schema_is_found_by_its_guid_in_every_context(client):
     assert client.code("GET", f"/schemas/guids/{guid[:-1]}0") == 40403
 
 
-def test_body_that_cannot_be_read_is_a_bad_request(client):
+def test_missing_or_malformed_body_is_rejected(client):
     for method, path in [("POST", "/subjects/a/versions"), ("PUT", "/config"), ("PUT", "/mode/a")]:
         assert client.code(method, path) == 422
         for body in ("x", ["a list"]):
@@ -379,7 +384,7 @@ def test_body_that_cannot_be_read_is_a_bad_request(client):
     assert client.code("POST", "/subjects/a/versions", {"schema": 5}) == 400
 
 
-def test_compatibility_check_with_a_missing_version(client):
+def test_compatibility_check_against_missing_version_fails(client):
     url, body = "/compatibility/subjects/a/versions/1", {"schema": '"int"'}
     assert client.code("POST", url, body) == 40402
     client.register("a", '"int"')
@@ -390,33 +395,33 @@ def test_compatibility_check_with_a_missing_version(client):
 def test_context_settings_override_global_settings(client):
     client.put("/config", {"compatibility": "NONE"})
     client.put("/mode", {"mode": "READONLY"})
-    other = "/config/:.prod:s?defaultToGlobal=true"
-    assert client.get(other) == {"compatibilityLevel": "BACKWARD"}
+    url = "/config/:.prod:s?defaultToGlobal=true"
+    assert client.get(url) == {"compatibilityLevel": "BACKWARD"}
     assert client.register(":.prod:s", record("x")) == 1
     client.put("/config/:.__GLOBAL:", {"compatibility": "FULL", "normalize": True})
     client.put("/config/:.prod:s", {"compatibility": "FORWARD"})
-    assert client.get(other) == {"compatibilityLevel": "FORWARD", "normalize": True}
+    assert client.get(url) == {"compatibilityLevel": "FORWARD", "normalize": True}
     client.put("/config/:.prod:", {"compatibility": "NONE"})
     assert client.get("/config/:.prod:t?defaultToGlobal=true") == {"compatibilityLevel": "NONE"}
 
 
-def test_subject_has_one_name(client):
+def test_default_context_prefix_is_stripped_from_subject(client):
     assert client.register(":.:a", record("x")) == 1
     assert client.get("/subjects") == ["a"]
 
 
-def test_reference_within_a_context_leads_to_that_context(client):
+def test_unqualified_reference_resolves_in_own_context(client):
     part = {"type": "record", "name": "Part", "fields": []}
     client.register("part", {"type": "enum", "name": "Part", "symbols": ["A"]})
     client.register(":.test:part", part)
     whole = {"type": "record", "name": "W", "fields": [{"name": "p", "type": "Part"}]}
-    named = {"references": [{"name": "Part", "subject": "part", "version": 1}]}
-    client.register(":.test:whole", whole, **named)
+    references = {"references": [{"name": "Part", "subject": "part", "version": 1}]}
+    client.register(":.test:whole", whole, **references)
     assert client.get("/subjects/:.test:part/versions/1/referencedby") == [2]
     assert client.get("/subjects/part/versions/1/referencedby") == []
 
 
-def test_known_schema_is_registered_again_in_every_mode(client):
+def test_existing_schema_can_be_registered_again_in_any_mode(client):
     client.register("a", record("x"))
     for mode in ("READONLY", "IMPORT"):
         client.put("/mode/a?force=true", {"mode": mode})
@@ -425,7 +430,7 @@ def test_known_schema_is_registered_again_in_every_mode(client):
         assert client.code("POST", "/subjects/a/versions", body) == 42205
 
 
-def test_latest_is_never_a_deleted_version(client):
+def test_latest_skips_deleted_versions(client):
     client.register("a", record("x"))
     client.register("a", record("x", "y=1"))
     client.delete("/subjects/a/versions/latest")
@@ -434,7 +439,7 @@ def test_latest_is_never_a_deleted_version(client):
     assert client.delete("/subjects/a/versions/latest") == 1
 
 
-def test_import_into_a_subject_whose_versions_are_deleted(client):
+def test_import_can_replace_soft_deleted_version(client):
     client.register("a", record("x"))
     client.delete("/subjects/a")
     client.put("/mode/a", {"mode": "IMPORT"})
@@ -447,18 +452,18 @@ def test_registry_reports_its_cluster_and_version(client):
     assert client.get("/v1/metadata/version")["version"]
 
 
-def test_duplicate_id_resolves_to_the_last_schema(client):
-    """A restored backup can leave such an id. New schemas get others, and readers agree."""
+def test_duplicate_id_resolves_to_last_schema(client):
+    """Restoring a backup can leave two schemas with the same id."""
     for subject, name in ("a", "Old"), ("b", "New"):
         text = json.dumps(record("x", name=name), separators=(",", ":"))
         change = {Key(SCHEMA, subject, 1): SchemaVersion(subject, 1, 7, text)}
-        for each in client.registry.catalog.records(change):
-            client.registry.catalog.apply(*each)
+        for topic_record in client.registry.catalog.records(change):
+            client.registry.catalog.apply(*topic_record)
     assert json.loads(client.get("/schemas/ids/7")["schema"])["name"] == "New"
     assert client.register("c", record("x", name="Old")) == 8
     assert client.register("d", record("x", name="New")) == 7
 
 
-def test_oversized_schema_is_refused_unparsed_but_whitespace_does_not_count(client):
+def test_schema_size_limit_ignores_whitespace(client):
     assert client.code("POST", "/subjects/a/versions", {"schema": "x" * 2_000_000}) == 42209
     assert client.post("/subjects/a/versions", {"schema": '"int"' + " " * 2_000_000})["id"]

@@ -9,32 +9,32 @@ from tidings.kafka import serve
 
 
 @pytest.fixture
-def started(monkeypatch):
-    """Run the command without a real broker; return its result and its web parts."""
+def run_serve(monkeypatch):
+    """Return a function that runs `serve` without a broker and reports its registry parts."""
 
     def start(*options):
-        found = []
-        monkeypatch.setattr(serve, "run", lambda *_, parts, **__: found.extend(parts))
+        web_parts = []
+        monkeypatch.setattr(serve, "run", lambda *_, parts, **__: web_parts.extend(parts))
         result = CliRunner().invoke(main, ["serve", "--memory", *options])
-        return result, [part for part in found if part.name == "schema registry"]
+        return result, [part for part in web_parts if part.name == "schema registry"]
 
     return start
 
 
-def test_registry_is_where_clients_expect_it(started):
-    _, (part,) = started()
+def test_registry_defaults_to_port_8081_and_can_be_disabled(run_serve):
+    _, (part,) = run_serve()
     assert (part.host, part.port, part.takes_any_port) == ("127.0.0.1", 8081, True)
-    _, (part,) = started("--schema-registry-port", "9999")
+    _, (part,) = run_serve("--schema-registry-port", "9999")
     assert (part.port, part.takes_any_port) == (9999, False)
-    assert started("--no-schema-registry")[1] == []
+    assert run_serve("--no-schema-registry")[1] == []
 
 
-def test_registry_without_its_packages_says_how_to_get_them(started, monkeypatch):
+def test_missing_registry_extra_is_reported(run_serve, monkeypatch):
     monkeypatch.setattr(extras, "find_spec", lambda _: None)
-    result, parts = started()
-    # A stand-in holds the port, and tells clients what is missing.
+    result, parts = run_serve()
+    # A placeholder server keeps the port and tells clients which extra is missing.
     assert (result.exit_code, [part.port for part in parts]) == (0, [8081])
     assert "the 'registry' extra" in result.stderr
-    result, _ = started("--schema-registry")
+    result, _ = run_serve("--schema-registry")
     assert result.exit_code == 2
     assert "the 'registry' extra" in result.stderr

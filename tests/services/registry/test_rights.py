@@ -25,15 +25,15 @@ pytestmark = pytest.mark.real
 SCHEMA = b'{"schema": "\\"int\\""}'
 
 
-async def statuses(address):
+async def request_statuses(address):
     """Return the statuses of a read, a write, and the same write repeated."""
-    found = []
+    codes = []
     for head, body in (("GET /subjects", b""), *[("POST /subjects/a/versions", SCHEMA)] * 2):
         reader, writer = await asyncio.open_connection(address.host, address.port)
         writer.write(f"{head} HTTP/1.0\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body)
-        found.append(int((await reader.read()).split()[1]))
+        codes.append(int((await reader.read()).split()[1]))
         writer.close()
-    return found
+    return codes
 
 
 def test_schema_access_follows_topic_acls():
@@ -41,11 +41,11 @@ def test_schema_access_follows_topic_acls():
         settings = BrokerSettings(port=0, super_users=("User:admin",))
         part = registry_part(BrokerRegistry(), "127.0.0.1", 0, option="", takes_any_port=True)
         async with (
-            serving(new_memory(), settings, open_listeners(settings)) as at_work,
-            serving_parts(listen_for([part]), at_work.broker, at_work.listening) as addresses,
+            serving(new_memory(), settings, open_listeners(settings)) as server,
+            serving_parts(listen_for([part]), server.broker, server.listening) as addresses,
         ):
             (address,) = addresses.values()
-            assert await statuses(address) == [403, 403, 403]
+            assert await request_statuses(address) == [403, 403, 403]
             for operation, expected in (
                 (Operation.READ, [200, 403, 403]),
                 (Operation.WRITE, [200, 200, 200]),
@@ -59,7 +59,7 @@ def test_schema_access_follows_topic_acls():
                     operation,
                     Permission.ALLOW,
                 )
-                await at_work.broker.log.save_documents(dict([document(acl)]))
-                assert await statuses(address) == expected
+                await server.broker.log.save_documents(dict([document(acl)]))
+                assert await request_statuses(address) == expected
 
     asyncio.run(main())

@@ -1,4 +1,4 @@
-"""A client reads the same schemas from the topic as the registry and queries do."""
+"""`SchemaTopic` reads only committed schemas, as the registry and SQL queries do."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""The serializers of confluent-kafka, on a broker in this process."""
+"""confluent-kafka's serializers against the registry of an in-process broker."""
 
 import json
 
@@ -52,7 +52,7 @@ def registry(kafka):
         yield client
 
 
-def test_avro_serializers_share_the_registry(kafka, registry):
+def test_avro_serializer_round_trip(kafka, registry):
     data = AvroSerializer(registry, AVRO)({"id": 7}, ORDERS)
     assert data[:5] == b"\0\0\0\0\1"
     producer = Producer({"bootstrap.servers": kafka.bootstrap_servers})
@@ -64,7 +64,7 @@ def test_avro_serializers_share_the_registry(kafka, registry):
     assert registry.get_subjects() == ["orders-value"]
 
 
-def test_avro_serializers_may_name_the_schema_in_a_header(kafka, registry):
+def test_avro_serializer_round_trip_with_schema_id_in_header(kafka, registry):
     context = SerializationContext("orders", MessageField.VALUE, [])
     config = {"schema.id.serializer": header_schema_id_serializer}
     data = AvroSerializer(registry, AVRO, conf=config)({"id": 2**60}, context)
@@ -73,24 +73,24 @@ def test_avro_serializers_may_name_the_schema_in_a_header(kafka, registry):
         assert AvroDeserializer(other)(data, context)["id"] == 2**60
 
 
-def consumed(kafka, *options):
-    """Return what `tidings consume --decode` prints of the topic."""
+def consume_decoded(kafka, *options):
+    """Return the JSON lines that `tidings consume orders --decode` prints."""
     command = ["consume", "orders", "--decode", "--broker", kafka.bootstrap_servers, *options]
     result = CliRunner().invoke(main, command)
     assert result.exit_code == 0, result.output
     return [json.loads(line) for line in result.stdout.splitlines()]
 
 
-def test_consume_decodes_what_a_registered_schema_wrote(kafka, registry):
+def test_consume_decodes_avro_json_schema_and_protobuf(kafka, registry):
     order = order_class()
     kafka.create_topic("orders")
-    written = {
+    values = {
         "avro": AvroSerializer(registry, AVRO)({"id": 7}, ORDERS),
         "json": JSONSerializer(JSON, registry)({"id": 7}, NOTES),
         "protobuf": ProtobufSerializer(order, registry)(order(id=7), BILLS),
     }
-    kafka.append("orders", [*written.values(), b"\0\0\0\0\x09 not there", b"5"])
-    avro, json_value, protobuf, unknown, plain = consumed(kafka, "--json")
+    kafka.append("orders", [*values.values(), b"\0\0\0\0\x09 not there", b"5"])
+    avro, json_value, protobuf, unknown, plain = consume_decoded(kafka, "--json")
     assert avro["value"] == {"id": 7, "placed": "1970-01-01T00:00:00Z"}
     assert json_value["value"] == protobuf["value"] == {"id": 7}
     assert unknown["value"] == "\0\0\0\0\x09 not there"
@@ -101,10 +101,10 @@ def test_consume_needs_no_registry_for_plain_records(kafka):
     kafka.reset()
     kafka.create_topic("orders")
     kafka.append("orders", [b"5", b'{"a": 1}'])
-    assert consumed(kafka) == [5, {"a": 1}]
+    assert consume_decoded(kafka) == [5, {"a": 1}]
 
 
-def test_avro_serializer_does_not_register_an_incompatible_schema(registry):
+def test_avro_serializer_fails_on_incompatible_schema(registry):
     AvroSerializer(registry, AVRO)({"id": 7}, ORDERS)
     changed = AVRO.replace('"long"},\n', '"string"},\n')
     with pytest.raises(SchemaRegistryError, match="incompatible") as refused:
@@ -112,13 +112,13 @@ def test_avro_serializer_does_not_register_an_incompatible_schema(registry):
     assert (refused.value.http_status_code, refused.value.error_code) == (409, 40901)
 
 
-def test_json_serializers_share_the_registry(registry):
+def test_json_serializer_round_trip(registry):
     data = JSONSerializer(JSON, registry)({"id": 7}, ORDERS)
     assert JSONDeserializer(None, schema_registry_client=registry)(data, ORDERS) == {"id": 7}
 
 
 def order_class():
-    """Return the class of a message as protoc would generate it; it is the second of its file."""
+    """Build the class that protoc would generate for `Order`, the second message of its file."""
     file = descriptor_pb2.FileDescriptorProto(name="shop.proto", package="shop", syntax="proto3")
     file.dependency.append("google/protobuf/timestamp.proto")
     file.message_type.add(name="Other")
@@ -131,7 +131,7 @@ def order_class():
     return GetMessageClass(pool.FindMessageTypeByName("shop.Order"))
 
 
-def test_protobuf_serializers_share_the_registry(registry):
+def test_protobuf_serializer_round_trip(registry):
     order = order_class()
     data = ProtobufSerializer(order, registry)(order(id=7), ORDERS)
     assert ProtobufDeserializer(order, schema_registry_client=registry)(data, ORDERS).id == 7
@@ -139,7 +139,7 @@ def test_protobuf_serializers_share_the_registry(registry):
     assert "message Order {\n  int64 id = 1;" in text
 
 
-def test_registry_keeps_schemas_over_a_restart_but_not_over_a_reset(kafka, registry):
+def test_schemas_survive_restart_but_not_reset(kafka, registry):
     strategy = {"subject.name.strategy": record_subject_name_strategy}
     AvroSerializer(registry, AVRO, conf=strategy)({"id": 7}, ORDERS)
     kafka.restart()

@@ -1,4 +1,4 @@
-"""The registry on logs: one of a single broker, and three that share their stores."""
+"""`RegistryService` on a single log, and on several logs that share their stores."""
 
 import asyncio
 import json
@@ -19,15 +19,15 @@ from tidings.services.registry.routes import handle
 from tidings.services.registry.service import RegistryService
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 
-pytestmark = pytest.mark.real  # the registry has a thread, which virtual time does not know
+pytestmark = pytest.mark.real  # the registry uses a thread, so virtual time cannot be used
 
 
 @asynccontextmanager
 async def services(count):
-    """Run a registry on each of some logs with the same stores."""
+    """Run `count` registries, each on its own log, with shared stores."""
     order, blobs = MemoryOrderStore(), MemoryBlobStore()
     async with asyncio.TaskGroup() as tasks, AsyncExitStack() as stack:
-        found = []
+        registries = []
         for number in range(count):
             log = Log(
                 order,
@@ -38,9 +38,9 @@ async def services(count):
                 settings=ENGINE,
             )
             stack.callback(tasks.create_task(log.run()).cancel)
-            found.append(RegistryService(log, SystemClock()))
-            stack.callback(found[-1].close)
-        yield found
+            registries.append(RegistryService(log, SystemClock()))
+            stack.callback(registries[-1].close)
+        yield registries
 
 
 async def call(service, method, path, body=None):
@@ -52,34 +52,34 @@ def schema(name):
     return {"schema": json.dumps({"type": "record", "name": name, "fields": []})}
 
 
-def test_i4_three_brokers_give_out_no_id_and_no_version_twice():
+def test_i4_concurrent_brokers_assign_unique_ids_and_versions():
     async def main():
         async with services(3) as brokers:
             await call(brokers[0], "PUT", "config", {"compatibility": "NONE"})
-            found = []
+            registered = []
 
             async def register(broker, number):
-                answer = await call(broker, "POST", "subjects/s/versions", schema(f"S{number}"))
-                found.append((answer["id"], f"S{number}"))
+                response = await call(broker, "POST", "subjects/s/versions", schema(f"S{number}"))
+                registered.append((response["id"], f"S{number}"))
 
             async with asyncio.TaskGroup() as tasks:
                 for number in range(30):
-                    # Each schema comes twice, through different brokers.
+                    # Each schema is registered twice, through different brokers.
                     tasks.create_task(register(brokers[number % 3], number // 2))
-            ids = dict(found)
+            ids = dict(registered)
             assert sorted(ids) == list(range(1, 16))
-            assert len(set(found)) == 15
+            assert len(set(registered)) == 15
             for broker in brokers:
                 assert await call(broker, "GET", "subjects/s/versions") == list(range(1, 16))
-                for each, name in ids.items():
-                    answer = await call(broker, "GET", f"schemas/ids/{each}")
-                    assert json.loads(answer["schema"])["name"] == name
+                for schema_id, name in ids.items():
+                    response = await call(broker, "GET", f"schemas/ids/{schema_id}")
+                    assert json.loads(response["schema"])["name"] == name
 
     asyncio.run(main())
 
 
-def test_registry_reads_a_topic_written_by_another_implementation():
-    """Its keys may have their fields in another order, and null stands for what is missing."""
+def test_registry_reads_topic_written_by_another_implementation():
+    """Other registries order key fields differently and write null for absent fields."""
     text = '{"type":"record","name":"A","fields":[]}'
     value = {"subject": "a", "version": 1, "id": 40, "schema": text, "deleted": False}
     records = [
@@ -104,8 +104,8 @@ def test_registry_reads_a_topic_written_by_another_implementation():
             assert await call(service, "GET", "schemas/ids/40") == {"schema": text}
             assert await call(service, "POST", "subjects/b/versions", schema("B")) == {"id": 41}
             assert await call(service, "DELETE", "subjects/a/versions/1") == 1
-            # The old encoding of the key is deleted, or it would reappear after compaction.
-            *_, old, new = [(each.key, each.value) async for each in log.read(TOPIC)]
+            # The original key needs a tombstone, or compaction would keep both versions.
+            *_, old, new = [(record.key, record.value) async for record in log.read(TOPIC)]
             assert old == (encoded[2].key, None)
             assert new[0] == b'{"keytype":"SCHEMA","subject":"a","version":1,"magic":1}'
             assert json.loads(new[1])["deleted"] is True
@@ -113,7 +113,7 @@ def test_registry_reads_a_topic_written_by_another_implementation():
     asyncio.run(main())
 
 
-def test_registry_notices_that_its_topic_was_deleted():
+def test_registry_resets_after_topic_deletion():
     async def main():
         async with services(1) as (service,):
             await call(service, "POST", "subjects/a/versions", schema("A"))
@@ -127,24 +127,24 @@ def test_registry_notices_that_its_topic_was_deleted():
 
 
 def test_i4_recreated_topic_has_no_duplicate_id():
-    """The new topic ends where the old one did, but has another schema there."""
+    """The recreated topic has the same end offset as the old one, but another schema."""
 
     async def main():
-        async with services(2) as (one, two):
-            await call(one, "POST", "subjects/a/versions", schema("X"))
-            decide = one._in_thread
+        async with services(2) as (first, second):
+            await call(first, "POST", "subjects/a/versions", schema("X"))
+            in_thread = first._in_thread
 
             async def delayed(function):
-                found = await decide(function)
+                result = await in_thread(function)
                 if getattr(function, "func", None) is handle:
-                    one._in_thread = decide
-                    await two._engine.delete_topic(TOPIC)
-                    await call(two, "POST", "subjects/c/versions", schema("Y"))
-                return found
+                    first._in_thread = in_thread
+                    await second._engine.delete_topic(TOPIC)
+                    await call(second, "POST", "subjects/c/versions", schema("Y"))
+                return result
 
-            one._in_thread = delayed
-            assert await call(one, "POST", "subjects/b/versions", schema("X")) == {"id": 2}
-            assert await call(two, "GET", "subjects") == ["b", "c"]
+            first._in_thread = delayed
+            assert await call(first, "POST", "subjects/b/versions", schema("X")) == {"id": 2}
+            assert await call(second, "GET", "subjects") == ["b", "c"]
 
     asyncio.run(main())
 
@@ -152,45 +152,47 @@ def test_i4_recreated_topic_has_no_duplicate_id():
 @pytest.mark.parametrize(
     ("partitions", "records", "problem"), [(2, [], "2 partitions"), (1, [b"x"], "cleanup.policy")]
 )
-def test_registry_does_not_write_to_a_topic_with_retention(partitions, records, problem):
+def test_registry_rejects_writes_to_misconfigured_topic(partitions, records, problem):
     async def main():
         async with services(1) as (service,):
             await service._engine.barrier()
             log = EmbeddedLog(service._engine, SystemClock(), Lifetime())
             await log.create_topic(TOPIC, partitions)
-            await log.append_many(TOPIC, [NewRecord(each, b"key") for each in records])
+            await log.append_many(TOPIC, [NewRecord(value, b"key") for value in records])
             with pytest.raises(Unavailable, match=problem):
                 await call(service, "POST", "subjects/a/versions", schema("A"))
 
     asyncio.run(main())
 
 
-def test_registry_decides_again_after_a_concurrent_write():
+def test_registry_retries_after_concurrent_write():
     async def main():
         async with services(1) as (service,):
             await call(service, "POST", "subjects/a/versions", schema("A"))
-            in_thread, others = service._in_thread, []
+            in_thread, concurrent_writes = service._in_thread, []
 
             async def interrupted(function):
-                answer = await in_thread(function)
-                if len(others) < 2:
-                    others.append(await service._log.append(TOPIC, b"{}", key=b"of somebody else"))
-                return answer
+                result = await in_thread(function)
+                if len(concurrent_writes) < 2:
+                    concurrent_writes.append(
+                        await service._log.append(TOPIC, b"{}", key=b"of somebody else")
+                    )
+                return result
 
             service._in_thread = interrupted
             assert await call(service, "POST", "subjects/b/versions", schema("B")) == {"id": 2}
-            assert len(others) == 2
+            assert len(concurrent_writes) == 2
 
     asyncio.run(main())
 
 
-def test_registry_reads_but_does_not_write_while_a_transaction_is_open_in_its_topic():
+def test_open_transaction_blocks_registry_writes_but_not_reads():
     async def main():
         async with services(1) as (service,):
             await call(service, "POST", "subjects/a/versions", schema("A"))
             state = service._engine.state
             end = state.end_offset
-            # As if a record followed that is not committed yet.
+            # Simulate an uncommitted record at the end of the topic.
             state.end_offset = lambda name: end(name) + 1
             assert await call(service, "GET", "subjects") == ["a"]
             assert await call(service, "POST", "subjects/a/versions", schema("A")) == {"id": 1}
@@ -200,7 +202,7 @@ def test_registry_reads_but_does_not_write_while_a_transaction_is_open_in_its_to
     asyncio.run(main())
 
 
-def test_registry_gives_an_empty_topic_the_policy_that_it_needs():
+def test_registry_enables_compaction_on_empty_topic():
     async def main():
         async with services(1) as (service,):
             await service._engine.barrier()

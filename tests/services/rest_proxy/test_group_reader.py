@@ -1,4 +1,4 @@
-"""The group member behind consumer instances, against a real broker."""
+"""The REST proxy's consumer instances and their group member, against a real broker."""
 
 import asyncio
 import uuid
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.real
 WAIT_TIMEOUT_S = 60
 
 
-def test_assignment_is_retried_if_its_offsets_cannot_be_read() -> None:
+def test_assignment_is_retried_after_offset_fetch_failure() -> None:
     async def main(host: str, port: int) -> list[bytes | None]:
         cluster = await reach((host, port))
         reader = GroupReader(cluster, "g", uuid.UUID(int=1, version=4), starts_at_end=False)
@@ -40,11 +40,11 @@ def test_assignment_is_retried_if_its_offsets_cannot_be_read() -> None:
         kafka.append("news", [b"1"])
         kafka.fail("OffsetFetch", "GROUP_AUTHORIZATION_FAILED")
         host, _, port = kafka.bootstrap_servers.partition(":")
-        read = asyncio.run(main(host, int(port)))
-        assert read == [b"1"]
+        values = asyncio.run(main(host, int(port)))
+        assert values == [b"1"]
 
 
-def test_one_user_cannot_take_all_instances(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_one_user_cannot_exhaust_consumer_instances(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(consumers, "SHARED_INSTANCES", 4)
     monkeypatch.setattr(consumers, "RESERVED_INSTANCES", 3)
     monkeypatch.setattr(consumers, "RESERVED_PER_OWNER", 2)
@@ -57,7 +57,7 @@ def test_one_user_cannot_take_all_instances(monkeypatch: pytest.MonkeyPatch) -> 
             counts.append(0)
             with suppress(Failure):
                 while True:
-                    # Connecting from other addresses does not make a user someone else.
+                    # The limit applies per user, whatever address the user connects from.
                     visitor.set(Visitor(f"host-{counts[-1]}", User(name, "")))
                     await instances.create("g", None, settings)
                     counts[-1] += 1

@@ -28,16 +28,18 @@ def outcome(decode, body):
 
 
 @given(RECORDS, TEXTS, st.sampled_from([None, 1]), st.integers(0, 200))
-def test_slices_agree_with_one_call_also_if_a_byte_is_missing(records, schema, indent, cut):
+def test_sliced_decoding_matches_whole_decoding_for_valid_and_damaged_bodies(
+    records, schema, indent, deleted_index
+):
     request = {"key_schema": schema, "records": records, "value_schema": schema}
-    whole = json.dumps(request, indent=indent).encode()
-    for body in (whole, whole[:cut] + whole[cut + 1 :]):
+    complete = json.dumps(request, indent=indent).encode()
+    for body in (complete, complete[:deleted_index] + complete[deleted_index + 1 :]):
         with patch.object(produce_body, "SLICE_BYTES", 1):
             sliced = outcome(decode_records, body)
         assert sliced == outcome(lambda body: decode_body(body, NewRecords), body)
 
 
-def test_no_call_of_the_decoder_gets_much_more_than_a_slice() -> None:
+def test_decoder_input_is_bounded_by_slice_size() -> None:
     body = json.dumps({"records": [{"value": [{"key": "},{"}] * 3}] * 10_000}).encode()
     with patch.object(produce_body, "decode_body", wraps=decode_body) as decoder:
         assert len(decode_records(body).records) == 10_000
@@ -45,20 +47,20 @@ def test_no_call_of_the_decoder_gets_much_more_than_a_slice() -> None:
 
 
 @pytest.mark.parametrize(
-    ("end", "message"),
+    ("tail", "message"),
     [
         (b'{"valeu":1}]}', r"`valeu` - at `\$.records\[20000\]`"),
         (b'{"value":}]}', r"after `\$.records\[[0-9]+\]`"),
         (b'{}],"records":[{}]}', "only `records` can be a list"),
     ],
 )
-def test_error_in_a_late_slice_names_its_place(end, message) -> None:
+def test_error_in_later_slice_reports_absolute_record_index(tail, message) -> None:
     with pytest.raises(Failure, match=message):
-        decode_records(b'{"records":[' + b'{"value":1},' * 20_000 + end)
+        decode_records(b'{"records":[' + b'{"value":1},' * 20_000 + tail)
 
 
 @pytest.mark.parametrize("piece", ["x", '"},{', "\\"])
-def test_long_strings_are_scanned_in_parts_without_losing_the_structure(piece) -> None:
+def test_strings_longer_than_slice_decode_correctly(piece) -> None:
     body = json.dumps({"records": [{"value": piece * SLICE_BYTES}] * 3}).encode()
     with patch.object(produce_body, "decode_body", wraps=decode_body) as decoder:
         assert decode_records(body) == decode_body(body, NewRecords)

@@ -1,4 +1,4 @@
-"""The REST proxy, called as with curl."""
+"""The REST proxy's HTTP API, on a real broker."""
 
 import http.client
 import io
@@ -40,17 +40,20 @@ class Proxy(NamedTuple):
     login: str = ""
     broker: str = ""
 
-    def ask(
-        self, method: str, path: str, body: object = None, form: str = "", **more: str
+    def request(
+        self, method: str, path: str, body: object = None, format_: str = "", **extra_headers: str
     ) -> Reply:
-        headers = {"Content-Type": f"application/vnd.kafka{form and '.'}{form}.v2+json", **more}
+        headers = {
+            "Content-Type": f"application/vnd.kafka{format_ and '.'}{format_}.v2+json",
+            **extra_headers,
+        }
         if self.login:
             headers["Authorization"] = f"Basic {b64encode(self.login.encode()).decode()}"
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(self.url + path, data, headers, method=method)
         try:
-            with urllib.request.urlopen(request, timeout=60) as answer:
-                return Reply(answer.status, json.loads(answer.read() or b"null"))
+            with urllib.request.urlopen(request, timeout=60) as response:
+                return Reply(response.status, json.loads(response.read() or b"null"))
         except urllib.error.HTTPError as error:
             with error:
                 text = error.read()
@@ -58,21 +61,23 @@ class Proxy(NamedTuple):
                 error.code, json.loads(text) if text[:1] in {b"{", b"["} else text.decode()
             )
 
-    def produce(self, topic: str, *values: object, form: str = "json", **more: object) -> Reply:
+    def produce(
+        self, topic: str, *values: object, format_: str = "json", **fields: object
+    ) -> Reply:
         records = [{"value": value} for value in values]
-        return self.ask("POST", f"/topics/{topic}", {"records": records, **more}, form)
+        return self.request("POST", f"/topics/{topic}", {"records": records, **fields}, format_)
 
     def consumer(self, group: str, name: str, *topics: str, **settings: object) -> str:
-        told = {"name": name, "format": "json", "auto.offset.reset": "earliest", **settings}
-        status, instance = self.ask("POST", f"/consumers/{group}", told)
+        config = {"name": name, "format": "json", "auto.offset.reset": "earliest", **settings}
+        status, instance = self.request("POST", f"/consumers/{group}", config)
         assert status == 200, instance
         path = instance["base_uri"].removeprefix(self.url)
         if topics:
-            assert self.ask("POST", f"{path}/subscription", {"topics": topics}).status == 204
+            assert self.request("POST", f"{path}/subscription", {"topics": topics}).status == 204
         return path
 
     def read(self, instance: str) -> list[dict[str, Any]]:
-        status, records = self.ask("GET", f"{instance}/records?timeout=30000")
+        status, records = self.request("GET", f"{instance}/records?timeout=30000")
         assert status == 200, records
         return records
 
@@ -89,8 +94,8 @@ def serving(*options: str) -> Iterator[dict[str, Any]]:
         try:
             assert process.stdout
             for line in process.stdout:
-                if "rest_proxy" in (told := json.loads(line)):
-                    yield told
+                if "rest_proxy" in (ready := json.loads(line)):
+                    yield ready
                     return
             raise AssertionError("the broker did not start")
         finally:
@@ -99,126 +104,130 @@ def serving(*options: str) -> Iterator[dict[str, Any]]:
 
 @pytest.fixture(scope="module")
 def proxy() -> Iterator[Proxy]:
-    with serving("--port", "0") as told:
-        yield Proxy(told["rest_proxy"], broker=told["address"])
+    with serving("--port", "0") as ready:
+        yield Proxy(ready["rest_proxy"], broker=ready["address"])
 
 
-def test_records_are_written_and_read_as_json(proxy: Proxy) -> None:
+def test_json_records_round_trip(proxy: Proxy) -> None:
     records = [
         {"key": "k", "value": {"name": "John"}},
         {"value": None},
         {"value": [1, "ü"], "partition": 0},
     ]
-    status, written = proxy.ask("POST", "/topics/people", {"records": records}, "json")
+    status, result = proxy.request("POST", "/topics/people", {"records": records}, "json")
     assert status == 200
-    assert [each["offset"] for each in written["offsets"]] == [0, 1, 2]
-    read = proxy.read(proxy.consumer("readers", "one", "people"))
-    assert [(each["key"], each["value"]) for each in read] == [
+    assert [item["offset"] for item in result["offsets"]] == [0, 1, 2]
+    received = proxy.read(proxy.consumer("readers", "one", "people"))
+    assert [(record["key"], record["value"]) for record in received] == [
         ("k", {"name": "John"}),
         (None, None),
         (None, [1, "ü"]),
     ]
 
 
-def test_bytes_are_written_and_read_in_base64(proxy: Proxy) -> None:
-    assert proxy.produce("bytes", "/wA=", form="binary").status == 200
+def test_binary_records_round_trip_as_base64(proxy: Proxy) -> None:
+    assert proxy.produce("bytes", "/wA=", format_="binary").status == 200
     (record,) = proxy.read(proxy.consumer("readers", "two", "bytes", format="binary"))
     assert record["value"] == "/wA="
-    assert proxy.produce("bytes", "no base64", form="binary").body["error_code"] == 42203
+    assert proxy.produce("bytes", "no base64", format_="binary").body["error_code"] == 42203
 
 
-def test_values_are_written_with_a_new_schema_and_then_by_its_id(proxy: Proxy) -> None:
-    new = {"value_schema": json.dumps(USER)}
-    _, written = proxy.produce("users", {"name": "a", "age": {"int": 5}}, form="avro", **new)
-    again = {"value_schema_id": written["value_schema_id"]}
-    assert proxy.produce("users", {"name": "b", "age": None}, form="avro", **again).status == 200
-    read = proxy.read(proxy.consumer("readers", "three", "users", format="avro"))
-    assert [each["value"] for each in read] == [
+def test_avro_is_produced_with_schema_text_or_schema_id(proxy: Proxy) -> None:
+    by_text = {"value_schema": json.dumps(USER)}
+    _, result = proxy.produce("users", {"name": "a", "age": {"int": 5}}, format_="avro", **by_text)
+    by_id = {"value_schema_id": result["value_schema_id"]}
+    assert proxy.produce("users", {"name": "b", "age": None}, format_="avro", **by_id).status == 200
+    received = proxy.read(proxy.consumer("readers", "three", "users", format="avro"))
+    assert [record["value"] for record in received] == [
         {"name": "a", "age": {"int": 5}},
         {"name": "b", "age": None},
     ]
-    assert proxy.produce("users", {"age": 5}, form="avro", **again).body["error_code"] == 42203
-    assert proxy.produce("users", {"age": 5}, form="avro").body["error_code"] == 42202
-    # The same schema has the same id in another subject, and may have another version there.
-    _, elsewhere = proxy.produce("members", {"name": "c", "age": None}, form="avro", **new)
-    assert elsewhere["value_schema_id"] == written["value_schema_id"]
+    assert proxy.produce("users", {"age": 5}, format_="avro", **by_id).body["error_code"] == 42203
+    assert proxy.produce("users", {"age": 5}, format_="avro").body["error_code"] == 42202
+    # The same schema keeps its id when it is registered under another subject.
+    _, other_subject = proxy.produce(
+        "members", {"name": "c", "age": None}, format_="avro", **by_text
+    )
+    assert other_subject["value_schema_id"] == result["value_schema_id"]
 
 
-def test_instances_of_a_group_share_the_partitions(proxy: Proxy) -> None:
+def test_new_instance_resumes_from_committed_offset(proxy: Proxy) -> None:
     for number in range(40):
         records = [{"key": f"{number}", "value": number}]
-        proxy.ask("POST", "/topics/shared/partitions/0", {"records": records}, "json")
+        proxy.request("POST", "/topics/shared/partitions/0", {"records": records}, "json")
     one = proxy.consumer("team", "one", "shared", **{"auto.commit.enable": "false"})
     assert len(proxy.read(one)) == 40
-    assert proxy.ask("POST", f"{one}/offsets").status == 200
-    assert proxy.ask("DELETE", one).status == 204
+    assert proxy.request("POST", f"{one}/offsets").status == 200
+    assert proxy.request("DELETE", one).status == 204
     proxy.produce("shared", "new")
     other = proxy.consumer("team", "other", "shared")
-    assert [each["value"] for each in proxy.read(other)] == ["new"]
+    assert [record["value"] for record in proxy.read(other)] == ["new"]
 
 
-def test_committed_offset_is_the_one_after_the_record_that_a_client_names(proxy: Proxy) -> None:
+def test_commit_stores_given_offset_plus_one(proxy: Proxy) -> None:
     proxy.produce("named", *range(5))
     instance = proxy.consumer("naming", "one", "named")
     proxy.read(instance)
-    place = {"topic": "named", "partition": 0}
-    proxy.ask("POST", f"{instance}/offsets", {"offsets": [{**place, "offset": 2}]})
-    _, found = proxy.ask("GET", f"{instance}/offsets", {"partitions": [place]})
-    assert found["offsets"] == [{**place, "offset": 3, "metadata": ""}]
+    partition = {"topic": "named", "partition": 0}
+    proxy.request("POST", f"{instance}/offsets", {"offsets": [{**partition, "offset": 2}]})
+    _, commits = proxy.request("GET", f"{instance}/offsets", {"partitions": [partition]})
+    assert commits["offsets"] == [{**partition, "offset": 3, "metadata": ""}]
 
 
-def test_record_in_the_wrong_format_does_not_affect_others(proxy: Proxy) -> None:
+def test_undecodable_record_blocks_consumer_until_seek(proxy: Proxy) -> None:
     proxy.produce("mixed", 1)
-    proxy.produce("mixed", "/wA=", form="binary")
+    proxy.produce("mixed", "/wA=", format_="binary")
     proxy.produce("mixed", 2)
     instance = proxy.consumer("careful", "one", "mixed")
-    assert [each["value"] for each in proxy.read(instance)] == [1]
+    assert [record["value"] for record in proxy.read(instance)] == [1]
     for _ in range(2):
-        refused = proxy.ask("GET", f"{instance}/records").body
-        assert refused["error_code"] == 42203
-        assert "offset 1 in partition 0 of mixed" in refused["message"]
-    place = {"topic": "mixed", "partition": 0}
-    _, committed = proxy.ask("GET", f"{instance}/offsets", {"partitions": [place]})
+        error = proxy.request("GET", f"{instance}/records").body
+        assert error["error_code"] == 42203
+        assert "offset 1 in partition 0 of mixed" in error["message"]
+    partition = {"topic": "mixed", "partition": 0}
+    _, committed = proxy.request("GET", f"{instance}/offsets", {"partitions": [partition]})
     assert committed["offsets"][0]["offset"] == 1
-    proxy.ask("POST", f"{instance}/positions", {"offsets": [{**place, "offset": 2}]})
-    assert [each["value"] for each in proxy.read(instance)] == [2]
+    proxy.request("POST", f"{instance}/positions", {"offsets": [{**partition, "offset": 2}]})
+    assert [record["value"] for record in proxy.read(instance)] == [2]
 
 
-def test_instance_reads_assigned_partitions_from_any_offset(proxy: Proxy) -> None:
+def test_instance_seeks_within_assigned_partitions(proxy: Proxy) -> None:
     proxy.produce("assigned", *range(5))
     instance = proxy.consumer("alone", "one")
-    place = {"topic": "assigned", "partition": 0}
-    assert proxy.ask("POST", f"{instance}/assignments", {"partitions": [place]}).status == 204
+    partition = {"topic": "assigned", "partition": 0}
+    assert (
+        proxy.request("POST", f"{instance}/assignments", {"partitions": [partition]}).status == 204
+    )
     assert len(proxy.read(instance)) == 5
-    proxy.ask("POST", f"{instance}/positions", {"offsets": [{**place, "offset": 3}]})
-    assert [each["offset"] for each in proxy.read(instance)] == [3, 4]
-    proxy.ask("POST", f"{instance}/positions/beginning", {"partitions": [place]})
+    proxy.request("POST", f"{instance}/positions", {"offsets": [{**partition, "offset": 3}]})
+    assert [record["offset"] for record in proxy.read(instance)] == [3, 4]
+    proxy.request("POST", f"{instance}/positions/beginning", {"partitions": [partition]})
     assert len(proxy.read(instance)) == 5
-    elsewhere = {"offsets": [{"topic": "assigned", "partition": 7, "offset": 3}]}
-    assert proxy.ask("POST", f"{instance}/positions", elsewhere).body["error_code"] == 40903
-    misspelled = {"offsets": [{**place, "offest": 3}]}
-    assert proxy.ask("POST", f"{instance}/positions", misspelled).status == 422
+    unassigned = {"offsets": [{"topic": "assigned", "partition": 7, "offset": 3}]}
+    assert proxy.request("POST", f"{instance}/positions", unassigned).body["error_code"] == 40903
+    misspelled = {"offsets": [{**partition, "offest": 3}]}
+    assert proxy.request("POST", f"{instance}/positions", misspelled).status == 422
 
 
 def committed(proxy: Proxy, instance: str) -> list[tuple[int, str]]:
-    offsets = proxy.ask("GET", f"{instance}/offsets").body["offsets"]
+    offsets = proxy.request("GET", f"{instance}/offsets").body["offsets"]
     return [(item["offset"], item["metadata"]) for item in offsets]
 
 
-def test_commit_covers_exactly_what_it_names(proxy: Proxy) -> None:
+def test_commit_applies_only_to_listed_partitions_and_is_atomic(proxy: Proxy) -> None:
     proxy.produce("exact", *range(5))
     instance = proxy.consumer("exact", "one", "exact")
     proxy.read(instance)
-    place = {"topic": "exact", "partition": 0}
+    partition = {"topic": "exact", "partition": 0}
     for body in {"offsets": []}, {"partitions": []}:
-        assert proxy.ask("POST", f"{instance}/offsets", body).status in (200, 204)
-    partly_wrong = [{**place, "offset": 4}, {**place, "partition": 9, "offset": 4}]
-    assert proxy.ask("POST", f"{instance}/offsets", {"offsets": partly_wrong}).status == 404
+        assert proxy.request("POST", f"{instance}/offsets", body).status in (200, 204)
+    partly_invalid = [{**partition, "offset": 4}, {**partition, "partition": 9, "offset": 4}]
+    assert proxy.request("POST", f"{instance}/offsets", {"offsets": partly_invalid}).status == 404
     assert committed(proxy, instance) == []
-    redpanda = {"partitions": [{**place, "offset": 2, "metadata": "note"}]}
-    assert proxy.ask("POST", f"{instance}/offsets", redpanda).status == 204
+    redpanda = {"partitions": [{**partition, "offset": 2, "metadata": "note"}]}
+    assert proxy.request("POST", f"{instance}/offsets", redpanda).status == 204
     assert committed(proxy, instance) == [(2, "note")]
-    proxy.ask("DELETE", instance)
+    proxy.request("DELETE", instance)
     assert [r["value"] for r in proxy.read(proxy.consumer("exact", "two", "exact"))] == [2, 3, 4]
 
 
@@ -230,19 +239,19 @@ def test_abandoned_poll_consumes_nothing(proxy: Proxy, stays_connected: bool) ->
     proxy.read(instance)
     with closing(http.client.HTTPConnection(proxy.url.removeprefix("http://"))) as abandoned:
         abandoned.request("GET", f"{instance}/records?timeout=60000")
-        while not committed(proxy, instance):  # The poll commits before it waits.
+        while not committed(proxy, instance):  # the poll commits before it waits for records
             pass
         if stays_connected:
-            assert proxy.ask("GET", f"{instance}/records?timeout=0").body == []
+            assert proxy.request("GET", f"{instance}/records?timeout=0").body == []
         else:
             abandoned.close()
         proxy.produce(topic, "second")
-        for _ in range(3):  # These take turns with a poll that is still running.
+        for _ in range(3):  # gives the abandoned poll a chance to consume the record
             assert committed(proxy, instance) == [(1, "")]
         assert [record["value"] for record in proxy.read(instance)] == ["second"]
 
 
-def test_avro_uses_the_json_encoding_of_the_specification(proxy: Proxy) -> None:
+def test_avro_uses_standard_json_encoding(proxy: Proxy) -> None:
     types = {
         "data": "bytes",
         "at": {"type": "long", "logicalType": "timestamp-millis"},
@@ -259,36 +268,36 @@ def test_avro_uses_the_json_encoding_of_the_specification(proxy: Proxy) -> None:
         "code": {"a.Code": "\xff\x00"},
         "tags": {"x": {"bytes": "é"}, "y": None},
     }
-    assert proxy.produce("events", value, form="avro", value_schema=schema).status == 200
+    assert proxy.produce("events", value, format_="avro", value_schema=schema).status == 200
     assert proxy.read(proxy.consumer("events", "one", "events", format="avro"))[0]["value"] == value
-    (raw,) = proxy.ask("GET", "/topics/events/partitions/0/records?offset=0").body
+    (raw,) = proxy.request("GET", "/topics/events/partitions/0/records?offset=0").body
     decoder = avro.io.BinaryDecoder(io.BytesIO(b64decode(raw["value"])[5:]))
     stored = avro.io.DatumReader(avro.schema.parse(schema)).read(decoder)
     assert (stored["data"], str(stored["price"])) == (b"test", "12.34")
     assert (stored["code"], stored["tags"]["x"]) == (b"\xff\x00", b"\xe9")
-    for wrong in {"price": "12.34"}, {"data": "€"}:
-        refused = proxy.produce("events", value | wrong, form="avro", value_schema=schema)
-        assert refused.body["error_code"] == 42203
+    for invalid in {"price": "12.34"}, {"data": "€"}:
+        error = proxy.produce("events", value | invalid, format_="avro", value_schema=schema)
+        assert error.body["error_code"] == 42203
 
 
-def test_large_request_is_split_and_the_response_says_what_was_stored(proxy: Proxy) -> None:
+def test_large_request_is_split_and_reports_result_per_record(proxy: Proxy) -> None:
     small = ["x" * 1000] * 1500
     status, body = proxy.produce("large", *small, "x" * 2_000_000, "last")
     assert status == 200
     assert [item["offset"] for item in body["offsets"]] == [*range(1500), None, 1500]
     assert body["offsets"][1500]["error_code"] == 50002
-    assert proxy.ask("GET", "/topics/large/partitions/0/offsets").body["end_offset"] == 1501
+    assert proxy.request("GET", "/topics/large/partitions/0/offsets").body["end_offset"] == 1501
 
 
 @pytest.mark.parametrize("vendor", ["confluent", "redpanda"])
-def test_documented_vendor_sessions_work(proxy: Proxy, vendor: str) -> None:
+def test_confluent_and_redpanda_request_sequences_work(proxy: Proxy, vendor: str) -> None:
     topic = f"/topics/{vendor}"
-    places = [{"topic": vendor, "partition": number} for number in (0, 1)]
-    offsets = [{**place, "offset": 0} for place in places]
-    anything = "application/vnd.kafka.v2+json, application/vnd.kafka+json, application/json"
+    partitions = [{"topic": vendor, "partition": number} for number in (0, 1)]
+    offsets = [{**partition, "offset": 0} for partition in partitions]
+    accept = "application/vnd.kafka.v2+json, application/vnd.kafka+json, application/json"
 
-    def call(method: str, path: str, body: object = None, form: str = "", status: int = 200):
-        reply = proxy.ask(method, path, body, form, Accept=anything)
+    def call(method: str, path: str, body: object = None, format_: str = "", status: int = 200):
+        reply = proxy.request(method, path, body, format_, Accept=accept)
         assert reply.status == status, (path, reply.body)
         return reply.body
 
@@ -309,25 +318,25 @@ def test_documented_vendor_sessions_work(proxy: Proxy, vendor: str) -> None:
         call("POST", f"{instance}/offsets", {"partitions": offsets}, status=204)
     else:
         call("POST", f"{instance}/offsets", {"offsets": offsets})
-    commits = call("GET", f"{instance}/offsets", {"partitions": places})["offsets"]
+    commits = call("GET", f"{instance}/offsets", {"partitions": partitions})["offsets"]
     assert [commit["offset"] for commit in commits] == [int(vendor == "confluent")] * 2
     call("DELETE", f"{instance}/subscription", status=204)
-    call("POST", f"{instance}/assignments", {"partitions": places}, status=204)
-    assert call("GET", f"{instance}/assignments") == {"partitions": places}
+    call("POST", f"{instance}/assignments", {"partitions": partitions}, status=204)
+    assert call("GET", f"{instance}/assignments") == {"partitions": partitions}
     call("POST", f"{instance}/positions", {"offsets": offsets}, status=204)
     for end in "beginning", "end":
-        call("POST", f"{instance}/positions/{end}", {"partitions": places}, status=204)
+        call("POST", f"{instance}/positions/{end}", {"partitions": partitions}, status=204)
     call("DELETE", instance, status=204)
     primitive = {"value_schema": '{"name":"int","type": "int"}', "records": [{"value": 12}]}
     assert call("POST", topic, primitive, "avro")["value_schema_id"]
 
 
-def test_partition_is_read_without_a_group(proxy: Proxy) -> None:
+def test_partition_is_read_without_group(proxy: Proxy) -> None:
     proxy.produce("direct", *range(5))
 
     def values(query: str) -> list[int]:
         path = f"/topics/direct/partitions/0/records?timeout=0&{query}"
-        body = proxy.ask("GET", path, Accept="application/vnd.kafka.json.v2+json").body
+        body = proxy.request("GET", path, Accept="application/vnd.kafka.json.v2+json").body
         return [record["value"] for record in body]
 
     assert values("offset=3") == [3, 4]
@@ -336,25 +345,27 @@ def test_partition_is_read_without_a_group(proxy: Proxy) -> None:
     assert values("offset=5") == values("timestamp=4102444800000") == []
 
 
-def test_instance_seeks_by_time(proxy: Proxy) -> None:
+def test_instance_seeks_by_timestamp(proxy: Proxy) -> None:
     proxy.produce("timed", 0, 1)
     instance = proxy.consumer("timed", "one")
-    place = {"topic": "timed", "partition": 0}
-    proxy.ask("POST", f"{instance}/assignments", {"partitions": [place]})
-    for time, count in ("2100-01-01T00:00:00Z", 0), ("2020-12-28T17:23:00Z", 2), (0, 2):
-        seek = {"timestamps": [{**place, "timestamp": time}]}
-        assert proxy.ask("POST", f"{instance}/positions", seek).status == 204
-        assert len(proxy.ask("GET", f"{instance}/records?timeout=0").body) == count
+    partition = {"topic": "timed", "partition": 0}
+    proxy.request("POST", f"{instance}/assignments", {"partitions": [partition]})
+    for timestamp, count in ("2100-01-01T00:00:00Z", 0), ("2020-12-28T17:23:00Z", 2), (0, 2):
+        seek = {"timestamps": [{**partition, "timestamp": timestamp}]}
+        assert proxy.request("POST", f"{instance}/positions", seek).status == 204
+        assert len(proxy.request("GET", f"{instance}/records?timeout=0").body) == count
 
 
-def test_instance_subscribes_to_a_pattern(proxy: Proxy) -> None:
+def test_instance_subscribes_to_pattern(proxy: Proxy) -> None:
     proxy.produce("logs.a", 1)
     proxy.produce("more.logs.b", 2)
     instance = proxy.consumer("patterns", "one")
-    assert proxy.ask("POST", f"{instance}/subscription", {"topic_pattern": "("}).status == 422
-    assert proxy.ask("POST", f"{instance}/subscription", {"topic_pattern": "logs.*"}).status == 204
+    assert proxy.request("POST", f"{instance}/subscription", {"topic_pattern": "("}).status == 422
+    assert (
+        proxy.request("POST", f"{instance}/subscription", {"topic_pattern": "logs.*"}).status == 204
+    )
     assert [record["topic"] for record in proxy.read(instance)] == ["logs.a"]
-    assert proxy.ask("GET", f"{instance}/subscription").body == {"topics": ["logs.a"]}
+    assert proxy.request("GET", f"{instance}/subscription").body == {"topics": ["logs.a"]}
 
 
 @pytest.mark.parametrize(
@@ -372,13 +383,13 @@ def test_instance_subscribes_to_a_pattern(proxy: Proxy) -> None:
         ),
     ],
 )
-def test_base_uri_is_the_one_behind_a_reverse_proxy(proxy: Proxy, headers, root) -> None:
-    body = proxy.ask("POST", "/consumers/proxied/", {}, **headers).body
+def test_base_uri_honors_forwarded_headers(proxy: Proxy, headers, root) -> None:
+    body = proxy.request("POST", "/consumers/proxied/", {}, **headers).body
     assert body["base_uri"] == f"{root}/consumers/proxied/instances/{body['instance_id']}"
 
 
 @pytest.mark.parametrize(
-    ("request_line", "body", "form", "code"),
+    ("request_line", "body", "format_", "code"),
     [
         ("GET /topics/gone", None, "", 40401),
         ("GET /topics/gone/partitions/0/offsets", None, "", 40401),
@@ -402,49 +413,54 @@ def test_base_uri_is_the_one_behind_a_reverse_proxy(proxy: Proxy, headers, root)
     ],
     ids=lambda value: str(value)[:50],
 )
-def test_error_has_a_code_and_a_reason(
-    proxy: Proxy, request_line: str, body: object, form: str, code: int
+def test_error_response_has_code_and_message(
+    proxy: Proxy, request_line: str, body: object, format_: str, code: int
 ) -> None:
     method, _, path = request_line.partition(" ")
-    status, answer = proxy.ask(method, path.replace(" ", "%20"), body, form)
-    assert answer["error_code"] == code
-    assert answer["message"]
+    status, error = proxy.request(method, path.replace(" ", "%20"), body, format_)
+    assert error["error_code"] == code
+    assert error["message"]
     assert status == int(str(code)[:3])
 
 
 def test_cross_site_requests_cannot_write(proxy: Proxy) -> None:
     records = {"records": [{"value": 1}]}
-    refused = proxy.ask("POST", "/topics/news", records, "json", Origin="https://example.org")
-    assert refused.status == 403
+    error = proxy.request("POST", "/topics/news", records, "json", Origin="https://example.org")
+    assert error.status == 403
     instance = proxy.consumer("pages", "one")
-    assert proxy.ask("GET", f"{instance}/records", **{"Sec-Fetch-Site": "cross-site"}).status == 403
+    assert (
+        proxy.request("GET", f"{instance}/records", **{"Sec-Fetch-Site": "cross-site"}).status
+        == 403
+    )
 
 
-def test_users_have_their_own_rights_and_instances(tmp_path: Path) -> None:
+def test_acls_and_consumer_instances_are_per_user(tmp_path: Path) -> None:
     (tmp_path / "users").write_text("admin:one\nalice:two\n")
     listener = ["--listen", "inside=SASL_PLAINTEXT://127.0.0.1:0", "--users-file"]
-    with serving(*listener, str(tmp_path / "users"), "--super-users", "User:admin") as told:
-        (inside,) = told["listeners"]
-        admin, alice = (Proxy(told["rest_proxy"], login) for login in ("admin:one", "alice:two"))
-        assert Proxy(admin.url).ask("GET", "/topics").status == 401
+    with serving(*listener, str(tmp_path / "users"), "--super-users", "User:admin") as ready:
+        (inside,) = ready["listeners"]
+        admin, alice = (Proxy(ready["rest_proxy"], login) for login in ("admin:one", "alice:two"))
+        assert Proxy(admin.url).request("GET", "/topics").status == 401
         assert admin.produce("secret", 1).status == 200
         assert admin.produce("open", 1).status == 200
         instance = admin.consumer("staff", "one", "secret")
         options = ["--broker", inside["address"], "--user", "admin", "--principal", "alice"]
         command = [sys.executable, "-m", "tidings", "acls", "add", "--topic", "open"]
-        allowed = {**os.environ, "TIDINGS_PASSWORD": "one"}
-        subprocess.run([*command, *options, "--allow", "read,write"], env=allowed, check=True)
-        assert alice.ask("GET", "/topics").body == ["open"]
+        environment = {**os.environ, "TIDINGS_PASSWORD": "one"}
+        subprocess.run([*command, *options, "--allow", "read,write"], env=environment, check=True)
+        assert alice.request("GET", "/topics").body == ["open"]
         assert alice.produce("open", 1).status == 200
         assert alice.produce("secret", 1).body["error_code"] == 40301
-        assert alice.ask("GET", f"{instance}/records").body["error_code"] == 40403
-        assert alice.ask("POST", "/consumers/staff", {"name": "two"}).body["error_code"] == 40301
+        assert alice.request("GET", f"{instance}/records").body["error_code"] == 40403
+        assert (
+            alice.request("POST", "/consumers/staff", {"name": "two"}).body["error_code"] == 40301
+        )
         direct = "/topics/{}/partitions/0/records?offset=0"
-        assert len(alice.ask("GET", direct.format("open")).body) == 2
-        assert alice.ask("GET", direct.format("secret")).body["error_code"] == 40301
+        assert len(alice.request("GET", direct.format("open")).body) == 2
+        assert alice.request("GET", direct.format("secret")).body["error_code"] == 40301
 
 
-def test_record_far_over_the_limit_is_refused_before_it_is_sent(proxy: Proxy) -> None:
+def test_oversized_record_is_rejected_by_proxy(proxy: Proxy) -> None:
     status, body = proxy.produce("oversized", "before", "x" * 3_000_000, "after")
     assert status == 200
     assert [result["offset"] for result in body["offsets"]] == [0, None, 1]
