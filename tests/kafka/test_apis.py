@@ -11,11 +11,11 @@ from tidings.protocol.wire.schema import request_class
 
 
 def test_api_table_has_unique_sorted_keys() -> None:
-    assert all(one.key < other.key for one, other in pairwise(APIS))
+    assert all(previous.key < following.key for previous, following in pairwise(APIS))
 
 
 @pytest.mark.parametrize("api", APIS, ids=[api.module for api in APIS])
-def test_api_rows_match_the_schema_library(api: Api) -> None:
+def test_api_table_matches_the_kio_schemas(api: Api) -> None:
     assert api_key_map[api.key] == api.module
     assert api.lowest <= api.highest
     assert api.advertised_from is None or api.advertised_from < api.lowest
@@ -33,9 +33,9 @@ def test_api_rows_match_the_schema_library(api: Api) -> None:
     ],
     ids=["produce_codec", "produce_response", "fetch_request", "fetch_response"],
 )
-def test_hand_written_codec_covers_the_served_versions(
+def test_handwritten_codec_covers_all_supported_versions(
     key: int, versions: range, lowest: int | None
 ) -> None:
-    """If not: check the codec against the new version's schema, then extend its `VERSIONS`."""
+    """On failure, check the codec against the new version's schema and extend its `VERSIONS`."""
     api = API_OF_KEY[key]
     assert versions == range(lowest or api.lowest, api.highest + 1)

@@ -1,4 +1,4 @@
-"""Creating declared topics at startup."""
+"""Creation of declared topics at startup."""
 
 from tests.support.kafka.lone_broker import lone_broker
 from tests.support.virtual_time import on_virtual_time
@@ -22,5 +22,5 @@ async def test_missing_topics_are_created_and_conflicts_are_logged(caplog):
         await create_declared_topics(broker)
         topics = broker.log.state.topics
     assert {name: topics[name].partition_count for name in topics} == existing | {"new": 4}
-    complaints = [record for record in caplog.records if record.levelname != "INFO"]
-    assert [record.args[0] for record in complaints] == ["smaller", "uncompacted", "a_b"]
+    warnings = [record for record in caplog.records if record.levelname != "INFO"]
+    assert [record.args[0] for record in warnings] == ["smaller", "uncompacted", "a_b"]

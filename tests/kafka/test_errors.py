@@ -6,14 +6,14 @@ from tidings.kafka.groups.group_errors import code_of_refusal
 from tidings.ports import AccessDenied
 
 
-def test_every_error_has_a_code_of_its_own() -> None:
-    leaves = [
-        kind
-        for kind in vars(tidings.errors).values()
-        if isinstance(kind, type) and kind.__base__ is TidingsError
+def test_each_error_class_has_a_distinct_code() -> None:
+    error_classes = [
+        error_class
+        for error_class in vars(tidings.errors).values()
+        if isinstance(error_class, type) and error_class.__base__ is TidingsError
     ]
-    assert sorted(map(str, CODE_OF_ERROR)) == sorted(map(str, leaves))
-    assert len(dict.fromkeys(CODE_OF_ERROR.values())) == len(leaves)
+    assert sorted(map(str, CODE_OF_ERROR)) == sorted(map(str, error_classes))
+    assert len(dict.fromkeys(CODE_OF_ERROR.values())) == len(error_classes)
 
 
 def test_error_subclass_inherits_the_code_of_its_parent() -> None:
@@ -31,5 +31,5 @@ def test_transient_errors_have_retriable_codes() -> None:
     assert code_of(Corrupt("")).value == 2
 
 
-def test_every_refusal_of_a_group_has_a_code_of_its_own() -> None:
-    assert len({code_of_refusal(refusal) for refusal in GroupError}) == len(GroupError)
+def test_each_group_error_has_a_distinct_code() -> None:
+    assert len({code_of_refusal(error) for error in GroupError}) == len(GroupError)

@@ -34,7 +34,7 @@ WAIT_TIMEOUT_S = 60.0
 
 
 @contextmanager
-def serving(*options: str) -> Iterator[tuple[subprocess.Popen[str], int]]:
+def running_broker(*options: str) -> Iterator[tuple[subprocess.Popen[str], int]]:
     """Run a broker; yield its process and port."""
     command = [sys.executable, "-m", "tidings", "serve", "--port", "0", *(options or ["--memory"])]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
@@ -48,28 +48,28 @@ def serving(*options: str) -> Iterator[tuple[subprocess.Popen[str], int]]:
             process.kill()
 
 
-def ask(connection: socket.socket, module: str, version: int, **values: object) -> Entity:
+def send_request(connection: socket.socket, module: str, version: int, **values: object) -> Entity:
     frame = request_frame(module, version, values)
     connection.sendall(len(frame).to_bytes(4, "big") + frame)
-    answers = connection.makefile("rb")
-    size = answers.read(4)
-    return read_response(module, version, size + answers.read(int.from_bytes(size, "big")))
+    responses = connection.makefile("rb")
+    size = responses.read(4)
+    return read_response(module, version, size + responses.read(int.from_bytes(size, "big")))
 
 
 def connect(port: int) -> socket.socket:
     return socket.create_connection(("127.0.0.1", port), timeout=WAIT_TIMEOUT_S)
 
 
-@pytest.mark.parametrize("closed", ["2>&-", "<&- 2>&-"])
-def test_serve_exits_cleanly_with_closed_standard_streams(closed: str) -> None:
+@pytest.mark.parametrize("closed_streams", ["2>&-", "<&- 2>&-"])
+def test_serve_exits_cleanly_with_closed_standard_streams(closed_streams: str) -> None:
     command = [sys.executable, "-m", "tidings", "serve", "--port", "0", "--memory"]
-    shell = ["sh", "-c", f'exec "$@" {closed}', "sh", *command]
+    shell = ["sh", "-c", f'exec "$@" {closed_streams}', "sh", *command]
     with subprocess.Popen(shell, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout
             port = int(re.findall(r":(\d+);", process.stdout.readline())[0])
             with connect(port) as client:
-                assert ask(client, "api_versions", 2).error_code == 0
+                assert send_request(client, "api_versions", 2).error_code == 0
             process.send_signal(signal.SIGTERM)
             assert process.wait(WAIT_TIMEOUT_S) == 0
         finally:
@@ -81,137 +81,139 @@ def test_command_runs_without_standard_streams() -> None:
     assert subprocess.run([*shell, "--version"], check=False).returncode == 0
 
 
-def test_serve_answers_and_ends_at_sigterm_with_a_client_connected() -> None:
-    with serving() as (process, port), connect(port) as client:
-        assert ask(client, "api_versions", 2).error_code == 0
+def test_sigterm_exits_cleanly_and_closes_client_connections() -> None:
+    with running_broker() as (process, port), connect(port) as client:
+        assert send_request(client, "api_versions", 2).error_code == 0
         process.send_signal(signal.SIGTERM)
         assert process.wait(WAIT_TIMEOUT_S) == 0
         assert client.recv(1) == b""
 
 
-def test_clients_wait_until_the_other_brokers_list_this_one() -> None:
-    class Introduced(Nobody):
+def test_requests_wait_until_other_brokers_list_the_new_broker() -> None:
+    class CheckedIntroduction(Nobody):
         async def introduce(self) -> None:
-            self.answers, writer = await asyncio.open_connection(*listening[0].address)
+            self.reader, writer = await asyncio.open_connection(*listening[0].address)
             self.close = writer.close
             frame = request_frame("api_versions", 2, {})
             writer.write(len(frame).to_bytes(4, "big") + frame)
             with pytest.raises(TimeoutError):
                 async with asyncio.timeout(0.05):
-                    await self.answers.read(1)
+                    await self.reader.read(1)
 
-    async def surround(settings: BrokerSettings, _listeners: Sequence[Listener]) -> Introduced:
-        return Introduced(settings)
+    async def surround(
+        settings: BrokerSettings, _listeners: Sequence[Listener]
+    ) -> CheckedIntroduction:
+        return CheckedIntroduction(settings)
 
-    async def scene() -> None:
-        async with serve.serving(new_memory(), settings, listening, surround=surround) as at_work:
-            assert isinstance(at_work.around, Introduced)
-            assert await at_work.around.answers.read(1)
-            at_work.around.close()
+    async def main() -> None:
+        async with serve.serving(new_memory(), settings, listening, surround=surround) as server:
+            assert isinstance(server.around, CheckedIntroduction)
+            assert await server.around.reader.read(1)
+            server.around.close()
 
     settings = BrokerSettings(port=0)
     listening = open_listeners(settings)
-    asyncio.run(scene())
+    asyncio.run(main())
 
 
-def test_serve_ends_at_ctrl_c() -> None:
-    with serving() as (process, _):
+def test_sigint_exits_cleanly() -> None:
+    with running_broker() as (process, _):
         process.send_signal(signal.SIGINT)
         assert process.wait(WAIT_TIMEOUT_S) == 0
 
 
 @contextmanager
-def opening_a_silent_store(*prefix: str) -> Iterator[subprocess.Popen[str]]:
-    """Run a broker whose store accepts the connection and never answers; yield it when it waits."""
-    with socket.create_server(("127.0.0.1", 0)) as silent:
-        port = silent.getsockname()[1]
+def broker_on_unresponsive_store(*prefix: str) -> Iterator[subprocess.Popen[str]]:
+    """Start a broker on a store that never responds; yield the process once it has connected."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = listener.getsockname()[1]
         store = ["--store", f"postgres://tidings@127.0.0.1:{port}/tidings?sslmode=disable"]
         command = [*prefix, sys.executable, "-m", "tidings", "serve", "--port", "0", *store]
         with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
             try:
-                silent.settimeout(WAIT_TIMEOUT_S)
-                connection, _ = silent.accept()
+                listener.settimeout(WAIT_TIMEOUT_S)
+                connection, _ = listener.accept()
                 with connection:
                     yield process
             finally:
                 process.kill()
 
 
-def test_sigterm_ends_a_broker_that_still_opens_its_stores() -> None:
-    with opening_a_silent_store() as process:
+def test_sigterm_exits_cleanly_while_stores_are_opening() -> None:
+    with broker_on_unresponsive_store() as process:
         process.send_signal(signal.SIGTERM)
         assert process.wait(WAIT_TIMEOUT_S) == 0
 
 
-def test_sigterm_ends_it_as_process_1_too() -> None:
-    """The kernel drops signals to process 1 unless it has a handler."""
-    alone = ["unshare", "--pid", "--fork", "--kill-child"]
-    if subprocess.run([*alone, "true"], capture_output=True, check=False).returncode:
-        pytest.skip("this machine lets nobody make a process namespace")
-    with opening_a_silent_store(*alone) as process:
+def test_sigterm_exits_cleanly_as_pid_1() -> None:
+    """The kernel delivers a signal to PID 1 only if the process has a handler for it."""
+    unshare = ["unshare", "--pid", "--fork", "--kill-child"]
+    if subprocess.run([*unshare, "true"], capture_output=True, check=False).returncode:
+        pytest.skip("cannot create a PID namespace")
+    with broker_on_unresponsive_store(*unshare) as process:
         children = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text()
         os.kill(int(children), signal.SIGTERM)
         assert process.wait(WAIT_TIMEOUT_S) == 0
 
 
-def test_serve_on_a_port_in_use_says_what_to_do() -> None:
-    with serving() as (_, port):
+def test_port_in_use_error_suggests_the_port_option() -> None:
+    with running_broker() as (_, port):
         command = [sys.executable, "-m", "tidings", "serve", "--memory", "--port", str(port)]
-        ended = subprocess.run(
+        result = subprocess.run(
             command, capture_output=True, text=True, check=False, timeout=WAIT_TIMEOUT_S
         )
-    assert ended.returncode == 2
-    assert f"127.0.0.1:{port} is already in use" in ended.stderr
-    assert "--port" in ended.stderr
+    assert result.returncode == 2
+    assert f"127.0.0.1:{port} is already in use" in result.stderr
+    assert "--port" in result.stderr
 
 
-def test_serve_finds_in_its_folder_what_a_killed_broker_acknowledged(tmp_path: Path) -> None:
+def test_topics_and_cluster_id_survive_sigkill(tmp_path: Path) -> None:
     options = ("--data", str(tmp_path / "data"))
-    with serving(*options) as (process, port), connect(port) as client:
-        created = ask(client, "metadata", 12, topics=[{"name": "news"}])
+    with running_broker(*options) as (process, port), connect(port) as client:
+        created = send_request(client, "metadata", 12, topics=[{"name": "news"}])
         process.kill()
         process.wait(WAIT_TIMEOUT_S)
-    with serving(*options) as (_, port), connect(port) as client:
-        found = ask(client, "metadata", 12, topics=None)
-    assert found.topics == created.topics
-    assert found.topics[0].error_code == ErrorCode.none
-    assert found.cluster_id == created.cluster_id
+    with running_broker(*options) as (_, port), connect(port) as client:
+        after_restart = send_request(client, "metadata", 12, topics=None)
+    assert after_restart.topics == created.topics
+    assert after_restart.topics[0].error_code == ErrorCode.none
+    assert after_restart.cluster_id == created.cluster_id
 
 
-def test_serve_on_a_folder_in_use_names_the_process(tmp_path: Path) -> None:
-    with serving("--data", str(tmp_path)) as (process, _):
+def test_folder_in_use_error_names_the_owning_process(tmp_path: Path) -> None:
+    with running_broker("--data", str(tmp_path)) as (process, _):
         command = [sys.executable, "-m", "tidings", "serve", "--port", "0", "--data", str(tmp_path)]
-        ended = subprocess.run(
+        result = subprocess.run(
             command, capture_output=True, text=True, check=False, timeout=WAIT_TIMEOUT_S
         )
-    assert ended.returncode == 1
-    assert f"in use by process {process.pid}" in ended.stderr
+    assert result.returncode == 1
+    assert f"in use by process {process.pid}" in result.stderr
 
 
-def test_serve_on_a_damaged_folder_names_the_damage_and_the_verify_command(tmp_path: Path) -> None:
+def test_damaged_folder_error_names_the_slot_and_suggests_verify(tmp_path: Path) -> None:
     data = tmp_path / "data"
-    with serving("--data", str(data)) as (process, port), connect(port) as client:
-        assert ask(client, "metadata", 12, topics=[{"name": "news"}]).topics
+    with running_broker("--data", str(data)) as (process, port), connect(port) as client:
+        assert send_request(client, "metadata", 12, topics=[{"name": "news"}]).topics
         process.terminate()
         assert process.wait(WAIT_TIMEOUT_S) == 0
     journal = apsw.Connection(str(data / "journal.sqlite"))
     journal.execute("UPDATE slot SET entry = x'00' WHERE slot = 0")
     journal.close()
     command = [sys.executable, "-m", "tidings", "serve", "--port", "0", "--data", str(data)]
-    ended = subprocess.run(
+    result = subprocess.run(
         command, capture_output=True, text=True, check=False, timeout=WAIT_TIMEOUT_S
     )
-    assert ended.returncode == 1
-    assert "slot 0 is damaged" in ended.stderr
-    assert f"`tidings verify {data}`" in ended.stderr
-    assert "Exception" not in ended.stderr
+    assert result.returncode == 1
+    assert "slot 0 is damaged" in result.stderr
+    assert f"`tidings verify {data}`" in result.stderr
+    assert "Exception" not in result.stderr
 
 
 def test_serve_raises_its_open_file_limit() -> None:
     before = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(256, before[1]), before[1]))
     try:
-        with serving() as (process, _):
+        with running_broker() as (process, _):
             limits = Path(f"/proc/{process.pid}/limits").read_text()
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, before)
@@ -220,11 +222,11 @@ def test_serve_raises_its_open_file_limit() -> None:
 
 
 IDLE_CONNECTIONS = 10_000
-BYTES_OF_AN_IDLE_CONNECTION_MAX = 8 * 1024
+IDLE_CONNECTION_BYTES_MAX = 8 * 1024
 
 
 @contextmanager
-def more_files() -> Iterator[int]:
+def raised_file_limit() -> Iterator[int]:
     """Raise the open file limit to its maximum, and yield it."""
     before = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (before[1], before[1]))
@@ -238,46 +240,54 @@ def resident_bytes(process: subprocess.Popen[str]) -> int:
     return int(Path(f"/proc/{process.pid}/statm").read_text().split()[1]) * resource.getpagesize()
 
 
-def test_ten_thousand_idle_clients_cost_little() -> None:
-    with more_files() as files_max, serving() as (process, port), ExitStack() as stack:
+def test_idle_connections_use_bounded_memory() -> None:
+    with (
+        raised_file_limit() as files_max,
+        running_broker() as (process, port),
+        ExitStack() as stack,
+    ):
         before = resident_bytes(process)
         # Use fewer clients if the file limit is low.
         count = min(IDLE_CONNECTIONS, files_max - 1000)
         idle = [stack.enter_context(connect(port)) for _ in range(count)]
-        for each in idle[::2]:
-            each.sendall(b"\0\0\1\0a")
+        for connection in idle[::2]:
+            connection.sendall(b"\0\0\1\0a")
         with connect(port) as client:
-            assert ask(client, "metadata", 12, topics=[{"name": "news"}]).topics
-        assert ask(idle[1], "api_versions", 2).error_code == 0
-        assert resident_bytes(process) - before < count * BYTES_OF_AN_IDLE_CONNECTION_MAX
+            assert send_request(client, "metadata", 12, topics=[{"name": "news"}]).topics
+        assert send_request(idle[1], "api_versions", 2).error_code == 0
+        assert resident_bytes(process) - before < count * IDLE_CONNECTION_BYTES_MAX
         process.send_signal(signal.SIGTERM)
         assert process.wait(WAIT_TIMEOUT_S) == 0
 
 
-def test_engine_gets_the_retention_settings() -> None:
-    told = serve.engine_settings(BrokerSettings(retention_ms=-1, retention_bytes=7))
-    assert (told.retention_ms, told.retention_bytes, told.retention_interval_s) == (-1, 7, 300)
-
-
-def caches(told: Settings) -> tuple[int, int, int, int]:
-    """Return the sizes of the entry, blob, fresh blob and page caches."""
-    return (
-        told.entry_cache_bytes,
-        told.blob_cache_bytes,
-        told.fresh_blob_bytes,
-        told.page_cache_bytes,
+def test_retention_settings_are_passed_to_the_engine() -> None:
+    settings = serve.engine_settings(BrokerSettings(retention_ms=-1, retention_bytes=7))
+    assert (settings.retention_ms, settings.retention_bytes, settings.retention_interval_s) == (
+        -1,
+        7,
+        300,
     )
 
 
-def test_engine_gets_the_memory_settings() -> None:
-    usual = serve.engine_settings(BrokerSettings())
-    assert sum(caches(usual)) == BrokerSettings().cache_bytes_max
-    told = serve.engine_settings(BrokerSettings(cache_bytes_max=900_000))
-    assert caches(told) == (400_000, 300_000, 100_000, 100_000)
+def cache_sizes(settings: Settings) -> tuple[int, int, int, int]:
+    """Return the sizes of the entry, blob, fresh blob and page caches."""
+    return (
+        settings.entry_cache_bytes,
+        settings.blob_cache_bytes,
+        settings.fresh_blob_bytes,
+        settings.page_cache_bytes,
+    )
 
 
-def long_fetch(client: socket.socket, wait_ms: int) -> None:
-    """Ask for records that will not come."""
+def test_cache_budget_is_split_among_the_engine_caches() -> None:
+    default = serve.engine_settings(BrokerSettings())
+    assert sum(cache_sizes(default)) == BrokerSettings().cache_bytes_max
+    small = serve.engine_settings(BrokerSettings(cache_bytes_max=900_000))
+    assert cache_sizes(small) == (400_000, 300_000, 100_000, 100_000)
+
+
+def send_long_poll(client: socket.socket, wait_ms: int) -> None:
+    """Send a Fetch request that waits `wait_ms` on an empty partition."""
     partition = {"partition": 0, "fetch_offset": 0, "partition_max_bytes": 1000}
     topics = [{"topic": "news", "partitions": [partition]}]
     values = {"max_wait": wait_ms, "min_bytes": 1, "max_bytes": 1000, "topics": topics}
@@ -285,8 +295,8 @@ def long_fetch(client: socket.socket, wait_ms: int) -> None:
     client.sendall(len(frame).to_bytes(4, "big") + frame)
 
 
-def stopped_with_a_fetch_at_work(wait_ms: int, shutdown_timeout: float) -> tuple[int, list[Any]]:
-    """Return the size of the fetch response, and the broker's shutdown log."""
+def stop_during_fetch(wait_ms: int, shutdown_timeout: float) -> tuple[int, list[Any]]:
+    """Send SIGTERM during a fetch; return the response size and the broker's log."""
     options = ("--log-format", "json", "--shutdown-timeout", str(shutdown_timeout))
     with subprocess.Popen(
         [sys.executable, "-m", "tidings", "serve", "--memory", "--port", "0", *options],
@@ -300,29 +310,29 @@ def stopped_with_a_fetch_at_work(wait_ms: int, shutdown_timeout: float) -> tuple
             ready = json.loads(process.stdout.readline())
             port = int(ready["address"].rpartition(":")[2])
             with connect(port) as client:
-                ask(client, "metadata", 12, topics=[{"name": "news"}])
-                long_fetch(client, wait_ms)
-                # A response to a later request shows that the fetch is in progress.
+                send_request(client, "metadata", 12, topics=[{"name": "news"}])
+                send_long_poll(client, wait_ms)
+                # Once this later request returns, the broker has started the fetch.
                 with connect(port) as other:
-                    ask(other, "api_versions", 2)
+                    send_request(other, "api_versions", 2)
                 process.send_signal(signal.SIGTERM)
-                answer = client.makefile("rb").read()
+                response = client.makefile("rb").read()
             assert process.wait(WAIT_TIMEOUT_S) == 0
-            return len(answer), [json.loads(line) for line in process.stderr]
+            return len(response), [json.loads(line) for line in process.stderr]
         finally:
             process.kill()
 
 
-def test_serve_answers_requests_in_progress_at_sigterm() -> None:
-    size, said = stopped_with_a_fetch_at_work(wait_ms=500, shutdown_timeout=WAIT_TIMEOUT_S)
+def test_sigterm_lets_requests_in_progress_finish() -> None:
+    size, log_lines = stop_during_fetch(wait_ms=500, shutdown_timeout=WAIT_TIMEOUT_S)
     assert size > 4
-    assert said[-1]["cut_off"] == {}
+    assert log_lines[-1]["cut_off"] == {}
 
 
-def test_serve_cuts_off_requests_after_the_shutdown_timeout() -> None:
-    size, said = stopped_with_a_fetch_at_work(wait_ms=60_000, shutdown_timeout=0)
+def test_requests_are_cancelled_after_the_shutdown_timeout() -> None:
+    size, log_lines = stop_during_fetch(wait_ms=60_000, shutdown_timeout=0)
     assert size == 0
-    told, stopping, closed = said[-3:]
-    assert told["signal"] == "SIGTERM"
+    signalled, stopping, closed = log_lines[-3:]
+    assert signalled["signal"] == "SIGTERM"
     assert stopping["at_work"] == closed["cut_off"] == {"fetch": 1}
     assert closed["message"] == "all connections are closed; cancelled requests: 1 fetch"

@@ -20,56 +20,56 @@ def broker(node_id: int, beat: int = 0, incarnation: str = "a") -> Registration:
     return Registration(node_id, incarnation, "host", 9092, "host", 9093, None, beat)
 
 
-def test_brokers_cell_survives_a_round_trip() -> None:
+def test_registrations_survive_an_encoding_round_trip() -> None:
     assert decode_brokers(None) == []
     assert decode_brokers(encode_brokers([broker(2), broker(1)])) == [broker(1), broker(2)]
 
 
-def test_unknown_fields_survive_when_another_broker_changes_the_cell() -> None:
-    (known,) = msgspec.msgpack.decode(encode_brokers([broker(1)]))
-    cell = msgspec.msgpack.encode([[*known, "later", {"field": 7}]])
+def test_unknown_registration_fields_survive_a_rewrite_by_another_broker() -> None:
+    (fields,) = msgspec.msgpack.decode(encode_brokers([broker(1)]))
+    cell = msgspec.msgpack.encode([[*fields, "later", {"field": 7}]])
     changed = encode_brokers([*decode_brokers(cell), broker(2, beat=5)], cell)
-    assert msgspec.msgpack.decode(changed)[0] == [*known, "later", {"field": 7}]
+    assert msgspec.msgpack.decode(changed)[0] == [*fields, "later", {"field": 7}]
     assert decode_brokers(changed) == [broker(1), broker(2, beat=5)]
 
 
-KNOWN_TO_EARLY_VERSIONS = 11
-"""The number of registration fields in the first version, which drops all others."""
+OLD_FIELD_COUNT = 11
+"""The number of registration fields that the oldest release keeps when it rewrites the cell."""
 
 
 @pytest.mark.parametrize("listener", ["", "login"])
-def test_registration_survives_an_early_version(listener: str) -> None:
+def test_registration_survives_rewrite_by_the_oldest_release(listener: str) -> None:
     inside = Listener("inside", 2, "inside")
     new = msgspec.structs.replace(
         broker(1), listener=listener, listeners=(inside,), newest_level=NEWEST_LEVEL
     )
     stored = msgspec.msgpack.decode(encode_brokers([new]))
-    cut = msgspec.msgpack.encode([each[:KNOWN_TO_EARLY_VERSIONS] for each in stored])
-    assert decode_brokers(cut) == [new]
-    # They look for named listeners only in one field.
-    names = {name for _, _, name in stored[0][KNOWN_TO_EARLY_VERSIONS - 1]}
+    truncated = msgspec.msgpack.encode([fields[:OLD_FIELD_COUNT] for fields in stored])
+    assert decode_brokers(truncated) == [new]
+    # Old brokers read named listeners from this field only.
+    names = {name for _, _, name in stored[0][OLD_FIELD_COUNT - 1]}
     assert {"inside", listener} - {""} <= names
 
 
 @pytest.mark.parametrize("cell", [b"", b"\xc1", b"\x91\x01", msgspec.msgpack.encode({"a": 1})])
-def test_invalid_brokers_cell_is_corrupt(cell: bytes) -> None:
+def test_undecodable_registrations_raise_corrupt(cell: bytes) -> None:
     with pytest.raises(Corrupt, match="brokers"):
         decode_brokers(cell)
 
 
 def test_registration_replaces_the_previous_incarnation() -> None:
-    found = registered([broker(1), broker(2)], broker(1, incarnation="b"))
-    assert found == [broker(2), broker(1, incarnation="b")]
+    registrations = registered([broker(1), broker(2)], broker(1, incarnation="b"))
+    assert registrations == [broker(2), broker(1, incarnation="b")]
 
 
-def test_brokers_beyond_the_bound_do_not_register() -> None:
+def test_registration_fails_above_the_broker_limit() -> None:
     full = [broker(node_id) for node_id in range(BROKERS_MAX)]
     assert len(registered(full, broker(0, beat=1))) == BROKERS_MAX
     with pytest.raises(Unavailable, match="maximum of 1000 brokers"):
         registered(full, broker(BROKERS_MAX))
 
 
-def test_broker_is_silent_while_its_heartbeat_is_unchanged() -> None:
+def test_silence_is_measured_from_the_last_heartbeat_change() -> None:
     sightings = Sightings()
     sightings.note([broker(1), broker(2)], Moment(0, 0))
     sightings.note([broker(1), broker(2, beat=1)], Moment(10, 5))
@@ -81,7 +81,7 @@ def test_broker_is_silent_while_its_heartbeat_is_unchanged() -> None:
     assert sightings.silence(2, Moment(21, 6)) == (1, 1)
 
 
-def test_returning_broker_counts_as_new() -> None:
+def test_silence_is_reset_when_a_broker_registers_again() -> None:
     sightings = Sightings()
     sightings.note([broker(1)], Moment(0, 0))
     sightings.note([], Moment(1, 1))
@@ -89,18 +89,18 @@ def test_returning_broker_counts_as_new() -> None:
     assert sightings.silence(1, Moment(2, 2)) == (0, 0)
 
 
-def test_heartbeats_written_before_death_do_not_revive_a_broker() -> None:
+def test_late_heartbeats_do_not_revive_a_dead_broker() -> None:
     sightings = Sightings()
     now = Moment(0, 0)
     sightings.note([broker(1, beat=5), broker(2, beat=5)], now)
     for node_id in (1, 2):
         sightings.note_ended(node_id)
-    # The last heartbeats are read after the death; the store applied one of them late.
+    # The store applied the last heartbeats late, so they are read after the broker's exit.
     for beat in (7, 8, 8):
         sightings.note([broker(1, beat=beat), broker(2, beat=beat)], now)
         assert sightings.has_ended(1)
         assert sightings.has_ended(2)
-    # One broker keeps sending heartbeats, so it is alive; the other has restarted.
+    # Broker 1 keeps sending heartbeats, so it is alive. Broker 2 has restarted.
     sightings.note([broker(1, beat=10), broker(2, beat=0, incarnation="b")], now)
     assert not sightings.has_ended(1)
     assert not sightings.has_ended(2)

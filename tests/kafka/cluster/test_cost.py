@@ -1,4 +1,4 @@
-"""The cost model's store calls, compared with the engine's under the same traffic."""
+"""The cost model's predicted store calls, compared with those of a simulated engine."""
 
 import re
 from dataclasses import replace
@@ -27,26 +27,26 @@ from tidings.stores.postgres import order as postgres
 SMALL, MEDIUM, LARGE = 1_000, 16_384, 100_000
 
 
-def beats(limits: Limits) -> float:
-    """Return the heartbeat writes per second, which the engine alone does not make."""
+def heartbeat_writes(limits: Limits) -> float:
+    """Return the heartbeat writes per second. The simulated engine sends no heartbeats."""
     return float(limits.brokers)
 
 
 @pytest.mark.parametrize(
     ("limits", "bytes_per_s", "batch_bytes"),
     [
-        pytest.param(etcd_limits(1), 5e4, SMALL, id="etcd, some small batches"),
-        pytest.param(etcd_limits(3), 5e4, SMALL, id="etcd, some small batches to three brokers"),
+        pytest.param(etcd_limits(1), 5e4, SMALL, id="etcd, small batches"),
+        pytest.param(etcd_limits(3), 5e4, SMALL, id="etcd, small batches, three brokers"),
         pytest.param(etcd_limits(3), 1e6, MEDIUM, id="etcd, 1 MB/s"),
-        pytest.param(etcd_limits(3), 8e6, MEDIUM, id="etcd, as much as stays in entries"),
+        pytest.param(etcd_limits(3), 8e6, MEDIUM, id="etcd, highest inline rate"),
         pytest.param(etcd_limits(3), 1e6, LARGE, id="etcd, 1 MB/s of large batches"),
-        pytest.param(etcd_limits(3), 1e8, MEDIUM, id="etcd, 100 MB/s, which spills"),
-        pytest.param(etcd_limits(1), 1e7, LARGE, id="etcd, large batches all the time"),
+        pytest.param(etcd_limits(3), 1e8, MEDIUM, id="etcd, 100 MB/s, spilling"),
+        pytest.param(etcd_limits(1), 1e7, LARGE, id="etcd, continuous large batches"),
         pytest.param(etcd_limits(3, put_s=0.1), 2e7, LARGE, id="distant S3, large batches"),
         pytest.param(etcd_limits(1, put_s=0.1), 4e7, MEDIUM, id="distant S3, spilling"),
         pytest.param(postgres_limits(1), 1e6, SMALL, id="PostgreSQL, 1 MB/s"),
         pytest.param(postgres_limits(3), 1e6, LARGE, id="PostgreSQL, large batches"),
-        pytest.param(postgres_limits(3), 1e8, MEDIUM, id="PostgreSQL, 100 MB/s, which spills"),
+        pytest.param(postgres_limits(3), 1e8, MEDIUM, id="PostgreSQL, 100 MB/s, spilling"),
     ],
 )
 def test_predicted_calls_match_the_engine(
@@ -54,24 +54,24 @@ def test_predicted_calls_match_the_engine(
 ) -> None:
     traffic = Traffic(bytes_per_s, batch_bytes)
     # Use several hundred batches to reduce random variation.
-    counted = counted_calls(traffic, limits, max(1.0, 600 * batch_bytes / bytes_per_s))
-    said = calls(traffic, limits)
-    writes = counted["order", "append"] + counted.get(("order", "swap_cell"), 0)
-    assert writes == pytest.approx(said.order_writes - beats(limits), rel=0.15)
-    assert counted.get(("blob", "put"), 0.0) == pytest.approx(said.objects, rel=0.15, abs=2)
-    assert counted["order", "bytes"] == pytest.approx(said.order_bytes, rel=0.15, abs=5e5)
+    measured = counted_calls(traffic, limits, max(1.0, 600 * batch_bytes / bytes_per_s))
+    predicted = calls(traffic, limits)
+    writes = measured["order", "append"] + measured.get(("order", "swap_cell"), 0)
+    assert writes == pytest.approx(predicted.order_writes - heartbeat_writes(limits), rel=0.15)
+    assert measured.get(("blob", "put"), 0.0) == pytest.approx(predicted.objects, rel=0.15, abs=2)
+    assert measured["order", "bytes"] == pytest.approx(predicted.order_bytes, rel=0.15, abs=5e5)
 
 
-def test_predicted_pages_and_segments_match_upkeep() -> None:
-    # A blob store so fast that nothing spills.
+def test_predicted_page_and_segment_puts_match_the_engine() -> None:
+    # The blob store is fast enough that no records spill into blobs.
     limits, traffic = postgres_limits(1, put_s=0.001), Traffic(4e6, MEDIUM)
-    counted = counted_calls(traffic, limits, seconds=30.0)
-    said = calls(traffic, limits)
-    assert said.objects > 0.5
-    assert counted["blob", "put"] == pytest.approx(said.objects, rel=0.15)
-    # A segment has two parts, and so takes four requests.
+    measured = counted_calls(traffic, limits, seconds=30.0)
+    predicted = calls(traffic, limits)
+    assert predicted.objects > 0.5
+    assert measured["blob", "put"] == pytest.approx(predicted.objects, rel=0.15)
+    # A segment is a multipart upload with two parts, which takes four requests.
     pages = traffic.bytes_per_s / IN_SEGMENTS.inline_bytes_max
-    assert said.puts - said.objects == pytest.approx(3 * pages)
+    assert predicted.puts - predicted.objects == pytest.approx(3 * pages)
 
 
 @pytest.mark.parametrize(
@@ -82,9 +82,9 @@ def test_predicted_pages_and_segments_match_upkeep() -> None:
         pytest.param(etcd_limits(1), Traffic(8e6, MEDIUM), id="spilled"),
     ],
 )
-def test_records_at_the_tail_are_read_from_memory(limits: Limits, traffic: Traffic) -> None:
-    counted = counted_calls(traffic, limits, seconds=4.0, is_read=True)
-    assert counted.get(("blob", "get_range"), 0.0) == calls(traffic, limits).gets == 0
+def test_tail_reads_need_no_blob_store_requests(limits: Limits, traffic: Traffic) -> None:
+    measured = counted_calls(traffic, limits, seconds=4.0, is_read=True)
+    assert measured.get(("blob", "get_range"), 0.0) == calls(traffic, limits).gets == 0
 
 
 def test_blobs_are_sent_to_peers_up_to_the_configured_size() -> None:
@@ -99,39 +99,43 @@ def test_longer_linger_needs_fewer_order_store_calls() -> None:
     longer = replace(limits, engine=replace(limits.engine, linger_s=0.05))
     traffic = Traffic(1e6)
     assert calls(traffic, longer).order_writes < calls(traffic, limits).order_writes / 2
-    counted = counted_calls(traffic, longer, seconds=5.0)
-    assert counted["order", "append"] == pytest.approx(
-        calls(traffic, longer).order_writes - beats(longer), rel=0.1
+    measured = counted_calls(traffic, longer, seconds=5.0)
+    assert measured["order", "append"] == pytest.approx(
+        calls(traffic, longer).order_writes - heartbeat_writes(longer), rel=0.1
     )
 
 
-def test_cost_depends_on_time_and_not_on_traffic() -> None:
-    def at(bytes_per_s: float) -> Calls:
+def test_tenfold_traffic_barely_increases_store_calls() -> None:
+    def calls_at(bytes_per_s: float) -> Calls:
         return calls(Traffic(bytes_per_s, LARGE), etcd_limits(3))
 
-    assert at(1e8).order_writes < 1.3 * at(1e7).order_writes
-    assert at(1e8).objects < 1.3 * at(1e7).objects
+    assert calls_at(1e8).order_writes < 1.3 * calls_at(1e7).order_writes
+    assert calls_at(1e8).objects < 1.3 * calls_at(1e7).objects
 
 
-def test_page_on_clusters_has_the_computed_batches_per_append() -> None:
+def test_performance_page_matches_the_cost_model_limits() -> None:
     page = (ROOT / "docs" / "performance.md").read_text()
     rows = re.findall(r"^\| (.+?) \| (.+?) \| (.+?) \| .+ \|$", page, re.MULTILINE)
-    told = {name: cells for name, *cells in rows}
-    for place, limits in enumerate((etcd_limits(3), postgres_limits(3))):
+    table = {name: cells for name, *cells in rows}
+    for column, limits in enumerate((etcd_limits(3), postgres_limits(3))):
         engine = limits.engine
-        assert told["minimum interval between publishes"][place] == f"{engine.linger_s * 1000:g} ms"
         assert (
-            told["largest batch that stays in the entry"][place]
+            table["minimum interval between publishes"][column] == f"{engine.linger_s * 1000:g} ms"
+        )
+        assert (
+            table["largest batch that stays in the entry"][column]
             == f"{limits.inline_bytes_max // KIB} KiB"
         )
         assert (
-            told["inline bytes in a submission before all go to a blob"][place]
+            table["inline bytes in a submission before all go to a blob"][column]
             == f"{engine.submission_bytes_max // KIB} KiB"
         )
-        assert told["record bytes in such a blob"][place] == f"{engine.spill_bytes_max // MIB} MiB"
+        assert (
+            table["record bytes in such a blob"][column] == f"{engine.spill_bytes_max // MIB} MiB"
+        )
 
 
-def test_cost_model_has_the_limits_of_the_stores() -> None:
+def test_cost_model_limits_match_the_store_constants() -> None:
     assert etcd.INLINE_BYTES_MAX == INLINE_BYTES_MAX_ON_ETCD
     assert postgres.INLINE_BYTES_MAX == INLINE_BYTES_MAX_ON_POSTGRES
     assert s3.PART_BYTES == PART_BYTES

@@ -27,36 +27,36 @@ async def presence_of(order: MemoryOrderStore, broker: Registration) -> Presence
     return Presence(order, own, rng, settings=SETTINGS, is_linked=lambda _: True)
 
 
-def samples(found: dict[str, Family], name: str) -> list[Sample]:
-    return list(found[name].samples)
+def samples(by_name: dict[str, Family], name: str) -> list[Sample]:
+    return list(by_name[name].samples)
 
 
 def test_metrics_list_live_brokers_and_connections() -> None:
     async def main() -> dict[str, Family]:
         order = MemoryOrderStore()
-        named = [
+        registrations = [
             Registration(0, "life 1", "one", 9092, "one", 9093, "a", 0, metrics_port=9464),
             Registration(0, "life 2", "::2", 9092, "::2", 9093, None, 0),
             Registration(0, "life 3", "three", 9092, "three", 9093, None, 0),
         ]
-        present = [await presence_of(order, each) for each in named]
+        presences = [await presence_of(order, registration) for registration in registrations]
         async with asyncio.TaskGroup() as tasks:
-            beating = [tasks.create_task(each.serve()) for each in present]
+            heartbeats = [tasks.create_task(presence.serve()) for presence in presences]
             await asyncio.sleep(2 * SETTINGS.beat_interval_s)
-            seen = {each.name: each for each in families(present[0], [3])}
-            for task in beating:
+            collected = {family.name: family for family in families(presences[0], [3])}
+            for task in heartbeats:
                 task.cancel()
-        return seen
+        return collected
 
-    found = run(main())
-    assert samples(found, "tidings_broker_id") == [Sample(1)]
-    assert samples(found, "tidings_cluster_brokers") == [Sample(3)]
-    assert [sample.labels for sample in samples(found, "tidings_cluster_broker_info")] == [
+    by_name = run(main())
+    assert samples(by_name, "tidings_broker_id") == [Sample(1)]
+    assert samples(by_name, "tidings_cluster_brokers") == [Sample(3)]
+    assert [sample.labels for sample in samples(by_name, "tidings_cluster_broker_info")] == [
         {"broker": "1", "address": "one:9092", "rack": "a", "metrics": "one:9464"},
         {"broker": "2", "address": "[::2]:9092", "rack": "", "metrics": ""},
         {"broker": "3", "address": "three:9092", "rack": "", "metrics": ""},
     ]
-    assert samples(found, "tidings_gossip_connected") == [
+    assert samples(by_name, "tidings_gossip_connected") == [
         Sample(False, {"broker": "2"}),
         Sample(True, {"broker": "3"}),
     ]
@@ -73,13 +73,13 @@ def test_heartbeat_age_grows_during_a_store_outage() -> None:
         order = Store()
         presence = await presence_of(order, Registration(0, "life", "h", 1, "h", 2, None, 0))
         async with asyncio.TaskGroup() as tasks:
-            beating = tasks.create_task(presence.serve())
+            heartbeats = tasks.create_task(presence.serve())
             await asyncio.sleep(100.5 * SETTINGS.beat_interval_s)
             before = presence.beat_age_s
             order.is_full = True
             await asyncio.sleep(100)
             after = presence.beat_age_s
-            beating.cancel()
+            heartbeats.cancel()
         return before, after
 
     before, after = run(main())
@@ -88,11 +88,11 @@ def test_heartbeat_age_grows_during_a_store_outage() -> None:
 
 
 @pytest.mark.parametrize(("publisher", "count"), [("n1", 3), ("n11", 0), ("n2", 0)])
-def test_broker_counts_what_it_published_itself(publisher: str, count: int) -> None:
+def test_appended_records_are_counted_only_by_the_publisher(publisher: str, count: int) -> None:
     metrics = AppendMetrics("n1")
     append = Append(TopicPartition("news", 0), 3, Inline(b"batch"))
     submission = Submission("n2/nonce.0", 1, Slot(9), [append])
     entry = Entry(incarnation_of(publisher, "nonce"), 0, [submission])
     metrics.observe(Slot(0), entry, [(submission, [Placed(Offset(0))])])
-    found = {family.name: family for family in metrics.families()}
-    assert samples(found, "tidings_appended_records_total") == [Sample(count)]
+    by_name = {family.name: family for family in metrics.families()}
+    assert samples(by_name, "tidings_appended_records_total") == [Sample(count)]

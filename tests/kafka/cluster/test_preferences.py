@@ -1,4 +1,4 @@
-"""The choice of partition leaders and coordinators."""
+"""Assignment of partition leaders to brokers."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -19,30 +19,30 @@ from tidings.types import TopicPartition
 OUTSIDE = Listener("host", 1, "outside")
 
 
-def test_broker_death_moves_only_its_own_partitions() -> None:
-    things = [f"news-{number}" for number in range(300)]
-    before = {thing: preferred(thing, [1, 2, 3]) for thing in things}
-    after = {thing: preferred(thing, [1, 3]) for thing in things}
+def test_broker_failure_moves_only_its_own_partitions() -> None:
+    keys = [f"news-{number}" for number in range(300)]
+    before = {key: preferred(key, [1, 2, 3]) for key in keys}
+    after = {key: preferred(key, [1, 3]) for key in keys}
     assert all(70 <= count <= 130 for count in Counter(before.values()).values())
-    assert all(after[thing] == before[thing] for thing in things if before[thing] != 2)
+    assert all(after[key] == before[key] for key in keys if before[key] != 2)
 
 
 @pytest.mark.parametrize("count", [1, 4, 6, 30, 100])
 @pytest.mark.parametrize("brokers", [1, 3, 7])
 def test_partitions_of_each_topic_are_spread_evenly(count: int, brokers: int) -> None:
     node_ids = range(1, brokers + 1)
-    firsts = Counter[int]()
+    first_leaders = Counter[int]()
     for number in range(60):
         leaders = placed(f"topic {number}", count, node_ids)
         loads = [leaders.count(node_id) for node_id in node_ids]
         assert sum(loads) == count
         assert max(loads) - min(loads) <= 1
-        firsts[leaders[0]] += 1
-    # Small topics do not all begin with the same broker.
-    assert set(firsts) == set(node_ids)
+        first_leaders[leaders[0]] += 1
+    # Partition 0 must not always go to the same broker, or small topics would overload it.
+    assert set(first_leaders) == set(node_ids)
 
 
-def test_few_other_partitions_move_when_a_broker_dies() -> None:
+def test_broker_failure_moves_few_partitions_between_survivors() -> None:
     moved = 0
     for number in range(100):
         before, after = (placed(f"topic {number}", 12, ids) for ids in ([1, 2, 3], [1, 3]))
@@ -64,34 +64,34 @@ def leaders(
 def test_leaders_are_spread_once_all_brokers_are_upgraded() -> None:
     log = TopicsLog(news=6, large=2 * PLACES_MAX + 10)
     preferences = Preferences(nodes_on)
-    one_by_one = [preferred(TopicPartition("news", number), [1, 2, 3]) for number in range(6)]
-    assert leaders(preferences, "news", 6) == one_by_one
+    hashed = [preferred(TopicPartition("news", number), [1, 2, 3]) for number in range(6)]
+    assert leaders(preferences, "news", 6) == hashed
     preferences.follow(cast("Log", log))
     log.state.level = EXACT_LEVEL - 1
-    assert leaders(preferences, "news", 6) == one_by_one
+    assert leaders(preferences, "news", 6) == hashed
     log.state.level = EXACT_LEVEL
     assert Counter(leaders(preferences, "news", 6)) == {1: 2, 2: 2, 3: 2}
     assert Counter(leaders(preferences, "news", 6, OUTSIDE)) == {2: 3, 3: 3}
-    # Add partitions.
+    # Added partitions are spread evenly too.
     log.state.topics["news"].partition_count = 9
     assert Counter(leaders(preferences, "news", 9)) == {1: 3, 2: 3, 3: 3}
     loads = Counter(leaders(preferences, "large", 2 * PLACES_MAX + 10))
     assert max(loads.values()) - min(loads.values()) < 20
 
 
-def test_leader_of_a_missing_topic_is_a_live_broker() -> None:
+def test_unknown_topic_gets_a_live_broker_as_leader() -> None:
     preferences = Preferences(nodes_on)
     preferences.follow(cast("Log", TopicsLog()))
     assert preferences.of(TopicPartition("new", 0), None) in (1, 2, 3)
 
 
-def test_assigned_leader_is_used_while_it_is_alive() -> None:
+def test_assigned_leader_is_used_while_alive() -> None:
     log = TopicsLog(news=3)
     preferences = Preferences(nodes_on)
     preferences.follow(cast("Log", log))
     before = leaders(preferences, "news", 3)
-    chosen = msgspec.msgpack.encode({0: [7, 1, 2], 1: [8]})
+    assignment = msgspec.msgpack.encode({0: [7, 1, 2], 1: [8]})
     name = DOCUMENTS + log.state.topics["news"].topic_id.hex()
-    log.state.shared.by_name[name] = SharedDocument(1, chosen)
+    log.state.shared.by_name[name] = SharedDocument(1, assignment)
     assert leaders(preferences, "news", 3) == [1, *before[1:]]
     assert preferences.of(TopicPartition("news", 0), OUTSIDE) == 2

@@ -45,7 +45,7 @@ from tidings.protocol.batches.records import NO_PRODUCER, RecordFields, encode_b
 pytestmark = pytest.mark.real
 
 LARGE = bytes(200_000)
-"""Too large for an entry of either store."""
+"""A value too large to be stored inline in etcd or PostgreSQL."""
 
 RETRIABLE = (
     KafkaError.REQUEST_TIMED_OUT,
@@ -64,8 +64,8 @@ POSTGRES, ETCD_AND_S3 = "postgres", "etcd and s3"
 
 @pytest.fixture(scope="module")
 def cluster(request: pytest.FixtureRequest) -> Iterator[RealCluster]:
-    with obtained(lambda: cluster_on(request.param)) as found:
-        yield found
+    with obtained(lambda: cluster_on(request.param)) as cluster:
+        yield cluster
 
 
 on_postgres = pytest.mark.parametrize("cluster", [POSTGRES], indirect=True)
@@ -74,11 +74,11 @@ on_etcd_and_s3 = pytest.mark.parametrize("cluster", [ETCD_AND_S3], indirect=True
 
 @pytest.fixture
 def topic(cluster: RealCluster) -> str:
-    """Return the name of a new topic that every broker knows."""
+    """Create a topic, wait until all brokers list it, and return its name."""
     until(lambda: all_know(cluster.brokers, BROKERS))
     name = f"news-{next(_topic_numbers)}"
     create_topic(cluster, name)
-    until(lambda: all(name in metadata_from(each.address).topics for each in cluster.brokers))
+    until(lambda: all(name in metadata_from(broker.address).topics for broker in cluster.brokers))
     return name
 
 
@@ -86,17 +86,17 @@ def topic(cluster: RealCluster) -> str:
 def test_schema_ids_are_unique_across_brokers(
     cluster: RealCluster,
 ) -> None:
-    addresses = [
-        re.search(r"schema registry is at (\S+)", printed(each)) for each in cluster.brokers
+    matches = [
+        re.search(r"schema registry is at (\S+)", printed(broker)) for broker in cluster.brokers
     ]
-    urls = [found[1] for found in addresses if found]
+    urls = [match[1] for match in matches if match]
     assert len(urls) == BROKERS
 
-    def register(place: int) -> dict[int, str]:
-        """Register schemas through one broker while another registers the same ones."""
-        with SchemaRegistryClient({"url": urls[place % BROKERS]}) as registry:
+    def register(index: int) -> dict[int, str]:
+        """Register five schemas through one broker. Each pair of calls uses the same five."""
+        with SchemaRegistryClient({"url": urls[index % BROKERS]}) as registry:
             schemas = [
-                f'{{"type":"enum","name":"E{place // 2}","symbols":["S{n}"]}}' for n in range(5)
+                f'{{"type":"enum","name":"E{index // 2}","symbols":["S{n}"]}}' for n in range(5)
             ]
             return {
                 registry.register_schema("shared", Schema(schema, "AVRO")): schema
@@ -107,12 +107,12 @@ def test_schema_ids_are_unique_across_brokers(
         registry.set_compatibility(level="NONE")
         with ThreadPoolExecutor() as threads:
             registered = list(threads.map(register, range(6)))
-        ids = {schema_id: schema for found in registered for schema_id, schema in found.items()}
+        ids = {schema_id: schema for by_id in registered for schema_id, schema in by_id.items()}
         assert sorted(ids) == registry.get_versions("shared") == list(range(1, 16))
         assert len(set(ids.values())) == len(ids)
     for url in urls:
         with SchemaRegistryClient({"url": url}) as registry:
-            assert {each: registry.get_schema(each).schema_str for each in ids} == ids
+            assert {id_: registry.get_schema(id_).schema_str for id_ in ids} == ids
 
 
 @on_etcd_and_s3
@@ -143,7 +143,7 @@ def test_cluster_survives_a_killed_broker(cluster: RealCluster, topic: str) -> N
 
 
 @on_postgres
-def test_rolling_restart_fails_no_produce_request(cluster: RealCluster, topic: str) -> None:
+def test_rolling_restart_causes_no_produce_errors(cluster: RealCluster, topic: str) -> None:
     with Load(cluster, topic).running() as load:
         for broker in cluster.brokers:
             load.await_more()
@@ -157,7 +157,7 @@ def test_rolling_restart_fails_no_produce_request(cluster: RealCluster, topic: s
 @pytest.mark.parametrize(
     ("cluster", "fault"), [(POSTGRES, "pause"), (ETCD_AND_S3, "kill")], indirect=["cluster"]
 )
-def test_group_continues_with_another_coordinator(
+def test_group_keeps_committing_after_coordinator_failure(
     cluster: RealCluster, topic: str, fault: str
 ) -> None:
     group = f"group of {topic}"
@@ -173,31 +173,33 @@ def test_group_continues_with_another_coordinator(
             victim.kill() if fault == "kill" else victim.pause()
             others = [broker for broker in cluster.brokers if broker is not victim]
             until(lambda: all_know(others, BROKERS - 1))
-            until(lambda: has_moved_on(cluster, group, topic, before))
+            until(lambda: has_advanced(cluster, group, topic, before))
             after = committed(cluster, group, topic)
             victim.start() if fault == "kill" else victim.resume()
             until(lambda: all_know(cluster.brokers, BROKERS))
-            until(lambda: has_moved_on(cluster, group, topic, after))
+            until(lambda: has_advanced(cluster, group, topic, after))
         until(lambda: {*load.acknowledged} <= {*first.values, *second.values})
     assert load.failures == []
 
 
 @on_postgres
-def test_paused_and_replaced_broker_stores_no_duplicate(cluster: RealCluster, topic: str) -> None:
-    """A client may resend a request even with retries disabled.
+def test_resumed_broker_rejects_a_request_received_while_paused(
+    cluster: RealCluster, topic: str
+) -> None:
+    """The client may have resent the request to another broker in the meantime.
 
-    librdkafka seems to do so when the request's broker disappears from the metadata.
+    librdkafka appears to do this, even with retries disabled, when a broker leaves the metadata.
     """
     victim = cluster.broker_at(leaders_of(cluster, topic)[0])
     others = [broker for broker in cluster.brokers if broker is not victim]
 
-    async def scene() -> None:
+    async def main() -> None:
         old = await connect(*address_of(victim))
         async with asyncio.TaskGroup() as tasks:
             victim.pause()
             try:
-                copy = tasks.create_task(produce_once(old, topic, b"1"))
-                # Let the request be sent.
+                stale_request = tasks.create_task(produce_once(old, topic, b"1"))
+                # Give the task time to send the request.
                 await asyncio.sleep(0.1)
                 until(lambda: all_know(others, BROKERS - 1))
                 new = await connect(*address_of(others[0]))
@@ -206,9 +208,9 @@ def test_paused_and_replaced_broker_stores_no_duplicate(cluster: RealCluster, to
             finally:
                 victim.resume()
         old.close()
-        assert copy.result() == ErrorCode.not_leader_or_follower
+        assert stale_request.result() == ErrorCode.not_leader_or_follower
 
-    asyncio.run(scene())
+    asyncio.run(main())
     until(lambda: all_know(cluster.brokers, BROKERS))
     assert read_all(victim.address, topic) == [b"1"]
 
@@ -219,19 +221,21 @@ def address_of(broker: Server) -> tuple[str, int]:
 
 
 async def produce_once(connection: Connection, topic: str, value: bytes) -> ErrorCode:
-    """Append a record without idempotence; return the error code."""
+    """Produce one record without idempotence; return the error code."""
     data = encode_batch([RecordFields(0, None, value, ())], Compression.NONE, NO_PRODUCER)
     partitions = [{"index": 0, "records": data}]
     topic_data = [{"name": topic, "partition_data": partitions}]
-    answer = await connection.ask("produce", acks=-1, timeout=60_000, topic_data=topic_data)
-    return ErrorCode(answer.responses[0].partition_responses[0].error_code)
+    response = await connection.ask("produce", acks=-1, timeout=60_000, topic_data=topic_data)
+    return ErrorCode(response.responses[0].partition_responses[0].error_code)
 
 
-def has_moved_on(cluster: RealCluster, group: str, topic: str, before: dict[int, int]) -> bool:
-    """Whether a group has advanced in every partition. Its offsets must never decrease."""
-    now = committed(cluster, group, topic)
-    assert all(now[name] >= offset for name, offset in before.items()), f"{before} {now}"
-    return all(now[partition] > offset for partition, offset in before.items())
+def has_advanced(cluster: RealCluster, group: str, topic: str, before: dict[int, int]) -> bool:
+    """Return whether all committed offsets have advanced. Asserts that none has decreased."""
+    current = committed(cluster, group, topic)
+    assert all(current[partition] >= offset for partition, offset in before.items()), (
+        f"{before} {current}"
+    )
+    return all(current[partition] > offset for partition, offset in before.items())
 
 
 @pytest.mark.parametrize(
@@ -243,7 +247,7 @@ def has_moved_on(cluster: RealCluster, group: str, topic: str, before: dict[int,
     ],
     indirect=["cluster"],
 )
-def test_store_outage_rejects_writes_serves_reads_and_recovers(
+def test_store_outage_fails_writes_but_not_reads_and_recovers(
     cluster: RealCluster, topic: str, store: str, fault: str
 ) -> None:
     server = cluster.order if store == "order" else cluster.blobs
@@ -251,21 +255,21 @@ def test_store_outage_rejects_writes_serves_reads_and_recovers(
         load.await_more()
     server.kill() if fault == "kill" else server.pause()
     try:
-        refusal = refusal_of(cluster, topic)
-        assert refusal is not None
-        assert refusal.code() in RETRIABLE, refusal
-        known = read_known(cluster.bootstrap, topic, len(load.acknowledged))
-        assert {*known} >= {*load.acknowledged}
+        error = produce_error(cluster, topic)
+        assert error is not None
+        assert error.code() in RETRIABLE, error
+        records = read_known(cluster.bootstrap, topic, len(load.acknowledged))
+        assert {*records} >= {*load.acknowledged}
         until(lambda: f"the {store.removesuffix('s')} store " in cluster.trouble(0))
         assert cluster.is_healthy(0)
     finally:
         server.start() if fault == "kill" else server.resume()
-    until(lambda: refusal_of(cluster, topic) is None)
+    until(lambda: produce_error(cluster, topic) is None)
     until(lambda: all(map(cluster.is_ready, range(BROKERS))))
 
 
-def refusal_of(cluster: RealCluster, topic: str) -> KafkaError | None:
-    """Append a record that needs a blob, without retries; return the error code."""
+def produce_error(cluster: RealCluster, topic: str) -> KafkaError | None:
+    """Produce a blob-sized record without retries; return the delivery error, if any."""
     producer = Producer(
         quiet(
             {
@@ -276,7 +280,7 @@ def refusal_of(cluster: RealCluster, topic: str) -> KafkaError | None:
             }
         )
     )
-    said: list[KafkaError | None] = []
-    producer.produce(topic, LARGE, on_delivery=lambda error, _: said.append(error))
+    errors: list[KafkaError | None] = []
+    producer.produce(topic, LARGE, on_delivery=lambda error, _: errors.append(error))
     assert producer.flush(WAIT_TIMEOUT_S) == 0
-    return said[0]
+    return errors[0]

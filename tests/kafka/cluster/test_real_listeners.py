@@ -26,7 +26,7 @@ from tests.support.servers.obtaining import obtained
 from tests.support.servers.ports import free_port
 from tidings.client.cluster import join
 
-# By name: the type checker takes the folder of tests of that name for the package.
+# Imported dynamically, because the type checker would resolve `kafka` to tests/kafka.
 kafka_python: Any = import_module("kafka")
 
 pytestmark = pytest.mark.real
@@ -37,8 +37,8 @@ INSIDE, OUTSIDE = "127.0.0.1", "127.0.0.2"
 _numbers = count()
 
 
-class Way(NamedTuple):
-    """One listener of the cluster, as its clients see it."""
+class Endpoints(NamedTuple):
+    """The addresses of one listener across the cluster."""
 
     host: str
     bootstrap: str
@@ -46,78 +46,86 @@ class Way(NamedTuple):
 
 
 @contextlib.contextmanager
-def two_brokers() -> Iterator[list[Way]]:
-    """Run brokers with two listeners each; yield the internal and the external one."""
+def two_brokers() -> Iterator[list[Endpoints]]:
+    """Run two brokers; yield their internal and external listeners."""
     with contextlib.ExitStack() as stack:
         store = stack.enter_context(databases.postgres())
         options = ["--store", databases.postgres_url(store.address)]
         brokers, ports = [], []
         for _ in range(2):
             ports.append(free_port())
-            listening = ["--listen", f"outside=0.0.0.0:{ports[-1]}"]
-            told = ["--advertise", f"outside={OUTSIDE}:{ports[-1]}"]
-            brokers.append(member(stack, [*options, *listening, *told]))
+            listen = ["--listen", f"outside=0.0.0.0:{ports[-1]}"]
+            advertise = ["--advertise", f"outside={OUTSIDE}:{ports[-1]}"]
+            brokers.append(member(stack, [*options, *listen, *advertise]))
         for broker in brokers:
             broker.begin_start()
         for broker in brokers:
             broker.await_ready()
         inside = sorted(broker.address for broker in brokers)
         outside = sorted(f"{OUTSIDE}:{port}" for port in ports)
-        ways = [Way(INSIDE, inside[0], inside), Way(OUTSIDE, outside[0], outside)]
-        until(lambda: all(bootstrap_addresses(way) == way.addresses for way in ways))
-        yield ways
+        listeners = [Endpoints(INSIDE, inside[0], inside), Endpoints(OUTSIDE, outside[0], outside)]
+        until(
+            lambda: all(
+                bootstrap_addresses(listener) == listener.addresses for listener in listeners
+            )
+        )
+        yield listeners
 
 
 @pytest.fixture(scope="module")
-def ways() -> Iterator[list[Way]]:
-    with obtained(two_brokers) as found:
-        yield found
+def listeners() -> Iterator[list[Endpoints]]:
+    with obtained(two_brokers) as endpoints:
+        yield endpoints
 
 
-def bootstrap_addresses(way: Way) -> list[str]:
+def bootstrap_addresses(listener: Endpoints) -> list[str]:
     """Return the broker addresses that this listener advertises."""
-    brokers = metadata_from(way.bootstrap).brokers
-    return sorted(f"{each.host}:{each.port}" for each in brokers.values())
+    brokers = metadata_from(listener.bootstrap).brokers
+    return sorted(f"{broker.host}:{broker.port}" for broker in brokers.values())
 
 
-def new_topic(way: Way) -> str:
+def new_topic(listener: Endpoints) -> str:
     topic = f"news-{next(_numbers)}"
-    admin = AdminClient(quiet({"bootstrap.servers": way.bootstrap}))
+    admin = AdminClient(quiet({"bootstrap.servers": listener.bootstrap}))
     admin.create_topics([NewTopic(topic, PARTITIONS, 1)])[topic].result(WAIT_TIMEOUT_S)
     return topic
 
 
 def test_clients_get_the_addresses_of_their_listener(
-    ways: list[Way],
+    listeners: list[Endpoints],
 ) -> None:
-    for way in ways:
-        until(lambda way=way: described_brokers(way) == way.addresses)
-        until(lambda way=way: asyncio.run(told_coordinators(way)) == way.addresses)
+    for listener in listeners:
+        until(lambda listener=listener: described_brokers(listener) == listener.addresses)
+        until(
+            lambda listener=listener: (
+                asyncio.run(coordinator_addresses(listener)) == listener.addresses
+            )
+        )
 
 
-def described_brokers(way: Way) -> list[str]:
-    admin = AdminClient(quiet({"bootstrap.servers": way.bootstrap}))
+def described_brokers(listener: Endpoints) -> list[str]:
+    admin = AdminClient(quiet({"bootstrap.servers": listener.bootstrap}))
     described = with_retries(lambda: admin.describe_cluster().result(WAIT_TIMEOUT_S))
-    return sorted(f"{each.host}:{each.port}" for each in described.nodes)
+    return sorted(f"{node.host}:{node.port}" for node in described.nodes)
 
 
-async def told_coordinators(way: Way) -> list[str]:
-    """Return the coordinators of enough groups to cover all brokers."""
-    host, _, port = way.bootstrap.rpartition(":")
+async def coordinator_addresses(listener: Endpoints) -> list[str]:
+    """Return the coordinator addresses of enough groups to cover all brokers."""
+    host, _, port = listener.bootstrap.rpartition(":")
     async with join((host, int(port))) as cluster:
-        found = [
+        responses = [
             await cluster.first.ask("find_coordinator", key=f"group {number}", key_type=0)
             for number in range(20)
         ]
-    return sorted({f"{each.host}:{each.port}" for each in found})
+    return sorted({f"{response.host}:{response.port}" for response in responses})
 
 
-@pytest.mark.parametrize(("written", "read"), [(0, 1), (1, 0)])
+@pytest.mark.parametrize(("write_index", "read_index"), [(0, 1), (1, 0)])
 def test_records_written_on_one_listener_are_read_on_the_other(
-    written: int, read: int, ways: list[Way]
+    write_index: int, read_index: int, listeners: list[Endpoints]
 ) -> None:
-    topic = new_topic(ways[written])
-    producer = Producer(quiet({"bootstrap.servers": ways[written].bootstrap}))
+    topic = new_topic(listeners[write_index])
+    producer = Producer(quiet({"bootstrap.servers": listeners[write_index].bootstrap}))
     values = [b"%d" % number for number in range(60)]
     for number, value in enumerate(values):
         producer.produce(topic, value, partition=number % PARTITIONS)
@@ -125,7 +133,7 @@ def test_records_written_on_one_listener_are_read_on_the_other(
     consumer = Consumer(
         quiet(
             {
-                "bootstrap.servers": ways[read].bootstrap,
+                "bootstrap.servers": listeners[read_index].bootstrap,
                 "group.id": f"readers of {topic}",
                 "auto.offset.reset": "earliest",
                 "enable.auto.commit": False,
@@ -133,40 +141,44 @@ def test_records_written_on_one_listener_are_read_on_the_other(
         )
     )
     consumer.subscribe([topic])
-    found: list[bytes] = []
+    consumed: list[bytes] = []
 
     def has_all() -> bool:
-        found.extend(record.value() or b"" for record in consumer.consume(60, 0.1))
-        return len(found) >= len(values)
+        consumed.extend(record.value() or b"" for record in consumer.consume(60, 0.1))
+        return len(consumed) >= len(values)
 
     until(has_all)
     consumer.commit(asynchronous=False)
-    places = [TopicPartition(topic, partition) for partition in range(PARTITIONS)]
-    committed = with_retries(lambda: consumer.committed(places, timeout=WAIT_TIMEOUT_S))
+    partitions = [TopicPartition(topic, partition) for partition in range(PARTITIONS)]
+    committed = with_retries(lambda: consumer.committed(partitions, timeout=WAIT_TIMEOUT_S))
     consumer.close()
-    assert sorted(found, key=int) == values
-    assert [each.offset for each in committed] == [10] * PARTITIONS
+    assert sorted(consumed, key=int) == values
+    assert [partition.offset for partition in committed] == [10] * PARTITIONS
 
 
-@pytest.mark.parametrize("place", [0, 1])
-def test_python_client_produces_and_reads_on_each_listener(place: int, ways: list[Way]) -> None:
-    way = ways[place]
-    topic = new_topic(way)
-    producer = kafka_python.KafkaProducer(bootstrap_servers=way.bootstrap)
+@pytest.mark.parametrize("index", [0, 1])
+def test_kafka_python_produces_and_consumes_on_each_listener(
+    index: int, listeners: list[Endpoints]
+) -> None:
+    listener = listeners[index]
+    topic = new_topic(listener)
+    producer = kafka_python.KafkaProducer(bootstrap_servers=listener.bootstrap)
     for partition in range(PARTITIONS):
         producer.send(topic, b"%d" % partition, partition=partition).get(WAIT_TIMEOUT_S)
     producer.close()
     consumer = kafka_python.KafkaConsumer(
-        bootstrap_servers=way.bootstrap, auto_offset_reset="earliest", enable_auto_commit=False
+        bootstrap_servers=listener.bootstrap, auto_offset_reset="earliest", enable_auto_commit=False
     )
-    consumer.assign([kafka_python.TopicPartition(topic, each) for each in range(PARTITIONS)])
-    found: list[bytes] = []
+    consumer.assign(
+        [kafka_python.TopicPartition(topic, partition) for partition in range(PARTITIONS)]
+    )
+    consumed: list[bytes] = []
 
     def has_all() -> bool:
         for records in consumer.poll(1000).values():
-            found.extend(record.value for record in records)
-        return len(found) >= PARTITIONS
+            consumed.extend(record.value for record in records)
+        return len(consumed) >= PARTITIONS
 
     until(has_all)
     consumer.close()
-    assert sorted(found) == [b"%d" % partition for partition in range(PARTITIONS)]
+    assert sorted(consumed) == [b"%d" % partition for partition in range(PARTITIONS)]

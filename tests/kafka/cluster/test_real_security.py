@@ -34,16 +34,16 @@ class SecureCluster(NamedTuple):
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SecureCluster]:
     folder = tmp_path_factory.mktemp("certificates")
-    with obtained(lambda: secure_cluster(folder)) as found:
-        yield found
+    with obtained(lambda: secure_cluster(folder)) as secured:
+        yield secured
 
 
 @contextlib.contextmanager
 def secure_cluster(folder: Path) -> Iterator[SecureCluster]:
     issuer = trustme.CA()
-    authority, own, users = folder / "authority.pem", folder / "broker.pem", folder / "users"
+    authority, keystore, users = folder / "authority.pem", folder / "broker.pem", folder / "users"
     issuer.cert_pem.write_to_path(str(authority))
-    issuer.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(str(own))
+    issuer.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(str(keystore))
     users.write_text("admin:secret\n")
     with contextlib.ExitStack() as stack:
         store = stack.enter_context(databases.postgres())
@@ -54,7 +54,7 @@ def secure_cluster(folder: Path) -> Iterator[SecureCluster]:
                 [
                     *("--store", databases.postgres_url(store.address)),
                     *("--listen", f"SASL_SSL://127.0.0.1:{port}"),
-                    *("--ssl-keystore-location", str(own)),
+                    *("--ssl-keystore-location", str(keystore)),
                     *("--users-file", str(users)),
                     *("--metrics-port", str(metrics_port)),
                 ],
@@ -71,10 +71,10 @@ def secure_cluster(folder: Path) -> Iterator[SecureCluster]:
         )
 
 
-def told(cluster: SecureCluster, place: int, user: str, password: str) -> dict[str, str]:
+def client_config(cluster: SecureCluster, index: int, user: str, password: str) -> dict[str, str]:
     return quiet(
         {
-            "bootstrap.servers": cluster.addresses[place],
+            "bootstrap.servers": cluster.addresses[index],
             "security.protocol": "SASL_SSL",
             "ssl.ca.location": str(cluster.authority),
             "sasl.mechanism": "SCRAM-SHA-256",
@@ -87,30 +87,30 @@ def told(cluster: SecureCluster, place: int, user: str, password: str) -> dict[s
 def test_clients_get_the_addresses_of_secure_listeners(
     cluster: SecureCluster,
 ) -> None:
-    def known(place: int) -> list[str]:
-        admin = AdminClient(told(cluster, place, "admin", "secret"))
+    def advertised(index: int) -> list[str]:
+        admin = AdminClient(client_config(cluster, index, "admin", "secret"))
         metadata = with_retries(lambda: admin.list_topics(timeout=WAIT_TIMEOUT_S))
-        return sorted(f"{each.host}:{each.port}" for each in metadata.brokers.values())
+        return sorted(f"{broker.host}:{broker.port}" for broker in metadata.brokers.values())
 
-    for place in range(2):
-        until(lambda place=place: known(place) == sorted(cluster.addresses))
+    for index in range(2):
+        until(lambda index=index: advertised(index) == sorted(cluster.addresses))
 
 
-def test_user_who_is_added_on_one_broker_logs_in_on_the_other(
+def test_user_added_on_one_broker_can_authenticate_on_the_other(
     cluster: SecureCluster, tmp_path: Path
 ) -> None:
     password = tmp_path / "password"
     password.write_text("hidden")
-    words = ["users", "add", "alice", "--password-file", str(password), "--user", "admin"]
-    words += ["--broker", cluster.addresses[0], "--ca-file", str(cluster.authority)]
-    result = CliRunner().invoke(main, words, env={"TIDINGS_PASSWORD": "secret"})
+    arguments = ["users", "add", "alice", "--password-file", str(password), "--user", "admin"]
+    arguments += ["--broker", cluster.addresses[0], "--ca-file", str(cluster.authority)]
+    result = CliRunner().invoke(main, arguments, env={"TIDINGS_PASSWORD": "secret"})
     assert result.exit_code == 0, result.output
-    producer = Producer(told(cluster, 1, "alice", "hidden"))
+    producer = Producer(client_config(cluster, 1, "alice", "hidden"))
     producer.produce("news", b"hello")
     assert producer.flush(WAIT_TIMEOUT_S) == 0
 
 
-def test_brokers_with_certificates_are_connected_with_each_other(cluster: SecureCluster) -> None:
+def test_brokers_connect_to_each_other_with_tls(cluster: SecureCluster) -> None:
     def connected(url: str) -> float:
         return sum(sample.value for sample in read_page(url).get("tidings_gossip_connected", ()))
 

@@ -1,4 +1,4 @@
-"""Brokers that start while their stores are down or reject them."""
+"""Broker startup when the store is down or rejects the connection."""
 
 import signal
 import subprocess
@@ -24,7 +24,7 @@ def server() -> Iterator[databases.Server]:
 
 
 @contextmanager
-def started(store: str) -> Iterator["subprocess.Popen[str]"]:
+def started_broker(store: str) -> Iterator["subprocess.Popen[str]"]:
     """Start a broker without waiting for it."""
     command = [sys.executable, "-m", "tidings", "serve", "--port", "0", "--store", store]
     with subprocess.Popen(
@@ -37,32 +37,32 @@ def started(store: str) -> Iterator["subprocess.Popen[str]"]:
 
 
 @contextmanager
-def waiting(server: databases.Server) -> Iterator["subprocess.Popen[str]"]:
+def waiting_broker(server: databases.Server) -> Iterator["subprocess.Popen[str]"]:
     """Start a broker while its store is down; yield it once it logs that it is waiting."""
     server.kill()
-    with started(databases.postgres_url(server.address)) as broker:
+    with started_broker(databases.postgres_url(server.address)) as broker:
         assert broker.stderr
         assert "is waiting for its stores: cannot connect to PostgreSQL" in broker.stderr.readline()
         yield broker
 
 
 def test_broker_waits_for_an_unavailable_store(server: databases.Server) -> None:
-    with waiting(server) as broker:
+    with waiting_broker(server) as broker:
         server.start()
         assert broker.stdout
         assert "listens on" in broker.stdout.readline()
 
 
-def test_broker_that_waits_for_a_store_stops_at_sigterm(server: databases.Server) -> None:
-    with waiting(server) as broker:
+def test_sigterm_stops_a_broker_waiting_for_its_store(server: databases.Server) -> None:
+    with waiting_broker(server) as broker:
         broker.send_signal(signal.SIGTERM)
         assert broker.wait(WAIT_TIMEOUT_S) == 0
     server.start()
 
 
-def test_rejected_store_login_stops_the_broker_with_the_reason(server: databases.Server) -> None:
+def test_missing_database_stops_the_broker_with_the_store_error(server: databases.Server) -> None:
     url = databases.postgres_url(server.address).replace("/postgres?", "/nowhere?")
-    with started(url) as broker:
-        _, said = broker.communicate(timeout=WAIT_TIMEOUT_S)
-        assert 'database "nowhere" does not exist' in said
+    with started_broker(url) as broker:
+        _, stderr = broker.communicate(timeout=WAIT_TIMEOUT_S)
+        assert 'database "nowhere" does not exist' in stderr
         assert broker.returncode == 1

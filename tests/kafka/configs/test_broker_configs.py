@@ -1,4 +1,4 @@
-"""The table of broker configs, beside Apache Kafka 4.2 and the settings of the broker."""
+"""The table of broker configs, compared with Apache Kafka 4.2 and with `BrokerSettings`."""
 
 import json
 from pathlib import Path
@@ -13,55 +13,54 @@ from tidings.kafka.settings import BrokerSettings, ListenerSettings
 from tidings.protocol.security.protocols import SecurityProtocol
 from tidings.protocol.security.settings import ClientAuth, LoginSettings, TlsSettings, TokenSettings
 
-CHANGEABLE_IN_KAFKA: dict[str, str | None] = json.loads(
+KAFKA_DYNAMIC_CONFIGS: dict[str, str | None] = json.loads(
     Path(__file__).with_name("kafka_changeable_configs.json").read_text()
 )
-"""What a broker of Apache Kafka lets clients change, with its defaults."""
+"""Apache Kafka's dynamic broker configs and their defaults."""
 
-FIXED_HERE = ("ssl.", "sasl.", "listener", "metric.reporters", "principal.")
-"""Beginnings of configs that would have to take effect and do not: clients are told so."""
+STATIC_PREFIXES = ("ssl.", "sasl.", "listener", "metric.reporters", "principal.")
+"""Prefixes of configs that are dynamic in Kafka, but that Tidings cannot apply at runtime."""
 
 CLIENT = Listener("broker.test", 9092)
 
 
-def described(settings: BrokerSettings, rack: str | None = None) -> dict[str, str | None]:
+def describe(settings: BrokerSettings, rack: str | None = None) -> dict[str, str | None]:
     start = Start(settings, CLIENT, rack)
     return {name: row.at_start(start) for name, row in BROKER_CONFIGS.items()}
 
 
-@pytest.mark.parametrize("name", CHANGEABLE_IN_KAFKA)
-def test_configs_that_clients_of_kafka_change_are_accepted(name: str) -> None:
-    if name.startswith((*FIXED_HERE, "config.providers")):
+@pytest.mark.parametrize("name", KAFKA_DYNAMIC_CONFIGS)
+def test_kafka_dynamic_configs_are_accepted_with_kafka_defaults(name: str) -> None:
+    if name.startswith((*STATIC_PREFIXES, "config.providers")):
         assert name not in CLUSTER_CONFIGS
         return
-    default = CHANGEABLE_IN_KAFKA[name]
+    default = KAFKA_DYNAMIC_CONFIGS[name]
     if default is not None and name != "max.connections":
-        assert float_or_text(CLUSTER_CONFIGS[name].default) == float_or_text(default)
+        assert normalize(CLUSTER_CONFIGS[name].default) == normalize(default)
         assert parse_cluster_configs({name: default})
 
 
-def float_or_text(value: str) -> float | str:
+def normalize(value: str) -> float | str:
     try:
         return float(value)
     except ValueError:
         return value
 
 
-def test_every_setting_with_a_config_is_described() -> None:
+def test_configs_backed_by_settings_report_their_defaults() -> None:
     settings = BrokerSettings()
     rows = [row for row in BROKER_CONFIGS.values() if row.field]
     assert len(rows) > 15
     assert {row.field for row in rows} <= set(FIELDS.values())
-    # Without any setting, each has its default.
-    found = described(settings)
-    assert all(found[row.name] == row.default for row in rows)
+    configs = describe(settings)
+    assert all(configs[row.name] == row.default for row in rows)
 
 
-def test_broker_describes_what_it_was_started_with() -> None:
+def test_described_configs_reflect_the_startup_settings() -> None:
     tls = TlsSettings(Path("broker.pem"), client_auth=ClientAuth.REQUIRED)
     login = LoginSettings(("PLAIN",), reauth_ms_max=7000, tokens=TokenSettings("keys.json"))
     listener = ListenerSettings("in", "::1", 1, protocol=SecurityProtocol.SASL_SSL)
-    found = described(
+    configs = describe(
         BrokerSettings(
             node_id=4,
             idle_patience_s=1.5,
@@ -91,9 +90,9 @@ def test_broker_describes_what_it_was_started_with() -> None:
         "ssl.client.auth": "required",
         "transaction.max.timeout.ms": "1234",
     }
-    assert {name: found[name] for name in expected} == expected
+    assert {name: configs[name] for name in expected} == expected
 
 
-def test_protocol_map_names_plaintext_once() -> None:
+def test_protocol_map_lists_plaintext_once() -> None:
     settings = BrokerSettings(listeners=(ListenerSettings("PLAINTEXT", "127.0.0.1", 9093),))
-    assert described(settings)["listener.security.protocol.map"] == "PLAINTEXT:PLAINTEXT"
+    assert describe(settings)["listener.security.protocol.map"] == "PLAINTEXT:PLAINTEXT"

@@ -1,4 +1,4 @@
-"""Client metrics subscriptions, which are stored like those of a Kafka without a plug-in."""
+"""Client metrics subscriptions are stored but unused, as in Kafka without a telemetry plugin."""
 
 import pytest
 from kio.schema.errors import ErrorCode
@@ -24,7 +24,7 @@ def subscription(*changes):
     return resource(*changes, kind=CLIENT_METRICS, name="producers")
 
 
-async def listed(broker):
+async def list_subscriptions(broker):
     response = await call(broker, "list_config_resources", 0)
     return [item.resource_name for item in response.config_resources]
 
@@ -34,17 +34,17 @@ async def test_subscription_is_created_described_listed_and_deleted():
     async with lone_broker() as broker:
         creation = subscription(change("metrics", SET, "a."), change("match", SET, "client_id=x.*"))
         assert await alter(broker, creation, validate_only=True) == [ErrorCode.none]
-        assert await listed(broker) == []
+        assert await list_subscriptions(broker) == []
         await alter(broker, creation)
         await alter(broker, subscription(change("metrics", APPEND, "b.")))
-        assert await listed(broker) == ["producers"]
+        assert await list_subscriptions(broker) == ["producers"]
         assert await value_of(broker, CLIENT_METRICS, "producers", "metrics") == ("a.,b.", DYNAMIC)
         interval = await value_of(broker, CLIENT_METRICS, "producers", "interval.ms")
         assert interval == ("300000", DEFAULT)
         await alter(
             broker, subscription(*(change(key, DELETE, None) for key in ("metrics", "match")))
         )
-        assert await listed(broker) == []
+        assert await list_subscriptions(broker) == []
 
 
 @pytest.mark.parametrize(
@@ -56,4 +56,4 @@ async def test_invalid_subscription_is_rejected(name, value):
     async with lone_broker() as broker:
         errors = await alter(broker, subscription(change(name, SET, value)))
         assert errors == [ErrorCode.invalid_request]
-        assert await listed(broker) == []
+        assert await list_subscriptions(broker) == []

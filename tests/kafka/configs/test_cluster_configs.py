@@ -1,4 +1,4 @@
-"""Dynamic broker configs are kept in the order store, and apply to all brokers."""
+"""Dynamic broker configs are stored in the order store and apply to all brokers."""
 
 import asyncio
 from collections.abc import Mapping
@@ -22,55 +22,57 @@ WAIT_TIMEOUT_S = 60.0
 class Store(MemoryOrderStore):
     """An order store with simulated outages and lost responses."""
 
-    is_away = False
-    lost_answers = 0
+    is_down = False
+    lost_responses = 0
 
     async def read_cell(self, name: str) -> bytes | None:
-        if self.is_away:
+        if self.is_down:
             raise Unavailable("away")
         return await super().read_cell(name)
 
     async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
         is_set = await super().swap_cell(name, old, new)
-        if self.lost_answers:
-            self.lost_answers -= 1
+        if self.lost_responses:
+            self.lost_responses -= 1
             raise Indeterminate("no answer")
         return is_set
 
 
 def configs_on(store: Store) -> tuple[ClusterConfigs, list[Mapping[str, str]]]:
     """Return one broker's configs, and a list that records each change."""
-    seen: list[Mapping[str, str]] = []
-    return ClusterConfigs(store, BrokerSettings(), lambda found: seen.append(found.changed)), seen
+    changes: list[Mapping[str, str]] = []
+    return ClusterConfigs(
+        store, BrokerSettings(), lambda configs: changes.append(configs.changed)
+    ), changes
 
 
 @on_virtual_time
-async def test_change_reaches_other_brokers_and_those_that_start_later() -> None:
+async def test_config_change_reaches_running_and_newly_started_brokers() -> None:
     store = Store()
-    (one, _), (other, seen) = configs_on(store), configs_on(store)
+    (writer, _), (reader, changes) = configs_on(store), configs_on(store)
     async with asyncio.TaskGroup() as tasks:
-        following = tasks.create_task(other.run())
-        await one.change(lambda _: {"num.partitions": "3", "log.retention.ms": "7"})
+        refreshing = tasks.create_task(reader.run())
+        await writer.change(lambda _: {"num.partitions": "3", "log.retention.ms": "7"})
         await asyncio.sleep(2 * REFRESH_S)
-        assert other.num_partitions == 3
-        assert other.topic_defaults == {"retention.ms": "7"}
-        store.is_away = True
+        assert reader.num_partitions == 3
+        assert reader.topic_defaults == {"retention.ms": "7"}
+        store.is_down = True
         await asyncio.sleep(10 * REFRESH_S)
-        assert other.num_partitions == 3
-        store.is_away = False
-        await one.change(lambda _: {"num.partitions": None})
+        assert reader.num_partitions == 3
+        store.is_down = False
+        await writer.change(lambda _: {"num.partitions": None})
         await asyncio.sleep(2 * REFRESH_S)
-        assert (other.num_partitions, len(seen)) == (1, 2)
-        following.cancel()
-    later, _ = configs_on(store)
-    await later.load()
-    assert later.changed == {"log.retention.ms": "7"}
+        assert (reader.num_partitions, len(changes)) == (1, 2)
+        refreshing.cancel()
+    started_later, _ = configs_on(store)
+    await started_later.load()
+    assert started_later.changed == {"log.retention.ms": "7"}
 
 
 @on_virtual_time
 async def test_concurrent_changes_with_lost_responses_are_all_applied() -> None:
     store = Store()
-    store.lost_answers = 3
+    store.lost_responses = 3
     names = ["num.partitions", "message.max.bytes", "log.retention.ms", "log.segment.bytes"]
     async with asyncio.TaskGroup() as tasks:
         for name in names:
@@ -81,7 +83,7 @@ async def test_concurrent_changes_with_lost_responses_are_all_applied() -> None:
 
 
 @on_virtual_time
-async def test_unknown_config_of_a_newer_broker_is_kept_but_not_applied() -> None:
+async def test_unknown_config_from_a_newer_broker_is_kept_but_not_applied() -> None:
     store = Store()
     newer = msgspec.msgpack.encode([{"config.of.tomorrow": "1"}, "a field of tomorrow"])
     await store.swap_cell(CONFIGS_CELL, None, newer)
@@ -93,7 +95,7 @@ async def test_unknown_config_of_a_newer_broker_is_kept_but_not_applied() -> Non
 
 
 @on_virtual_time
-async def test_invalid_configs_cell_is_corrupt() -> None:
+async def test_undecodable_stored_configs_raise_corrupt() -> None:
     store = Store()
     await store.swap_cell(CONFIGS_CELL, None, b"\xc1")
     configs, _ = configs_on(store)
@@ -101,8 +103,8 @@ async def test_invalid_configs_cell_is_corrupt() -> None:
         await configs.load()
 
 
-def produced(servers: str, size: int) -> KafkaError | None:
-    """Produce a record of the given size; return the error."""
+def produce_error(servers: str, size: int) -> KafkaError | None:
+    """Produce a record of `size` bytes; return the delivery error, if any."""
     errors: list[KafkaError | None] = []
     producer = Producer({"bootstrap.servers": servers})
     producer.produce("news", b"x" * size, on_delivery=lambda error, _: errors.append(error))
@@ -114,19 +116,19 @@ def produced(servers: str, size: int) -> KafkaError | None:
 def test_altered_configs_apply_and_survive_a_restart() -> None:
     with broker() as kafka:
         admin = AdminClient({"bootstrap.servers": kafka.bootstrap_servers})
-        wanted = {"message.max.bytes": "2000", "num.partitions": "4"}
+        configs = {"message.max.bytes": "2000", "num.partitions": "4"}
         entries = [
             ConfigEntry(name, value, incremental_operation=AlterConfigOpType.SET)
-            for name, value in wanted.items()
+            for name, value in configs.items()
         ]
         resource = ConfigResource(ConfigResource.Type.BROKER, "1", incremental_configs=entries)
-        for altered in admin.incremental_alter_configs([resource]).values():
-            altered.result(WAIT_TIMEOUT_S)
+        for future in admin.incremental_alter_configs([resource]).values():
+            future.result(WAIT_TIMEOUT_S)
         for _ in range(2):
-            assert produced(kafka.bootstrap_servers, 1000) is None
-            refused = produced(kafka.bootstrap_servers, 3000)
-            assert refused is not None
-            assert refused.code() == KafkaError.MSG_SIZE_TOO_LARGE
+            assert produce_error(kafka.bootstrap_servers, 1000) is None
+            error = produce_error(kafka.bootstrap_servers, 3000)
+            assert error is not None
+            assert error.code() == KafkaError.MSG_SIZE_TOO_LARGE
             topics = admin.list_topics(timeout=WAIT_TIMEOUT_S).topics
             assert len(topics["news"].partitions) == 4
             kafka.restart()

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from kio.schema.errors import ErrorCode
 
-from tests.kafka.handlers.test_consumer_groups import beat, partitions_of
+from tests.kafka.handlers.test_consumer_groups import heartbeat, partitions_of
 from tests.support.kafka.broker_in_memory import call
 from tests.support.kafka.group_requests import T_ID, in_every_version, once, serving
 from tidings.inputs.config_type import InvalidConfig
@@ -23,48 +23,48 @@ SET, DELETE = 0, 1
 
 
 async def alter(broker: Broker, version: int = 1, name: str = "g", **configs: str | None) -> Any:
-    wanted = [
+    changes = [
         {"name": f"consumer.{key}", "config_operation": DELETE if value is None else SET}
         | {"value": value}
         for key, value in configs.items()
     ]
-    resource = {"resource_type": GROUP, "resource_name": name, "configs": wanted}
-    answer = await call(
+    resource = {"resource_type": GROUP, "resource_name": name, "configs": changes}
+    response = await call(
         broker, "incremental_alter_configs", version, resources=[resource], validate_only=False
     )
-    return answer.responses[0]
+    return response.responses[0]
 
 
-async def described(broker: Broker, version: int = 4) -> dict[str, tuple[str, int]]:
+async def describe(broker: Broker, version: int = 4) -> dict[str, tuple[str, int]]:
     resource = {"resource_type": GROUP, "resource_name": "g", "configuration_keys": None}
-    answer = await call(
+    response = await call(
         broker, "describe_configs", version, resources=[resource], include_synonyms=False
     )
-    assert answer.results[0].error_code is ErrorCode.none
+    assert response.results[0].error_code is ErrorCode.none
     return {
-        config.name: (config.value, config.config_source) for config in answer.results[0].configs
+        config.name: (config.value, config.config_source) for config in response.results[0].configs
     }
 
 
 @in_every_version(44)
 async def test_group_config_is_set_applied_and_removed(version: int) -> None:
     async with serving() as broker:
-        assert (await described(broker))[HEARTBEAT] == ("5000", 5)
+        assert (await describe(broker))[HEARTBEAT] == ("5000", 5)
         configs: dict[str, Any] = {"heartbeat.interval.ms": "700"}
         assert (await alter(broker, version, **configs)).error_code is ErrorCode.none
-        assert (await described(broker))[HEARTBEAT] == ("700", 8)
-        assert (await beat(broker)).heartbeat_interval == timedelta(milliseconds=700)
-        other = await beat(broker, group_id="other")
+        assert (await describe(broker))[HEARTBEAT] == ("700", 8)
+        assert (await heartbeat(broker)).heartbeat_interval == timedelta(milliseconds=700)
+        other = await heartbeat(broker, group_id="other")
         assert other.heartbeat_interval == timedelta(seconds=5)
         await alter(broker, version, **dict.fromkeys(configs))
-        assert (await described(broker))[HEARTBEAT] == ("5000", 5)
+        assert (await describe(broker))[HEARTBEAT] == ("5000", 5)
         assert not broker.log.state.shared.by_name
 
 
 @once
 async def test_group_config_defaults_to_the_broker_setting() -> None:
     async with serving(group_consumer_session_timeout_ms=9_000) as broker:
-        assert (await described(broker))[SESSION] == ("9000", 4)
+        assert (await describe(broker))[SESSION] == ("9000", 4)
 
 
 @once
@@ -72,27 +72,27 @@ async def test_group_waits_for_the_assignment_interval() -> None:
     async with serving() as broker:
         configs: dict[str, Any] = {"assignment.interval.ms": "2000"}
         await alter(broker, **configs)
-        assert partitions_of(await beat(broker)) == {T_ID: (0, 1)}
+        assert partitions_of(await heartbeat(broker)) == {T_ID: (0, 1)}
         for name in ("m2", "m3"):
-            answer = await beat(broker, member_id=name)
-            # The member joins with the epoch of the last assignment, which does not include it.
-            assert (answer.member_epoch, partitions_of(answer)) == (1, {})
-            assert answer.heartbeat_interval == timedelta(milliseconds=WAITING_INTERVAL_MS)
-        assert (await beat(broker, member_epoch=1)).assignment is None
+            response = await heartbeat(broker, member_id=name)
+            # The new member gets the epoch of the current assignment, but no partitions yet.
+            assert (response.member_epoch, partitions_of(response)) == (1, {})
+            assert response.heartbeat_interval == timedelta(milliseconds=WAITING_INTERVAL_MS)
+        assert (await heartbeat(broker, member_epoch=1)).assignment is None
         await asyncio.sleep(2)
-        # One assignment for both.
-        assert partitions_of(await beat(broker, member_epoch=1)) == {T_ID: (0,)}
-        answer = await beat(broker, member_id="m2", member_epoch=1)
-        assert answer.member_epoch == 2
+        # A single new assignment covers both new members.
+        assert partitions_of(await heartbeat(broker, member_epoch=1)) == {T_ID: (0,)}
+        response = await heartbeat(broker, member_id="m2", member_epoch=1)
+        assert response.member_epoch == 2
         # A changed subscription is assigned immediately.
         owned = [{"topic_id": T_ID, "partitions": [0]}]
-        wanted = {"subscribed_topic_names": ["other"], "topic_partitions": owned}
-        answer = await beat(broker, member_epoch=1, **wanted)
-        assert partitions_of(answer) == {}
+        fields = {"subscribed_topic_names": ["other"], "topic_partitions": owned}
+        response = await heartbeat(broker, member_epoch=1, **fields)
+        assert partitions_of(response) == {}
 
 
 @pytest.mark.parametrize(
-    ("name", "configs", "code", "text"),
+    ("name", "configs", "code", "message"),
     [
         ("", {"heartbeat.interval.ms": "700"}, ErrorCode.invalid_request, "name is required"),
         ("g", {"heartbeat.interval.ms": "5"}, ErrorCode.invalid_config, "at least 100"),
@@ -100,26 +100,26 @@ async def test_group_waits_for_the_assignment_interval() -> None:
         ("g", {"colour": "red"}, ErrorCode.invalid_config, "Unknown group config name"),
     ],
 )
-def test_invalid_config_of_a_group_is_refused_with_the_reason(
-    name: str, configs: dict[str, str], code: ErrorCode, text: str
+def test_invalid_group_config_is_rejected_with_a_reason(
+    name: str, configs: dict[str, str], code: ErrorCode, message: str
 ) -> None:
-    async def test() -> None:
+    async def main() -> None:
         async with serving() as broker:
-            answer = await alter(broker, name=name, **configs)
-            assert answer.error_code is code
-            assert text in answer.error_message
+            response = await alter(broker, name=name, **configs)
+            assert response.error_code is code
+            assert message in response.error_message
 
-    run(test())
+    run(main())
 
 
 @pytest.mark.parametrize("value", ["by_duration:", "by_duration:P", "by_duration:1h", "soon"])
-def test_invalid_start_of_a_share_group_is_refused(value: str) -> None:
+def test_invalid_share_auto_offset_reset_is_rejected(value: str) -> None:
     with pytest.raises(InvalidConfig, match=r"share\.auto\.offset\.reset"):
         parse_group_configs({"share.auto.offset.reset": value})
 
 
 @once
-async def test_each_group_type_has_its_own_defaults_or_those_of_consumers() -> None:
+async def test_share_and_streams_defaults_fall_back_to_consumer_defaults() -> None:
     settings = {
         "group_consumer_heartbeat_interval_ms": 700,
         "group_share_heartbeat_interval_ms": 800,
@@ -134,11 +134,11 @@ async def test_each_group_type_has_its_own_defaults_or_those_of_consumers() -> N
         group = broker.group_configs.of("g")
         assert (group.share_heartbeat_interval_ms, group.sharing) == (800, (900, 3, 100))
         assert (group.streams_heartbeat_interval_ms, group.streams_initial_delay_ms) == (700, 0)
-        assert (await described(broker))["streams.num.standby.replicas"] == ("1", 4)
+        assert (await describe(broker))["streams.num.standby.replicas"] == ("1", 4)
 
 
 @once
-async def test_group_configs_may_exceed_kafkas_limits_by_default() -> None:
+async def test_group_configs_may_exceed_kafka_limits_by_default() -> None:
     configs = {"share.record.lock.duration.ms": "3600000"}
     for group_type in ("consumer", "share", "streams"):
         configs[f"{group_type}.session.timeout.ms"] = "600000"
@@ -160,16 +160,16 @@ async def test_group_configs_may_exceed_kafkas_limits_by_default() -> None:
         ),
     ],
 )
-def test_session_timeout_of_a_group_is_limited_by_the_broker(settings, maximum) -> None:
-    async def test() -> None:
+def test_group_session_timeout_is_capped_by_the_broker_maximum(settings, maximum) -> None:
+    async def main() -> None:
         async with serving(**settings) as broker:
-            refused = await alter(broker, **{"session.timeout.ms": str(maximum + 1)})
-            assert refused.error_code is ErrorCode.invalid_config
-            assert "group.consumer.max.session.timeout.ms" in refused.error_message
+            rejected = await alter(broker, **{"session.timeout.ms": str(maximum + 1)})
+            assert rejected.error_code is ErrorCode.invalid_config
+            assert "group.consumer.max.session.timeout.ms" in rejected.error_message
             accepted = await alter(broker, **{"session.timeout.ms": str(maximum)})
             assert accepted.error_code is ErrorCode.none
 
-    run(test())
+    run(main())
 
 
 @pytest.mark.parametrize(
@@ -181,17 +181,17 @@ def test_session_timeout_of_a_group_is_limited_by_the_broker(settings, maximum) 
         ({"group_share_max_size": 1, "group_streams_max_size": 1}, ErrorCode.none),
     ],
 )
-def test_member_limit_of_a_group_type_overrides_the_general_one(settings, code) -> None:
-    async def test() -> None:
+def test_group_type_max_size_overrides_group_max_size(settings, code) -> None:
+    async def main() -> None:
         async with serving(**settings) as broker:
-            await beat(broker)
-            assert (await beat(broker, member_id="m2")).error_code is code
+            await heartbeat(broker)
+            assert (await heartbeat(broker, member_id="m2")).error_code is code
 
-    run(test())
+    run(main())
 
 
 @once
-async def test_synonyms_name_the_broker_config_only_if_it_was_set() -> None:
+async def test_synonyms_include_the_broker_config_only_if_set() -> None:
     async def synonyms(broker: Broker, name: str) -> list[tuple[str, str, int]]:
         resource = {"resource_type": GROUP, "resource_name": "g", "configuration_keys": [name]}
         response = await call(
@@ -205,5 +205,5 @@ async def test_synonyms_name_the_broker_config_only_if_it_was_set() -> None:
         configs: dict[str, Any] = {"heartbeat.interval.ms": "700", "session.timeout.ms": "8000"}
         await alter(broker, **configs)
         assert await synonyms(broker, HEARTBEAT) == [(HEARTBEAT, "700", 8)]
-        both = [(SESSION, "8000", 8), (f"group.{SESSION}", "9000", 4)]
-        assert await synonyms(broker, SESSION) == both
+        expected = [(SESSION, "8000", 8), (f"group.{SESSION}", "9000", 4)]
+        assert await synonyms(broker, SESSION) == expected

@@ -29,11 +29,11 @@ from tidings.types import Offset, TopicPartition
 A = TopicPartition("t", 0)
 SESSION_S = 10
 CLOCK = SimClock(lambda: 0.0)
-AWAY = GroupError.COORDINATOR_NOT_AVAILABLE
+NOT_AVAILABLE = GroupError.COORDINATOR_NOT_AVAILABLE
 
 
 @asynccontextmanager
-async def coordinating(
+async def running_coordinator(
     log: GroupsLog, limits: GroupLimits | None = None
 ) -> AsyncIterator[GroupCoordinator]:
     """Run a coordinator. Leaving the block simulates a crash."""
@@ -57,12 +57,12 @@ def join(name: str = "", *, new: str = "", metadata: bytes = b"") -> JoinRequest
 
 
 async def become_stable(coordinator: GroupCoordinator, name: str = "a") -> JoinAnswer:
-    """Make a member the only one of the stable group `g`."""
-    place = await coordinator.join("g", join(new=name))
-    assert place.error is GroupError.NONE
-    answer = await assign(coordinator, name, place.generation)
-    assert answer.error is GroupError.NONE
-    return place
+    """Join and sync group `g` as its only member; return the join response."""
+    joined = await coordinator.join("g", join(new=name))
+    assert joined.error is GroupError.NONE
+    response = await assign(coordinator, name, joined.generation)
+    assert response.error is GroupError.NONE
+    return joined
 
 
 async def assign(coordinator: GroupCoordinator, name: str, generation: int) -> SyncAnswer:
@@ -82,32 +82,32 @@ async def commit(coordinator: GroupCoordinator, name: str, generation: int) -> G
 
 
 @on_virtual_time
-async def test_single_member_becomes_stable_with_two_saves() -> None:
+async def test_single_member_group_stabilizes_with_two_saves() -> None:
     log = GroupsLog()
-    async with coordinating(log) as coordinator:
-        place = await become_stable(coordinator)
-        assert (place.generation, place.leader) == (1, "a")
+    async with running_coordinator(log) as coordinator:
+        joined = await become_stable(coordinator)
+        assert (joined.generation, joined.leader) == (1, "a")
         assert log.save_count == 2
         assert asyncio.get_running_loop().time() == 0
 
 
 @on_virtual_time
-async def test_members_wait_for_each_other() -> None:
-    async with coordinating(GroupsLog()) as coordinator, asyncio.TaskGroup() as tasks:
+async def test_rebalance_waits_for_all_members_to_rejoin() -> None:
+    async with running_coordinator(GroupsLog()) as coordinator, asyncio.TaskGroup() as tasks:
         first = await become_stable(coordinator)
         second = tasks.create_task(coordinator.join("g", join(new="b")))
         await asyncio.sleep(1)
         assert not second.done()
-        beat = await coordinator.heartbeat("g", Claim("a"), first.generation)
-        assert beat is GroupError.REBALANCE_IN_PROGRESS
-        again = await coordinator.join("g", join("a"))
-        assert (await second).generation == again.generation == 2
+        error = await coordinator.heartbeat("g", Claim("a"), first.generation)
+        assert error is GroupError.REBALANCE_IN_PROGRESS
+        rejoined = await coordinator.join("g", join("a"))
+        assert (await second).generation == rejoined.generation == 2
 
 
 @on_virtual_time
-async def test_h1_responses_wait_until_the_state_is_durable() -> None:
+async def test_h1_join_and_sync_responses_wait_for_a_durable_save() -> None:
     log = GroupsLog()
-    async with coordinating(log) as coordinator, asyncio.TaskGroup() as tasks:
+    async with running_coordinator(log) as coordinator, asyncio.TaskGroup() as tasks:
         log.may_save.clear()
         joining = tasks.create_task(coordinator.join("g", join(new="a")))
         await asyncio.sleep(5)
@@ -120,67 +120,67 @@ async def test_h1_responses_wait_until_the_state_is_durable() -> None:
         assert not syncing.done()
         repeated = tasks.create_task(assign(coordinator, "a", 1))
         await asyncio.sleep(1)
-        assert not repeated.done(), "its answer comes after the same save"
+        assert not repeated.done(), "a retry must wait for the same save"
         log.may_save.set()
         assert (await syncing).assignment == (await repeated).assignment == b"a"
 
 
 @pytest.mark.parametrize("error", [Unavailable("full"), Indeterminate("slow"), Fenced("another")])
-def test_h2_after_a_failed_save_waiting_members_are_refused_and_can_join_again(
+def test_h2_failed_save_rejects_waiting_members_and_allows_rejoin(
     error: TidingsError,
 ) -> None:
-    async def scenario() -> None:
+    async def main() -> None:
         log = GroupsLog()
-        async with coordinating(log) as coordinator:
+        async with running_coordinator(log) as coordinator:
             log.failure = error
-            assert (await coordinator.join("g", join(new="a"))).error is AWAY
+            assert (await coordinator.join("g", join(new="a"))).error is NOT_AVAILABLE
             assert log.state.groups == {}
             log.failure = None
             await become_stable(coordinator)
 
-    run(scenario())
+    run(main())
 
 
 @on_virtual_time
 async def test_h2_group_is_reloaded_after_a_failed_save() -> None:
     log = GroupsLog()
-    async with coordinating(log) as coordinator:
+    async with running_coordinator(log) as coordinator:
         await become_stable(coordinator)
         log.failure = Unavailable("full")
-        # The leader joins again: the next generation cannot be saved.
-        assert (await coordinator.join("g", join("a"))).error is AWAY
+        # The leader rejoins, but the new generation cannot be saved.
+        assert (await coordinator.join("g", join("a"))).error is NOT_AVAILABLE
         log.failure = None
         assert await coordinator.heartbeat("g", Claim("a"), 1) is GroupError.NONE
         assert (await coordinator.join("g", join("a"))).generation == 2
 
 
 @on_virtual_time
-async def test_group_that_another_coordinator_saved_is_read_again() -> None:
+async def test_group_is_reloaded_after_a_save_by_another_coordinator() -> None:
     log = GroupsLog()
-    async with coordinating(log) as coordinator:
+    async with running_coordinator(log) as coordinator:
         await become_stable(coordinator)
         log.state.groups["g"].version += 1
         assert (await coordinator.join("g", join("a"))).generation == 2
 
 
 @on_virtual_time
-async def test_group_that_another_coordinator_saves_meanwhile_is_read_again() -> None:
+async def test_group_is_reloaded_after_a_concurrent_save_conflict() -> None:
     log = GroupsLog()
-    async with coordinating(log) as coordinator, asyncio.TaskGroup() as tasks:
+    async with running_coordinator(log) as coordinator, asyncio.TaskGroup() as tasks:
         await become_stable(coordinator)
         log.may_save.clear()
         joining = tasks.create_task(coordinator.join("g", join("a")))
         await asyncio.sleep(1)
         log.state.groups["g"].version += 1
         log.may_save.set()
-        assert (await joining).error is AWAY
+        assert (await joining).error is NOT_AVAILABLE
         assert (await coordinator.join("g", join("a"))).generation == 2
 
 
 @on_virtual_time
-async def test_silent_member_is_removed_when_its_session_ends() -> None:
+async def test_silent_member_is_removed_after_the_session_timeout() -> None:
     log = GroupsLog()
-    async with coordinating(log) as coordinator:
+    async with running_coordinator(log) as coordinator:
         await become_stable(coordinator)
         await asyncio.sleep(SESSION_S - 1)
         assert await coordinator.heartbeat("g", Claim("a"), 1) is GroupError.NONE
@@ -194,9 +194,9 @@ async def test_silent_member_is_removed_when_its_session_ends() -> None:
 
 
 @on_virtual_time
-async def test_earlier_deadline_replaces_the_current_timer() -> None:
-    async with coordinating(GroupsLog()) as coordinator:
-        patient = JoinRequest(
+async def test_rebalance_timeout_preempts_a_later_session_timer() -> None:
+    async with running_coordinator(GroupsLog()) as coordinator:
+        static_join = JoinRequest(
             new_member_id="a",
             instance_id="i1",
             session_timeout_ms=1_000_000,
@@ -204,25 +204,26 @@ async def test_earlier_deadline_replaces_the_current_timer() -> None:
             protocol_type="consumer",
             protocols=(MemberProtocol("range", b""),),
         )
-        await coordinator.join("g", patient)
+        await coordinator.join("g", static_join)
         sync = SyncRequest(claim=Claim("a", "i1"), generation=1)
         await coordinator.sync("g", sync)
         await asyncio.sleep(100)
-        # The absent static member stays in the group, and the others wait only for its timeout.
+        # The static member does not rejoin. The rebalance must end at the rebalance timeout, long
+        # before that member's session expires.
         assert (await coordinator.join("g", join(new="b"))).generation == 2
         assert asyncio.get_running_loop().time() == 160
 
 
 @on_virtual_time
-async def test_member_continues_after_a_restart_and_its_session_runs() -> None:
+async def test_membership_and_session_timeout_survive_a_restart() -> None:
     log = GroupsLog()
-    async with coordinating(log) as coordinator:
+    async with running_coordinator(log) as coordinator:
         await become_stable(coordinator)
-    async with coordinating(log) as coordinator:
+    async with running_coordinator(log) as coordinator:
         assert await coordinator.heartbeat("g", Claim("a"), 1) is GroupError.NONE
         assert await commit(coordinator, "a", 1) is GroupError.NONE
         assert await commit(coordinator, "a", 0) is GroupError.ILLEGAL_GENERATION
-    async with coordinating(log):
+    async with running_coordinator(log):
         await asyncio.sleep(2 * SESSION_S)
         assert decode_group(log.state.groups["g"].document).members == []
 
@@ -231,26 +232,26 @@ async def test_member_continues_after_a_restart_and_its_session_runs() -> None:
 async def test_generation_continues_after_a_restart() -> None:
     log = GroupsLog()
     for generation in (1, 3, 5):
-        async with coordinating(log) as coordinator:
-            place = await become_stable(coordinator)
-            assert place.generation == generation
+        async with running_coordinator(log) as coordinator:
+            joined = await become_stable(coordinator)
+            assert joined.generation == generation
             await coordinator.leave("g", [Claim("a")])
 
 
 @on_virtual_time
-async def test_coordinator_that_stops_refuses_waiting_requests() -> None:
+async def test_stopping_coordinator_fails_waiting_requests() -> None:
     log = GroupsLog()
     async with asyncio.TaskGroup() as tasks:
-        async with coordinating(log) as coordinator:
+        async with running_coordinator(log) as coordinator:
             await become_stable(coordinator)
             waiting = tasks.create_task(coordinator.join("g", join(new="b")))
             await asyncio.sleep(1)
-        assert (await waiting).error is AWAY
+        assert (await waiting).error is NOT_AVAILABLE
 
 
 @on_virtual_time
-async def test_cancelled_request_leaves_no_state() -> None:
-    async with coordinating(GroupsLog()) as coordinator, asyncio.TaskGroup() as tasks:
+async def test_cancelled_join_is_removed_from_the_waiting_list() -> None:
+    async with running_coordinator(GroupsLog()) as coordinator, asyncio.TaskGroup() as tasks:
         await become_stable(coordinator)
         waiting = tasks.create_task(coordinator.join("g", join(new="b")))
         await asyncio.sleep(1)
@@ -273,23 +274,23 @@ async def test_requests_wait_for_journal_recovery() -> None:
         running.cancel()
 
 
-# Offsets and whole groups ------------------------------------------------------------------------
+# Offsets and group administration ----------------------------------------------------------------
 
 
 @on_virtual_time
-async def test_commit_is_stored_with_its_details_and_may_go_back() -> None:
+async def test_commit_stores_offset_leader_epoch_and_metadata() -> None:
     log = GroupsLog()
-    async with coordinating(log) as coordinator:
+    async with running_coordinator(log) as coordinator:
         await become_stable(coordinator)
         assert await commit(coordinator, "a", 1) is GroupError.NONE
-        found = log.state.groups["g"].committed[A]
-        assert (found.offset, found.leader_epoch, found.metadata) == (7, 3, "mine")
+        committed = log.state.groups["g"].committed[A]
+        assert (committed.offset, committed.leader_epoch, committed.metadata) == (7, 3, "mine")
 
 
 @on_virtual_time
-async def test_commit_to_a_group_without_members_needs_no_generation() -> None:
+async def test_commit_to_an_empty_group_needs_no_generation() -> None:
     log = GroupsLog()
-    async with coordinating(log) as coordinator:
+    async with running_coordinator(log) as coordinator:
         assert await commit(coordinator, "a", 1) is GroupError.GROUP_ID_NOT_FOUND
         assert "g" not in log.state.groups
         assert await commit(coordinator, "", -1) is GroupError.NONE
@@ -300,16 +301,16 @@ async def test_commit_to_a_group_without_members_needs_no_generation() -> None:
 @on_virtual_time
 async def test_commit_from_a_non_member_to_an_active_group_is_rejected() -> None:
     log = GroupsLog()
-    async with coordinating(log) as coordinator:
+    async with running_coordinator(log) as coordinator:
         await become_stable(coordinator)
         assert await commit(coordinator, "", -1) is GroupError.UNKNOWN_MEMBER_ID
         assert log.state.groups["g"].committed == {}
 
 
 @on_virtual_time
-async def test_group_without_members_is_not_in_memory() -> None:
+async def test_empty_group_is_evicted_from_memory() -> None:
     log = GroupsLog()
-    async with coordinating(log) as coordinator:
+    async with running_coordinator(log) as coordinator:
         await become_stable(coordinator)
         await coordinator.leave("g", [Claim("a")])
         await coordinator.heartbeat("g", Claim("a"), 1)
@@ -322,31 +323,31 @@ async def test_group_without_members_is_not_in_memory() -> None:
 async def test_group_is_described_and_listed() -> None:
     log = GroupsLog()
     log.state.groups["simple"] = StoredGroup()
-    async with coordinating(log) as coordinator:
+    async with running_coordinator(log) as coordinator:
         assert await coordinator.describe("g") is None
         await become_stable(coordinator)
-        found = await coordinator.list_groups()
-        assert [(name, what.state) for name, what in found.items()] == [
+        groups = await coordinator.list_groups()
+        assert [(name, description.state) for name, description in groups.items()] == [
             ("simple", GroupState.EMPTY),
             ("g", GroupState.STABLE),
         ]
-        assert found["g"].document.members[0].assignment == b"a"
-        assert found["simple"].document.members == []
+        assert groups["g"].document.members[0].assignment == b"a"
+        assert groups["simple"].document.members == []
 
 
 @on_virtual_time
-async def test_leave_of_a_missing_group_is_refused() -> None:
-    async with coordinating(GroupsLog()) as coordinator:
-        answer = await coordinator.leave("g", [Claim("a")])
+async def test_leave_of_an_unknown_group_fails_per_member() -> None:
+    async with running_coordinator(GroupsLog()) as coordinator:
+        response = await coordinator.leave("g", [Claim("a")])
         # Tools that remove members check each member's error, and fail on any top-level error.
-        assert answer.error is GroupError.NONE
-        assert answer.members == ((Claim("a"), GroupError.UNKNOWN_MEMBER_ID),)
+        assert response.error is GroupError.NONE
+        assert response.members == ((Claim("a"), GroupError.UNKNOWN_MEMBER_ID),)
 
 
 @on_virtual_time
-async def test_only_a_group_without_members_can_be_deleted() -> None:
+async def test_only_an_empty_group_can_be_deleted() -> None:
     log = GroupsLog()
-    async with coordinating(log) as coordinator:
+    async with running_coordinator(log) as coordinator:
         assert await coordinator.delete("g") is GroupError.GROUP_ID_NOT_FOUND
         await become_stable(coordinator)
         assert await coordinator.delete("g") is GroupError.NON_EMPTY_GROUP
@@ -357,21 +358,21 @@ async def test_only_a_group_without_members_can_be_deleted() -> None:
 
 
 @on_virtual_time
-async def test_group_that_is_being_deleted_refuses_joins() -> None:
+async def test_join_is_rejected_during_group_deletion() -> None:
     log = GroupsLog()
     log.state.groups["g"] = StoredGroup()
-    async with coordinating(log) as coordinator, asyncio.TaskGroup() as tasks:
+    async with running_coordinator(log) as coordinator, asyncio.TaskGroup() as tasks:
         deleting = tasks.create_task(coordinator.delete("g"))
         await asyncio.sleep(0)
-        assert (await coordinator.join("g", join(new="a"))).error is AWAY
+        assert (await coordinator.join("g", join(new="a"))).error is NOT_AVAILABLE
         assert await deleting is GroupError.NONE
         await become_stable(coordinator)
 
 
 @on_virtual_time
-async def test_group_can_be_deleted_during_its_last_save() -> None:
+async def test_group_can_be_deleted_while_the_last_leave_is_being_saved() -> None:
     log = GroupsLog()
-    async with coordinating(log) as coordinator, asyncio.TaskGroup() as tasks:
+    async with running_coordinator(log) as coordinator, asyncio.TaskGroup() as tasks:
         await become_stable(coordinator)
         leaving = tasks.create_task(coordinator.leave("g", [Claim("a")]))
         await asyncio.sleep(0)
@@ -382,18 +383,18 @@ async def test_group_can_be_deleted_during_its_last_save() -> None:
 
 
 @on_virtual_time
-async def test_offsets_of_topics_that_members_read_are_kept() -> None:
+async def test_offsets_of_subscribed_topics_cannot_be_deleted() -> None:
     log = GroupsLog()
-    b = TopicPartition("other", 0)
-    async with coordinating(log) as coordinator:
+    unsubscribed = TopicPartition("other", 0)
+    async with running_coordinator(log) as coordinator:
         assert await coordinator.delete_offsets("g", [A]) is GroupError.GROUP_ID_NOT_FOUND
         subscription = b"\0\1\0\0\0\1\0\1t"
-        place = await coordinator.join("g", join(new="a", metadata=subscription))
-        await assign(coordinator, "a", place.generation)
-        await coordinator.commit("g", Claim("a"), 1, {A: Offset(1), b: Offset(2)}, {})
-        assert await coordinator.delete_offsets("g", [A, b]) == {
+        joined = await coordinator.join("g", join(new="a", metadata=subscription))
+        await assign(coordinator, "a", joined.generation)
+        await coordinator.commit("g", Claim("a"), 1, {A: Offset(1), unsubscribed: Offset(2)}, {})
+        assert await coordinator.delete_offsets("g", [A, unsubscribed]) == {
             A: GroupError.GROUP_SUBSCRIBED_TO_TOPIC,
-            b: GroupError.NONE,
+            unsubscribed: GroupError.NONE,
         }
         assert list(log.state.groups["g"].committed) == [A]
         await coordinator.leave("g", [Claim("a")])
@@ -401,9 +402,9 @@ async def test_offsets_of_topics_that_members_read_are_kept() -> None:
 
 
 @on_virtual_time
-async def test_offsets_of_an_active_non_consumer_group_are_kept() -> None:
+async def test_offsets_of_an_active_non_consumer_group_cannot_be_deleted() -> None:
     log = GroupsLog()
-    async with coordinating(log) as coordinator:
+    async with running_coordinator(log) as coordinator:
         request = JoinRequest(
             new_member_id="a",
             session_timeout_ms=6_000,
@@ -416,30 +417,30 @@ async def test_offsets_of_an_active_non_consumer_group_are_kept() -> None:
         assert await coordinator.delete_offsets("g", [A]) is GroupError.NON_EMPTY_GROUP
 
 
-# Bounds and bad data -----------------------------------------------------------------------------
+# Limits and corrupt data -------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("bound", ["WAITING_MAX", "LIVE_GROUPS_MAX"])
-def test_full_coordinator_refuses_requests(
-    bound: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+@pytest.mark.parametrize("limit", ["WAITING_MAX", "LIVE_GROUPS_MAX"])
+def test_coordinator_at_capacity_rejects_requests(
+    limit: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    async def scenario() -> None:
-        async with coordinating(GroupsLog()) as coordinator:
-            monkeypatch.setattr(module, bound, 0)
+    async def main() -> None:
+        async with running_coordinator(GroupsLog()) as coordinator:
+            monkeypatch.setattr(module, limit, 0)
             for _ in range(2):
-                assert (await coordinator.join("g", join(new="a"))).error is AWAY
+                assert (await coordinator.join("g", join(new="a"))).error is NOT_AVAILABLE
             assert caplog.text.count("rejecting clients") == 1
-            answer = await coordinator.begin_share_group("g")
-            assert (answer.error, bool(answer.reason)) == (AWAY, True)
+            response = await coordinator.begin_share_group("g")
+            assert (response.error, bool(response.reason)) == (NOT_AVAILABLE, True)
 
-    run(scenario())
+    run(main())
 
 
 @on_virtual_time
-async def test_group_that_cannot_be_read_does_not_stop_the_others() -> None:
+async def test_corrupt_group_does_not_affect_other_groups() -> None:
     log = GroupsLog()
     log.state.groups["bad"] = StoredGroup(version=1, document=b"G\x63????")
-    async with coordinating(log) as coordinator:
+    async with running_coordinator(log) as coordinator:
         await become_stable(coordinator)
         with pytest.raises(Corrupt, match="layout 63"):
             await coordinator.join("bad", join(new="a"))

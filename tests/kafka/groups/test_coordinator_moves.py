@@ -1,4 +1,4 @@
-"""Consumer groups whose coordinator moves while the brokers disagree about it."""
+"""Consumer groups whose coordinator moves while brokers disagree on its location."""
 
 import asyncio
 import random
@@ -17,7 +17,7 @@ SETTLE_S = (
 
 SEEDS = range(25)
 
-WANTED = [
+REQUIRED_EVENTS = [
     "COORDINATOR_NOT_AVAILABLE",
     "ILLEGAL_GENERATION",
     "NOT_COORDINATOR",
@@ -28,11 +28,11 @@ WANTED = [
     "moved",
     "moved late",
 ]
-"""Events that must occur in some run, so that the runs are not vacuous."""
+"""Events that at least one seed must produce, so that the simulation exercises them."""
 
 
-async def live(seed: int) -> dict[str, int]:
-    """Run a group while its coordinator moves, then let it stabilize; return the events."""
+async def simulate(seed: int) -> dict[str, int]:
+    """Move a group's coordinator repeatedly, then let the group settle; return the event counts."""
     world = Coordinators(f"cluster {seed}")
     nemesis = random.Random(f"cluster {seed}/nemesis")
     world.loss_percent = nemesis.choice([0, 5, 20])
@@ -48,14 +48,14 @@ async def live(seed: int) -> dict[str, int]:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_group_stabilizes_and_commits_only_in_its_newest_generation(
+def test_group_stabilizes_and_fences_commits_of_old_generations(
     seed: int,
 ) -> None:
-    run(live(seed))
+    run(simulate(seed))
 
 
-def test_every_coordinator_event_occurs_in_some_run() -> None:
-    happened: dict[str, int] = {}
+def test_seeds_cover_all_required_coordinator_events() -> None:
+    event_counts: dict[str, int] = {}
     for seed in SEEDS:
-        happened |= run(live(seed))
-    assert [event for event in WANTED if event not in happened] == []
+        event_counts |= run(simulate(seed))
+    assert [event for event in REQUIRED_EVENTS if event not in event_counts] == []

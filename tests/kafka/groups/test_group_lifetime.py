@@ -1,4 +1,4 @@
-"""A group exists until it is deleted or expires, whatever happens to its offsets."""
+"""A group exists until it is deleted or expires, even if it has no offsets."""
 
 import asyncio
 
@@ -30,7 +30,7 @@ async def delete_group(broker):
     ],
 )
 @on_virtual_time
-async def test_group_without_members_outlives_its_last_offset(module, version, values) -> None:
+async def test_empty_group_outlives_its_last_offset(module, version, values) -> None:
     async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
         running = tasks.create_task(broker.run())
         await broker.log.create_topic("a")
@@ -58,7 +58,7 @@ async def test_group_with_only_a_pending_member_can_be_deleted() -> None:
 
 
 @on_virtual_time
-async def test_first_commit_of_a_group_takes_one_journal_entry() -> None:
+async def test_first_commit_of_a_group_writes_one_journal_entry() -> None:
     order = MemoryOrderStore(is_exclusive=True)
     async with lone_broker(order=order) as broker, asyncio.TaskGroup() as tasks:
         running = tasks.create_task(broker.run())
@@ -93,7 +93,7 @@ async def test_concurrent_first_commits_of_a_group_all_succeed() -> None:
 
 
 @on_virtual_time
-async def test_members_that_join_at_once_are_decoded_over_several_turns(monkeypatch) -> None:
+async def test_concurrent_joins_are_decoded_over_several_loop_iterations(monkeypatch) -> None:
     decoded, decode = [], request_handler.decode
     monkeypatch.setattr(request_handler, "decode", lambda *a: decoded.append(a) or decode(*a))
     async with lone_broker() as broker, asyncio.TaskGroup() as tasks:

@@ -1,4 +1,4 @@
-"""The mirror of committed offsets and groups in `__consumer_offsets`."""
+"""Mirroring of committed offsets and group metadata to `__consumer_offsets`."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -19,7 +19,7 @@ from tidings.topics.workers import NO_THREADS
 from tidings.types import Offset, TopicPartition
 
 A, B = TopicPartition("t", 0), TopicPartition("t", 1)
-ROUNDS_S = 3 * INTERVAL_S
+CATCH_UP_S = 3 * INTERVAL_S
 
 
 @asynccontextmanager
@@ -36,7 +36,7 @@ async def mirroring(broker: Broker, *, creates: bool = True) -> AsyncIterator[No
 
 async def records(broker: Broker, partition: int = 0) -> list[tuple[bytes, bytes | None]]:
     """Return the keys and values of the topic, after the mirror has caught up."""
-    await asyncio.sleep(ROUNDS_S)
+    await asyncio.sleep(CATCH_UP_S)
     batches = await broker.log.fetch(TopicPartition(OFFSETS_TOPIC, partition), Offset(0), 2**30)
     return [
         (record.key, record.value) for batch in batches for _, record in decode_batch(batch.data)
@@ -44,14 +44,16 @@ async def records(broker: Broker, partition: int = 0) -> list[tuple[bytes, bytes
 
 
 async def commit(
-    broker: Broker, group: str, name: TopicPartition, offset: int
+    broker: Broker, group: str, partition: TopicPartition, offset: int
 ) -> tuple[bytes, bytes]:
     """Commit an offset, and return the record that should mirror it."""
-    await broker.log.commit_offsets(group, {name: Offset(offset)})
-    return offset_key(group, name), offset_value(broker.log.state.groups[group].committed[name])
+    await broker.log.commit_offsets(group, {partition: Offset(offset)})
+    return offset_key(group, partition), offset_value(
+        broker.log.state.groups[group].committed[partition]
+    )
 
 
-def test_offset_record_has_kafkas_layout() -> None:
+def test_offset_record_matches_the_kafka_format() -> None:
     assert offset_key("g", B).hex(" ") == "00 01 00 01 67 00 01 74 00 00 00 01"
     expected = "0003" + f"{7:016x}" + "ffffffff" + "00016d" + f"{1000:016x}"
     assert offset_value(Committed(Offset(7), -1, "m", 1000)).hex() == expected
@@ -61,21 +63,21 @@ def test_offset_record_has_kafkas_layout() -> None:
     ("group", "java_hash"),
     [("hello", 99162322), ("😀", 1772899), ("consumer", -567770122), ("polygenelubricants", 0)],
 )
-def test_partition_follows_javas_hash_code(group: str, java_hash: int) -> None:
+def test_partition_is_chosen_by_java_hash_code(group: str, java_hash: int) -> None:
     assert partition_of(group, 50) == abs(java_hash) % 50
 
 
 @on_virtual_time
-async def test_nothing_is_written_without_the_topic() -> None:
+async def test_nothing_is_mirrored_without_the_offsets_topic() -> None:
     async with lone_broker() as broker, mirroring(broker, creates=False):
         await commit(broker, "g", A, 1)
         next_slot = broker.log.state.next_slot
-        await asyncio.sleep(ROUNDS_S)
+        await asyncio.sleep(CATCH_UP_S)
         assert (broker.log.state.next_slot, list(broker.log.state.topics)) == (next_slot, ["t"])
 
 
 @on_virtual_time
-async def test_topic_that_is_created_later_gets_earlier_commits_in_the_groups_partition() -> None:
+async def test_earlier_commits_are_mirrored_once_the_offsets_topic_exists() -> None:
     async with lone_broker() as broker, mirroring(broker, creates=False):
         record = await commit(broker, "hello", A, 1)
         await broker.log.create_topic(OFFSETS_TOPIC, 50)
@@ -94,7 +96,7 @@ async def test_commits_are_coalesced_and_deletions_become_tombstones() -> None:
 
 
 @on_virtual_time
-async def test_broker_mirrors_the_members_of_a_group_and_its_deletion() -> None:
+async def test_group_metadata_and_group_deletion_are_mirrored() -> None:
     async with lone_broker(offsets_topic=True) as broker, asyncio.TaskGroup() as tasks:
         running = tasks.create_task(broker.run())
         member_id = await become_stable(broker)
@@ -106,7 +108,7 @@ async def test_broker_mirrors_the_members_of_a_group_and_its_deletion() -> None:
 
 
 @on_virtual_time
-async def test_takeover_writes_only_what_changed_meanwhile() -> None:
+async def test_restarted_mirror_writes_only_changed_offsets() -> None:
     async with lone_broker() as broker:
         async with mirroring(broker):
             first = [await commit(broker, group, A, 1) for group in ("same", "moved", "deleted")]
@@ -118,7 +120,7 @@ async def test_takeover_writes_only_what_changed_meanwhile() -> None:
 
 
 @on_virtual_time
-async def test_two_brokers_that_both_mirror_write_each_commit_once() -> None:
+async def test_concurrent_mirrors_write_each_commit_once() -> None:
     async with lone_broker() as broker, mirroring(broker), mirroring(broker):
         expected = []
         for offset in range(1, 4):
@@ -128,19 +130,19 @@ async def test_two_brokers_that_both_mirror_write_each_commit_once() -> None:
 
 
 @on_virtual_time
-async def test_offsets_that_retention_deleted_are_written_again() -> None:
+async def test_offsets_are_mirrored_again_after_their_records_are_deleted() -> None:
     async with lone_broker() as broker, mirroring(broker):
         record = await commit(broker, "g", A, 1)
         assert await records(broker) == [record]
-        name = TopicPartition(OFFSETS_TOPIC, 0)
-        await broker.log.delete_records(name, Offset(1))
-        await asyncio.sleep(ROUNDS_S)
-        (batch,) = await broker.log.fetch(name, Offset(1), 1000)
+        partition = TopicPartition(OFFSETS_TOPIC, 0)
+        await broker.log.delete_records(partition, Offset(1))
+        await asyncio.sleep(CATCH_UP_S)
+        (batch,) = await broker.log.fetch(partition, Offset(1), 1000)
         assert [(fields.key, fields.value) for _, fields in decode_batch(batch.data)] == [record]
 
 
 @on_virtual_time
-async def test_group_that_does_not_fit_the_format_does_not_stop_the_others() -> None:
+async def test_oversized_group_id_does_not_block_other_groups() -> None:
     async with lone_broker() as broker, mirroring(broker):
         await broker.log.commit_offsets("g" * 40_000, {A: Offset(1)})
         record = await commit(broker, "g", A, 1)

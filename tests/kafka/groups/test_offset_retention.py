@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from tests.kafka.handlers.test_transactions import Client
+from tests.kafka.handlers.test_transactions import TransactionalProducer
 from tests.support.kafka.groups_log import Committed, GroupsLog, StoredGroup
 from tests.support.kafka.lone_broker import lone_broker
 from tests.support.kafka.slow_stores import GatedOrder
@@ -40,10 +40,10 @@ def empty_since(saved_ms: int) -> bytes:
     )
 
 
-def after_a_look(log: GroupsLog) -> dict[str, list[TopicPartition]]:
+def offsets_after_retention(log: GroupsLog) -> dict[str, list[TopicPartition]]:
     """Return each group's committed offsets after a retention pass."""
 
-    async def look() -> None:
+    async def main() -> None:
         clock = SimClock(lambda: 0.0)
         coordinator = GroupCoordinator(log, clock, random.Random(1))
         retention = OffsetRetention(coordinator, log, clock, RETENTION_MS)
@@ -53,64 +53,64 @@ def after_a_look(log: GroupsLog) -> dict[str, list[TopicPartition]]:
             for task in running:
                 task.cancel()
 
-    run(look())
+    run(main())
     return {group: list(stored.committed) for group, stored in log.state.groups.items()}
 
 
-def test_offsets_of_a_group_without_members_expire_one_by_one_and_then_the_group() -> None:
+def test_offsets_expire_individually_and_the_group_with_the_last_one() -> None:
     log = GroupsLog()
     log.state.groups["some"] = StoredGroup(committed(a=OLD_MS, b=NEW_MS))
     log.state.groups["all"] = StoredGroup(committed(a=OLD_MS))
     log.state.groups["none"] = StoredGroup(committed(a=NEW_MS))
-    assert after_a_look(log) == {"some": [B], "none": [A]}
+    assert offsets_after_retention(log) == {"some": [B], "none": [A]}
 
 
-def test_offsets_are_kept_until_the_group_has_been_empty_long_enough() -> None:
+def test_retention_counts_from_when_the_group_became_empty() -> None:
     log = GroupsLog()
     log.state.groups["new"] = StoredGroup(committed(a=OLD_MS), 1, empty_since(NEW_MS))
     log.state.groups["old"] = StoredGroup(committed(a=OLD_MS), 1, empty_since(OLD_MS))
     log.state.groups["bare"] = StoredGroup({}, 1, empty_since(OLD_MS))
     log.state.groups["fresh"] = StoredGroup({}, 1, empty_since(NEW_MS))
-    assert after_a_look(log) == {"new": [A], "fresh": []}
+    assert offsets_after_retention(log) == {"new": [A], "fresh": []}
 
 
-def test_offsets_of_a_group_with_members_are_kept() -> None:
+def test_offsets_of_an_active_group_do_not_expire() -> None:
     log = GroupsLog()
     protocols = [MemberProtocol("range", b"")]
     member = MemberDocument("a", None, "", "", 2 * RETENTION_MS, 60_000, protocols, b"")
     document = GroupDocument(3, "consumer", "range", "a", is_assigned=True, members=[member])
     log.state.groups["g"] = StoredGroup(committed(a=OLD_MS), 1, encode_group(document))
-    assert after_a_look(log) == {"g": [A]}
+    assert offsets_after_retention(log) == {"g": [A]}
 
 
-def test_offsets_of_a_group_are_kept_while_a_transaction_is_about_to_commit_others() -> None:
+def test_offsets_do_not_expire_during_a_pending_transactional_commit() -> None:
     log = GroupsLog()
     log.state.groups["g"] = StoredGroup(committed(a=OLD_MS), pending={7: {B: None}})
-    assert after_a_look(log) == {"g": [A]}
+    assert offsets_after_retention(log) == {"g": [A]}
 
 
-def test_failed_deletion_of_offsets_does_not_stop_the_rest() -> None:
-    class Failing(GroupsLog):
+def test_failed_expiration_does_not_block_other_groups() -> None:
+    class FailingLog(GroupsLog):
         async def delete_group(self, group: str, *, version: int = -1) -> bool:
             if group == "bad":
                 raise Unavailable("a full disk")
             return await super().delete_group(group, version=version)
 
-    log = Failing()
+    log = FailingLog()
     log.state.groups["bad"] = StoredGroup(committed(a=OLD_MS))
     log.state.groups["good"] = StoredGroup(committed(a=OLD_MS))
-    assert after_a_look(log) == {"bad": [A]}
+    assert offsets_after_retention(log) == {"bad": [A]}
 
 
 @pytest.mark.parametrize("in_transaction", [False, True])
 @pytest.mark.parametrize("other_partition", [False, True])
-def test_in_flight_commit_survives_the_expiration_of_its_group(
+def test_in_flight_commit_survives_group_expiration(
     in_transaction: bool,
     other_partition: bool,
 ) -> None:
-    """A standalone consumer commits again after a long time."""
+    """A standalone consumer commits just as its old offsets are about to expire."""
 
-    async def scenario() -> None:
+    async def main() -> None:
         order = GatedOrder()
         async with (
             lone_broker(order=order, offsets_retention_minutes=60) as broker,
@@ -118,13 +118,13 @@ def test_in_flight_commit_survives_the_expiration_of_its_group(
         ):
             running = tasks.create_task(broker.run())
             await broker.log.create_topic("a", 2)
-            producer = Client(broker)
+            producer = TransactionalProducer(broker)
             await producer.init()
             first, other = TopicPartition("a", 0), TopicPartition("a", 1)
             old = {first: Offset(100)} | ({other: Offset(100)} if other_partition else {})
             await broker.coordinator.commit("g", Claim(""), -1, old, {})
-            begun = asyncio.get_running_loop().time()
-            await asyncio.sleep(7 * CHECK_INTERVAL_S - begun - 0.01)
+            start_s = asyncio.get_running_loop().time()
+            await asyncio.sleep(7 * CHECK_INTERVAL_S - start_s - 0.01)
             order.gate.clear()
             if in_transaction:
                 committing = tasks.create_task(producer.commit_offset(200))
@@ -143,4 +143,4 @@ def test_in_flight_commit_survives_the_expiration_of_its_group(
             assert broker.log.state.committed_offset("g", first) == 200
             running.cancel()
 
-    run(scenario())
+    run(main())

@@ -25,18 +25,18 @@ from tidings.testing.clock import SimClock
 
 
 class Stores:
-    """The stores, which outlive each broker."""
+    """In-memory stores that outlive broker restarts."""
 
     def __init__(self) -> None:
         self._order = MemoryOrderStore(is_exclusive=True)
         self._blobs = MemoryBlobStore()
-        self._lives = 0
+        self._starts = 0
 
     @asynccontextmanager
     async def broker(self) -> AsyncIterator[Broker]:
         """Run a broker. Leaving the block kills it."""
-        self._lives += 1
-        rng = random.Random(f"life/{self._lives}")
+        self._starts += 1
+        rng = random.Random(f"life/{self._starts}")
         clock = SimClock(asyncio.get_running_loop().time)
         log = Log(self._order, self._blobs, peers=NoPeers("n0"), clock=clock, rng=rng)
         async with asyncio.TaskGroup() as tasks:
@@ -49,28 +49,30 @@ class Stores:
 
 
 async def commit_code(broker: Broker, member_id: str, generation: int) -> ErrorCode:
-    answer = await commit(broker, 9, member_id=member_id, generation_id_or_member_epoch=generation)
-    code = answer.topics[0].partitions[0].error_code
+    response = await commit(
+        broker, 9, member_id=member_id, generation_id_or_member_epoch=generation
+    )
+    code = response.topics[0].partitions[0].error_code
     assert isinstance(code, ErrorCode)
     return code
 
 
 async def heartbeat_code(broker: Broker, member_id: str, generation: int) -> ErrorCode:
     claim = {"member_id": member_id, "generation_id": generation}
-    answer = await call(broker, "heartbeat", 4, group_id="g", **claim)
-    code = answer.error_code
+    response = await call(broker, "heartbeat", 4, group_id="g", **claim)
+    code = response.error_code
     assert isinstance(code, ErrorCode)
     return code
 
 
 @once
-async def test_member_continues_after_a_restart_and_old_generations_stay_fenced() -> None:
+async def test_membership_and_generation_fencing_survive_a_restart() -> None:
     stores = Stores()
     async with stores.broker() as broker:
         member_id = await become_stable(broker, None)
-        # As the leader it assigns again: generation 2.
-        again = await join(broker, member_id=member_id)
-        assert again.generation_id == 2
+        # A rejoin by the leader starts generation 2.
+        rejoined = await join(broker, member_id=member_id)
+        assert rejoined.generation_id == 2
         await sync(broker, member_id=member_id, generation_id=2)
         assert await commit_code(broker, member_id, 2) is ErrorCode.none
     async with stores.broker() as broker:
@@ -78,8 +80,8 @@ async def test_member_continues_after_a_restart_and_old_generations_stay_fenced(
         assert await commit_code(broker, member_id, 1) is ErrorCode.illegal_generation
         assert await commit_code(broker, "stranger", 2) is ErrorCode.unknown_member_id
         assert await commit_code(broker, member_id, 2) is ErrorCode.none
-        answer = await sync(broker, member_id=member_id, generation_id=2)
-        assert answer.assignment == b"all"
+        response = await sync(broker, member_id=member_id, generation_id=2)
+        assert response.assignment == b"all"
 
 
 @once
@@ -88,44 +90,44 @@ async def test_committed_offsets_survive_a_restart_with_their_metadata() -> None
     async with stores.broker() as broker:
         await commit(broker, 9)
     async with stores.broker() as broker:
-        found = await fetch(broker, 9, [topic_of(9, "t", [1], "partition_indexes")])
-        (partition,) = found.topics[0].partitions
+        offsets = await fetch(broker, 9, [topic_of(9, "t", [1], "partition_indexes")])
+        (partition,) = offsets.topics[0].partitions
         assert (partition.committed_offset, partition.metadata) == (7, "mine")
         assert partition.committed_leader_epoch == 3
 
 
 @once
-async def test_generation_continues_after_members_die_with_the_broker() -> None:
+async def test_generation_continues_after_members_expire_during_a_restart() -> None:
     stores = Stores()
     async with stores.broker() as broker:
         member_id = await become_stable(broker, None)
     async with stores.broker() as broker:
         await asyncio.sleep(11)
         assert await heartbeat_code(broker, member_id, 1) is ErrorCode.unknown_member_id
-        place = await join(broker, 0)
-        assert place.generation_id == 3
+        joined = await join(broker, 0)
+        assert joined.generation_id == 3
 
 
 @once
-async def test_group_that_was_deleted_stays_deleted_after_a_restart() -> None:
+async def test_deleted_group_stays_deleted_after_a_restart() -> None:
     stores = Stores()
     async with stores.broker() as broker:
         await commit(broker, 9)
-        answer = await call(broker, "delete_groups", 2, groups_names=["g"])
-        assert answer.results[0].error_code is ErrorCode.none
+        response = await call(broker, "delete_groups", 2, groups_names=["g"])
+        assert response.results[0].error_code is ErrorCode.none
     async with stores.broker() as broker:
         assert (await call(broker, "list_groups", 5)).groups == ()
         assert (await fetch(broker, 9, None)).topics == ()
 
 
 @once
-async def test_commit_before_a_new_generation_is_seen_by_its_members() -> None:
+async def test_commit_before_a_rebalance_is_visible_in_the_next_generation() -> None:
     async with Stores().broker() as broker, asyncio.TaskGroup() as tasks:
         member_id = await become_stable(broker, None)
         committing = tasks.create_task(commit_code(broker, member_id, 1))
         await asyncio.sleep(0)
-        place = await join(broker, member_id=member_id)
-        assert place.generation_id == 2
-        found = await fetch(broker, 9, None)
-        assert found.topics[0].partitions[0].committed_offset == 7
+        joined = await join(broker, member_id=member_id)
+        assert joined.generation_id == 2
+        offsets = await fetch(broker, 9, None)
+        assert offsets.topics[0].partitions[0].committed_offset == 7
         assert await committing is ErrorCode.none

@@ -1,4 +1,4 @@
-"""Share groups through the handlers and a real log, in every API version."""
+"""Share groups, tested through the request handlers on a real log."""
 
 import asyncio
 import uuid
@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from kio.schema.errors import ErrorCode
 
-from tests.kafka.handlers.test_transactions import Client as Producer
+from tests.kafka.handlers.test_transactions import TransactionalProducer as Producer
 from tests.support.kafka.broker_in_memory import PEER, call
 from tests.support.kafka.lone_broker import lone_broker
 from tidings.core.sharing import Verdict
@@ -29,12 +29,12 @@ LOCK_S = 30
 GROUP = 32
 
 
-def sharing(
+def with_share_group(
     stores: Callable[[], dict[str, Any]] = dict, **configs: str
 ) -> Callable[[Callable[[Broker], Awaitable[None]]], Callable[[], None]]:
-    """Run a test on virtual time with the topic `a` and configs for the group `q`.
+    """Run a test on virtual time with topic `a` and the given configs for share group `q`.
 
-    `stores` returns the stores to pass to `lone_broker`.
+    `stores` returns the keyword arguments for `lone_broker`.
     """
 
     def decorate(test: Callable[[Broker], Awaitable[None]]) -> Callable[[], None]:
@@ -42,30 +42,30 @@ def sharing(
             async with lone_broker(**stores()) as broker, asyncio.TaskGroup() as tasks:
                 await broker.log.create_topic("a")
                 running = tasks.create_task(broker.run())
-                wanted = {"auto_offset_reset": "earliest", **configs}
-                await configure(broker, **wanted)
+                group_configs = {"auto_offset_reset": "earliest", **configs}
+                await configure(broker, **group_configs)
                 await test(broker)
                 running.cancel()
 
-        def runs() -> None:
+        def wrapper() -> None:
             run(main())
 
-        runs.__name__, runs.__doc__ = test.__name__, test.__doc__
-        return runs
+        wrapper.__name__, wrapper.__doc__ = test.__name__, test.__doc__
+        return wrapper
 
     return decorate
 
 
 async def configure(broker: Broker, **configs: str) -> None:
-    wanted = [
+    changes = [
         {"name": f"share.{name.replace('_', '.')}", "config_operation": 0, "value": value}
         for name, value in configs.items()
     ]
-    resource = {"resource_type": GROUP, "resource_name": "q", "configs": wanted}
-    answer = await call(
+    resource = {"resource_type": GROUP, "resource_name": "q", "configs": changes}
+    response = await call(
         broker, "incremental_alter_configs", 1, resources=[resource], validate_only=False
     )
-    assert answer.responses[0].error_code is ErrorCode.none, answer.responses[0].error_message
+    assert response.responses[0].error_code is ErrorCode.none, response.responses[0].error_message
 
 
 async def append(broker: Broker, *values: bytes) -> None:
@@ -74,7 +74,7 @@ async def append(broker: Broker, *values: bytes) -> None:
 
 
 class Member:
-    """A share consumer that behaves like real clients."""
+    """A share consumer that tracks its session epoch like a real client."""
 
     def __init__(self, broker: Broker, name: str = "m", version: int = 2) -> None:
         self.broker, self.name, self.version = broker, name, version
@@ -82,16 +82,16 @@ class Member:
         self.topic_id = broker.log.state.topics["a"].topic_id
 
     def topics(self, batches: list[tuple[int, int, list[int]]]) -> list[dict[str, Any]]:
-        said = [
+        acknowledgements = [
             {"first_offset": first, "last_offset": last, "acknowledge_types": types}
             for first, last, types in batches
         ]
-        partition = {"partition_index": 0, "acknowledgement_batches": said}
+        partition = {"partition_index": 0, "acknowledgement_batches": acknowledgements}
         return [{"topic_id": uuid.UUID(bytes=self.topic_id), "partitions": [partition]}]
 
-    async def ask(self, module: str, *said: tuple[int, int, list[int]], **values: Any) -> Any:
-        names = self.epoch == 0 or said
-        answer = await call(
+    async def request(self, module: str, *acks: tuple[int, int, list[int]], **values: Any) -> Any:
+        includes_topics = self.epoch == 0 or acks
+        response = await call(
             self.broker,
             module,
             self.version,
@@ -99,96 +99,100 @@ class Member:
                 "group_id": self.group_id,
                 "member_id": self.name,
                 "share_session_epoch": self.epoch,
-                "topics": self.topics(list(said)) if names else [],
+                "topics": self.topics(list(acks)) if includes_topics else [],
                 **values,
             },
         )
-        if answer.error_code is ErrorCode.none:
+        if response.error_code is ErrorCode.none:
             self.epoch += 1
-        return answer
+        return response
 
-    async def fetch(self, *said: tuple[int, int, list[int]], **values: Any) -> Any:
+    async def fetch(self, *acks: tuple[int, int, list[int]], **values: Any) -> Any:
         """Return the response for the single partition, or None if it is absent."""
         defaults = {"max_wait": 0, "min_bytes": 1, "max_records": 500, "batch_size": 500}
-        answer = await self.ask(
-            "share_fetch", *said, **{**defaults, "forgotten_topics_data": [], **values}
+        response = await self.request(
+            "share_fetch", *acks, **{**defaults, "forgotten_topics_data": [], **values}
         )
-        assert answer.error_code is ErrorCode.none
-        return answer.responses[0].partitions[0] if answer.responses else None
+        assert response.error_code is ErrorCode.none
+        return response.responses[0].partitions[0] if response.responses else None
 
-    async def take(self, *said: tuple[int, int, list[int]], **values: Any) -> list[Any]:
-        """Return the first offset, last offset and delivery count of the acquired records."""
-        found = await self.fetch(*said, **values)
-        return [] if found is None else [tuple(each) for each in acquired(found)]
+    async def acquire(self, *acks: tuple[int, int, list[int]], **values: Any) -> list[Any]:
+        """Fetch; return the acquired ranges as (first offset, last offset, delivery count)."""
+        partition = await self.fetch(*acks, **values)
+        return (
+            []
+            if partition is None
+            else [tuple(acquired) for acquired in acquired_ranges(partition)]
+        )
 
-    async def acknowledge(self, *said: tuple[int, int, list[int]], **values: Any) -> ErrorCode:
-        answer = await self.ask("share_acknowledge", *said, **values)
-        assert answer.error_code is ErrorCode.none
-        code = answer.responses[0].partitions[0].error_code
+    async def acknowledge(self, *acks: tuple[int, int, list[int]], **values: Any) -> ErrorCode:
+        response = await self.request("share_acknowledge", *acks, **values)
+        assert response.error_code is ErrorCode.none
+        code = response.responses[0].partitions[0].error_code
         assert isinstance(code, ErrorCode)
         return code
 
 
-def acquired(found: Any) -> list[tuple[int, int, int]]:
+def acquired_ranges(partition: Any) -> list[tuple[int, int, int]]:
     return [
-        (each.first_offset, each.last_offset, each.delivery_count)
-        for each in found.acquired_records
+        (acquired.first_offset, acquired.last_offset, acquired.delivery_count)
+        for acquired in partition.acquired_records
     ]
 
 
-ACCEPT, RELEASE, REJECT, RENEW = ([int(each)] for each in list(Verdict)[1:])
+ACCEPT, RELEASE, REJECT, RENEW = ([int(verdict)] for verdict in list(Verdict)[1:])
 
 
 @pytest.mark.parametrize("version", [1, 2])
-def test_records_go_to_one_member_each_and_are_done_once_accepted(version: int) -> None:
-    @sharing()
+def test_each_record_is_acquired_by_one_member_at_a_time(version: int) -> None:
+    @with_share_group()
     async def test(broker: Broker) -> None:
         await append(broker, b"0", b"1")
         await append(broker, b"2")
         first, second = Member(broker, "m1", version), Member(broker, "m2", version)
-        found = await first.fetch(max_records=1)
-        assert acquired(found) == [(0, 1, 1)]
-        assert [record.fields.value for record in decode_batch(found.records)] == [b"0", b"1"]
-        assert await second.take() == [(2, 2, 1)]
-        assert await first.take() == []
+        partition = await first.fetch(max_records=1)
+        assert acquired_ranges(partition) == [(0, 1, 1)]
+        assert [record.fields.value for record in decode_batch(partition.records)] == [b"0", b"1"]
+        assert await second.acquire() == [(2, 2, 1)]
+        assert await first.acquire() == []
         assert await first.acknowledge((0, 1, ACCEPT)) is ErrorCode.none
-        assert await second.take((2, 2, RELEASE)) == [(2, 2, 2)]
+        assert await second.acquire((2, 2, RELEASE)) == [(2, 2, 2)]
 
     test()
 
 
-@sharing()
-async def test_acknowledgements_are_durable_and_other_records_are_redelivered(
+@with_share_group()
+async def test_only_unacknowledged_records_are_redelivered_after_a_restart(
     broker: Broker,
 ) -> None:
     await append(broker, b"0", b"1", b"2")
     member = Member(broker)
-    assert await member.take() == [(0, 2, 1)]
+    assert await member.acquire() == [(0, 2, 1)]
     assert await member.acknowledge((1, 1, ACCEPT)) is ErrorCode.none
-    # As after a restart: nothing is in memory.
-    for live in broker.sharing.partitions:
-        live.give_up()
-    assert await Member(broker, "other").take() == [(0, 0, 2), (2, 2, 2)]
+    # Drop the in-memory state, as a restart would.
+    for share_partition in broker.sharing.partitions:
+        share_partition.give_up()
+    assert await Member(broker, "other").acquire() == [(0, 0, 2), (2, 2, 2)]
     assert await member.acknowledge((2, 2, ACCEPT)) is ErrorCode.invalid_record_state
 
 
-@sharing()
-async def test_expired_lock_passes_the_record_to_a_waiting_member(broker: Broker) -> None:
+@with_share_group()
+async def test_record_with_an_expired_lock_goes_to_a_waiting_member(broker: Broker) -> None:
     await append(broker, b"0")
     first, second = Member(broker, "m1"), Member(broker, "m2")
     loop = asyncio.get_running_loop()
-    begun = loop.time()
-    assert await first.take() == [(0, 0, 1)]
-    assert await second.take(max_wait=60_000) == [(0, 0, 2)]
-    assert round(loop.time() - begun) == LOCK_S
+    start_s = loop.time()
+    assert await first.acquire() == [(0, 0, 1)]
+    assert await second.acquire(max_wait=60_000) == [(0, 0, 2)]
+    assert round(loop.time() - start_s) == LOCK_S
     assert await first.acknowledge((0, 0, ACCEPT)) is ErrorCode.invalid_record_state
 
 
-@sharing()
-async def test_record_is_kept_for_longer_by_renewing_its_lock(broker: Broker) -> None:
+@with_share_group()
+async def test_renew_acknowledgement_extends_the_lock(broker: Broker) -> None:
     await append(broker, b"0")
     member = Member(broker)
-    await member.take()
+    await member.acquire()
     await asyncio.sleep(LOCK_S - 1)
     assert await member.acknowledge((0, 0, RENEW)) is ErrorCode.invalid_request
     assert await member.acknowledge((0, 0, RENEW), is_renew_ack=True) is ErrorCode.none
@@ -196,105 +200,105 @@ async def test_record_is_kept_for_longer_by_renewing_its_lock(broker: Broker) ->
     assert await member.acknowledge((0, 0, ACCEPT)) is ErrorCode.none
 
 
-@sharing(delivery_count_limit="2")
-async def test_record_is_delivered_up_to_the_delivery_limit(broker: Broker) -> None:
+@with_share_group(delivery_count_limit="2")
+async def test_record_is_not_redelivered_beyond_the_delivery_count_limit(broker: Broker) -> None:
     await append(broker, b"0", b"1")
     member = Member(broker)
-    assert await member.take() == [(0, 1, 1)]
-    assert await member.take((0, 0, REJECT), (1, 1, RELEASE)) == [(1, 1, 2)]
-    assert await member.take((1, 1, RELEASE)) == []
+    assert await member.acquire() == [(0, 1, 1)]
+    assert await member.acquire((0, 0, REJECT), (1, 1, RELEASE)) == [(1, 1, 2)]
+    assert await member.acquire((1, 1, RELEASE)) == []
 
 
-@sharing()
-async def test_member_that_waits_gets_records_as_soon_as_there_are_some(broker: Broker) -> None:
+@with_share_group()
+async def test_waiting_fetch_returns_on_append_and_on_release(broker: Broker) -> None:
     member, other = Member(broker), Member(broker, "other")
     async with asyncio.TaskGroup() as tasks:
-        waiting = tasks.create_task(member.take(max_wait=60_000))
+        waiting = tasks.create_task(member.acquire(max_wait=60_000))
         await asyncio.sleep(5)
         await append(broker, b"0")
     assert waiting.result() == [(0, 0, 1)]
     async with asyncio.TaskGroup() as tasks:
-        waiting = tasks.create_task(other.take(max_wait=20_000))
+        waiting = tasks.create_task(other.acquire(max_wait=20_000))
         await asyncio.sleep(5)
         await member.acknowledge((0, 0, RELEASE))
     assert waiting.result() == [(0, 0, 2)]
 
 
-@sharing(auto_offset_reset="latest")
-async def test_group_starts_at_the_latest_offset_and_stores_it(broker: Broker) -> None:
+@with_share_group(auto_offset_reset="latest")
+async def test_latest_start_offset_is_persisted_on_first_fetch(broker: Broker) -> None:
     await append(broker, b"0")
-    assert await Member(broker).take() == []
+    assert await Member(broker).acquire() == []
     await append(broker, b"1")
-    for live in broker.sharing.partitions:
-        live.give_up()
-    assert await Member(broker).take() == [(1, 1, 1)]
+    for share_partition in broker.sharing.partitions:
+        share_partition.give_up()
+    assert await Member(broker).acquire() == [(1, 1, 1)]
 
 
-@sharing(auto_offset_reset="by_duration:PT1H")
-async def test_group_begins_with_records_of_the_last_hour(broker: Broker) -> None:
+@with_share_group(auto_offset_reset="by_duration:PT1H")
+async def test_by_duration_reset_skips_older_batches(broker: Broker) -> None:
     now_ms = broker.clock.now_ms()
     for hours in (3, 2, 0):
         records = [RecordFields(now_ms - hours * 3_600_000, None, b"x", [])]
         batch = encode_batch(records, Compression.NONE)
         await broker.log.append(A, batch, max_timestamp_ms=records[0].timestamp_ms)
-    assert await Member(broker).take() == [(2, 2, 1)]
+    assert await Member(broker).acquire() == [(2, 2, 1)]
 
 
-@sharing()
-async def test_adjacent_batches_are_acquired_in_ranges_of_the_batch_size(broker: Broker) -> None:
+@with_share_group()
+async def test_acquired_ranges_follow_the_requested_batch_size(broker: Broker) -> None:
     for _ in range(5):
         await append(broker, b"1", b"2")
-    assert await Member(broker).take(batch_size=4) == [(0, 3, 1), (4, 7, 1), (8, 9, 1)]
+    assert await Member(broker).acquire(batch_size=4) == [(0, 3, 1), (4, 7, 1), (8, 9, 1)]
 
 
-@sharing(lambda: {"group_share_max_share_sessions": 1})
-async def test_session_above_the_limit_of_the_broker_is_refused(broker: Broker) -> None:
+@with_share_group(lambda: {"group_share_max_share_sessions": 1})
+async def test_share_session_above_the_broker_limit_is_rejected(broker: Broker) -> None:
     await Member(broker, "first").fetch()
-    response = await Member(broker, "second").ask("share_fetch", max_wait=0, min_bytes=1)
+    response = await Member(broker, "second").request("share_fetch", max_wait=0, min_bytes=1)
     assert response.error_code is ErrorCode.share_session_limit_reached
     assert not response.acquisition_lock_timeout
 
 
-@sharing(delivery_count_limit="2")
-async def test_only_retry_delivers_the_whole_batch(broker: Broker) -> None:
+@with_share_group(delivery_count_limit="2")
+async def test_batch_is_redelivered_whole_when_only_one_retry_is_allowed(broker: Broker) -> None:
     await append(broker, b"1", b"2", b"3")
     member = Member(broker)
-    assert await member.take() == [(0, 2, 1)]
-    assert await member.take((0, 2, RELEASE)) == [(0, 2, 2)]
+    assert await member.acquire() == [(0, 2, 1)]
+    assert await member.acquire((0, 2, RELEASE)) == [(0, 2, 2)]
 
 
-@sharing(auto_offset_reset="latest")
-async def test_only_the_first_response_names_a_partition_without_records(broker: Broker) -> None:
+@with_share_group(auto_offset_reset="latest")
+async def test_empty_partition_appears_only_in_the_first_response(broker: Broker) -> None:
     member = Member(broker)
     assert (await member.fetch()).acquired_records == ()
     assert await member.fetch() is None
 
 
-@sharing(auto_offset_reset="by_duration:PT1H")
-async def test_group_skips_older_records_of_the_first_batch(broker: Broker) -> None:
+@with_share_group(auto_offset_reset="by_duration:PT1H")
+async def test_by_duration_reset_skips_older_records_within_a_batch(broker: Broker) -> None:
     now_ms = broker.clock.now_ms()
     records = [RecordFields(now_ms - hours * 3_600_000, None, b"x", []) for hours in (3, 2, 0)]
     batch = encode_batch(records, Compression.NONE)
     await broker.log.append(A, batch, record_count=3, max_timestamp_ms=now_ms)
-    assert await Member(broker).take() == [(2, 2, 1)]
+    assert await Member(broker).acquire() == [(2, 2, 1)]
 
 
-@sharing(isolation_level="read_committed")
+@with_share_group(isolation_level="read_committed")
 async def test_read_committed_group_skips_uncommitted_records(broker: Broker) -> None:
     producer = Producer(broker)
     await producer.init()
     await producer.produce(b"aborted")
     member = Member(broker)
-    assert await member.take() == []
+    assert await member.acquire() == []
     await producer.end(commit=False)
     await producer.produce(b"committed")
     await producer.end()
-    assert await member.take() == [(2, 2, 1)]
-    assert await member.take((2, 2, ACCEPT)) == []
+    assert await member.acquire() == [(2, 2, 1)]
+    assert await member.acquire((2, 2, ACCEPT)) == []
 
 
-@sharing()
-async def test_h5_former_leader_cannot_save_the_partition(broker: Broker) -> None:
+@with_share_group()
+async def test_h5_former_leader_cannot_save_share_partition_state(broker: Broker) -> None:
     rules = broker.group_configs.of("q").sharing
     key = ShareKey("q", broker.log.state.topics["a"].topic_id, 0)
 
@@ -302,36 +306,39 @@ async def test_h5_former_leader_cannot_save_the_partition(broker: Broker) -> Non
         return 0
 
     former, leader = (SharePartitions(broker.log, has_rivals=True) for _ in range(2))
-    before = await former.find(key, rules, first_offset)
-    before.partition.acquire("m", [(0, 0)], 1, 0, rules, looked_from=0)
+    stale = await former.find(key, rules, first_offset)
+    stale.partition.acquire("m", [(0, 0)], 1, 0, rules, looked_from=0)
     await leader.find(key, rules, first_offset)
     with pytest.raises(Conflict):
-        await before.save()
+        await stale.save()
     assert not list(former)
-    # It may lead the partition again.
-    assert await former.find(key, rules, first_offset) is not before
+    # The former leader can load the partition again.
+    assert await former.find(key, rules, first_offset) is not stale
 
 
-def test_share_groups_leave_room_for_other_documents(
+def test_share_state_limit_rejects_only_new_groups(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    @sharing()
+    @with_share_group()
     async def test(broker: Broker) -> None:
         await append(broker, b"0", b"1")
         member = Member(broker)
-        assert await member.take(max_records=1, share_acquire_mode=1) == [(0, 0, 1)]
+        assert await member.acquire(max_records=1, share_acquire_mode=1) == [(0, 0, 1)]
         monkeypatch.setattr(share_partitions, "STORED_BYTES_MAX", 1)
-        assert await member.take((0, 0, ACCEPT)) == [(1, 1, 1)]
-        refused = Member(broker)
-        refused.group_id = "another"
-        found = await refused.fetch()
-        assert (found.error_code, found.acquired_records) == (ErrorCode.kafka_storage_error, ())
-        # The client learns why when it joins, and the log says it once.
-        answer = await beat(broker, group_id="another")
-        assert answer.error_code is ErrorCode.group_max_size_reached
-        assert "storage for share groups is full" in answer.error_message
-        refused.epoch = 0
-        await refused.fetch()
+        assert await member.acquire((0, 0, ACCEPT)) == [(1, 1, 1)]
+        new_member = Member(broker)
+        new_member.group_id = "another"
+        partition = await new_member.fetch()
+        assert (partition.error_code, partition.acquired_records) == (
+            ErrorCode.kafka_storage_error,
+            (),
+        )
+        # The heartbeat response gives the reason, and the broker logs it only once.
+        response = await heartbeat(broker, group_id="another")
+        assert response.error_code is ErrorCode.group_max_size_reached
+        assert "storage for share groups is full" in response.error_message
+        new_member.epoch = 0
+        await new_member.fetch()
         assert caplog.text.count("storage for share groups is full") == 1
 
     test()
@@ -340,140 +347,147 @@ def test_share_groups_leave_room_for_other_documents(
 # Sessions ---------------------------------------------------------------------------------------
 
 
-@sharing()
-async def test_batch_that_compaction_emptied_is_passed_over(broker: Broker) -> None:
+@with_share_group()
+async def test_batch_emptied_by_compaction_is_skipped(broker: Broker) -> None:
     records = [RecordFields(0, b"k", b"v", [])] * 2
     empty = KeyedBatches().empty(encode_batch(records, Compression.NONE))
     await broker.log.append(A, empty, record_count=2)
-    assert await Member(broker, "m1").take() == []
+    assert await Member(broker, "m1").acquire() == []
     await append(broker, b"2")
-    assert await Member(broker, "m2").take() == [(2, 2, 1)]
+    assert await Member(broker, "m2").acquire() == [(2, 2, 1)]
 
 
-@sharing()
-async def test_partition_removed_with_its_last_acknowledgement_returns_no_records(
+@with_share_group()
+async def test_forgotten_partition_with_a_final_acknowledgement_returns_no_records(
     broker: Broker,
 ) -> None:
-    """The member would ignore the records, and they would count as delivered."""
+    """The member would discard such records, yet their delivery count would increase."""
     await append(broker, b"0")
     member = Member(broker)
-    assert await member.take() == [(0, 0, 1)]
+    assert await member.acquire() == [(0, 0, 1)]
     await append(broker, b"1")
     forgotten = [{"topic_id": uuid.UUID(bytes=member.topic_id), "partitions": [0]}]
-    assert await member.take((0, 0, ACCEPT), forgotten_topics_data=forgotten) == []
-    assert await Member(broker, "other").take() == [(1, 1, 1)]
+    assert await member.acquire((0, 0, ACCEPT), forgotten_topics_data=forgotten) == []
+    assert await Member(broker, "other").acquire() == [(1, 1, 1)]
 
 
-@sharing()
-async def test_closed_session_releases_its_records(broker: Broker) -> None:
+@with_share_group()
+async def test_closed_or_expired_session_releases_its_records(broker: Broker) -> None:
     await append(broker, b"0")
     first, second = Member(broker, "m1"), Member(broker, "m2")
-    await first.take()
+    await first.acquire()
     first.epoch = -1
     await first.fetch()
-    assert await second.take() == [(0, 0, 2)]
-    # The client has disappeared without closing its session.
+    assert await second.acquire() == [(0, 0, 2)]
+    # The second client disappears without closing its session.
     await asyncio.sleep(SESSION_SWEEP_INTERVAL_MS / 1000 + 45)
-    assert await Member(broker, "m3").take() == [(0, 0, 3)]
-    assert await broker_code(second) is ErrorCode.share_session_not_found
+    assert await Member(broker, "m3").acquire() == [(0, 0, 3)]
+    assert await acknowledge_error(second) is ErrorCode.share_session_not_found
 
 
-@sharing()
-async def test_records_of_a_disconnected_client_are_released_immediately(broker: Broker) -> None:
+@with_share_group()
+async def test_disconnect_releases_acquired_records_immediately(broker: Broker) -> None:
     await append(broker, b"0")
     first, second = Member(broker, "m1"), Member(broker, "m2")
-    assert await first.take() == [(0, 0, 1)]
+    assert await first.acquire() == [(0, 0, 1)]
     loop = asyncio.get_running_loop()
     async with asyncio.TaskGroup() as tasks:
-        waiting = tasks.create_task(second.take(max_wait=60_000))
+        waiting = tasks.create_task(second.acquire(max_wait=60_000))
         await asyncio.sleep(1)
         broker.sharing.note_departure(Client("127.0.0.1"))  # another client on the same host
         await asyncio.sleep(1)
         broker.sharing.note_departure(PEER.client)
     assert waiting.result() == []
     assert loop.time() < LOCK_S
-    assert await Member(broker, "m3").take() == [(0, 0, 2)]
+    assert await Member(broker, "m3").acquire() == [(0, 0, 2)]
 
 
-async def broker_code(member: Member, **values: Any) -> ErrorCode:
-    answer = await member.ask("share_acknowledge", (0, 0, ACCEPT), **values)
-    assert isinstance(answer.error_code, ErrorCode)
-    return answer.error_code
+async def acknowledge_error(member: Member, **values: Any) -> ErrorCode:
+    response = await member.request("share_acknowledge", (0, 0, ACCEPT), **values)
+    assert isinstance(response.error_code, ErrorCode)
+    return response.error_code
 
 
-@sharing()
-async def test_request_that_does_not_match_its_session_is_rejected(broker: Broker) -> None:
+@with_share_group()
+async def test_request_inconsistent_with_the_share_session_is_rejected(broker: Broker) -> None:
     member = Member(broker)
-    assert await broker_code(member, share_session_epoch=1) is ErrorCode.share_session_not_found
-    assert await broker_code(member) is ErrorCode.invalid_share_session_epoch
-    await member.take()
+    assert (
+        await acknowledge_error(member, share_session_epoch=1) is ErrorCode.share_session_not_found
+    )
+    assert await acknowledge_error(member) is ErrorCode.invalid_share_session_epoch
+    await member.acquire()
     for epoch in (0, 5):
-        code = await broker_code(member, share_session_epoch=epoch)
+        code = await acknowledge_error(member, share_session_epoch=epoch)
         assert code is ErrorCode.invalid_share_session_epoch
-    for wrong in (
+    for invalid in (
         {"share_session_epoch": 0, "topics": member.topics([(0, 0, ACCEPT)])},
         {"is_renew_ack": True, "max_records": 1},
         {"is_renew_ack": True, "max_records": 0, "max_wait": 1},
     ):
-        answer = await member.ask("share_fetch", **{"forgotten_topics_data": [], **wrong})
-        assert answer.error_code is ErrorCode.invalid_request
+        response = await member.request("share_fetch", **{"forgotten_topics_data": [], **invalid})
+        assert response.error_code is ErrorCode.invalid_request
 
 
-@sharing()
-async def test_invalid_acknowledgement_does_not_affect_others(broker: Broker) -> None:
+@with_share_group()
+async def test_invalid_acknowledgements_leave_records_acquired(broker: Broker) -> None:
     await append(broker, b"0", b"1", b"2")
     member = Member(broker)
-    await member.take()
-    for said in (
+    await member.acquire()
+    for acks in (
         [(1, 0, ACCEPT)],
         [(0, 2, [1, 1])],
         [(0, 0, [9])],
         [(1, 1, ACCEPT), (0, 0, ACCEPT)],
     ):
-        assert await member.acknowledge(*said) is ErrorCode.invalid_request
+        assert await member.acknowledge(*acks) is ErrorCode.invalid_request
     assert await member.acknowledge((0, 0, ACCEPT)) is ErrorCode.none
 
 
-@sharing()
-async def test_member_keeps_its_records_when_it_reopens_its_session(broker: Broker) -> None:
+@with_share_group()
+async def test_reopened_session_keeps_acquired_records(broker: Broker) -> None:
     await append(broker, b"0", b"1")
     member = Member(broker)
-    assert await member.take() == [(0, 1, 1)]
+    assert await member.acquire() == [(0, 1, 1)]
     member.epoch = 0
-    assert await member.take() == []
+    assert await member.acquire() == []
     assert await member.acknowledge((0, 1, ACCEPT)) is ErrorCode.none
 
 
-# The group --------------------------------------------------------------------------------------
+# Membership and offsets -------------------------------------------------------------------------
 
 
-async def beat(broker: Broker, **values: Any) -> Any:
-    joins = {"member_id": "m", "member_epoch": 0, "subscribed_topic_names": ["a"]}
+async def heartbeat(broker: Broker, **values: Any) -> Any:
+    defaults = {"member_id": "m", "member_epoch": 0, "subscribed_topic_names": ["a"]}
     return await call(
-        broker, "share_group_heartbeat", 1, **{"group_id": "q", "rack_id": None, **joins, **values}
+        broker,
+        "share_group_heartbeat",
+        1,
+        **{"group_id": "q", "rack_id": None, **defaults, **values},
     )
 
 
-@sharing()
-async def test_members_of_a_share_group_have_the_same_partitions(broker: Broker) -> None:
+@with_share_group()
+async def test_share_group_members_are_assigned_the_same_partitions(broker: Broker) -> None:
     for name in ("m1", "m2"):
-        answer = await beat(broker, member_id=name)
-        (topic,) = answer.assignment.topic_partitions
-        assert (answer.error_code, topic.partitions) == (ErrorCode.none, (0,))
+        response = await heartbeat(broker, member_id=name)
+        (topic,) = response.assignment.topic_partitions
+        assert (response.error_code, topic.partitions) == (ErrorCode.none, (0,))
     (group,) = (await call(broker, "share_group_describe", 1, group_ids=["q"])).groups
     assert (group.group_state, group.assignor_name, len(group.members)) == ("Stable", "simple", 2)
     (topic,) = group.members[0].assignment.topic_partitions
     assert (topic.topic_name, topic.partitions) == ("a", (0,))
     (listed,) = (await call(broker, "list_groups", 5, types_filter=["share"])).groups
     assert (listed.group_id, listed.protocol_type) == ("q", "share")
-    answer = await beat(broker, member_id="m1", member_epoch=-1, subscribed_topic_names=None)
-    assert answer.error_code is ErrorCode.none
+    response = await heartbeat(broker, member_id="m1", member_epoch=-1, subscribed_topic_names=None)
+    assert response.error_code is ErrorCode.none
 
 
-@sharing()
-async def test_group_rejects_members_of_another_type(broker: Broker) -> None:
-    await beat(broker)
-    answer = await call(
+@with_share_group()
+async def test_heartbeat_with_wrong_group_type_or_empty_subscription_is_rejected(
+    broker: Broker,
+) -> None:
+    await heartbeat(broker)
+    response = await call(
         broker,
         "consumer_group_heartbeat",
         1,
@@ -484,115 +498,118 @@ async def test_group_rejects_members_of_another_type(broker: Broker) -> None:
         subscribed_topic_names=["a"],
         topic_partitions=[],
     )
-    assert answer.error_code is ErrorCode.group_id_not_found
+    assert response.error_code is ErrorCode.group_id_not_found
     await broker.log.commit_offsets("classic", {A: 0})
-    assert (await beat(broker, group_id="classic")).error_code is ErrorCode.group_id_not_found
-    wrong = await beat(broker, subscribed_topic_names=[])
-    assert (wrong.error_code, "SubscribedTopicNames" in wrong.error_message) == (
+    assert (await heartbeat(broker, group_id="classic")).error_code is ErrorCode.group_id_not_found
+    invalid = await heartbeat(broker, subscribed_topic_names=[])
+    assert (invalid.error_code, "SubscribedTopicNames" in invalid.error_message) == (
         ErrorCode.invalid_request,
         True,
     )
 
 
-@sharing()
-async def test_offsets_of_a_share_group_are_described_altered_and_deleted(broker: Broker) -> None:
+@with_share_group()
+async def test_share_group_offsets_can_be_described_altered_and_deleted(broker: Broker) -> None:
     await append(broker, b"0", b"1", b"2")
-    await beat(broker)
+    await heartbeat(broker)
     member = Member(broker)
-    await member.take()
+    await member.acquire()
     await member.acknowledge((0, 0, ACCEPT), (2, 2, ACCEPT))
 
     async def offsets() -> list[tuple[int, int]]:
         groups = [{"group_id": "q", "topics": None}]
-        answer = await call(broker, "describe_share_group_offsets", 1, groups=groups)
-        (group,) = answer.groups
+        response = await call(broker, "describe_share_group_offsets", 1, groups=groups)
+        (group,) = response.groups
         return [
-            (each.start_offset, each.lag) for topic in group.topics for each in topic.partitions
+            (partition.start_offset, partition.lag)
+            for topic in group.topics
+            for partition in topic.partitions
         ]
 
     assert await offsets() == [(1, 1)]
     partition = {"partition_index": 0, "start_offset": 2}
     topics = [{"topic_name": "a", "partitions": [partition]}]
-    altered = {"group_id": "q", "topics": topics}
-    refused = await call(broker, "alter_share_group_offsets", 0, **altered)
-    assert refused.error_code is ErrorCode.non_empty_group
-    await beat(broker, member_epoch=-1, subscribed_topic_names=None)
-    answer = await call(broker, "alter_share_group_offsets", 0, **altered)
-    assert answer.responses[0].partitions[0].error_code is ErrorCode.none
+    alter_request = {"group_id": "q", "topics": topics}
+    rejected = await call(broker, "alter_share_group_offsets", 0, **alter_request)
+    assert rejected.error_code is ErrorCode.non_empty_group
+    await heartbeat(broker, member_epoch=-1, subscribed_topic_names=None)
+    response = await call(broker, "alter_share_group_offsets", 0, **alter_request)
+    assert response.responses[0].partitions[0].error_code is ErrorCode.none
     assert await offsets() == [(2, 1)]
-    assert await Member(broker, "later").take() == [(2, 2, 1)]
-    deleted = {"group_id": "q", "topics": [{"topic_name": "a"}]}
-    answer = await call(broker, "delete_share_group_offsets", 0, **deleted)
-    assert answer.responses[0].error_code is ErrorCode.none
+    assert await Member(broker, "later").acquire() == [(2, 2, 1)]
+    delete_request = {"group_id": "q", "topics": [{"topic_name": "a"}]}
+    response = await call(broker, "delete_share_group_offsets", 0, **delete_request)
+    assert response.responses[0].error_code is ErrorCode.none
     assert await offsets() == []
 
 
-@sharing()
+@with_share_group()
 async def test_describing_offsets_of_a_missing_group_is_not_an_error(broker: Broker) -> None:
-    """Tools rely on this behavior of Kafka to check whether a group has read a topic."""
+    """Tools rely on this Kafka behavior to check whether a group has consumed a topic."""
     topics = [{"topic_name": "a", "partitions": [0, 7]}, {"topic_name": "no", "partitions": [0]}]
     for group_id in ("nobody", ""):
         groups = [{"group_id": group_id, "topics": topics}]
         (group,) = (await call(broker, "describe_share_group_offsets", 1, groups=groups)).groups
         assert group.error_code is ErrorCode.none
-        found = [each for topic in group.topics for each in topic.partitions]
-        assert [(each.error_code, each.start_offset, each.lag) for each in found] == [
-            (ErrorCode.none, -1, -1)
-        ] * 3
+        partitions = [partition for topic in group.topics for partition in topic.partitions]
+        assert [
+            (partition.error_code, partition.start_offset, partition.lag)
+            for partition in partitions
+        ] == [(ErrorCode.none, -1, -1)] * 3
     for module in ("alter_share_group_offsets", "delete_share_group_offsets"):
-        answer = await call(broker, module, 0, group_id="", topics=[])
-        assert answer.error_code is ErrorCode.invalid_group_id
+        response = await call(broker, module, 0, group_id="", topics=[])
+        assert response.error_code is ErrorCode.invalid_group_id
 
 
-@sharing(auto_offset_reset="latest")
-async def test_share_group_can_get_start_offsets_before_it_has_members(
+@with_share_group(auto_offset_reset="latest")
+async def test_start_offsets_can_be_set_before_a_share_group_has_members(
     broker: Broker,
 ) -> None:
     await append(broker, b"0", b"1", b"2")
     partition = {"partition_index": 0, "start_offset": 1}
-    altered: dict[str, Any] = {"group_id": "q"}
-    altered["topics"] = [{"topic_name": "a", "partitions": [partition]}]
-    answer = await call(broker, "alter_share_group_offsets", 0, **altered)
-    assert answer.responses[0].partitions[0].error_code is ErrorCode.none
+    request: dict[str, Any] = {"group_id": "q"}
+    request["topics"] = [{"topic_name": "a", "partitions": [partition]}]
+    response = await call(broker, "alter_share_group_offsets", 0, **request)
+    assert response.responses[0].partitions[0].error_code is ErrorCode.none
     (listed,) = (await call(broker, "list_groups", 5, types_filter=["share"])).groups
     assert (listed.group_id, listed.group_state) == ("q", "Empty")
-    assert (await beat(broker)).error_code is ErrorCode.none
-    assert await Member(broker).take() == [(1, 2, 1)]
+    assert (await heartbeat(broker)).error_code is ErrorCode.none
+    assert await Member(broker).acquire() == [(1, 2, 1)]
     await broker.log.commit_offsets("classic", {A: 0})
-    answer = await call(
-        broker, "alter_share_group_offsets", 0, **{**altered, "group_id": "classic"}
+    response = await call(
+        broker, "alter_share_group_offsets", 0, **{**request, "group_id": "classic"}
     )
-    assert answer.error_code is ErrorCode.group_id_not_found
+    assert response.error_code is ErrorCode.group_id_not_found
 
 
-@sharing()
-async def test_share_group_has_no_committed_offsets(broker: Broker) -> None:
+@with_share_group()
+async def test_share_group_rejects_offset_commit_and_offset_delete(broker: Broker) -> None:
     async def codes() -> list[ErrorCode]:
         partition = {"partition_index": 0, "committed_offset": 1, "committed_metadata": ""}
         topics = [{"name": "a", "partitions": [partition]}]
-        done = await call(broker, "offset_commit", 9, group_id="q", topics=topics)
+        committed = await call(broker, "offset_commit", 9, group_id="q", topics=topics)
         topics = [{"name": "a", "partitions": [{"partition_index": 0}]}]
         deleted = await call(broker, "offset_delete", 0, group_id="q", topics=topics)
-        return [done.topics[0].partitions[0].error_code, deleted.error_code]
+        return [committed.topics[0].partitions[0].error_code, deleted.error_code]
 
-    await beat(broker)
+    await heartbeat(broker)
     assert await codes() == [ErrorCode.group_id_not_found] * 2
-    await beat(broker, member_epoch=-1, subscribed_topic_names=None)
+    await heartbeat(broker, member_epoch=-1, subscribed_topic_names=None)
     assert await codes() == [ErrorCode.group_id_not_found] * 2
 
 
-@sharing()
-async def test_nothing_is_left_of_a_deleted_group_or_topic(broker: Broker) -> None:
-    def stored() -> int:
+@with_share_group()
+async def test_group_or_topic_deletion_removes_share_partition_state(broker: Broker) -> None:
+    def stored_count() -> int:
         return sum(name.startswith(DOCUMENTS) for name in broker.log.state.shared.by_name)
 
-    await beat(broker)
-    await beat(broker, member_epoch=-1, subscribed_topic_names=None)
-    await Member(broker).take()
-    assert stored() == 1
+    await heartbeat(broker)
+    await heartbeat(broker, member_epoch=-1, subscribed_topic_names=None)
+    await Member(broker).acquire()
+    assert stored_count() == 1
     await call(broker, "delete_groups", 2, groups_names=["q"])
-    assert stored() == 0
-    await Member(broker).take()
+    assert stored_count() == 0
+    await Member(broker).acquire()
     await broker.log.delete_topic("a")
     await asyncio.sleep(CLEANUP_INTERVAL_S)
-    assert stored() == 0
+    assert stored_count() == 0

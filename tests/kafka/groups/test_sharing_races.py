@@ -1,4 +1,4 @@
-"""Share group members that act while another member's request waits for a store."""
+"""Share group requests that overlap while one of them waits for a store."""
 
 import asyncio
 from collections.abc import Awaitable, Mapping
@@ -7,8 +7,15 @@ from typing import Any
 import pytest
 from kio.schema.errors import ErrorCode
 
-from tests.kafka.groups.test_sharing import ACCEPT, LOCK_S, RELEASE, Member, append, sharing
-from tests.kafka.handlers.test_transactions import Client as Producer
+from tests.kafka.groups.test_sharing import (
+    ACCEPT,
+    LOCK_S,
+    RELEASE,
+    Member,
+    append,
+    with_share_group,
+)
+from tests.kafka.handlers.test_transactions import TransactionalProducer as Producer
 from tests.support.kafka.slow_stores import GatedOrder, SlowBlobs
 from tidings.core.sharing import RecordState, decode_share_partition
 from tidings.core.state import State
@@ -23,7 +30,7 @@ READ_S = 0.02
 
 
 def cold_records() -> dict[str, Any]:
-    """Delay each record read, as for an uncached backlog."""
+    """Return broker options that make every record read slow, as for an uncached backlog."""
     return {
         "order": GatedOrder(inline_bytes_max=100),
         "blobs": SlowBlobs(READ_S),
@@ -32,7 +39,7 @@ def cold_records() -> dict[str, Any]:
 
 
 def gated_order() -> dict[str, Any]:
-    """Put a gate in front of the order store; `gate_of` returns it."""
+    """Return broker options with a gated order store. `gate_of` returns the gate."""
     return {"order": GatedOrder()}
 
 
@@ -42,38 +49,38 @@ def gate_of(broker: Broker) -> asyncio.Event:
     return store.gate
 
 
-@pytest.mark.parametrize("how", ["releases", "is closed", "is too slow"])
-def test_records_released_during_another_members_read_are_redelivered(how: str) -> None:
-    @sharing(cold_records)
+@pytest.mark.parametrize("cause", ["release", "session close", "lock expiry"])
+def test_records_released_during_a_slow_read_are_redelivered(cause: str) -> None:
+    @with_share_group(cold_records)
     async def test(broker: Broker) -> None:
         for number in range(4):
             await append(broker, b"%d" % number + bytes(200))
         first, second, third = (Member(broker, name) for name in ("m1", "m2", "m3"))
-        assert await first.take(max_records=2) == [(0, 1, 1)]
-        if how == "is too slow":
+        assert await first.acquire(max_records=2) == [(0, 1, 1)]
+        if cause == "lock expiry":
             await asyncio.sleep(LOCK_S - READ_S / 2)
-        again: list[tuple[int, int, int]] = []
+        redelivered: list[tuple[int, int, int]] = []
         async with asyncio.TaskGroup() as tasks:
-            reading = tasks.create_task(second.take(max_records=2))
+            reading = tasks.create_task(second.acquire(max_records=2))
             await asyncio.sleep(READ_S / 2)
-            if how == "releases":
+            if cause == "release":
                 assert await first.acknowledge((0, 1, RELEASE)) is ErrorCode.none
-            elif how == "is closed":
+            elif cause == "session close":
                 broker.sharing.end_session(SessionKey("q", "m1"))
             else:
                 # Any fetch releases expired locks.
-                again += await third.take(max_records=1)
+                redelivered += await third.acquire(max_records=1)
         assert reading.result() == [(2, 3, 1)]
-        again += await third.take()
-        assert again == ([(0, 0, 2), (1, 1, 2)] if how == "is too slow" else [(0, 1, 2)])
+        redelivered += await third.acquire()
+        assert redelivered == ([(0, 0, 2), (1, 1, 2)] if cause == "lock expiry" else [(0, 1, 2)])
 
     test()
 
 
 def stored_state(broker: Broker, offset: int) -> RecordState:
     """Return the durable state of a record."""
-    (live,) = broker.sharing.partitions
-    stored = broker.sharing.partitions.stored(live.key)
+    (share_partition,) = broker.sharing.partitions
+    stored = broker.sharing.partitions.stored(share_partition.key)
     assert stored is not None
     document = decode_share_partition(stored.content)
     first = document.start_offset
@@ -86,12 +93,12 @@ def stored_state(broker: Broker, offset: int) -> RecordState:
     return RecordState.AVAILABLE
 
 
-@sharing(gated_order)
-async def test_h4_repeated_acknowledgement_waits_for_the_first(broker: Broker) -> None:
-    """Until the first is durable, a crash would redeliver the record."""
+@with_share_group(gated_order)
+async def test_h4_repeated_acknowledgement_waits_for_the_pending_save(broker: Broker) -> None:
+    """Until the first acknowledgement is durable, a crash would redeliver the record."""
     await append(broker, b"0", b"1")
     member = Member(broker)
-    await member.take()
+    await member.acquire()
     gate_of(broker).clear()
     async with asyncio.TaskGroup() as tasks:
         saving = [
@@ -99,22 +106,22 @@ async def test_h4_repeated_acknowledgement_waits_for_the_first(broker: Broker) -
             for epoch in (1, 2)
         ]
         await asyncio.sleep(1)
-        assert not any(each.done() for each in saving)
+        assert not any(task.done() for task in saving)
         assert stored_state(broker, 0) is RecordState.AVAILABLE
         gate_of(broker).set()
-    assert [each.result() for each in saving] == [ErrorCode.none] * 2
+    assert [task.result() for task in saving] == [ErrorCode.none] * 2
     assert stored_state(broker, 0) is RecordState.ACKNOWLEDGED
 
 
-@sharing(gated_order)
-async def test_h4_acknowledgement_that_arrives_during_a_save_is_saved_by_the_next(
+@with_share_group(gated_order)
+async def test_h4_acknowledgement_during_a_save_waits_for_the_next_save(
     broker: Broker,
 ) -> None:
     await append(broker, b"0")
     await append(broker, b"1")
     first, second = Member(broker, "m1"), Member(broker, "m2")
-    assert await first.take(max_records=1) == [(0, 0, 1)]
-    assert await second.take(max_records=1) == [(1, 1, 1)]
+    assert await first.acquire(max_records=1) == [(0, 0, 1)]
+    assert await second.acquire(max_records=1) == [(1, 1, 1)]
     gate_of(broker).clear()
 
     async def acknowledge(member: Member, offset: int) -> RecordState:
@@ -132,7 +139,7 @@ async def test_h4_acknowledgement_that_arrives_during_a_save_is_saved_by_the_nex
 
 
 class SlowShareLog:
-    """A log with slow writes that other brokers see only on completion."""
+    """A log wrapper that holds writes at a gate, invisible to other brokers until it opens."""
 
     def __init__(self, log: Log) -> None:
         self.log = log
@@ -152,11 +159,11 @@ class SlowShareLog:
         return await self.log.save_documents(documents, versions=versions)
 
 
-@sharing()
-async def test_h5_broker_drops_a_partition_that_it_loses_during_a_save(
+@with_share_group()
+async def test_h5_partition_is_dropped_if_leadership_moves_during_a_save(
     broker: Broker,
 ) -> None:
-    """It would deliver records that were accepted through the new leader."""
+    """Otherwise the former leader would redeliver records accepted through the new leader."""
     rules = broker.group_configs.of("q").sharing
     key = ShareKey("q", broker.log.state.topics["a"].topic_id, 0)
 
@@ -167,21 +174,21 @@ async def test_h5_broker_drops_a_partition_that_it_loses_during_a_save(
     slow.gate.set()
     former = SharePartitions(slow, has_rivals=True)
     leader = SharePartitions(broker.log, has_rivals=True)
-    before = await former.find(key, rules, first_offset)
-    before.partition.acquire("m", [(0, 0)], 1, 0, rules, looked_from=0)
+    stale = await former.find(key, rules, first_offset)
+    stale.partition.acquire("m", [(0, 0)], 1, 0, rules, looked_from=0)
     slow.gate.clear()
     async with asyncio.TaskGroup() as tasks:
-        saving = tasks.create_task(refusal_of(before.save()))
+        saving = tasks.create_task(error_of(stale.save()))
         await asyncio.sleep(1)
-        assert not before.is_outdated
+        assert not stale.is_outdated
         await leader.find(key, rules, first_offset)
-        assert before.is_outdated
+        assert stale.is_outdated
         slow.gate.set()
     assert isinstance(saving.result(), Conflict)
-    assert await former.find(key, rules, first_offset) is not before
+    assert await former.find(key, rules, first_offset) is not stale
 
 
-async def refusal_of(saving: Awaitable[None]) -> TidingsError | None:
+async def error_of(saving: Awaitable[None]) -> TidingsError | None:
     try:
         await saving
     except TidingsError as error:
@@ -189,55 +196,58 @@ async def refusal_of(saving: Awaitable[None]) -> TidingsError | None:
     return None
 
 
-@sharing(gated_order, delivery_count_limit="2")
-async def test_restart_does_not_increase_the_delivery_count_of_a_released_record(
+@with_share_group(gated_order, delivery_count_limit="2")
+async def test_restart_keeps_the_delivery_count_of_a_released_record(
     broker: Broker,
 ) -> None:
     await append(broker, b"0")
     member = Member(broker)
-    assert await member.take() == [(0, 0, 1)]
+    assert await member.acquire() == [(0, 0, 1)]
     assert await member.acknowledge((0, 0, RELEASE)) is ErrorCode.none
-    for live in broker.sharing.partitions:
-        live.give_up()
-    assert await member.take() == [(0, 0, 2)]
+    for share_partition in broker.sharing.partitions:
+        share_partition.give_up()
+    assert await member.acquire() == [(0, 0, 2)]
     assert await member.acknowledge((0, 0, RELEASE)) is ErrorCode.none
-    assert await member.take() == []
+    assert await member.acquire() == []
 
 
-@sharing()
+@with_share_group()
 async def test_acknowledgement_after_lock_expiry_is_rejected(broker: Broker) -> None:
-    """No other member has fetched yet, so the broker has not released the record."""
+    """The lock has expired, although no fetch has made the broker release the record yet."""
     await append(broker, b"0")
     member = Member(broker)
-    await member.take()
+    await member.acquire()
     await asyncio.sleep(LOCK_S)
     assert await member.acknowledge((0, 0, ACCEPT)) is ErrorCode.invalid_record_state
-    assert await Member(broker, "other").take() == [(0, 0, 2)]
+    assert await Member(broker, "other").acquire() == [(0, 0, 2)]
 
 
-@sharing()
-async def test_group_that_has_read_a_transaction_to_its_end_has_no_lag(broker: Broker) -> None:
+@with_share_group()
+async def test_transaction_marker_does_not_count_as_share_group_lag(broker: Broker) -> None:
     producer = Producer(broker)
     await producer.init()
     await producer.produce(b"0")
     member = Member(broker)
-    assert await member.take() == [(0, 0, 1)]
-    assert await member.take((0, 0, ACCEPT)) == []
+    assert await member.acquire() == [(0, 0, 1)]
+    assert await member.acquire((0, 0, ACCEPT)) == []
     await producer.end()
-    # Only the marker is left, which members never see.
-    assert await member.take(max_wait=500) == []
+    # Only the transaction marker remains, and markers are never delivered.
+    assert await member.acquire(max_wait=500) == []
     assert stored_state(broker, 1) is not RecordState.AVAILABLE
 
 
-@sharing(cold_records)
+@with_share_group(cold_records)
 async def test_waiting_member_gets_no_records_of_a_recreated_topic(broker: Broker) -> None:
-    """It knows the topic by its id, so it could neither use nor acknowledge them."""
+    """The member fetches by the old topic id, so it could not acknowledge the new records."""
     async with asyncio.TaskGroup() as tasks:
         waiting = tasks.create_task(Member(broker).fetch(max_wait=60_000))
         await asyncio.sleep(1)
         await broker.log.delete_topic("a")
         await broker.log.create_topic("a")
         await append(broker, b"new" + bytes(200))
-    found = waiting.result()
-    assert (found.error_code, found.acquired_records) == (ErrorCode.not_leader_or_follower, ())
-    assert await Member(broker, "other").take() == [(0, 0, 1)]
+    partition = waiting.result()
+    assert (partition.error_code, partition.acquired_records) == (
+        ErrorCode.not_leader_or_follower,
+        (),
+    )
+    assert await Member(broker, "other").acquire() == [(0, 0, 1)]

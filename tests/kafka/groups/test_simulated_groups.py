@@ -1,4 +1,4 @@
-"""Simulated groups under delays, losses, crashes, failing saves and restarts of the broker."""
+"""Simulated groups under delays, message loss, crashes, failed saves and broker restarts."""
 
 import asyncio
 import random
@@ -23,7 +23,7 @@ SETTLE_S = 4 * (SESSION_MS + REBALANCE_MS) / 1000 + 4 * REQUEST_S_MAX + 10 * HEA
 
 SEEDS = range(25)
 
-WANTED = [
+REQUIRED_EVENTS = [
     "COORDINATOR_NOT_AVAILABLE",
     "FENCED_INSTANCE_ID",
     "ILLEGAL_GENERATION",
@@ -37,20 +37,20 @@ WANTED = [
     "restart",
     "time-out",
 ]
-"""Events that must occur in some run, so that the runs are not vacuous."""
+"""Events that at least one seed must produce, so that the simulation exercises them."""
 
 
-async def live(seed: int) -> dict[str, int]:
+async def simulate(seed: int) -> dict[str, int]:
     """Run a group under faults, then let it stabilize; return the event counts."""
     world = World(f"{seed}")
     nemesis = random.Random(f"{seed}/nemesis")
     world.loss_percent = nemesis.choice([0, 5, 20])
     world.latency_s_max = nemesis.choice([0.01, 0.5, 4.0])
     world.log.failures_percent = nemesis.choice([0, 0, 10, 40])
-    lives = [nemesis.uniform(5, 80) for _ in range(nemesis.choice([0, 2, 5]))]
+    uptimes = [nemesis.uniform(5, 80) for _ in range(nemesis.choice([0, 2, 5]))]
     async with asyncio.TaskGroup() as tasks:
-        broker = tasks.create_task(world.run(lives))
-        calm_s = max(0, sum(lives) + 5 * len(lives) - TROUBLE_S) + SETTLE_S
+        broker = tasks.create_task(world.run(uptimes))
+        calm_s = max(0, sum(uptimes) + 5 * len(uptimes) - TROUBLE_S) + SETTLE_S
         await disturb_and_settle(world, nemesis, calm_s)
         broker.cancel()
     return world.seen.counts
@@ -67,7 +67,9 @@ async def disturb_and_settle(world: World, nemesis: random.Random, calm_s: float
         world.loss_percent, world.latency_s_max = 0, 0.01
         world.log.failures_percent = 0
         await asyncio.sleep(calm_s)
-        check_settled(world, {one: task for one, task in consumers.items() if not task.done()})
+        check_settled(
+            world, {consumer: task for consumer, task in consumers.items() if not task.done()}
+        )
         for task in consumers.values():
             task.cancel()
 
@@ -78,8 +80,8 @@ def disturb(
     nemesis: random.Random,
     tasks: asyncio.TaskGroup,
 ) -> None:
-    """Kill or start a consumer, sometimes with another one's instance id."""
-    alive = [one for one, task in consumers.items() if not task.done()]
+    """Kill or start a consumer. A new consumer may reuse the instance id of a live one."""
+    alive = [consumer for consumer, task in consumers.items() if not task.done()]
     if len(alive) > 1 and nemesis.random() < 0.4:
         consumers[nemesis.choice(alive)].cancel()
         world.seen.count("killed")
@@ -91,23 +93,23 @@ def disturb(
 
 def check_settled(world: World, alive: dict[Consumer, asyncio.Task[None]]) -> None:
     """Assert that all live members share a generation and each partition has one owner."""
-    assert alive, "the nemesis leaves somebody"
-    owned = [one.owned for one in alive]
-    assert None not in owned, f"somebody has no place: {owned}"
-    generations = {places[0]: None for places in owned if places}
+    assert alive, "the nemesis must leave a consumer alive"
+    owned = [consumer.owned for consumer in alive]
+    assert None not in owned, f"a consumer has no assignment: {owned}"
+    generations = {assignment[0]: None for assignment in owned if assignment}
     assert list(generations) == [world.stored_generation()]
-    partitions = [name for places in owned if places for name in places[1]]
+    partitions = [name for assignment in owned if assignment for name in assignment[1]]
     assert sorted(partitions) == sorted(PARTITIONS)
     assert GROUP in world.log.state.groups
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_group_stabilizes_and_no_partition_ever_has_two_owners(seed: int) -> None:
-    run(live(seed))
+def test_group_stabilizes_and_never_double_assigns_a_partition(seed: int) -> None:
+    run(simulate(seed))
 
 
-def test_every_event_occurs_in_some_run() -> None:
-    happened: dict[str, int] = {}
+def test_seeds_cover_all_required_events() -> None:
+    event_counts: dict[str, int] = {}
     for seed in SEEDS:
-        happened |= run(live(seed))
-    assert [event for event in WANTED if event not in happened] == []
+        event_counts |= run(simulate(seed))
+    assert [event for event in REQUIRED_EVENTS if event not in event_counts] == []

@@ -31,8 +31,8 @@ G = "g"
 SESSION_S = 10
 
 
-class Rival:
-    """One of several coordinators, with its own view of the group."""
+class Contender:
+    """A coordinator with its own view of the journal and of who owns the group."""
 
     def __init__(self, shared: UnsettledLog, *, is_own: bool) -> None:
         self.is_own = is_own
@@ -44,7 +44,7 @@ class Rival:
             is_own=lambda _: self.is_own,
         )
 
-    def learn(self, *, is_own: bool) -> None:
+    def set_ownership(self, *, is_own: bool) -> None:
         """Update this coordinator's view of who owns the group."""
         self.is_own = is_own
         self.coordinator.refresh_ownership()
@@ -54,18 +54,18 @@ class Rival:
 
 
 @asynccontextmanager
-async def rivals() -> AsyncIterator[tuple[UnsettledLog, Rival, Rival]]:
+async def two_coordinators() -> AsyncIterator[tuple[UnsettledLog, Contender, Contender]]:
     """Run two coordinators. The first owns the group."""
     shared = UnsettledLog(random.Random(1))
-    first, second = Rival(shared, is_own=True), Rival(shared, is_own=False)
+    first, second = Contender(shared, is_own=True), Contender(shared, is_own=False)
     async with asyncio.TaskGroup() as tasks:
-        running = [tasks.create_task(each.coordinator.run()) for each in (first, second)]
+        running = [tasks.create_task(contender.coordinator.run()) for contender in (first, second)]
         yield shared, first, second
         for task in running:
             task.cancel()
 
 
-def request(member: str = "", *, new: str = "") -> JoinRequest:
+def join_request(member: str = "", *, new: str = "") -> JoinRequest:
     return JoinRequest(
         member_id=member,
         new_member_id=new,
@@ -77,13 +77,13 @@ def request(member: str = "", *, new: str = "") -> JoinRequest:
     )
 
 
-async def become_stable(rival: Rival, name: str = "a") -> JoinAnswer:
-    """Make a member the only one of a stable group."""
-    place = await rival.coordinator.join(G, request(new=name))
-    assert place.error is GroupError.NONE
-    sync = SyncRequest(claim=Claim(name), generation=place.generation, assignments=((name, b""),))
-    assert (await rival.coordinator.sync(G, sync)).error is GroupError.NONE
-    return place
+async def become_stable(contender: Contender, name: str = "a") -> JoinAnswer:
+    """Join and sync the group as its only member; return the join response."""
+    joined = await contender.coordinator.join(G, join_request(new=name))
+    assert joined.error is GroupError.NONE
+    sync = SyncRequest(claim=Claim(name), generation=joined.generation, assignments=((name, b""),))
+    assert (await contender.coordinator.sync(G, sync)).error is GroupError.NONE
+    return joined
 
 
 def committed(log: GroupsLog) -> int:
@@ -91,11 +91,11 @@ def committed(log: GroupsLog) -> int:
 
 
 @on_virtual_time
-async def test_coordinator_takes_over_a_group_with_its_members_and_generation() -> None:
-    async with rivals() as (_, first, second):
+async def test_takeover_keeps_members_and_generation() -> None:
+    async with two_coordinators() as (_, first, second):
         await become_stable(first)
-        first.learn(is_own=False)
-        second.learn(is_own=True)
+        first.set_ownership(is_own=False)
+        second.set_ownership(is_own=True)
         await asyncio.sleep(1)
         assert await second.coordinator.heartbeat(G, Claim("a"), 1) is GroupError.NONE
         assert await second.commit("a", 1) is GroupError.NONE
@@ -105,42 +105,42 @@ async def test_coordinator_takes_over_a_group_with_its_members_and_generation() 
 
 
 @on_virtual_time
-async def test_coordinator_that_is_not_preferred_refuses_requests() -> None:
-    away = GroupError.NOT_COORDINATOR
-    async with rivals() as (_, first, second):
+async def test_non_owner_responds_with_not_coordinator() -> None:
+    not_coordinator = GroupError.NOT_COORDINATOR
+    async with two_coordinators() as (_, first, second):
         await become_stable(first)
-        theirs = second.coordinator
-        assert (await theirs.join(G, request("a"))).error is away
+        non_owner = second.coordinator
+        assert (await non_owner.join(G, join_request("a"))).error is not_coordinator
         sync = SyncRequest(claim=Claim("a"), generation=1, assignments=())
-        assert (await theirs.sync(G, sync)).error is away
-        assert (await theirs.leave(G, [Claim("a")])).error is away
-        assert await theirs.heartbeat(G, Claim("a"), 1) is away
-        assert await second.commit("a", 1) is away
-        assert await theirs.delete_offsets(G, [A]) is away
-        assert await theirs.delete(G) is away
-        assert await theirs.list_groups() == {}
+        assert (await non_owner.sync(G, sync)).error is not_coordinator
+        assert (await non_owner.leave(G, [Claim("a")])).error is not_coordinator
+        assert await non_owner.heartbeat(G, Claim("a"), 1) is not_coordinator
+        assert await second.commit("a", 1) is not_coordinator
+        assert await non_owner.delete_offsets(G, [A]) is not_coordinator
+        assert await non_owner.delete(G) is not_coordinator
+        assert await non_owner.list_groups() == {}
         assert list(await first.coordinator.list_groups()) == [G]
 
 
 @on_virtual_time
-async def test_waiting_members_are_refused_when_their_group_moves() -> None:
-    async with rivals() as (_, first, second), asyncio.TaskGroup() as tasks:
+async def test_waiting_join_fails_with_not_coordinator_when_the_group_moves() -> None:
+    async with two_coordinators() as (_, first, second), asyncio.TaskGroup() as tasks:
         await become_stable(first)
-        joining = tasks.create_task(first.coordinator.join(G, request(new="b")))
+        joining = tasks.create_task(first.coordinator.join(G, join_request(new="b")))
         await asyncio.sleep(1)
         assert not joining.done()
-        first.learn(is_own=False)
-        second.learn(is_own=True)
+        first.set_ownership(is_own=False)
+        second.set_ownership(is_own=True)
         assert (await joining).error is GroupError.NOT_COORDINATOR
 
 
 @on_virtual_time
-async def test_h3_commit_through_a_coordinator_that_lost_the_group_is_refused() -> None:
-    async with rivals() as (shared, first, second):
+async def test_h3_commit_through_a_stale_coordinator_is_rejected() -> None:
+    async with two_coordinators() as (shared, first, second):
         await become_stable(first)
         assert await first.commit("a", 1, 5) is GroupError.NONE
-        # The first now hears only from its member, which the second expires.
-        second.learn(is_own=True)
+        # The member keeps sending heartbeats to the first coordinator, so the second expires it.
+        second.set_ownership(is_own=True)
         for _ in range(SESSION_S + 1):
             await asyncio.sleep(1)
             assert await first.coordinator.heartbeat(G, Claim("a"), 1) is GroupError.NONE
@@ -151,11 +151,11 @@ async def test_h3_commit_through_a_coordinator_that_lost_the_group_is_refused() 
 
 
 @on_virtual_time
-async def test_h3_standalone_commit_is_rejected_once_another_coordinator_admits_a_member() -> None:
-    async with rivals() as (shared, first, second):
+async def test_h3_standalone_commit_with_a_stale_group_version_is_fenced() -> None:
+    async with two_coordinators() as (shared, first, second):
         assert await first.commit("", -1, 10) is GroupError.NONE
-        # The first does not know yet that the group has moved.
-        second.learn(is_own=True)
+        # The first coordinator does not know yet that the group has moved.
+        second.set_ownership(is_own=True)
         assert await second.commit("", -1, 1000) is GroupError.NONE
         assert await second.commit("", -1, 1001) is GroupError.NONE
         assert shared.state.groups[G].version == 2, "each coordinator saves the group once"
@@ -166,25 +166,25 @@ async def test_h3_standalone_commit_is_rejected_once_another_coordinator_admits_
 
 
 @on_virtual_time
-async def test_h3_coordinator_is_fenced_as_soon_as_another_takes_over() -> None:
-    async with rivals() as (shared, first, second):
+async def test_h3_coordinator_is_fenced_immediately_on_takeover() -> None:
+    async with two_coordinators() as (shared, first, second):
         await become_stable(first)
         version = shared.state.groups[G].version
-        second.learn(is_own=True)
+        second.set_ownership(is_own=True)
         await asyncio.sleep(1)
         saved = shared.state.groups[G]
         assert saved.version == version + 1
         assert decode_group(saved.document).generation == 1
-        answer = await first.coordinator.join(G, request("a"))
-        assert answer.error is GroupError.COORDINATOR_NOT_AVAILABLE
+        response = await first.coordinator.join(G, join_request("a"))
+        assert response.error is GroupError.COORDINATOR_NOT_AVAILABLE
         assert shared.state.groups[G].version == version + 1
 
 
 @on_virtual_time
-async def test_coordinator_reads_the_journal_before_it_returns_offsets() -> None:
+async def test_offset_fetch_sees_commits_made_through_other_brokers() -> None:
     async with serving() as broker:
         await commit(broker, 9)
-        # The commit went through another broker, and only the next barrier brings it here.
+        # Simulate a commit through another broker, visible here only after the next barrier.
         group, barrier = broker.log.state.groups.pop("g"), broker.log.barrier
 
         async def catch_up() -> None:
@@ -197,16 +197,16 @@ async def test_coordinator_reads_the_journal_before_it_returns_offsets() -> None
 
 
 @on_virtual_time
-async def test_h3_group_that_has_members_elsewhere_is_not_deleted() -> None:
-    async with rivals() as (shared, first, second):
+async def test_h3_stale_coordinator_cannot_delete_an_active_group() -> None:
+    async with two_coordinators() as (shared, first, second):
         await become_stable(first)
         await first.commit("a", 1, 5)
         await first.coordinator.leave(G, [Claim("a")])
-        second.learn(is_own=True)
+        second.set_ownership(is_own=True)
         await become_stable(second, "b")
         stale = first.fold.state.groups[G].version
         assert stale < shared.state.groups[G].version
-        # It has no such group in memory, and its barrier shows it nothing new.
+        # The first coordinator has evicted the group, and its barrier returns a stale state.
         first.fold.catch_up = lambda: None  # type: ignore[method-assign] # cut off
         assert await first.coordinator.delete(G) is GroupError.NON_EMPTY_GROUP
         assert await first.coordinator.delete_offsets(G, [A]) is not GroupError.NONE
@@ -214,20 +214,20 @@ async def test_h3_group_that_has_members_elsewhere_is_not_deleted() -> None:
 
 
 @on_virtual_time
-async def test_coordinator_goes_on_when_the_store_answers_again() -> None:
-    async with rivals() as (shared, first, second):
+async def test_takeover_completes_after_a_store_outage() -> None:
+    async with two_coordinators() as (shared, first, second):
         await become_stable(first)
         barrier = second.fold.barrier
 
-        async def no_answer() -> None:
+        async def failing_barrier() -> None:
             raise Unavailable("no answer")
 
-        second.fold.barrier = no_answer  # type: ignore[method-assign] # the store is away
-        second.learn(is_own=True)
+        second.fold.barrier = failing_barrier  # type: ignore[method-assign] # start of the outage
+        second.set_ownership(is_own=True)
         await asyncio.sleep(2)
         with pytest.raises(Unavailable):
             await second.coordinator.heartbeat(G, Claim("a"), 1)
-        second.fold.barrier = barrier  # type: ignore[method-assign] # it is back
+        second.fold.barrier = barrier  # type: ignore[method-assign] # end of the outage
         await asyncio.sleep(1)
         assert await second.coordinator.heartbeat(G, Claim("a"), 1) is GroupError.NONE
         assert decode_group(shared.state.groups[G].document).members

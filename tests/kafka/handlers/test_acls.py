@@ -46,59 +46,63 @@ def creation(name: str = "news", **changes: Any) -> dict[str, Any]:
 
 
 async def create(broker: Broker, *creations: dict[str, Any]) -> list[ErrorCode]:
-    answer = await call_as(ADMIN, broker, "create_acls", 3, creations=creations)
-    return [result.error_code for result in answer.results]
+    response = await call_as(ADMIN, broker, "create_acls", 3, creations=creations)
+    return [result.error_code for result in response.results]
 
 
-async def described(broker: Broker, **wanted: Any) -> list[tuple[str, str]]:
-    answer = await call_as(ADMIN, broker, "describe_acls", 3, **{**ANY, **wanted})
-    assert answer.error_code == NONE
+async def describe_acls(broker: Broker, **filters: Any) -> list[tuple[str, str]]:
+    response = await call_as(ADMIN, broker, "describe_acls", 3, **{**ANY, **filters})
+    assert response.error_code == NONE
     return [
-        (found.resource_name, acl.principal) for found in answer.resources for acl in found.acls
+        (resource.resource_name, acl.principal)
+        for resource in response.resources
+        for acl in resource.acls
     ]
 
 
 @on_virtual_time
-async def test_acls_are_created_once_found_by_filters_and_deleted():
+async def test_acls_are_deduplicated_filtered_and_deleted():
     async with guarded_broker() as broker:
-        good = [
+        valid = [
             creation(),
             creation(),
             creation("ne", resource_pattern_type=4, principal="User:bob"),
             creation("*", permission_type=2, principal="User:*"),
             creation("kafka-cluster", resource_type=ResourceType.CLUSTER),
         ]
-        bad = [
+        invalid = [
             creation(""),
             creation(principal="alice"),
             creation("cluster", resource_type=ResourceType.CLUSTER),
             creation(operation=Operation.ANY),
         ]
-        assert await create(broker, *bad, *good) == [ErrorCode.invalid_request] * 4 + [NONE] * 5
-        news, prefixed, everything = (
+        assert (
+            await create(broker, *invalid, *valid) == [ErrorCode.invalid_request] * 4 + [NONE] * 5
+        )
+        news, prefixed, wildcard = (
             ("news", "User:alice"),
             ("ne", "User:bob"),
             ("*", "User:*"),
         )
         cluster = ("kafka-cluster", "User:alice")
-        assert await described(broker) == [everything, prefixed, news, cluster]
+        assert await describe_acls(broker) == [wildcard, prefixed, news, cluster]
         topics = {"resource_type_filter": 2, "resource_name_filter": "news"}
-        assert await described(broker, **topics) == [news]
-        assert await described(broker, **topics, pattern_type_filter=2) == [
-            everything,
+        assert await describe_acls(broker, **topics) == [news]
+        assert await describe_acls(broker, **topics, pattern_type_filter=2) == [
+            wildcard,
             prefixed,
             news,
         ]
-        assert await described(broker, principal_filter="User:bob") == [prefixed]
-        answer = await call_as(
+        assert await describe_acls(broker, principal_filter="User:bob") == [prefixed]
+        response = await call_as(
             ADMIN,
             broker,
             "delete_acls",
             3,
             filters=[{**ANY, "principal_filter": "User:alice"}, ANY],
         )
-        assert [len(result.matching_acls) for result in answer.filter_results] == [2, 4]
-        assert await described(broker) == []
+        assert [len(result.matching_acls) for result in response.filter_results] == [2, 4]
+        assert await describe_acls(broker) == []
 
 
 @on_virtual_time
@@ -110,25 +114,25 @@ async def test_request_with_too_many_acls_is_rejected(monkeypatch):
         assert await create(broker, *three) == [ErrorCode.invalid_request] * 3
         assert await create(broker, *three[:2]) == [NONE] * 2
         assert await create(broker, three[2]) == [NONE]
-        answer = await call_as(ADMIN, broker, "delete_acls", 3, filters=[ANY])
-        assert answer.filter_results[0].error_code == ErrorCode.invalid_request
-        assert len(await described(broker)) == 3
+        response = await call_as(ADMIN, broker, "delete_acls", 3, filters=[ANY])
+        assert response.filter_results[0].error_code == ErrorCode.invalid_request
+        assert len(await describe_acls(broker)) == 3
 
 
 @on_virtual_time
-async def test_long_names_use_bounded_memory(caplog):
+async def test_long_resource_names_use_bounded_memory(caplog):
     caplog.set_level(logging.INFO, authorizer.__name__)
     async with guarded_broker() as broker:
         for number in range(10):
             name = "x" * 30_000 + str(number)
             assert not broker.authorizer.allows(ALICE, READ_GROUP, name)
             assert broker.authorizer.allows(ADMIN, READ_GROUP, name)
-        kept = pickle.dumps([broker.authorizer._decisions, broker.authorizer._grants])
-        assert len(kept) < 1000
+        cached = pickle.dumps([broker.authorizer._decisions, broker.authorizer._grants])
+        assert len(cached) < 1000
         assert len(caplog.records) == 1
         assert len(caplog.text) < 1000
-        long = creation("y" * (DOCUMENT_BYTES_MAX + 1))
-        assert await create(broker, long, creation()) == [ErrorCode.invalid_request, NONE]
+        oversized = creation("y" * (DOCUMENT_BYTES_MAX + 1))
+        assert await create(broker, oversized, creation()) == [ErrorCode.invalid_request, NONE]
 
 
 @on_virtual_time
@@ -137,7 +141,7 @@ async def test_invalid_enum_value_closes_the_connection():
         with pytest.raises(InvalidRequest, match="99 is not a valid Operation"):
             await create(broker, creation(operation=99))
         with pytest.raises(InvalidRequest, match="99 is not a valid PatternType"):
-            await described(broker, pattern_type_filter=99)
+            await describe_acls(broker, pattern_type_filter=99)
 
 
 @on_virtual_time
@@ -146,33 +150,33 @@ async def test_acl_requests_without_an_authorizer_report_security_disabled():
         disabled = ErrorCode.security_disabled
         assert (await call_as(ALICE, broker, "describe_acls", 3, **ANY)).error_code == disabled
         assert await create(broker, creation()) == [disabled]
-        answer = await call_as(ALICE, broker, "delete_acls", 3, filters=[ANY])
-        assert answer.filter_results[0].error_code == disabled
-        answer = await call_as(
+        response = await call_as(ALICE, broker, "delete_acls", 3, filters=[ANY])
+        assert response.filter_results[0].error_code == disabled
+        response = await call_as(
             ALICE, broker, "describe_cluster", 0, include_cluster_authorized_operations=True
         )
-        assert answer.cluster_authorized_operations == OPERATIONS_OF[ResourceType.CLUSTER]
+        assert response.cluster_authorized_operations == OPERATIONS_OF[ResourceType.CLUSTER]
 
 
 @on_virtual_time
-async def test_clients_see_only_describable_resources_and_their_authorized_operations():
+async def test_metadata_lists_only_authorized_topics_and_operations():
     async with guarded_broker() as broker:
         await broker.log.create_topic("news")
         await broker.log.create_topic("secret")
         await allow(broker, Operation.READ, ResourceType.TOPIC, "news")
-        asked = {
+        flags = {
             "include_cluster_authorized_operations": True,
             "include_topic_authorized_operations": True,
         }
-        answer = await call_as(ALICE, broker, "metadata", 9, topics=None, **asked)
-        (news,) = answer.topics
+        response = await call_as(ALICE, broker, "metadata", 9, topics=None, **flags)
+        (news,) = response.topics
         assert news.name == "news"
-        may = operations(Operation.READ, Operation.DESCRIBE)
-        assert news.topic_authorized_operations == may
-        assert answer.cluster_authorized_operations == 0
+        allowed = operations(Operation.READ, Operation.DESCRIBE)
+        assert news.topic_authorized_operations == allowed
+        assert response.cluster_authorized_operations == 0
         await allow(broker, Operation.DESCRIBE, ResourceType.CLUSTER)
-        answer = await call_as(ALICE, broker, "metadata", 9, topics=None, **asked)
-        assert answer.cluster_authorized_operations == operations(Operation.DESCRIBE)
+        response = await call_as(ALICE, broker, "metadata", 9, topics=None, **flags)
+        assert response.cluster_authorized_operations == operations(Operation.DESCRIBE)
 
 
 @on_virtual_time
@@ -190,11 +194,11 @@ async def test_unauthorized_topic_is_indistinguishable_from_a_missing_one():
             ),
         ]:
             answers = [
-                repr(await call_as(ALICE, broker, module, version, **filled(values, name)))
+                repr(await call_as(ALICE, broker, module, version, **substitute(values, name)))
                 for name in ("secret", "absent")
             ]
             assert answers[0].replace("secret", "absent") == answers[1]
-        answer = await call_as(
+        response = await call_as(
             ALICE,
             broker,
             "delete_topics",
@@ -202,17 +206,17 @@ async def test_unauthorized_topic_is_indistinguishable_from_a_missing_one():
             topics=[{"name": None, "topic_id": topic_id}],
             timeout=1000,
         )
-        assert answer.responses[0].error_code == ErrorCode.topic_authorization_failed
-        assert "secret" not in repr(answer)
+        assert response.responses[0].error_code == ErrorCode.topic_authorization_failed
+        assert "secret" not in repr(response)
 
 
-def filled(values: Any, name: str) -> Any:
+def substitute(values: Any, name: str) -> Any:
     """Return the values with each `{}` replaced by `name`."""
     match values:
         case dict():
-            return {key: filled(value, name) for key, value in values.items()}
+            return {key: substitute(value, name) for key, value in values.items()}
         case list():
-            return [filled(value, name) for value in values]
+            return [substitute(value, name) for value in values]
         case "{}":
             return name
         case _:
@@ -220,7 +224,7 @@ def filled(values: Any, name: str) -> Any:
 
 
 @on_virtual_time
-async def test_new_topic_does_not_reveal_one_with_a_similar_name():
+async def test_topic_name_collision_does_not_reveal_the_existing_topic():
     async with guarded_broker() as broker:
         await broker.log.create_topic("my.secret")
         await allow(broker, Operation.CREATE, ResourceType.CLUSTER)
@@ -232,14 +236,14 @@ async def test_new_topic_does_not_reveal_one_with_a_similar_name():
             "configs": [],
         }
         values = {"topics": [topic], "timeout": 1000, "validate_only": False}
-        answer = await call_as(ALICE, broker, "create_topics", 7, **values)
-        assert answer.topics[0].error_code == ErrorCode.invalid_topic_exception
-        assert "my.secret" not in str(answer.topics[0].error_message)
+        response = await call_as(ALICE, broker, "create_topics", 7, **values)
+        assert response.topics[0].error_code == ErrorCode.invalid_topic_exception
+        assert "my.secret" not in str(response.topics[0].error_message)
         topic["name"] = "other"
-        answer = await call_as(ALICE, broker, "create_topics", 7, **values)
-        (other,) = answer.topics
+        response = await call_as(ALICE, broker, "create_topics", 7, **values)
+        (other,) = response.topics
         assert other.error_code == NONE
-        # It may create topics, but not see their configs.
+        # Alice may create topics but not describe their configs.
         assert other.topic_config_error_code == ErrorCode.topic_authorization_failed
         assert other.num_partitions == -1
 
@@ -250,15 +254,15 @@ async def test_acl_takes_effect_immediately():
         await broker.log.create_topic("news")
 
         async def code() -> ErrorCode:
-            answer = await call_as(ALICE, broker, "metadata", 9, topics=[{"name": "news"}])
-            return answer.topics[0].error_code
+            response = await call_as(ALICE, broker, "metadata", 9, topics=[{"name": "news"}])
+            return response.topics[0].error_code
 
-        refused = ErrorCode.topic_authorization_failed
-        assert await code() == refused
+        denied = ErrorCode.topic_authorization_failed
+        assert await code() == denied
         await create(broker, creation())
         assert await code() == NONE
         await call_as(ADMIN, broker, "delete_acls", 3, filters=[ANY])
-        assert await code() == refused
+        assert await code() == denied
 
 
 @on_virtual_time
@@ -279,18 +283,20 @@ async def test_consumer_group_member_needs_access_to_its_topics():
         }
 
         async def codes() -> tuple[ErrorCode, ErrorCode]:
-            beat = await call_as(ALICE, broker, "consumer_group_heartbeat", 0, **heartbeat)
-            answer = await call_as(
+            heartbeat_response = await call_as(
+                ALICE, broker, "consumer_group_heartbeat", 0, **heartbeat
+            )
+            response = await call_as(
                 ALICE, broker, "consumer_group_describe", 0, group_ids=["readers"]
             )
-            return beat.error_code, answer.groups[0].error_code
+            return heartbeat_response.error_code, response.groups[0].error_code
 
-        refused = ErrorCode.topic_authorization_failed
-        assert await codes() == (refused, ErrorCode.group_id_not_found)
+        denied = ErrorCode.topic_authorization_failed
+        assert await codes() == (denied, ErrorCode.group_id_not_found)
         await allow(broker, Operation.DESCRIBE, ResourceType.TOPIC, "news")
         assert await codes() == (NONE, NONE)
         await call_as(ADMIN, broker, "delete_acls", 3, filters=[{**ANY, "resource_type_filter": 2}])
-        assert await codes() == (refused, refused)
+        assert await codes() == (denied, denied)
 
 
 @on_virtual_time
@@ -300,7 +306,7 @@ async def test_subscription_pattern_matches_only_authorized_topics():
         for name in ("news", "new-secret"):
             await broker.log.create_topic(name)
         ids = {name: topic.topic_id for name, topic in broker.log.state.topics.items()}
-        joining = {
+        request = {
             "group_id": "readers",
             "member_id": "a",
             "instance_id": None,
@@ -313,12 +319,12 @@ async def test_subscription_pattern_matches_only_authorized_topics():
         }
 
         async def assigned(epoch: int) -> tuple[int, list[bytes]]:
-            answer = await call_as(
-                ALICE, broker, "consumer_group_heartbeat", 1, **joining, member_epoch=epoch
+            response = await call_as(
+                ALICE, broker, "consumer_group_heartbeat", 1, **request, member_epoch=epoch
             )
-            assert answer.error_code == NONE
-            found = answer.assignment.topic_partitions if answer.assignment else ()
-            return answer.member_epoch, [each.topic_id.bytes for each in found]
+            assert response.error_code == NONE
+            assigned_topics = response.assignment.topic_partitions if response.assignment else ()
+            return response.member_epoch, [topic.topic_id.bytes for topic in assigned_topics]
 
         epoch, topics = await assigned(0)
         assert topics == []
@@ -330,7 +336,7 @@ async def test_subscription_pattern_matches_only_authorized_topics():
 
 
 @on_virtual_time
-async def test_idempotent_producer_needs_write_access_to_some_topic():
+async def test_idempotent_producer_needs_write_on_at_least_one_topic():
     async with guarded_broker() as broker:
         values = {"transactional_id": None, "transaction_timeout": 0}
 
@@ -345,23 +351,23 @@ async def test_idempotent_producer_needs_write_access_to_some_topic():
 
 
 @on_virtual_time
-async def test_resource_without_acls_is_open_if_configured():
+async def test_allow_everyone_if_no_acl_found_opens_resources_without_acls():
     async with guarded_broker(allow_everyone_if_no_acl_found=True) as broker:
         await broker.log.create_topic("open")
         await broker.log.create_topic("closed")
         await create(broker, creation("closed", principal="User:bob"))
-        answer = await call_as(ALICE, broker, "metadata", 9, topics=None)
-        assert [topic.name for topic in answer.topics] == ["open"]
+        response = await call_as(ALICE, broker, "metadata", 9, topics=None)
+        assert [topic.name for topic in response.topics] == ["open"]
 
 
 @on_virtual_time
-async def test_mass_denial_does_not_flood_the_log(caplog):
+async def test_denial_logging_is_rate_limited(caplog):
     async with guarded_broker() as broker:
         topics = [{"name": f"guess-{number}"} for number in range(3 * NAMED_MAX)]
         with caplog.at_level(logging.INFO):
             for _ in range(2):
-                answer = await call_as(ALICE, broker, "metadata", 9, topics=topics)
-                codes = {topic.error_code for topic in answer.topics}
+                response = await call_as(ALICE, broker, "metadata", 9, topics=topics)
+                codes = {topic.error_code for topic in response.topics}
                 assert codes == {ErrorCode.topic_authorization_failed}
             assert sum("guess" in message for message in caplog.messages) == NAMED_MAX
             await asyncio.sleep(INTERVAL_S)

@@ -1,4 +1,4 @@
-"""Requests of admin tools: reassignments, elections, the quorum and loggers."""
+"""Admin APIs: partition reassignment, leader election, the quorum and log levels."""
 
 import logging
 from collections.abc import AsyncIterator, Iterator, Sequence
@@ -18,8 +18,8 @@ NONE = ErrorCode.none
 LOGGER = "tidings.kafka.handlers.topics"
 
 
-class Three:
-    """Three live brokers and a dead one. The first is preferred for everything."""
+class ThreeBrokers:
+    """A cluster of three live brokers and a dead one. Broker 1 leads and coordinates everything."""
 
     node_ids = (1, 2, 3)
     absent_ids: tuple[int, ...] = (4,)
@@ -27,7 +27,7 @@ class Three:
     def live(self, _listener: Listener) -> Sequence[KnownBroker]:
         return [KnownBroker(node_id, f"host{node_id}", 9092) for node_id in self.node_ids]
 
-    def preferred(self, _thing: str, _listener: Listener | None = None) -> int:
+    def preferred(self, _key: str, _listener: Listener | None = None) -> int:
         return 1
 
     async def unregister(self, node_id: int) -> None:
@@ -38,20 +38,20 @@ class Three:
 @asynccontextmanager
 async def cluster() -> AsyncIterator[Broker]:
     async with lone_broker() as broker:
-        broker.brokers = Three()
+        broker.brokers = ThreeBrokers()
         yield broker
 
 
 async def replicas(broker: Broker, topic: str = "news") -> list[tuple[int, tuple[int, ...]]]:
     """Return the leader and replicas of each partition."""
-    (found,) = (await call(broker, "metadata", 9, topics=[{"name": topic}])).topics
-    return [(each.leader_id, each.replica_nodes) for each in found.partitions]
+    (metadata,) = (await call(broker, "metadata", 9, topics=[{"name": topic}])).topics
+    return [(partition.leader_id, partition.replica_nodes) for partition in metadata.partitions]
 
 
 async def reassign(
-    broker: Broker, *wanted: tuple[int, Sequence[int] | None], may_resize: bool = True
+    broker: Broker, *assignments: tuple[int, Sequence[int] | None], may_resize: bool = True
 ) -> list[ErrorCode]:
-    answer = await call(
+    response = await call(
         broker,
         "alter_partition_reassignments",
         1,
@@ -61,26 +61,30 @@ async def reassign(
             {
                 "name": "news",
                 "partitions": [
-                    {"partition_index": index, "replicas": node_ids} for index, node_ids in wanted
+                    {"partition_index": index, "replicas": node_ids}
+                    for index, node_ids in assignments
                 ],
             }
         ],
     )
-    assert answer.error_code == NONE
-    found = {each.partition_index: each.error_code for each in answer.responses[0].partitions}
-    return [found[index] for index, _ in wanted]
+    assert response.error_code == NONE
+    errors = {
+        partition.partition_index: partition.error_code
+        for partition in response.responses[0].partitions
+    }
+    return [errors[index] for index, _ in assignments]
 
 
 async def elect(broker: Broker, partitions: Sequence[int] | None) -> list[ErrorCode]:
-    wanted = None if partitions is None else [{"topic": "news", "partitions": partitions}]
-    answer = await call(
-        broker, "elect_leaders", 1, election_type=0, topic_partitions=wanted, timeout=1000
+    topics = None if partitions is None else [{"topic": "news", "partitions": partitions}]
+    response = await call(
+        broker, "elect_leaders", 1, election_type=0, topic_partitions=topics, timeout=1000
     )
-    assert answer.error_code == NONE
+    assert response.error_code == NONE
     return [
-        each.error_code
-        for topic in answer.replica_election_results
-        for each in topic.partition_result
+        result.error_code
+        for topic in response.replica_election_results
+        for result in topic.partition_result
     ]
 
 
@@ -94,21 +98,24 @@ async def test_reassignment_completes_immediately_and_moves_the_leader():
         assert await replicas(broker) == [(3, (3, 2)), (2, (4, 2)), (1, (1,))]
         assert await reassign(broker, (0, [2])) == [NONE]
         assert await replicas(broker) == [(2, (2,)), (2, (4, 2)), (1, (1,))]
-        answer = await call(broker, "list_partition_reassignments", 0, timeout=1000, topics=None)
-        assert (answer.error_code, answer.topics) == (NONE, ())
-        needless, absent = ErrorCode.election_not_needed, ErrorCode.preferred_leader_not_available
+        response = await call(broker, "list_partition_reassignments", 0, timeout=1000, topics=None)
+        assert (response.error_code, response.topics) == (NONE, ())
+        not_needed, unavailable = (
+            ErrorCode.election_not_needed,
+            ErrorCode.preferred_leader_not_available,
+        )
         unknown = ErrorCode.unknown_topic_or_partition
-        assert await elect(broker, [0, 1, 2, 3]) == [needless, absent, needless, unknown]
+        assert await elect(broker, [0, 1, 2, 3]) == [not_needed, unavailable, not_needed, unknown]
         assert await elect(broker, None) == []
 
 
 @on_virtual_time
-async def test_invalid_reassignment_is_refused_without_affecting_others():
+async def test_invalid_reassignment_does_not_affect_other_partitions():
     async with cluster() as broker:
         await broker.log.create_topic("news", 2)
-        bad = ErrorCode.invalid_replica_assignment
+        invalid = ErrorCode.invalid_replica_assignment
         for node_ids in ([], [9], [1, 1]):
-            assert await reassign(broker, (0, node_ids), (1, [2])) == [bad, NONE]
+            assert await reassign(broker, (0, node_ids), (1, [2])) == [invalid, NONE]
         assert await reassign(broker, (0, None)) == [ErrorCode.no_reassignment_in_progress]
         assert await reassign(broker, (2, [1])) == [ErrorCode.unknown_topic_or_partition]
         resized = await reassign(broker, (0, [1, 2]), (1, [3]), may_resize=False)
@@ -117,7 +124,7 @@ async def test_invalid_reassignment_is_refused_without_affecting_others():
 
 
 @on_virtual_time
-async def test_replica_assignment_is_kept_and_deleted_with_its_topic():
+async def test_replica_assignment_is_stored_and_deleted_with_its_topic():
     async with cluster() as broker:
         assignments = [
             {"partition_index": 0, "broker_ids": [3, 1]},
@@ -141,32 +148,32 @@ async def test_replica_assignment_is_kept_and_deleted_with_its_topic():
 
 
 @on_virtual_time
-async def test_quorum_has_all_brokers_at_the_end_of_the_journal():
+async def test_describe_quorum_reports_live_brokers_at_the_journal_end():
     async with cluster() as broker:
         await broker.log.create_topic("news")
-        wanted = [
+        topics = [
             {"topic_name": name, "partitions": [{"partition_index": 0}]}
             for name in ("__cluster_metadata", "news")
         ]
-        answer = await call(broker, "describe_quorum", 2, topics=wanted)
-        assert answer.error_code == NONE
-        (quorum,), (other,) = (topic.partitions for topic in answer.topics)
+        response = await call(broker, "describe_quorum", 2, topics=topics)
+        assert response.error_code == NONE
+        (quorum,), (other,) = (topic.partitions for topic in response.topics)
         end = broker.log.state.next_slot
         assert (quorum.leader_id, quorum.high_watermark) == (1, end)
-        told = [(voter.replica_id, voter.log_end_offset) for voter in quorum.current_voters]
-        assert told == [(1, end), (2, end), (3, end), (4, -1)]
-        assert [node.node_id for node in answer.nodes] == [1, 2, 3]
+        voters = [(voter.replica_id, voter.log_end_offset) for voter in quorum.current_voters]
+        assert voters == [(1, end), (2, end), (3, end), (4, -1)]
+        assert [node.node_id for node in response.nodes] == [1, 2, 3]
         assert other.error_code == ErrorCode.unknown_topic_or_partition
 
 
 @pytest.mark.parametrize("version", [0, 2])
 @on_virtual_time
-async def test_features_can_only_be_set_to_their_current_levels(version):
+async def test_update_features_accepts_only_the_current_levels(version):
     async with cluster() as broker:
 
         async def update(name: str, level: int) -> ErrorCode:
-            wanted = {"feature": name, "max_version_level": level, "allow_downgrade": False}
-            values = {"timeout": 1000, "feature_updates": [wanted]}
+            feature = {"feature": name, "max_version_level": level, "allow_downgrade": False}
+            values = {"timeout": 1000, "feature_updates": [feature]}
             return (await call(broker, "update_features", version, **values)).error_code
 
         assert await update("group.version", 1) == NONE
@@ -175,14 +182,14 @@ async def test_features_can_only_be_set_to_their_current_levels(version):
 
 
 @on_virtual_time
-async def test_replicas_can_only_stay_in_their_folder():
+async def test_alter_replica_log_dirs_accepts_only_the_current_directory():
     async with cluster() as broker:
         await broker.log.create_topic("news")
 
         async def move(path: str, partition: int) -> ErrorCode:
-            wanted = {"path": path, "topics": [{"name": "news", "partitions": [partition]}]}
-            answer = await call(broker, "alter_replica_log_dirs", 2, dirs=[wanted])
-            return answer.results[0].partitions[0].error_code
+            log_dir = {"path": path, "topics": [{"name": "news", "partitions": [partition]}]}
+            response = await call(broker, "alter_replica_log_dirs", 2, dirs=[log_dir])
+            return response.results[0].partitions[0].error_code
 
         assert await move("tidings", 0) == NONE
         assert await move("tidings", 1) == ErrorCode.unknown_topic_or_partition
@@ -197,23 +204,26 @@ async def test_config_resources_are_listed_by_type():
             "readers", lambda _: {"consumer.session.timeout.ms": "50000"}
         )
 
-        async def listed(version: int, **values: Any) -> Any:
-            answer = await call(broker, "list_config_resources", version, **values)
-            if answer.error_code != NONE:
-                return answer.error_code
-            found = answer.config_resources
-            return [(getattr(each, "resource_type", 16), each.resource_name) for each in found]
+        async def list_resources(version: int, **values: Any) -> Any:
+            response = await call(broker, "list_config_resources", version, **values)
+            if response.error_code != NONE:
+                return response.error_code
+            resources = response.config_resources
+            return [
+                (getattr(resource, "resource_type", 16), resource.resource_name)
+                for resource in resources
+            ]
 
         brokers = ["1", "2", "3"]
-        assert await listed(1, resource_types=[]) == [
+        assert await list_resources(1, resource_types=[]) == [
             (2, "news"),
             *((4, name) for name in brokers),
             *((8, name) for name in brokers),
             (32, "readers"),
         ]
-        assert await listed(1, resource_types=[32]) == [(32, "readers")]
-        assert await listed(1, resource_types=[64]) == ErrorCode.unsupported_version
-        assert await listed(0) == []
+        assert await list_resources(1, resource_types=[32]) == [(32, "readers")]
+        assert await list_resources(1, resource_types=[64]) == ErrorCode.unsupported_version
+        assert await list_resources(0) == []
 
 
 @pytest.fixture
@@ -226,15 +236,15 @@ def loggers() -> Iterator[None]:
 
 @pytest.mark.usefixtures("loggers")
 @on_virtual_time
-async def test_levels_of_loggers_are_read_and_changed():
+async def test_logger_levels_can_be_described_and_altered():
     async with cluster() as broker:
 
         async def level(name: str) -> str:
             resource = {"resource_type": 8, "resource_name": "1", "configuration_keys": [name]}
-            answer = await call(
+            response = await call(
                 broker, "describe_configs", 4, resources=[resource], include_synonyms=False
             )
-            (config,) = answer.results[0].configs
+            (config,) = response.results[0].configs
             return str(config.value)
 
         async def change(
@@ -242,14 +252,14 @@ async def test_levels_of_loggers_are_read_and_changed():
         ) -> ErrorCode:
             config = {"name": name, "config_operation": operation, "value": value}
             resource = {"resource_type": 8, "resource_name": node_id, "configs": [config]}
-            answer = await call(
+            response = await call(
                 broker,
                 "incremental_alter_configs",
                 1,
                 resources=[resource],
                 validate_only=False,
             )
-            return answer.responses[0].error_code
+            return response.responses[0].error_code
 
         assert await change("tidings", "WARN") == NONE
         assert await level(LOGGER) == "WARN"
@@ -258,10 +268,10 @@ async def test_levels_of_loggers_are_read_and_changed():
         assert await level(LOGGER) == "DEBUG"
         assert await change(LOGGER, None, operation=1) == NONE
         assert await level(LOGGER) == "WARN"
-        bad = ErrorCode.invalid_config
-        assert await change("sqlite3", "WARN") == bad
-        assert await change(LOGGER, "LOUD") == bad
-        assert await change("root", None, operation=1) == bad
+        invalid = ErrorCode.invalid_config
+        assert await change("sqlite3", "WARN") == invalid
+        assert await change(LOGGER, "LOUD") == invalid
+        assert await change("root", None, operation=1) == invalid
         assert await change(LOGGER, "WARN", operation=2) == ErrorCode.invalid_request
         assert await change(LOGGER, "WARN", node_id="2") == ErrorCode.invalid_request
 

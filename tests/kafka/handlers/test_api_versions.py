@@ -28,30 +28,30 @@ from tidings.kafka.handlers.api_versions import FEATURES
 async def test_invalid_client_software_name_is_rejected(
     name: str, software_version: str, *, is_valid: bool
 ) -> None:
-    answer = await call(
+    response = await call(
         broker_on(GroupsLog()),
         "api_versions",
         4,
         client_software_name=name,
         client_software_version=software_version,
     )
-    assert answer.error_code is (ErrorCode.none if is_valid else ErrorCode.invalid_request)
-    assert len(answer.api_keys) == (len(APIS) if is_valid else 0)
+    assert response.error_code is (ErrorCode.none if is_valid else ErrorCode.invalid_request)
+    assert len(response.api_keys) == (len(APIS) if is_valid else 0)
 
 
 @pytest.mark.parametrize("version", [0, 1, 2])
 @on_virtual_time
-async def test_client_that_names_no_software_is_served(version: int) -> None:
-    answer = await call(broker_on(GroupsLog()), "api_versions", version)
-    assert answer.error_code is ErrorCode.none
+async def test_versions_without_client_software_fields_are_accepted(version: int) -> None:
+    response = await call(broker_on(GroupsLog()), "api_versions", version)
+    assert response.error_code is ErrorCode.none
 
 
 @pytest.mark.parametrize(("version", "supported_count"), [(3, 0), (4, len(FEATURES))])
 @on_virtual_time
-async def test_features_that_start_at_level_0_are_listed_only_from_version_4(
+async def test_features_with_min_version_0_are_listed_only_from_v4(
     version: int, supported_count: int
 ) -> None:
-    """Java clients 3.3 to 3.7 send version 3, and cannot connect if it lists one."""
+    """Java clients 3.3 to 3.7 send v3 and fail to connect if a feature has minimum version 0."""
     software = {"client_software_name": "apache-kafka-java", "client_software_version": "3.4.1"}
     response = await call(broker_on(GroupsLog()), "api_versions", version, **software)
     assert [feature.min_version for feature in response.supported_features] == [0] * supported_count

@@ -1,4 +1,4 @@
-"""DescribeCluster, DescribeTopicPartitions and DescribeLogDirs, answered as Kafka 4.2 does."""
+"""DescribeCluster, DescribeTopicPartitions and DescribeLogDirs, matching Kafka 4.2."""
 
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -30,14 +30,14 @@ def with_topics(scenario: Callable[[Broker], Awaitable[None]], **counts: int) ->
 @pytest.mark.parametrize("version", range(3))
 def test_describe_cluster_returns_this_broker_in_every_version(version: int) -> None:
     async def scenario(broker: Broker) -> None:
-        answer = await call(
+        response = await call(
             broker, "describe_cluster", version, include_cluster_authorized_operations=True
         )
-        assert (answer.error_code, answer.cluster_id) == (ErrorCode.none, CLUSTER_ID)
-        assert answer.controller_id == 1
-        (told,) = answer.brokers
-        assert (told.broker_id, told.host, told.port) == (1, "broker.test", 9092)
-        assert answer.cluster_authorized_operations == 8096
+        assert (response.error_code, response.cluster_id) == (ErrorCode.none, CLUSTER_ID)
+        assert response.controller_id == 1
+        (node,) = response.brokers
+        assert (node.broker_id, node.host, node.port) == (1, "broker.test", 9092)
+        assert response.cluster_authorized_operations == 8096
 
     with_topics(scenario)
 
@@ -46,19 +46,19 @@ def test_describe_cluster_returns_this_broker_in_every_version(version: int) -> 
     ("endpoint", "code"),
     [(2, ErrorCode.mismatched_endpoint_type), (3, ErrorCode.unsupported_endpoint_type)],
 )
-def test_describe_cluster_of_controllers_is_refused(endpoint: int, code: ErrorCode) -> None:
+def test_describe_cluster_rejects_other_endpoint_types(endpoint: int, code: ErrorCode) -> None:
     async def scenario(broker: Broker) -> None:
-        answer = await call(broker, "describe_cluster", 2, endpoint_type=endpoint)
-        assert (answer.error_code, answer.brokers, answer.controller_id) == (code, (), -1)
+        response = await call(broker, "describe_cluster", 2, endpoint_type=endpoint)
+        assert (response.error_code, response.brokers, response.controller_id) == (code, (), -1)
 
     with_topics(scenario)
 
 
-async def partitions(
+async def describe_partitions(
     broker: Broker, *names: str, limit: int = 2000, cursor: Cursor | None = None
 ) -> tuple[list[tuple[str, str, list[int]]], Cursor | None]:
     """Return each topic's name, error code and partitions, and the next cursor."""
-    answer = await call(
+    response = await call(
         broker,
         "describe_topic_partitions",
         0,
@@ -66,27 +66,31 @@ async def partitions(
         response_partition_limit=limit,
         cursor=cursor and {"topic_name": cursor[0], "partition_index": cursor[1]},
     )
-    told = [
-        (topic.name, topic.error_code.name, [p.partition_index for p in topic.partitions])
-        for topic in answer.topics
+    topics = [
+        (
+            topic.name,
+            topic.error_code.name,
+            [partition.partition_index for partition in topic.partitions],
+        )
+        for topic in response.topics
     ]
-    after = answer.next_cursor
-    return told, after and (after.topic_name, after.partition_index)
+    next_cursor = response.next_cursor
+    return topics, next_cursor and (next_cursor.topic_name, next_cursor.partition_index)
 
 
 def test_describe_partitions_sorts_topics_by_name() -> None:
     async def scenario(broker: Broker) -> None:
-        told, cursor = await partitions(broker)
-        assert told == [("a", "none", [0]), ("b", "none", [0, 1])]
+        topics, cursor = await describe_partitions(broker)
+        assert topics == [("a", "none", [0]), ("b", "none", [0, 1])]
         assert cursor is None
 
     with_topics(scenario, b=2, a=1)
 
 
-def test_describe_partitions_names_this_broker_as_leader() -> None:
+def test_describe_partitions_reports_this_broker_as_leader() -> None:
     async def scenario(broker: Broker) -> None:
-        answer = await call(broker, "describe_topic_partitions", 0, topics=[{"name": "a"}])
-        (topic,) = answer.topics
+        response = await call(broker, "describe_topic_partitions", 0, topics=[{"name": "a"}])
+        (topic,) = response.topics
         (partition,) = topic.partitions
         assert topic.topic_id.bytes == broker.log.state.topics["a"].topic_id
         assert topic.topic_authorized_operations == 3576
@@ -98,7 +102,7 @@ def test_describe_partitions_names_this_broker_as_leader() -> None:
 
 
 @pytest.mark.parametrize(
-    ("names", "limit", "cursor", "told", "after"),
+    ("names", "limit", "cursor", "expected", "expected_cursor"),
     [
         ("cab", 2, None, [("a", [0]), ("b", [0])], ("b", 1)),
         ("cab", 5, None, [("a", [0]), ("b", [0, 1, 2, 3])], ("c", 0)),
@@ -112,12 +116,12 @@ def test_describe_partitions_names_this_broker_as_leader() -> None:
     ],
 )
 def test_describe_partitions_paginates_with_a_cursor(
-    names: str, limit: int, cursor: Cursor | None, told: Any, after: Cursor | None
+    names: str, limit: int, cursor: Cursor | None, expected: Any, expected_cursor: Cursor | None
 ) -> None:
     async def scenario(broker: Broker) -> None:
-        found, where = await partitions(broker, *names, limit=limit, cursor=cursor)
-        assert [(name, indexes) for name, code, indexes in found if code == "none"] == told
-        assert where == after
+        topics, next_cursor = await describe_partitions(broker, *names, limit=limit, cursor=cursor)
+        assert [(name, indexes) for name, code, indexes in topics if code == "none"] == expected
+        assert next_cursor == expected_cursor
 
     with_topics(scenario, a=1, b=4, c=1)
 
@@ -125,17 +129,17 @@ def test_describe_partitions_paginates_with_a_cursor(
 @pytest.mark.parametrize("cursor", [("b", 0), ("a", -1)])
 def test_describe_partitions_rejects_an_invalid_cursor(cursor: Cursor) -> None:
     async def scenario(broker: Broker) -> None:
-        told, after = await partitions(broker, "a", "c", cursor=cursor)
-        assert told == [("a", "invalid_request", []), ("c", "invalid_request", [])]
-        assert after is None
+        topics, next_cursor = await describe_partitions(broker, "a", "c", cursor=cursor)
+        assert topics == [("a", "invalid_request", []), ("c", "invalid_request", [])]
+        assert next_cursor is None
 
     with_topics(scenario, a=1, b=4, c=1)
 
 
-def test_describe_partitions_of_unknown_topics_says_so() -> None:
+def test_describe_partitions_reports_invalid_and_unknown_topics() -> None:
     async def scenario(broker: Broker) -> None:
-        told, _ = await partitions(broker, "a b", "nope")
-        assert told == [
+        topics, _ = await describe_partitions(broker, "a b", "nope")
+        assert topics == [
             ("a b", "invalid_topic_exception", []),
             ("nope", "unknown_topic_or_partition", []),
         ]
@@ -143,43 +147,49 @@ def test_describe_partitions_of_unknown_topics_says_so() -> None:
     with_topics(scenario)
 
 
-def test_describe_partitions_continues_beyond_the_response_limit() -> None:
+def test_describe_partitions_caps_the_page_size() -> None:
     async def scenario(broker: Broker) -> None:
-        told, after = await partitions(broker, limit=2**31 - 1)
-        assert [len(indexes) for _, _, indexes in told] == [PARTITIONS_PER_RESPONSE_MAX]
-        assert after == ("a", PARTITIONS_PER_RESPONSE_MAX)
+        topics, next_cursor = await describe_partitions(broker, limit=2**31 - 1)
+        assert [len(indexes) for _, _, indexes in topics] == [PARTITIONS_PER_RESPONSE_MAX]
+        assert next_cursor == ("a", PARTITIONS_PER_RESPONSE_MAX)
 
     with_topics(scenario, a=PARTITIONS_PER_RESPONSE_MAX + 1)
 
 
-async def sizes(broker: Broker, topics: Any, version: int = 4) -> dict[TopicPartition, int]:
-    answer = await call(broker, "describe_log_dirs", version, topics=topics)
-    (folder,) = answer.results
-    assert folder.error_code == ErrorCode.none
+async def partition_sizes(
+    broker: Broker, topics: Any, version: int = 4
+) -> dict[TopicPartition, int]:
+    response = await call(broker, "describe_log_dirs", version, topics=topics)
+    (log_dir,) = response.results
+    assert log_dir.error_code == ErrorCode.none
     return {
         TopicPartition(topic.name, partition.partition_index): partition.partition_size
-        for topic in folder.topics
+        for topic in log_dir.topics
         for partition in topic.partitions
     }
 
 
 @pytest.mark.parametrize("version", versions_of("describe_log_dirs"))
-def test_describe_log_dirs_returns_all_partition_sizes_in_every_version(version: int) -> None:
+def test_describe_log_dirs_returns_partition_sizes_in_every_version(version: int) -> None:
     async def scenario(broker: Broker) -> None:
         await broker.log.append(TopicPartition("b", 1), bytes(100))
-        assert await sizes(broker, None, version) == {("a", 0): 0, ("b", 0): 0, ("b", 1): 100}
+        assert await partition_sizes(broker, None, version) == {
+            ("a", 0): 0,
+            ("b", 0): 0,
+            ("b", 1): 100,
+        }
 
     with_topics(scenario, b=2, a=1)
 
 
 def test_describe_log_dirs_omits_unknown_partitions() -> None:
     async def scenario(broker: Broker) -> None:
-        wanted = [
+        topics = [
             {"topic": "b", "partitions": [1, 2, -1]},
             {"topic": "a", "partitions": []},
             {"topic": "nope", "partitions": [0]},
         ]
-        assert await sizes(broker, wanted) == {("b", 1): 0}
-        assert await sizes(broker, []) == {}
+        assert await partition_sizes(broker, topics) == {("b", 1): 0}
+        assert await partition_sizes(broker, []) == {}
 
     with_topics(scenario, b=2, a=1)

@@ -1,4 +1,4 @@
-"""Reading and changing configs, on a real log. Codes are those of Apache Kafka 4.2."""
+"""Describing and altering configs on a real log. Error codes match Apache Kafka 4.2."""
 
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -22,12 +22,14 @@ Values = dict[str, Any]
 
 
 def with_topic(
-    scenario: Callable[[Broker], Awaitable[None]], configs: dict[str, str] | None = None, **s: Any
+    scenario: Callable[[Broker], Awaitable[None]],
+    configs: dict[str, str] | None = None,
+    **settings: Any,
 ) -> None:
     """Run a scenario on a broker that has the topic `t`."""
 
     async def main() -> None:
-        async with lone_broker(**s) as broker:
+        async with lone_broker(**settings) as broker:
             await broker.log.create_topic("t", 1, configs=configs or {})
             await scenario(broker)
 
@@ -38,44 +40,44 @@ async def describe(
     broker: Broker, kind: int, name: str, *keys: str, version: int = 4, **values: Any
 ) -> Any:
     resource = {"resource_type": kind, "resource_name": name, "configuration_keys": keys or None}
-    answer = await call(broker, "describe_configs", version, resources=[resource], **values)
-    (result,) = answer.results
+    response = await call(broker, "describe_configs", version, resources=[resource], **values)
+    (result,) = response.results
     assert (result.resource_type, result.resource_name) == (kind, name)
     return result
 
 
 @pytest.mark.parametrize("version", versions_of("describe_configs", since=1))
-def test_describe_topic_returns_every_config_in_every_version(version: int) -> None:
+def test_describe_topic_returns_all_configs_in_every_version(version: int) -> None:
     async def scenario(broker: Broker) -> None:
         result = await describe(broker, TOPIC, "t", version=version, include_synonyms=True)
         assert result.error_code == ErrorCode.none
         configs = {config.name: config for config in result.configs}
         assert list(configs) == list(TOPIC_CONFIGS)
-        given, default = configs["retention.ms"], configs["max.message.bytes"]
-        assert (given.value, given.config_source, given.read_only) == ("5", 1, False)
+        override, default = configs["retention.ms"], configs["max.message.bytes"]
+        assert (override.value, override.config_source, override.read_only) == ("5", 1, False)
         assert (default.value, default.config_source) == ("1048588", 5)
-        assert [(s.name, s.value, s.source) for s in given.synonyms] == [
+        assert [(synonym.name, synonym.value, synonym.source) for synonym in override.synonyms] == [
             ("retention.ms", "5", 1),
             ("log.retention.ms", "604800000", 5),
         ]
         if version >= 3:
-            assert (given.config_type, given.documentation) == (5, None)
+            assert (override.config_type, override.documentation) == (5, None)
 
     with_topic(scenario, {"retention.ms": "5"})
 
 
-def test_describe_topic_returns_synonyms_and_documentation_on_request() -> None:
+def test_describe_topic_includes_documentation_only_on_request() -> None:
     async def scenario(broker: Broker) -> None:
         plain = await describe(broker, TOPIC, "t", "flush.ms")
-        assert [(c.synonyms, c.documentation) for c in plain.configs] == [((), None)]
-        told = await describe(broker, TOPIC, "t", "flush.ms", include_documentation=True)
-        assert "on disk before it is acknowledged" in told.configs[0].documentation
-        assert "changes nothing" in told.configs[0].documentation
+        assert [(config.synonyms, config.documentation) for config in plain.configs] == [((), None)]
+        documented = await describe(broker, TOPIC, "t", "flush.ms", include_documentation=True)
+        assert "on disk before it is acknowledged" in documented.configs[0].documentation
+        assert "changes nothing" in documented.configs[0].documentation
 
     with_topic(scenario)
 
 
-def test_describe_topic_with_keys_returns_only_known_configs() -> None:
+def test_describe_topic_ignores_unknown_config_keys() -> None:
     async def scenario(broker: Broker) -> None:
         result = await describe(broker, TOPIC, "t", "retention.ms", "nope", "cleanup.policy")
         assert [config.name for config in result.configs] == ["cleanup.policy", "retention.ms"]
@@ -83,7 +85,7 @@ def test_describe_topic_with_keys_returns_only_known_configs() -> None:
     with_topic(scenario)
 
 
-def test_describe_broker_returns_its_start_settings() -> None:
+def test_describe_broker_returns_startup_settings() -> None:
     async def scenario(broker: Broker) -> None:
         result = await describe(broker, BROKER, "1")
         configs = {config.name: config for config in result.configs}
@@ -93,9 +95,9 @@ def test_describe_broker_returns_its_start_settings() -> None:
         assert configs["auto.create.topics.enable"].config_source == 5
         assert configs["advertised.listeners"].value == "PLAINTEXT://broker.test:9092"
         assert configs["log.retention.ms"].value == "604800000"
-        fixed = {config.name for config in result.configs if config.read_only}
-        assert {"node.id", "advertised.listeners"} < fixed
-        assert not fixed & {"num.partitions", "log.retention.ms", "message.max.bytes"}
+        read_only = {config.name for config in result.configs if config.read_only}
+        assert {"node.id", "advertised.listeners"} < read_only
+        assert not read_only & {"num.partitions", "log.retention.ms", "message.max.bytes"}
         names = [config.name for config in result.configs]
         assert names == sorted(dict.fromkeys(names))
 
@@ -104,28 +106,33 @@ def test_describe_broker_returns_its_start_settings() -> None:
 
 def test_describe_broker_returns_all_listener_addresses() -> None:
     async def scenario(broker: Broker) -> None:
-        configs = {each.name: each for each in (await describe(broker, BROKER, "1")).configs}
-        told = configs["advertised.listeners"].value
-        assert told == "PLAINTEXT://broker.test:9092,a://one:1,b://two:3"
+        configs = {config.name: config for config in (await describe(broker, BROKER, "1")).configs}
+        advertised = configs["advertised.listeners"].value
+        assert advertised == "PLAINTEXT://broker.test:9092,a://one:1,b://two:3"
 
     listeners = (ListenerSettings("a", "one", 1), ListenerSettings("b", "any", 2, "two", 3))
     with_topic(scenario, listeners=listeners)
 
 
-def test_describe_topic_returns_the_brokers_retention_as_default() -> None:
+def test_topic_retention_defaults_to_the_broker_setting() -> None:
     async def scenario(broker: Broker) -> None:
         result = await describe(broker, BROKER, "1", "log.retention.ms", "log.retention.bytes")
-        own = {config.name: (config.value, config.config_source) for config in result.configs}
-        assert own == {"log.retention.bytes": ("-1", 5), "log.retention.ms": ("-1", 4)}
+        broker_configs = {
+            config.name: (config.value, config.config_source) for config in result.configs
+        }
+        assert broker_configs == {"log.retention.bytes": ("-1", 5), "log.retention.ms": ("-1", 4)}
         result = await describe(broker, TOPIC, "t", "retention.ms", include_synonyms=True)
-        (age,) = result.configs
-        assert (age.value, age.config_source) == ("-1", 4)
-        assert [(one.value, one.source) for one in age.synonyms] == [("-1", 4), ("604800000", 5)]
+        (retention,) = result.configs
+        assert (retention.value, retention.config_source) == ("-1", 4)
+        assert [(synonym.value, synonym.source) for synonym in retention.synonyms] == [
+            ("-1", 4),
+            ("604800000", 5),
+        ]
 
     with_topic(scenario, retention_ms=-1)
 
 
-def test_describe_broker_version_0_sets_default_flags() -> None:
+def test_describe_broker_with_empty_name_returns_no_configs_by_default() -> None:
     async def scenario(broker: Broker) -> None:
         result = await describe(broker, BROKER, "", version=4)
         assert (result.error_code, result.configs) == (ErrorCode.none, ())
@@ -145,7 +152,7 @@ def test_describe_broker_version_0_sets_default_flags() -> None:
         (0, "x", ErrorCode.invalid_request),
     ],
 )
-def test_describe_of_a_missing_resource_has_kafkas_code(
+def test_describe_of_an_invalid_resource_returns_the_kafka_error_code(
     kind: int, name: str, code: ErrorCode
 ) -> None:
     async def scenario(broker: Broker) -> None:
@@ -168,11 +175,11 @@ async def alter(
     broker: Broker, *resources: Values, api: str = "incremental_alter_configs", **values: Any
 ) -> list[ErrorCode]:
     version = values.pop("version", 1)
-    answer = await call(broker, api, version, resources=resources, **values)
-    for told, asked in zip(answer.responses, resources, strict=True):
-        assert told.resource_name == asked["resource_name"]
-        assert (told.error_message is None) == (told.error_code == ErrorCode.none)
-    return [told.error_code for told in answer.responses]
+    response = await call(broker, api, version, resources=resources, **values)
+    for result, requested in zip(response.responses, resources, strict=True):
+        assert result.resource_name == requested["resource_name"]
+        assert (result.error_message is None) == (result.error_code == ErrorCode.none)
+    return [result.error_code for result in response.responses]
 
 
 def configs_of(broker: Broker) -> dict[str, str]:
@@ -180,29 +187,29 @@ def configs_of(broker: Broker) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("version", [0, 1])
-def test_alter_incrementally_in_every_version_changes_only_what_it_names(version: int) -> None:
+def test_incremental_alter_changes_only_the_named_configs(version: int) -> None:
     async def scenario(broker: Broker) -> None:
-        wanted = resource(change("retention.ms", SET, "7"), change("flush.ms", DELETE, None))
-        assert await alter(broker, wanted, version=version) == [ErrorCode.none]
+        alteration = resource(change("retention.ms", SET, "7"), change("flush.ms", DELETE, None))
+        assert await alter(broker, alteration, version=version) == [ErrorCode.none]
         assert configs_of(broker) == {"retention.ms": "7", "segment.ms": "9"}
 
     with_topic(scenario, {"retention.ms": "5", "flush.ms": "1", "segment.ms": "9"})
 
 
-def test_alter_request_of_mirrormaker_is_accepted() -> None:
+def test_mirrormaker_alter_request_is_accepted() -> None:
     """MirrorMaker sends SET for the source topic's own configs, and DELETE for all others."""
 
     async def scenario(broker: Broker) -> None:
         defaults = {name: config.default for name, config in TOPIC_CONFIGS.items()}
-        there = {"retention.ms": "7", "cleanup.policy": "compact"}
-        removed = [change(name, DELETE, value) for name, value in defaults.items()]
-        wanted = [each for each in removed if each["name"] not in there]
-        wanted += [change(name, SET, value) for name, value in there.items()]
-        # Brokers before Kafka 4 have this one too.
-        wanted.append(change("message.downconversion.enable", DELETE, "true"))
+        source_configs = {"retention.ms": "7", "cleanup.policy": "compact"}
+        deletions = [change(name, DELETE, value) for name, value in defaults.items()]
+        changes = [deletion for deletion in deletions if deletion["name"] not in source_configs]
+        changes += [change(name, SET, value) for name, value in source_configs.items()]
+        # MirrorMaker also sends this config if the source cluster predates Kafka 4.
+        changes.append(change("message.downconversion.enable", DELETE, "true"))
         for _ in range(2):
-            assert await alter(broker, resource(*wanted)) == [ErrorCode.none]
-            assert configs_of(broker) == there
+            assert await alter(broker, resource(*changes)) == [ErrorCode.none]
+            assert configs_of(broker) == source_configs
 
     with_topic(scenario, {"retention.ms": "5", "segment.ms": "9"})
 
@@ -220,12 +227,12 @@ def test_alter_request_of_mirrormaker_is_accepted() -> None:
         ("", APPEND, "delete", "delete"),
     ],
 )
-def test_alter_appends_to_and_subtracts_from_a_list(
+def test_incremental_alter_appends_to_and_subtracts_from_lists(
     before: str | None, operation: int, value: str, after: str | None
 ) -> None:
     async def scenario(broker: Broker) -> None:
-        wanted = resource(change("cleanup.policy", operation, value))
-        assert await alter(broker, wanted) == [ErrorCode.none]
+        alteration = resource(change("cleanup.policy", operation, value))
+        assert await alter(broker, alteration) == [ErrorCode.none]
         effective = configs_of(broker).get("cleanup.policy", "delete")
         assert effective == ("delete" if after is None else after)
 
@@ -233,7 +240,7 @@ def test_alter_appends_to_and_subtracts_from_a_list(
 
 
 @pytest.mark.parametrize(
-    ("wanted", "code"),
+    ("alteration", "code"),
     [
         (resource(change("retention.ms", SET, "x")), ErrorCode.invalid_config),
         (resource(change("retention.ms", APPEND, "7")), ErrorCode.invalid_config),
@@ -281,9 +288,11 @@ def test_alter_appends_to_and_subtracts_from_a_list(
         (resource(), ErrorCode.none),
     ],
 )
-def test_refused_alter_has_kafkas_code_and_changes_nothing(wanted: Values, code: ErrorCode) -> None:
+def test_invalid_or_empty_alter_returns_the_kafka_code_and_changes_nothing(
+    alteration: Values, code: ErrorCode
+) -> None:
     async def scenario(broker: Broker) -> None:
-        assert await alter(broker, wanted) == [code]
+        assert await alter(broker, alteration) == [code]
         assert configs_of(broker) == {"segment.ms": "9"}
 
     with_topic(scenario, {"segment.ms": "9"})
@@ -292,23 +301,23 @@ def test_refused_alter_has_kafkas_code_and_changes_nothing(wanted: Values, code:
 @pytest.mark.parametrize("api", ["incremental_alter_configs", "alter_configs"])
 def test_validate_only_changes_nothing(api: str) -> None:
     async def scenario(broker: Broker) -> None:
-        wanted = resource(change("retention.ms", SET, "7"))
-        assert await alter(broker, wanted, api=api, validate_only=True) == [ErrorCode.none]
+        alteration = resource(change("retention.ms", SET, "7"))
+        assert await alter(broker, alteration, api=api, validate_only=True) == [ErrorCode.none]
         assert configs_of(broker) == {}
 
     with_topic(scenario)
 
 
-def test_alter_of_a_topic_named_twice_changes_only_the_others() -> None:
+def test_duplicate_resource_is_rejected_without_affecting_others() -> None:
     async def scenario(broker: Broker) -> None:
         await broker.log.create_topic("other")
-        wanted = [
+        resources = [
             resource(change("flush.ms", SET, "1")),
             resource(change("flush.ms", SET, "2"), name="other"),
             resource(change("flush.ms", SET, "3")),
         ]
-        twice = ErrorCode.invalid_request
-        assert await alter(broker, *wanted) == [twice, ErrorCode.none, twice]
+        invalid = ErrorCode.invalid_request
+        assert await alter(broker, *resources) == [invalid, ErrorCode.none, invalid]
         assert configs_of(broker) == {}
         assert broker.log.state.topics["other"].configs == {"flush.ms": "2"}
 
@@ -318,8 +327,8 @@ def test_alter_of_a_topic_named_twice_changes_only_the_others() -> None:
 @pytest.mark.parametrize("version", range(3))
 def test_legacy_alter_replaces_all_configs(version: int) -> None:
     async def scenario(broker: Broker) -> None:
-        wanted = resource(change("retention.ms", SET, "7"))
-        codes = await alter(broker, wanted, api="alter_configs", version=version)
+        alteration = resource(change("retention.ms", SET, "7"))
+        codes = await alter(broker, alteration, api="alter_configs", version=version)
         assert codes == [ErrorCode.none]
         assert configs_of(broker) == {"retention.ms": "7"}
 
@@ -328,8 +337,8 @@ def test_legacy_alter_replaces_all_configs(version: int) -> None:
 
 def test_legacy_alter_without_a_value_is_rejected() -> None:
     async def scenario(broker: Broker) -> None:
-        wanted = resource(change("retention.ms", SET, None))
-        assert await alter(broker, wanted, api="alter_configs") == [ErrorCode.invalid_request]
+        alteration = resource(change("retention.ms", SET, None))
+        assert await alter(broker, alteration, api="alter_configs") == [ErrorCode.invalid_request]
         assert configs_of(broker) == {"flush.ms": "1"}
 
     with_topic(scenario, {"flush.ms": "1"})
@@ -339,19 +348,19 @@ def test_legacy_alter_without_a_value_is_rejected() -> None:
 
 
 async def value_of(broker: Broker, kind: int, name: str, config: str) -> tuple[str, int]:
-    """Return a config's value and its source code."""
-    (found,) = (await describe(broker, kind, name, config)).configs
-    return found.value, found.config_source
+    """Return a config's value and source."""
+    (entry,) = (await describe(broker, kind, name, config)).configs
+    return entry.value, entry.config_source
 
 
 @pytest.mark.parametrize("api", ["incremental_alter_configs", "alter_configs"])
 @pytest.mark.parametrize("name", ["", "1"])
-def test_configs_of_brokers_are_altered_and_described(api: str, name: str) -> None:
+def test_broker_configs_can_be_altered_and_described(api: str, name: str) -> None:
     async def scenario(broker: Broker) -> None:
-        wanted = resource(change("log.retention.ms", SET, " 7 "), kind=BROKER, name=name)
-        assert await alter(broker, wanted, api=api, validate_only=True) == [ErrorCode.none]
+        alteration = resource(change("log.retention.ms", SET, " 7 "), kind=BROKER, name=name)
+        assert await alter(broker, alteration, api=api, validate_only=True) == [ErrorCode.none]
         assert await value_of(broker, BROKER, "1", "log.retention.ms") == ("604800000", 5)
-        assert await alter(broker, wanted, api=api) == [ErrorCode.none]
+        assert await alter(broker, alteration, api=api) == [ErrorCode.none]
         assert await value_of(broker, BROKER, "1", "log.retention.ms") == ("7", 2)
         assert await value_of(broker, BROKER, "", "log.retention.ms") == ("7", 3)
         assert await value_of(broker, TOPIC, "t", "retention.ms") == ("7", 3)
@@ -359,16 +368,16 @@ def test_configs_of_brokers_are_altered_and_described(api: str, name: str) -> No
         # The topic's own config takes precedence.
         assert await alter(broker, resource(change("retention.ms", SET, "9"))) == [ErrorCode.none]
         assert await value_of(broker, TOPIC, "t", "retention.ms") == ("9", 1)
-        removed = resource(change("log.retention.ms", DELETE, None), kind=BROKER, name=name)
-        assert await alter(broker, removed) == [ErrorCode.none]
+        deletion = resource(change("log.retention.ms", DELETE, None), kind=BROKER, name=name)
+        assert await alter(broker, deletion) == [ErrorCode.none]
         assert (await describe(broker, BROKER, "")).configs == ()
         assert await value_of(broker, BROKER, "1", "log.retention.ms") == ("604800000", 5)
 
     with_topic(scenario)
 
 
-def test_throttle_of_a_reassignment_is_set_and_removed() -> None:
-    """`kafka-reassign-partitions --throttle` ends with an error if a broker refuses one."""
+def test_reassignment_throttle_can_be_set_and_removed() -> None:
+    """`kafka-reassign-partitions --throttle` fails if a broker rejects any of these configs."""
 
     async def scenario(broker: Broker) -> None:
         throttles = [config for name, config in CLUSTER_CONFIGS.items() if "throttled.rate" in name]
@@ -377,11 +386,11 @@ def test_throttle_of_a_reassignment_is_set_and_removed() -> None:
             *throttles,
             CLUSTER_CONFIGS["replica.alter.log.dirs.io.max.bytes.per.second"],
         ):
-            wanted = resource(change(throttle.name, SET, "5000000"), kind=BROKER, name="1")
-            assert await alter(broker, wanted) == [ErrorCode.none]
+            alteration = resource(change(throttle.name, SET, "5000000"), kind=BROKER, name="1")
+            assert await alter(broker, alteration) == [ErrorCode.none]
             assert await value_of(broker, BROKER, "1", throttle.name) == ("5000000", 2)
-            removed = resource(change(throttle.name, DELETE, None), kind=BROKER, name="1")
-            assert await alter(broker, removed) == [ErrorCode.none]
+            deletion = resource(change(throttle.name, DELETE, None), kind=BROKER, name="1")
+            assert await alter(broker, deletion) == [ErrorCode.none]
             assert (await describe(broker, BROKER, "1", throttle.name)).configs == ()
 
     with_topic(scenario)
@@ -405,15 +414,17 @@ def test_legacy_broker_alter_replaces_all_dynamic_configs() -> None:
     with_topic(scenario)
 
 
-def test_new_topics_get_the_clusters_defaults() -> None:
+def test_topic_creation_uses_the_dynamic_cluster_defaults() -> None:
     async def scenario(broker: Broker) -> None:
-        wanted = resource(change("num.partitions", SET, "3"), kind=BROKER, name="")
-        assert await alter(broker, wanted) == [ErrorCode.none]
-        new = {"name": "created", "num_partitions": -1, "replication_factor": -1}
-        await call(broker, "create_topics", 7, topics=[new], timeout=1000)
+        alteration = resource(change("num.partitions", SET, "3"), kind=BROKER, name="")
+        assert await alter(broker, alteration) == [ErrorCode.none]
+        new_topic = {"name": "created", "num_partitions": -1, "replication_factor": -1}
+        await call(broker, "create_topics", 7, topics=[new_topic], timeout=1000)
         await call(broker, "metadata", 12, topics=[{"name": "asked for"}, {"name": "asked"}])
-        off = resource(change("auto.create.topics.enable", SET, "false"), kind=BROKER, name="")
-        assert await alter(broker, off) == [ErrorCode.none]
+        disabling = resource(
+            change("auto.create.topics.enable", SET, "false"), kind=BROKER, name=""
+        )
+        assert await alter(broker, disabling) == [ErrorCode.none]
         await call(broker, "metadata", 12, topics=[{"name": "other"}])
         topics = broker.log.state.topics
         counts = {name: topic.partition_count for name, topic in topics.items()}

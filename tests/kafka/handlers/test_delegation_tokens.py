@@ -1,4 +1,4 @@
-"""Requests about delegation tokens get the errors of a Kafka broker that has none."""
+"""Delegation token requests fail as on a Kafka broker with tokens disabled."""
 
 import pytest
 from kio.schema.errors import ErrorCode
@@ -14,7 +14,7 @@ from tidings.protocol.security.principal import Client
     "api", [api for api in APIS if "token" in api.module], ids=lambda api: api.module
 )
 @on_virtual_time
-async def test_request_is_refused_in_every_version(api: Api) -> None:
+async def test_token_request_is_rejected_in_every_version(api: Api) -> None:
     broker = broker_on(TopicsLog())
     errors = {
         Client("127.0.0.1"): ErrorCode.delegation_token_request_not_allowed,
@@ -26,7 +26,7 @@ async def test_request_is_refused_in_every_version(api: Api) -> None:
 
 
 @on_virtual_time
-async def test_request_with_an_unlimited_lifetime_is_answered() -> None:
+async def test_token_request_with_maximum_lifetime_is_rejected_without_overflow() -> None:
     response = await call(
         broker_on(TopicsLog()), "create_delegation_token", 3, max_lifetime=2**63 - 1
     )

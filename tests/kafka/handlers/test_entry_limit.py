@@ -1,4 +1,4 @@
-"""No request that Kafka accepts fails because of the journal's entry size limit."""
+"""Requests that Kafka accepts must not exceed the journal's entry size limit."""
 
 import asyncio
 
@@ -32,7 +32,7 @@ async def produce(broker, records, partitions, transactional_id=None):
 
 @pytest.mark.parametrize(("partitions", "value_bytes"), [(100, 10_340), (200, 9000), (300, 16_000)])
 @on_virtual_time
-async def test_full_request_of_small_batches_is_stored(partitions, value_bytes):
+async def test_maximum_size_request_of_many_small_batches_is_stored(partitions, value_bytes):
     async with lone_broker() as broker:
         await broker.log.create_topic("a", partitions)
         records = batch_of([MadeRecord(value=bytes(value_bytes))])
@@ -40,7 +40,7 @@ async def test_full_request_of_small_batches_is_stored(partitions, value_bytes):
 
 
 @on_virtual_time
-async def test_request_larger_than_the_queue_is_stored():
+async def test_request_larger_than_the_submission_queue_is_stored():
     async with lone_broker(log_settings=Settings(queued_bytes_max=100_000)) as broker:
         await broker.log.create_topic("a", 2)
         records = batch_of([MadeRecord(value=bytes(200_000))])
@@ -58,7 +58,7 @@ async def test_request_with_the_longest_transactional_id_is_stored():
 
 
 @on_virtual_time
-async def test_idle_transactional_ids_of_any_length_expire():
+async def test_many_idle_transactional_ids_of_maximum_length_expire():
     async with lone_broker(transactional_id_expiration_ms=-ID_EXPIRATION_MS) as broker:
         for number in range(40):
             await broker.transactions.register(f"{number}{LONGEST_ID[2:]}", 60_000)
@@ -68,7 +68,7 @@ async def test_idle_transactional_ids_of_any_length_expire():
 
 @pytest.mark.parametrize("count", [230, 236, 241, 255])
 @on_virtual_time
-async def test_full_commit_with_the_longest_group_and_transactional_ids_is_stored(count):
+async def test_large_txn_offset_commit_with_maximum_length_ids_is_stored(count):
     async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
         running = tasks.create_task(broker.run())
         await broker.log.create_topic("a", count)

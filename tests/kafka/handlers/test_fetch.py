@@ -21,18 +21,18 @@ LARGE = batch_of([MadeRecord(value=bytes(10_000))])
 VERSIONS = versions_of("fetch")
 
 
-def partition_of(
-    index: int = 0, offset: int = 0, size_bytes_max: int = 1 << 20, **more: Any
+def fetch_partition(
+    index: int = 0, offset: int = 0, size_bytes_max: int = 1 << 20, **fields: Any
 ) -> dict[str, Any]:
     return {
         "partition": index,
         "fetch_offset": offset,
         "partition_max_bytes": size_bytes_max,
-        **more,
+        **fields,
     }
 
 
-def body(*partitions: dict[str, Any], topic: str = "a", **more: Any) -> dict[str, Any]:
+def request_body(*partitions: dict[str, Any], topic: str = "a", **fields: Any) -> dict[str, Any]:
     topic_id = uuid.UUID(int=1 if topic == "a" else 9)
     topics = [{"topic": topic, "topic_id": topic_id, "partitions": partitions}]
     return {
@@ -42,29 +42,31 @@ def body(*partitions: dict[str, Any], topic: str = "a", **more: Any) -> dict[str
         "max_bytes": 1 << 20,
         "session_epoch": -1,
         "topics": topics,
-        **more,
+        **fields,
     }
 
 
-async def ask(broker: Broker, *partitions: dict[str, Any], version: int = 12, **more: Any) -> Any:
-    return await call(broker, "fetch", version, **body(*partitions, **more))
+async def send_fetch(
+    broker: Broker, *partitions: dict[str, Any], version: int = 12, **fields: Any
+) -> Any:
+    return await call(broker, "fetch", version, **request_body(*partitions, **fields))
 
 
-def fetch(log: RecordsLog, *partitions: dict[str, Any], **more: Any) -> list[Any]:
+def fetch(log: RecordsLog, *partitions: dict[str, Any], **fields: Any) -> list[Any]:
     """Fetch from topic `a`; return the response for each partition."""
-    response = run(ask(broker_on(log), *partitions, **more))
+    response = run(send_fetch(broker_on(log), *partitions, **fields))
     (topic,) = response.responses
     return list(topic.partitions)
 
 
 def base_offsets(records: bytes) -> list[int]:
-    """Return the base offsets of the batches in a piece of a log."""
-    found = []
+    """Return the base offset of each batch in `records`."""
+    offsets = []
     while records:
         header = read_header(records)
-        found.append(header.base_offset)
+        offsets.append(header.base_offset)
         records = records[12 + header.length_bytes :]
-    return found
+    return offsets
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -72,33 +74,37 @@ def test_fetch_returns_batches_in_every_version(version: int) -> None:
     log = RecordsLog(a=1)
     for data in (BATCH, LARGE, BATCH):
         log.add(A0, data)
-    (found,) = fetch(log, partition_of(), version=version)
-    assert found.error_code == ErrorCode.none
-    assert found.high_watermark == found.last_stable_offset == 7
-    assert base_offsets(found.records) == [0, 3, 4]
-    assert found.records[16 : len(BATCH)] == BATCH[16:]
-    assert len(found.records) == 2 * len(BATCH) + len(LARGE)
+    (partition,) = fetch(log, fetch_partition(), version=version)
+    assert partition.error_code == ErrorCode.none
+    assert partition.high_watermark == partition.last_stable_offset == 7
+    assert base_offsets(partition.records) == [0, 3, 4]
+    assert partition.records[16 : len(BATCH)] == BATCH[16:]
+    assert len(partition.records) == 2 * len(BATCH) + len(LARGE)
 
 
-def test_fetch_by_topic_id_is_answered_by_topic_id() -> None:
+def test_fetch_by_topic_id_returns_the_topic_id() -> None:
     log = RecordsLog(a=1)
-    response = run(ask(broker_on(log), partition_of(), version=13))
+    response = run(send_fetch(broker_on(log), fetch_partition(), version=13))
     assert response.responses[0].topic_id == uuid.UUID(int=1)
 
 
 def test_fetch_from_the_middle_of_a_batch_returns_the_whole_batch() -> None:
     log = RecordsLog(a=1)
     log.add(A0, BATCH)
-    (found,) = fetch(log, partition_of(offset=2), max_wait=500)
-    assert base_offsets(found.records) == [0]
+    (partition,) = fetch(log, fetch_partition(offset=2), max_wait=500)
+    assert base_offsets(partition.records) == [0]
     assert log.fetches == 1
 
 
-def test_fetch_at_the_end_returns_nothing() -> None:
+def test_fetch_at_the_log_end_returns_no_records() -> None:
     log = RecordsLog(a=1)
     log.add(A0, BATCH)
-    (found,) = fetch(log, partition_of(offset=3))
-    assert (found.error_code, found.high_watermark, found.records) == (ErrorCode.none, 3, b"")
+    (partition,) = fetch(log, fetch_partition(offset=3))
+    assert (partition.error_code, partition.high_watermark, partition.records) == (
+        ErrorCode.none,
+        3,
+        b"",
+    )
     assert log.fetches == 0
 
 
@@ -107,28 +113,28 @@ def test_fetch_outside_the_log_is_out_of_range(offset: int) -> None:
     log = RecordsLog(a=1)
     log.add(A0, BATCH)
     log.state.log_starts[A0] = Offset(1)
-    (found,) = fetch(log, partition_of(offset=offset))
-    assert found.error_code == ErrorCode.offset_out_of_range
-    assert (found.high_watermark, found.log_start_offset) == (-1, -1)
-    assert found.records == b""
+    (partition,) = fetch(log, fetch_partition(offset=offset))
+    assert partition.error_code == ErrorCode.offset_out_of_range
+    assert (partition.high_watermark, partition.log_start_offset) == (-1, -1)
+    assert partition.records == b""
 
 
 def test_fetch_returns_the_log_start_offset() -> None:
     log = RecordsLog(a=1)
     log.add(A0, BATCH)
     log.state.log_starts[A0] = Offset(1)
-    (found,) = fetch(log, partition_of(offset=1))
-    assert (found.error_code, found.log_start_offset) == (ErrorCode.none, 1)
+    (partition,) = fetch(log, fetch_partition(offset=1))
+    assert (partition.error_code, partition.log_start_offset) == (ErrorCode.none, 1)
 
 
-def test_fetch_of_a_missing_partition_is_an_error() -> None:
+def test_fetch_of_an_unknown_partition_or_topic_returns_an_error() -> None:
     log = RecordsLog(a=1)
-    (found,) = fetch(log, partition_of(7))
-    assert found.error_code == ErrorCode.unknown_topic_or_partition
-    (found,) = fetch(log, partition_of(0), topic="nowhere")
-    assert found.error_code == ErrorCode.unknown_topic_or_partition
-    (found,) = fetch(log, partition_of(0), topic="nowhere", version=13)
-    assert found.error_code == ErrorCode.unknown_topic_id
+    (partition,) = fetch(log, fetch_partition(7))
+    assert partition.error_code == ErrorCode.unknown_topic_or_partition
+    (partition,) = fetch(log, fetch_partition(0), topic="nowhere")
+    assert partition.error_code == ErrorCode.unknown_topic_or_partition
+    (partition,) = fetch(log, fetch_partition(0), topic="nowhere", version=13)
+    assert partition.error_code == ErrorCode.unknown_topic_id
 
 
 @pytest.mark.parametrize(
@@ -140,47 +146,47 @@ def test_fetch_of_a_missing_partition_is_an_error() -> None:
         (-2, ErrorCode.fenced_leader_epoch),
     ],
 )
-def test_fetch_with_a_leader_epoch_is_checked(epoch: int, code: ErrorCode) -> None:
-    (found,) = fetch(RecordsLog(a=1), partition_of(current_leader_epoch=epoch))
-    assert found.error_code == code
+def test_fetch_validates_the_leader_epoch(epoch: int, code: ErrorCode) -> None:
+    (partition,) = fetch(RecordsLog(a=1), fetch_partition(current_leader_epoch=epoch))
+    assert partition.error_code == code
 
 
-def test_fetch_of_damaged_records_is_an_error_of_their_partition() -> None:
+def test_corrupt_records_fail_only_their_own_partition() -> None:
     log = RecordsLog(a=2)
     log.add(A0, BATCH)
     log.error = Corrupt("spoiled")
-    bad, good = fetch(log, partition_of(0), partition_of(1))
-    assert (bad.error_code, good.error_code) == (ErrorCode.corrupt_message, ErrorCode.none)
+    corrupt, intact = fetch(log, fetch_partition(0), fetch_partition(1))
+    assert (corrupt.error_code, intact.error_code) == (ErrorCode.corrupt_message, ErrorCode.none)
 
 
 @pytest.mark.parametrize(("isolation_level", "aborted"), [(0, None), (1, ())])
-def test_fetch_lists_aborted_transactions_only_for_read_committed_clients(
+def test_aborted_transactions_are_listed_only_for_read_committed(
     isolation_level: int, aborted: tuple[()] | None
 ) -> None:
-    (found,) = fetch(RecordsLog(a=1), partition_of(), isolation_level=isolation_level)
-    assert found.aborted_transactions == aborted
+    (partition,) = fetch(RecordsLog(a=1), fetch_partition(), isolation_level=isolation_level)
+    assert partition.aborted_transactions == aborted
 
 
 # Limits ------------------------------------------------------------------------------------------
 
 
-def test_fetch_with_tiny_limits_gives_one_batch_of_one_partition() -> None:
+def test_fetch_with_tiny_max_bytes_returns_a_single_batch() -> None:
     log = RecordsLog(a=100)
     for index in range(100):
         log.add(TopicPartition("a", index), BATCH)
         log.add(TopicPartition("a", index), BATCH)
-    found = fetch(log, *[partition_of(index) for index in range(100)], max_bytes=1)
-    assert [len(partition.records) for partition in found] == [len(BATCH)] + [0] * 99
+    partitions = fetch(log, *[fetch_partition(index) for index in range(100)], max_bytes=1)
+    assert [len(partition.records) for partition in partitions] == [len(BATCH)] + [0] * 99
 
 
 def test_only_the_first_partition_may_exceed_the_response_limit() -> None:
     log = RecordsLog(a=2)
     log.add(A0, BATCH)
     log.add(A1, LARGE)
-    small, large = fetch(log, partition_of(0), partition_of(1), max_bytes=len(BATCH) + 100)
+    small, large = fetch(log, fetch_partition(0), fetch_partition(1), max_bytes=len(BATCH) + 100)
     assert (len(small.records), large.records) == (len(BATCH), b"")
     assert large.high_watermark == 1
-    small, large = fetch(log, partition_of(0), partition_of(1, size_bytes_max=100))
+    small, large = fetch(log, fetch_partition(0), fetch_partition(1, size_bytes_max=100))
     assert (len(small.records), large.records) == (len(BATCH), b"")
 
 
@@ -188,24 +194,24 @@ def test_partitions_share_the_response_limit() -> None:
     log = RecordsLog(a=3)
     for index in range(3):
         log.add(TopicPartition("a", index), BATCH)
-    found = fetch(log, *map(partition_of, range(3)), max_bytes=2 * len(BATCH) + 1)
-    assert [len(partition.records) for partition in found] == [len(BATCH), len(BATCH), 0]
+    partitions = fetch(log, *map(fetch_partition, range(3)), max_bytes=2 * len(BATCH) + 1)
+    assert [len(partition.records) for partition in partitions] == [len(BATCH), len(BATCH), 0]
 
 
-def test_fetch_of_the_first_batch_may_exceed_the_partitions_limit() -> None:
+def test_first_batch_may_exceed_partition_max_bytes() -> None:
     log = RecordsLog(a=2)
     log.add(A1, LARGE)
     log.add(A1, LARGE)
-    empty, large = fetch(log, partition_of(0), partition_of(1, size_bytes_max=100))
+    empty, large = fetch(log, fetch_partition(0), fetch_partition(1, size_bytes_max=100))
     assert (empty.records, len(large.records)) == (b"", len(LARGE))
 
 
-def test_fetch_stays_within_the_limit_of_a_partition() -> None:
+def test_fetch_respects_partition_max_bytes() -> None:
     log = RecordsLog(a=1)
     for _ in range(5):
         log.add(A0, BATCH)
-    (found,) = fetch(log, partition_of(size_bytes_max=3 * len(BATCH) + 1))
-    assert base_offsets(found.records) == [0, 3, 6]
+    (partition,) = fetch(log, fetch_partition(size_bytes_max=3 * len(BATCH) + 1))
+    assert base_offsets(partition.records) == [0, 3, 6]
 
 
 def test_repeated_fetches_rotate_the_first_partition() -> None:
@@ -214,47 +220,49 @@ def test_repeated_fetches_rotate_the_first_partition() -> None:
         log.add(TopicPartition("a", index), LARGE)
     broker = broker_on(log)
 
-    async def favoured() -> list[int]:
-        response = await ask(broker, *map(partition_of, range(3)), max_bytes=1)
+    async def served_partitions() -> list[int]:
+        response = await send_fetch(broker, *map(fetch_partition, range(3)), max_bytes=1)
         partitions = response.responses[0].partitions
         assert [partition.partition_index for partition in partitions] == [0, 1, 2]
         return [partition.partition_index for partition in partitions if partition.records]
 
-    assert [run(favoured()) for _ in range(4)] == [[0], [1], [2], [0]]
+    assert [run(served_partitions()) for _ in range(4)] == [[0], [1], [2], [0]]
 
 
 # Waiting -----------------------------------------------------------------------------------------
 
 
-async def timed_fetch(log: RecordsLog, at_s: dict[float, bytes], **more: Any) -> tuple[Any, float]:
-    """Fetch while batches arrive at given times; return the first partition and the duration."""
+async def timed_fetch(
+    log: RecordsLog, arrivals: dict[float, bytes], **fields: Any
+) -> tuple[Any, float]:
+    """Fetch while batches arrive after the given delays; return partition 0 and the wait time."""
     loop = asyncio.get_running_loop()
     start = loop.time()
-    for delay_s, data in at_s.items():
+    for delay_s, data in arrivals.items():
         loop.call_later(delay_s, log.add, A0, data)
-    response = await ask(broker_on(log), partition_of(), partition_of(1), **more)
+    response = await send_fetch(broker_on(log), fetch_partition(), fetch_partition(1), **fields)
     return response.responses[0].partitions[0], loop.time() - start
 
 
 def test_empty_fetch_waits_for_max_wait() -> None:
     log = RecordsLog(a=2)
-    found, waited_s = run(timed_fetch(log, {}, max_wait=500))
-    assert (found.error_code, found.records, waited_s) == (ErrorCode.none, b"", 0.5)
+    partition, waited_s = run(timed_fetch(log, {}, max_wait=500))
+    assert (partition.error_code, partition.records, waited_s) == (ErrorCode.none, b"", 0.5)
     assert not log.watchers._open
 
 
-def test_fetch_that_waits_is_answered_when_records_arrive() -> None:
+def test_waiting_fetch_returns_when_records_arrive() -> None:
     log = RecordsLog(a=2)
-    found, waited_s = run(timed_fetch(log, {0.2: BATCH}, max_wait=500))
-    assert (base_offsets(found.records), waited_s) == ([0], 0.2)
+    partition, waited_s = run(timed_fetch(log, {0.2: BATCH}, max_wait=500))
+    assert (base_offsets(partition.records), waited_s) == ([0], 0.2)
     assert not log.watchers._open
 
 
-def test_fetch_waits_until_there_are_enough_bytes() -> None:
+def test_fetch_waits_for_min_bytes() -> None:
     log = RecordsLog(a=2)
     arrivals = {0.1: BATCH, 0.2: BATCH, 0.3: BATCH}
-    found, waited_s = run(timed_fetch(log, arrivals, max_wait=500, min_bytes=len(BATCH) + 1))
-    assert (base_offsets(found.records), waited_s) == ([0, 3], 0.2)
+    partition, waited_s = run(timed_fetch(log, arrivals, max_wait=500, min_bytes=len(BATCH) + 1))
+    assert (base_offsets(partition.records), waited_s) == ([0, 3], 0.2)
 
 
 def test_waiting_fetch_accumulates_records_across_partitions() -> None:
@@ -263,9 +271,11 @@ def test_waiting_fetch_accumulates_records_across_partitions() -> None:
         loop = asyncio.get_running_loop()
         for delay_s, name in ((0.1, TopicPartition("a", 2)), (0.2, A0), (0.3, A1)):
             loop.call_later(delay_s, log.add, name, BATCH)
-        wanted = [partition_of(index) for index in (3, 2, 1, 0)]
-        response = await ask(broker_on(log), *wanted, max_wait=500, min_bytes=2 * len(BATCH))
-        return [base_offsets(found.records) for found in response.responses[0].partitions]
+        partitions = [fetch_partition(index) for index in (3, 2, 1, 0)]
+        response = await send_fetch(
+            broker_on(log), *partitions, max_wait=500, min_bytes=2 * len(BATCH)
+        )
+        return [base_offsets(partition.records) for partition in response.responses[0].partitions]
 
     assert run(main()) == [[], [0], [], [0]]
 
@@ -279,7 +289,7 @@ def test_waiting_fetch_rereads_only_partitions_with_new_records() -> None:
             log.add(A1, BATCH)
 
         asyncio.get_running_loop().call_later(0.1, arrive)
-        await ask(broker_on(log), *map(partition_of, range(3)), max_wait=500)
+        await send_fetch(broker_on(log), *map(fetch_partition, range(3)), max_wait=500)
         return log
 
     assert list(run(main()).state.looks) == [A1]
@@ -287,8 +297,8 @@ def test_waiting_fetch_rereads_only_partitions_with_new_records() -> None:
 
 def test_fetch_below_min_bytes_returns_its_records_at_the_timeout() -> None:
     log = RecordsLog(a=2)
-    found, waited_s = run(timed_fetch(log, {0.1: BATCH}, max_wait=500, min_bytes=10_000))
-    assert (base_offsets(found.records), waited_s) == ([0], 0.5)
+    partition, waited_s = run(timed_fetch(log, {0.1: BATCH}, max_wait=500, min_bytes=10_000))
+    assert (base_offsets(partition.records), waited_s) == ([0], 0.5)
 
 
 def test_fetch_with_zero_min_bytes_does_not_wait() -> None:
@@ -297,33 +307,35 @@ def test_fetch_with_zero_min_bytes_does_not_wait() -> None:
 
 
 def test_fetch_with_an_error_does_not_wait() -> None:
-    found, waited_s = run(timed_fetch(RecordsLog(b=1), {}, max_wait=500))
-    assert (found.error_code, waited_s) == (ErrorCode.unknown_topic_or_partition, 0)
+    partition, waited_s = run(timed_fetch(RecordsLog(b=1), {}, max_wait=500))
+    assert (partition.error_code, waited_s) == (ErrorCode.unknown_topic_or_partition, 0)
 
 
-@pytest.mark.parametrize("look", [1, 2])
-def test_fetch_notices_records_that_arrive_during_its_read(look: int) -> None:
+@pytest.mark.parametrize("arrival_read", [1, 2])
+def test_fetch_sees_records_appended_during_its_read(arrival_read: int) -> None:
     log = RecordsLog(a=2)
     log.add(A1, BATCH)
-    looks = 0
+    reads = 0
 
     def arrive() -> None:
-        nonlocal looks
-        looks += 1
-        # The second read is the first with an open watch. Partition 0 has already been read.
-        if looks == look:
+        nonlocal reads
+        reads += 1
+        # The watch is first open during the second read, which has already passed partition 0.
+        if reads == arrival_read:
             log.add(A0, BATCH)
-        elif looks == 1:
+        elif reads == 1:
             log.state.next_slot += 1
 
     log.before_fetch = arrive
-    more = {"max_wait": 500, "min_bytes": 2 * len(BATCH)}
-    found, waited_s = run(timed_fetch(log, {}, **more))
-    assert (base_offsets(found.records), waited_s) == ([0], 0)
+    fields = {"max_wait": 500, "min_bytes": 2 * len(BATCH)}
+    partition, waited_s = run(timed_fetch(log, {}, **fields))
+    assert (base_offsets(partition.records), waited_s) == ([0], 0)
 
 
-def test_fetch_of_no_partitions_is_answered_at_once() -> None:
-    response = run(call(broker_on(RecordsLog(a=1)), "fetch", 12, **{**body(), "topics": []}))
+def test_fetch_of_no_partitions_returns_an_empty_response() -> None:
+    response = run(
+        call(broker_on(RecordsLog(a=1)), "fetch", 12, **{**request_body(), "topics": []})
+    )
     assert response.responses == ()
 
 
@@ -341,10 +353,10 @@ def test_fetch_of_no_partitions_is_answered_at_once() -> None:
         (0, 1, ErrorCode.fetch_session_id_not_found),
     ],
 )
-def test_small_fetch_creates_no_session_and_rejects_unknown_ones(
+def test_small_fetch_creates_no_session_and_rejects_unknown_sessions(
     session_id: int, session_epoch: int, code: ErrorCode
 ) -> None:
-    more = {"session_id": session_id, "session_epoch": session_epoch}
-    response = run(ask(broker_on(RecordsLog(a=1)), partition_of(), **more))
+    fields = {"session_id": session_id, "session_epoch": session_epoch}
+    response = run(send_fetch(broker_on(RecordsLog(a=1)), fetch_partition(), **fields))
     assert (response.error_code, response.session_id) == (code, 0)
     assert len(response.responses) == (code == ErrorCode.none)

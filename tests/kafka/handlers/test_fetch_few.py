@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from tests.kafka.handlers.test_transactions import Client
+from tests.kafka.handlers.test_transactions import TransactionalProducer
 from tests.kafka.security.test_quotas import set_quota
 from tests.support.kafka.broker_in_memory import ANSWER_BYTES_MAX, PEER, request_frame
 from tests.support.kafka.connection_harness import settle
@@ -31,10 +31,10 @@ A0 = TopicPartition("a", 0)
 READER = PEER._replace(client=ALICE)
 
 
-def asked(
-    *partitions: dict[str, Any], topic_id: bytes = bytes(15) + b"\x01", **more: Any
+def fetch_body(
+    *partitions: dict[str, Any], topic_id: bytes = bytes(15) + b"\x01", **fields: Any
 ) -> dict[str, Any]:
-    """Return a request for partitions of one topic."""
+    """Return the fields of a Fetch request for partitions of one topic."""
     return {
         "replica_id": -1,
         "max_wait": 500,
@@ -42,19 +42,19 @@ def asked(
         "max_bytes": 1 << 20,
         "session_epoch": -1,
         "topics": [{"topic_id": uuid.UUID(bytes=topic_id), "partitions": partitions}],
-        **more,
+        **fields,
     }
 
 
-def partition(index: int = 0, offset: int = 0, **more: Any) -> dict[str, Any]:
-    return {"partition": index, "fetch_offset": offset, "partition_max_bytes": 1 << 20, **more}
+def partition(index: int = 0, offset: int = 0, **fields: Any) -> dict[str, Any]:
+    return {"partition": index, "fetch_offset": offset, "partition_max_bytes": 1 << 20, **fields}
 
 
-# The reader -------------------------------------------------------------------------------------
+# Parsing ----------------------------------------------------------------------------------------
 
 
-def read_generally(version: int, frame: bytes) -> FewPartitions | None:
-    """Parse a frame with the general reader; return None if it is rejected."""
+def parse_with_decoder(version: int, frame: bytes) -> FewPartitions | None:
+    """Parse a frame with the general decoder; return None if it is invalid."""
     try:
         body = decode("fetch", version, frame).body
     except InvalidRequest:
@@ -69,15 +69,15 @@ def read_generally(version: int, frame: bytes) -> FewPartitions | None:
         {
             (topic.topic_id or uuid.UUID(int=0)).bytes: [
                 (
-                    each.partition,
-                    each.current_leader_epoch,
-                    each.fetch_offset,
-                    each.last_fetched_epoch,
-                    each.log_start_offset,
-                    each.partition_max_bytes,
+                    partition.partition,
+                    partition.current_leader_epoch,
+                    partition.fetch_offset,
+                    partition.last_fetched_epoch,
+                    partition.log_start_offset,
+                    partition.partition_max_bytes,
                     0,
                 )
-                for each in topic.partitions
+                for partition in topic.partitions
             ]
             for topic in body.topics
         },
@@ -85,7 +85,7 @@ def read_generally(version: int, frame: bytes) -> FewPartitions | None:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_usual_request_is_read_as_by_the_general_reader(version: int) -> None:
+def test_fast_parser_matches_the_general_decoder(version: int) -> None:
     topics = [
         {
             "topic_id": uuid.UUID(int=number),
@@ -97,28 +97,30 @@ def test_usual_request_is_read_as_by_the_general_reader(version: int) -> None:
         for number in range(5)
     ]
     for client_id in (None, "", "Kunde ü"):
-        values = asked(topics=topics, isolation_level=1, session_epoch=4, rack_id="a rack")
+        values = fetch_body(topics=topics, isolation_level=1, session_epoch=4, rack_id="a rack")
         frame = request_frame("fetch", version, values, client_id)  # type: ignore[arg-type]
-        read = read_few_partitions(version, memoryview(frame))
-        assert read is not None
-        assert read == read_generally(version, frame)
-        assert len(read.topics) == 5
+        parsed = read_few_partitions(version, memoryview(frame))
+        assert parsed is not None
+        assert parsed == parse_with_decoder(version, frame)
+        assert len(parsed.topics) == 5
 
 
 @pytest.mark.parametrize("version", [14, 18])
 def test_corrupt_request_is_parsed_identically_or_declined(version: int) -> None:
-    frame = request_frame("fetch", version, asked(partition(1, 5), partition(2, 6), rack_id="r"))
+    frame = request_frame(
+        "fetch", version, fetch_body(partition(1, 5), partition(2, 6), rack_id="r")
+    )
     for end in range(len(frame)):
         assert read_few_partitions(version, frame[:end]) is None
-    for place in range(8, len(frame)):
-        for change in (1, 0x80, 0xFF):
-            spoiled = frame[:place] + bytes([frame[place] ^ change]) + frame[place + 1 :]
-            read = read_few_partitions(version, spoiled)
-            assert read in (None, read_generally(version, spoiled))
+    for position in range(8, len(frame)):
+        for mask in (1, 0x80, 0xFF):
+            corrupted = frame[:position] + bytes([frame[position] ^ mask]) + frame[position + 1 :]
+            parsed = read_few_partitions(version, corrupted)
+            assert parsed in (None, parse_with_decoder(version, corrupted))
 
 
 @pytest.mark.parametrize(
-    "more",
+    "fields",
     [
         {"topics": [{"topic_id": uuid.UUID(int=1), "partitions": [partition()]}] * 2},
         {"forgotten_topics_data": [{"topic_id": uuid.UUID(int=1), "partitions": [0]}]},
@@ -126,35 +128,35 @@ def test_corrupt_request_is_parsed_identically_or_declined(version: int) -> None
         {"topics": [{"topic_id": uuid.UUID(int=1), "partitions": [partition()] * 200}]},
     ],
 )
-def test_unusual_request_is_left_to_the_general_reader(more: dict[str, Any]) -> None:
-    frame = request_frame("fetch", 16, asked(partition(), **more))
-    assert read_generally(16, frame) is not None
+def test_fast_parser_declines_unusual_requests(fields: dict[str, Any]) -> None:
+    frame = request_frame("fetch", 16, fetch_body(partition(), **fields))
+    assert parse_with_decoder(16, frame) is not None
     assert read_few_partitions(16, frame) is None
 
 
-# The responses ----------------------------------------------------------------------------------
+# Responses --------------------------------------------------------------------------------------
 
 
-async def without_task(broker: Broker, frame: bytes, peer: Peer) -> bytes | None:
-    """Return the response; None if the request needs a task."""
+async def fetch_fast_path(broker: Broker, frame: bytes, peer: Peer) -> bytes | None:
+    """Return the fast path's response, or None if it defers to the general handler."""
     pending = accept(frame, broker.settings)
-    begun = begin(broker, peer, pending)
-    if begun is None:
+    started = begin(broker, peer, pending)
+    if started is None:
         return None
     done = asyncio.Event()
-    begun.results.add_done_callback(lambda _: done.set())
+    started.results.add_done_callback(lambda _: done.set())
     await done.wait()
-    buffers = begun.answer()
+    buffers = started.answer()
     return None if buffers is None else b"".join(buffers)
 
 
-async def with_task(broker: Broker, frame: bytes, peer: Peer) -> bytes:
+async def fetch_general_path(broker: Broker, frame: bytes, peer: Peer) -> bytes:
     pending = accept(frame, broker.settings)
     return b"".join(await answer(broker, peer, pending, ANSWER_BYTES_MAX))
 
 
-async def fill(broker: Broker) -> dict[str, uuid.UUID]:
-    """Write to two topics, `b` in transactions; return their ids."""
+async def populate(broker: Broker) -> dict[str, uuid.UUID]:
+    """Populate topic `a` with plain batches and `b` with transactions; return the topic ids."""
     log = broker.log
     await log.create_topic("a", 4)
     await log.create_topic("b")
@@ -162,7 +164,7 @@ async def fill(broker: Broker) -> dict[str, uuid.UUID]:
         await log.append(A0, bytes(size), 3)
         await log.append(TopicPartition("a", 2), bytes(size))
     await log.delete_records(A0, Offset(1))
-    producer = Client(broker)
+    producer = TransactionalProducer(broker)
     await producer.init()
     for commit in (True, False):
         await producer.produce(topic="b")
@@ -174,7 +176,7 @@ async def fill(broker: Broker) -> dict[str, uuid.UUID]:
     ("count", "session_epoch", "needs_task"), [(100, -1, False), (100, 0, True), (19, 0, False)]
 )
 @on_virtual_time
-async def test_fetch_of_many_partitions_needs_a_task_only_for_a_session(
+async def test_fast_path_declines_many_partitions_only_if_a_session_is_requested(
     count: int, session_epoch: int, *, needs_task: bool
 ) -> None:
     async with lone_broker() as broker:
@@ -182,16 +184,16 @@ async def test_fetch_of_many_partitions_needs_a_task_only_for_a_session(
         await append(broker)
         partitions = list(map(partition, range(count)))
         topic_id = broker.log.state.topics["a"].topic_id
-        values = asked(*partitions, topic_id=topic_id, session_epoch=session_epoch)
+        values = fetch_body(*partitions, topic_id=topic_id, session_epoch=session_epoch)
         frame = request_frame("fetch", 16, values)
-        found = await without_task(broker, frame, PEER)
-        assert found == (None if needs_task else await with_task(broker, frame, PEER))
+        response = await fetch_fast_path(broker, frame, PEER)
+        assert response == (None if needs_task else await fetch_general_path(broker, frame, PEER))
 
 
-def some_request(rng: random.Random, ids: dict[str, uuid.UUID]) -> dict[str, Any]:
+def random_request(rng: random.Random, ids: dict[str, uuid.UUID]) -> dict[str, Any]:
     """Return a random request that does not wait."""
 
-    def some(*offsets: range) -> list[dict[str, Any]]:
+    def random_partitions(*offsets: range) -> list[dict[str, Any]]:
         """Return partitions at random offsets, a few of them invalid."""
         return [
             partition(
@@ -204,13 +206,18 @@ def some_request(rng: random.Random, ids: dict[str, uuid.UUID]) -> dict[str, Any
         ]
 
     topics = [
-        {"topic_id": ids["a"], "partitions": some(range(1, 10), range(1), range(4), range(1))}
+        {
+            "topic_id": ids["a"],
+            "partitions": random_partitions(range(1, 10), range(1), range(4), range(1)),
+        }
     ]
     if rng.random() < 0.5:
-        topics.insert(rng.randint(0, 1), {"topic_id": ids["b"], "partitions": some(range(5))})
+        topics.insert(
+            rng.randint(0, 1), {"topic_id": ids["b"], "partitions": random_partitions(range(5))}
+        )
     elif rng.random() < 0.1:
         topics.append({"topic_id": ids["b"], "partitions": []})
-    return asked(
+    return fetch_body(
         topics=topics,
         max_wait=0,
         max_bytes=rng.choice([1, 250, 1 << 20]),
@@ -222,19 +229,19 @@ def some_request(rng: random.Random, ids: dict[str, uuid.UUID]) -> dict[str, Any
 async def test_fast_path_response_matches_the_general_handler() -> None:
     rng = random.Random("fetches")
     async with guarded_broker(super_users=(PEER.client.principal,)) as broker:
-        ids = await fill(broker)
-        alike = 0
+        ids = await populate(broker)
+        fast_path_count = 0
         for turn in range(400):
-            frame = request_frame("fetch", rng.choice(VERSIONS), some_request(rng, ids))
+            frame = request_frame("fetch", rng.choice(VERSIONS), random_request(rng, ids))
             broker.fetch_turn = turn
-            found = await without_task(broker, frame, PEER)
-            # Only a response advances the rotation.
-            assert broker.fetch_turn == turn + (found is not None)
+            response = await fetch_fast_path(broker, frame, PEER)
+            # The partition rotation advances only if the fast path responds.
+            assert broker.fetch_turn == turn + (response is not None)
             broker.fetch_turn = turn
-            assert found in (None, await with_task(broker, frame, PEER))
-            alike += found is not None
-        # The other requests name a missing partition or a wrong epoch.
-        assert alike > 300
+            assert response in (None, await fetch_general_path(broker, frame, PEER))
+            fast_path_count += response is not None
+        # The remaining requests have an invalid offset or leader epoch.
+        assert fast_path_count > 300
 
 
 async def append(broker: Broker) -> None:
@@ -251,53 +258,53 @@ async def delete_records(broker: Broker) -> None:
     await broker.log.delete_records(TopicPartition("a", 2), Offset(2))
 
 
-async def delete_other(broker: Broker) -> None:
+async def delete_other_topic(broker: Broker) -> None:
     await broker.log.create_topic("c")
     await broker.log.delete_topic("c")
 
 
-async def delete(broker: Broker) -> None:
+async def delete_topic(broker: Broker) -> None:
     await broker.log.delete_topic("a")
 
 
-async def make_again(broker: Broker) -> None:
+async def recreate(broker: Broker) -> None:
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(broker.log.delete_topic("a"))
         tasks.create_task(broker.log.create_topic("a", 4))
 
 
-async def revoke(broker: Broker) -> None:
+async def revoke_acls(broker: Broker) -> None:
     shared = broker.log.state.shared
     await broker.log.save_documents({n: None for n in shared.by_name if n.startswith(DOCUMENTS)})
     await append(broker)
 
 
-async def nothing(_broker: Broker) -> None:
+async def do_nothing(_broker: Broker) -> None:
     pass
 
 
 def in_transaction(*, commit: bool | None) -> Callable[[Broker], Awaitable[None]]:
-    async def act(broker: Broker) -> None:
-        producer = Client(broker)
+    async def action(broker: Broker) -> None:
+        producer = TransactionalProducer(broker)
         await producer.init()
         await producer.produce(topic="b")
         if commit is not None:
             await producer.end(commit=commit)
 
-    return act
+    return action
 
 
 @pytest.mark.parametrize(
-    ("act", "needs_task", "waited_s"),
+    ("action", "needs_task", "waited_s"),
     [
-        (nothing, False, 0.5),
+        (do_nothing, False, 0.5),
         (append, False, 0.1),
         (append_to_two, False, 0.1),
         (delete_records, False, 0.5),
-        (delete_other, False, 0.5),
-        (delete, True, 0.1),
-        (make_again, True, 0.1),
-        (revoke, True, 0.1),
+        (delete_other_topic, False, 0.5),
+        (delete_topic, True, 0.1),
+        (recreate, True, 0.1),
+        (revoke_acls, True, 0.1),
         (in_transaction(commit=None), False, 0.5),
         (in_transaction(commit=False), False, 0.1),
         (in_transaction(commit=True), False, 0.1),
@@ -305,36 +312,36 @@ def in_transaction(*, commit: bool | None) -> Callable[[Broker], Awaitable[None]
 )
 @on_virtual_time
 async def test_waiting_fast_path_fetch_matches_the_general_handler(
-    act: Callable[[Broker], Awaitable[None]], *, needs_task: bool, waited_s: float
+    action: Callable[[Broker], Awaitable[None]], *, needs_task: bool, waited_s: float
 ) -> None:
     async with guarded_broker(super_users=(PEER.client.principal,)) as broker:
         for name in ("a", "b"):
             await allow(broker, Operation.READ, ResourceType.TOPIC, name)
-        ids = await fill(broker)
+        ids = await populate(broker)
         ends = [broker.log.state.end_offset(TopicPartition("a", index)) for index in range(4)]
         stable = broker.log.state.end_offset(TopicPartition("b", 0))
         topics = [
             {"topic_id": ids["a"], "partitions": list(map(partition, range(4), ends))},
             {"topic_id": ids["b"], "partitions": [partition(0, stable)]},
         ]
-        frame = request_frame("fetch", 16, asked(topics=topics, isolation_level=1))
+        frame = request_frame("fetch", 16, fetch_body(topics=topics, isolation_level=1))
         loop = asyncio.get_running_loop()
         started_s = loop.time()
         times_s = []
 
-        async def timed(way: Callable[..., Awaitable[bytes | None]]) -> bytes | None:
-            found = await way(broker, frame, READER)
+        async def timed(fetch: Callable[..., Awaitable[bytes | None]]) -> bytes | None:
+            response = await fetch(broker, frame, READER)
             times_s.append(loop.time() - started_s)
-            return found
+            return response
 
         async with asyncio.TaskGroup() as tasks:
-            general = tasks.create_task(timed(with_task))
-            quick = tasks.create_task(timed(without_task))
+            general = tasks.create_task(timed(fetch_general_path))
+            fast = tasks.create_task(timed(fetch_fast_path))
             await asyncio.sleep(0.1)
-            assert not times_s, "both wait"
-            await act(broker)
+            assert not times_s, "both fetches must be waiting"
+            await action(broker)
         expected = None if needs_task else general.result()
-        assert quick.result() == expected
+        assert fast.result() == expected
         assert times_s == pytest.approx([waited_s] * 2, abs=0.05)
         assert not broker.log.watchers._open
 
@@ -344,11 +351,13 @@ async def test_waiting_fast_path_fetch_matches_the_general_handler(
 
 @asynccontextmanager
 async def waiting_fetch() -> AsyncIterator[tuple[Broker, MemoryTransport, bytes]]:
-    """Run a broker with a waiting Fetch on one connection; also yield the request."""
+    """Yield a broker with one waiting Fetch, the connection's transport and the request frame."""
     async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("a", 2)
         topic_id = broker.log.state.topics["a"].topic_id
-        frame = request_frame("fetch", 16, asked(partition(0), partition(1), topic_id=topic_id))
+        frame = request_frame(
+            "fetch", 16, fetch_body(partition(0), partition(1), topic_id=topic_id)
+        )
         connections = broker.large_answers.memory = Connections(broker.settings)
         connection = Connection(broker, tasks, connections)
         transport = MemoryTransport(connection)
@@ -357,7 +366,7 @@ async def waiting_fetch() -> AsyncIterator[tuple[Broker, MemoryTransport, bytes]
         await settle()
         assert broker.log.watchers._open
         assert transport.sent == b""
-        assert connections.held_bytes > len(frame) + 4, "what it takes beside its bytes counts"
+        assert connections.held_bytes > len(frame) + 4, "the per-request overhead must count"
         yield broker, transport, frame
         assert connections.held_bytes == 0
         transport.close()
@@ -365,21 +374,21 @@ async def waiting_fetch() -> AsyncIterator[tuple[Broker, MemoryTransport, bytes]
 
 @pytest.mark.parametrize("is_in_memory", [True, False])
 @on_virtual_time
-async def test_connection_sends_what_a_fetch_waited_for(*, is_in_memory: bool) -> None:
+async def test_waiting_fetch_response_is_sent_on_the_connection(*, is_in_memory: bool) -> None:
     async with waiting_fetch() as (broker, transport, frame):
         if not is_in_memory:
             broker.log._reader.held = lambda *_: None  # type: ignore[method-assign]
         await append(broker)
         await settle()
-        assert transport.sent == await with_task(broker, frame, PEER)
+        assert transport.sent == await fetch_general_path(broker, frame, PEER)
         assert len(transport.sent) > 100
-        # One for each of the two requests.
+        # The rotation advanced once for each of the two requests.
         assert broker.fetch_turn == 2
 
 
 @pytest.mark.parametrize("user", ["ANONYMOUS", "somebody-else"])
 @on_virtual_time
-async def test_fetch_waits_only_once_if_a_quota_is_set_meanwhile(user: str) -> None:
+async def test_setting_a_quota_does_not_restart_the_wait_of_a_fetch(user: str) -> None:
     async with waiting_fetch() as (broker, transport, _):
         assert not await set_quota(broker, (("user", user),), consumer_byte_rate=1e6)
         await asyncio.sleep(0.4)
@@ -388,8 +397,8 @@ async def test_fetch_waits_only_once_if_a_quota_is_set_meanwhile(user: str) -> N
         assert transport.sent
 
 
-def test_version_with_an_unknown_layout_is_left_to_the_general_reader() -> None:
-    frame = request_frame("fetch", VERSIONS[-1], asked(partition()))
+def test_fast_parser_declines_unknown_versions() -> None:
+    frame = request_frame("fetch", VERSIONS[-1], fetch_body(partition()))
     assert read_few_partitions(VERSIONS[-1], frame) is not None
     assert read_few_partitions(VERSIONS[-1] + 1, frame) is None
 
@@ -406,64 +415,68 @@ async def test_disconnect_cancels_a_waiting_fetch() -> None:
 # Identical requests -----------------------------------------------------------------------------
 
 
-def identical(broker: Broker, client_id: str, *, index: int = 1, offset: int = 0) -> bytes:
+def fetch_frame(broker: Broker, client_id: str, *, index: int = 1, offset: int = 0) -> bytes:
     topic_id = broker.log.state.topics["a"].topic_id
-    return request_frame("fetch", 16, asked(partition(index, offset), topic_id=topic_id), client_id)
+    return request_frame(
+        "fetch", 16, fetch_body(partition(index, offset), topic_id=topic_id), client_id
+    )
 
 
 @on_virtual_time
-async def test_identical_fetches_share_one_read_and_others_do_not() -> None:
+async def test_only_identical_fetches_share_a_read() -> None:
     async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("a", 2)
-        frames = [identical(broker, "c" * length) for length in range(1, 6)]
-        frames.append(identical(broker, "c", index=0))
-        fetches = [tasks.create_task(without_task(broker, frame, PEER)) for frame in frames]
+        frames = [fetch_frame(broker, "c" * length) for length in range(1, 6)]
+        frames.append(fetch_frame(broker, "c", index=0))
+        fetches = [tasks.create_task(fetch_fast_path(broker, frame, PEER)) for frame in frames]
         await asyncio.sleep(0.1)
         await append(broker)
         responses = [await fetch for fetch in fetches]
         assert broker.fetch_turn == 2
         assert not broker.waiting_fetches
         assert not broker.log.watchers._open
-        assert responses == [await with_task(broker, frame, PEER) for frame in frames]
+        assert responses == [await fetch_general_path(broker, frame, PEER) for frame in frames]
 
 
 @on_virtual_time
 async def test_identical_fetches_keep_their_own_timeouts() -> None:
     async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("a", 2)
-        frame = identical(broker, "c")
-        first = tasks.create_task(without_task(broker, frame, PEER))
+        frame = fetch_frame(broker, "c")
+        first = tasks.create_task(fetch_fast_path(broker, frame, PEER))
         await asyncio.sleep(0.3)
-        second = tasks.create_task(without_task(broker, frame, PEER))
+        second = tasks.create_task(fetch_fast_path(broker, frame, PEER))
         begin(broker, PEER, accept(frame, broker.settings)).cancel()
         await asyncio.sleep(0.3)
         assert (first.done(), second.done()) == (True, False)
         await append(broker)
-        assert await second == await with_task(broker, frame, PEER) != await first
+        assert await second == await fetch_general_path(broker, frame, PEER) != await first
 
 
 @on_virtual_time
-async def test_fetch_that_joins_a_wait_learns_of_a_moved_log_start_offset() -> None:
+async def test_shared_fetch_sees_an_advanced_log_start_offset() -> None:
     async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
-        await fill(broker)
-        frame = identical(broker, "c", index=2, offset=3)
-        tasks.create_task(without_task(broker, frame, PEER))
+        await populate(broker)
+        frame = fetch_frame(broker, "c", index=2, offset=3)
+        tasks.create_task(fetch_fast_path(broker, frame, PEER))
         await asyncio.sleep(0.1)
         await delete_records(broker)
-        assert await without_task(broker, frame, PEER) == await with_task(broker, frame, PEER)
+        assert await fetch_fast_path(broker, frame, PEER) == await fetch_general_path(
+            broker, frame, PEER
+        )
 
 
 @on_virtual_time
 async def test_shared_fetch_still_checks_authorization() -> None:
     async with guarded_broker() as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("a", 2)
-        frame = identical(broker, "c")
-        admin = tasks.create_task(without_task(broker, frame, PEER._replace(client=ADMIN)))
+        frame = fetch_frame(broker, "c")
+        admin = tasks.create_task(fetch_fast_path(broker, frame, PEER._replace(client=ADMIN)))
         await asyncio.sleep(0.1)
         assert begin(broker, READER, accept(frame, broker.settings)) is None
         await allow(broker, Operation.READ, ResourceType.TOPIC, "a")
-        alice = tasks.create_task(without_task(broker, frame, READER))
+        alice = tasks.create_task(fetch_fast_path(broker, frame, READER))
         await asyncio.sleep(0.1)
-        await revoke(broker)
+        await revoke_acls(broker)
         assert await alice is None
         assert bytes(80) in await admin

@@ -13,56 +13,56 @@ from tidings.testing.loop import run
 FIND_COORDINATOR = API_OF_KEY[10]
 
 
-def ask(version: int, **values: Any) -> Any:
+def find_coordinator(version: int, **values: Any) -> Any:
     return run(call(broker_on(TopicsLog()), "find_coordinator", version, **values))
 
 
 @pytest.mark.parametrize("version", range(4))
 def test_coordinator_of_a_group_is_this_broker(version: int) -> None:
-    found = ask(version, key="readers")
-    assert found.error_code == ErrorCode.none
-    assert (found.node_id, found.host, found.port) == (1, "broker.test", 9092)
+    coordinator = find_coordinator(version, key="readers")
+    assert coordinator.error_code == ErrorCode.none
+    assert (coordinator.node_id, coordinator.host, coordinator.port) == (1, "broker.test", 9092)
 
 
 @pytest.mark.parametrize("version", range(4, FIND_COORDINATOR.highest + 1))
-def test_coordinator_of_each_of_many_groups_is_this_broker(version: int) -> None:
-    answer = ask(version, coordinator_keys=["a", "b"])
-    assert [found.key for found in answer.coordinators] == ["a", "b"]
-    for found in answer.coordinators:
-        assert found.error_code == ErrorCode.none
-        assert (found.node_id, found.host, found.port) == (1, "broker.test", 9092)
+def test_batched_lookup_returns_this_broker_for_each_group(version: int) -> None:
+    response = find_coordinator(version, coordinator_keys=["a", "b"])
+    assert [coordinator.key for coordinator in response.coordinators] == ["a", "b"]
+    for coordinator in response.coordinators:
+        assert coordinator.error_code == ErrorCode.none
+        assert (coordinator.node_id, coordinator.host, coordinator.port) == (1, "broker.test", 9092)
 
 
 def test_coordinator_of_a_transactional_id_is_this_broker() -> None:
-    found = ask(2, key="payments", key_type=1)
-    assert (found.error_code, found.node_id) == (ErrorCode.none, 1)
+    coordinator = find_coordinator(2, key="payments", key_type=1)
+    assert (coordinator.error_code, coordinator.node_id) == (ErrorCode.none, 1)
 
 
-class WithAnOlderBroker(OneBroker):
-    """The brokers of a cluster that is being upgraded."""
+class UpgradingCluster(OneBroker):
+    """A cluster in which one broker still runs the oldest format level."""
 
     lowest_level = FIRST_LEVEL
 
 
-def test_transactions_are_unavailable_while_a_broker_lacks_them() -> None:
-    async def scene() -> None:
+def test_transaction_coordinator_is_unavailable_during_an_upgrade() -> None:
+    async def main() -> None:
         log = TopicsLog()
         broker = broker_on(log)
-        broker.brokers = WithAnOlderBroker(1)
+        broker.brokers = UpgradingCluster(1)
         log.state.level = FIRST_LEVEL
-        found = await call(broker, "find_coordinator", 2, key="payments", key_type=1)
-        assert found.error_code == ErrorCode.coordinator_not_available
-        assert "older version" in found.error_message
-        found = await call(broker, "find_coordinator", 2, key="readers", key_type=0)
-        assert found.error_code == ErrorCode.none
-        # An older broker that tried to start on a newer journal changes nothing.
+        coordinator = await call(broker, "find_coordinator", 2, key="payments", key_type=1)
+        assert coordinator.error_code == ErrorCode.coordinator_not_available
+        assert "older version" in coordinator.error_message
+        coordinator = await call(broker, "find_coordinator", 2, key="readers", key_type=0)
+        assert coordinator.error_code == ErrorCode.none
+        # Once the journal is upgraded, the registration of an old broker has no effect.
         log.state.level = NEWEST_LEVEL
-        found = await call(broker, "find_coordinator", 2, key="payments", key_type=1)
-        assert found.error_code == ErrorCode.none
+        coordinator = await call(broker, "find_coordinator", 2, key="payments", key_type=1)
+        assert coordinator.error_code == ErrorCode.none
 
-    run(scene())
+    run(main())
 
 
 def test_unknown_coordinator_type_is_rejected() -> None:
-    (found,) = ask(6, coordinator_keys=["g:t:0"], key_type=2).coordinators
-    assert (found.error_code, found.key) == (ErrorCode.invalid_request, "g:t:0")
+    (coordinator,) = find_coordinator(6, coordinator_keys=["g:t:0"], key_type=2).coordinators
+    assert (coordinator.error_code, coordinator.key) == (ErrorCode.invalid_request, "g:t:0")

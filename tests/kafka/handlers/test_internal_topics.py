@@ -39,7 +39,7 @@ async def test_reserved_name_is_not_created_automatically(name) -> None:
 
 
 @on_virtual_time
-async def test_administrator_may_create_internal_topics_but_not_the_metadata_log() -> None:
+async def test_create_topics_allows_internal_topics_but_not_the_metadata_log() -> None:
     async with lone_broker() as broker:
         assert await create(broker, "__cluster_metadata") is ErrorCode.invalid_request
         for name in (*INTERNAL, "__other"):
@@ -56,12 +56,12 @@ async def test_existing_internal_topic_can_be_read_but_not_written(name) -> None
         await broker.log.append(TopicPartition(name, 0), BATCH)
         data = [{"name": name, "partition_data": [{"index": 0, "records": BATCH}]}]
         values = {"acks": -1, "timeout": 1000, "topic_data": data}
-        (refused,) = (await call(broker, "produce", 9, **values)).responses[0].partition_responses
-        assert refused.error_code is ErrorCode.invalid_topic_exception
+        (result,) = (await call(broker, "produce", 9, **values)).responses[0].partition_responses
+        assert result.error_code is ErrorCode.invalid_topic_exception
         frame = request_frame("produce", 9, values)
         assert not ProduceRounds().join(broker, PEER, frame, None, None)
-        wanted = {"partition": 0, "fetch_offset": Offset(0), "partition_max_bytes": 1000}
-        topics = [{"topic": name, "partitions": [wanted]}]
+        fetch_partition = {"partition": 0, "fetch_offset": Offset(0), "partition_max_bytes": 1000}
+        topics = [{"topic": name, "partitions": [fetch_partition]}]
         response = await call(broker, "fetch", 12, max_wait=0, min_bytes=0, topics=topics)
         (partition,) = response.responses[0].partitions
         assert (partition.high_watermark, len(partition.records)) == (1, len(BATCH))

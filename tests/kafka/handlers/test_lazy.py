@@ -1,4 +1,4 @@
-"""Handlers are imported at their first request, so that a broker starts faster."""
+"""Optional handlers are imported on first use, to keep startup fast."""
 
 import subprocess
 import sys
@@ -8,7 +8,7 @@ import pytest
 pytestmark = pytest.mark.real
 
 
-def test_serve_command_imports_no_optional_part() -> None:
+def test_serve_command_imports_no_optional_modules() -> None:
     program = "import sys, tidings.cli.serve; print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     assert "tidings.kafka.handlers.produce" in modules

@@ -1,4 +1,4 @@
-"""A transaction continues after an upgrade although the old broker did not store its partitions."""
+"""Transactions survive an upgrade from a broker that did not persist their added partitions."""
 
 import asyncio
 from contextlib import asynccontextmanager
@@ -18,27 +18,29 @@ from tidings.types import TopicPartition
 
 
 @asynccontextmanager
-async def upgraded(*, is_open=False, is_exclusive=True):
-    """Yield a restarted broker, and the identity of a producer that registered before."""
+async def upgraded_broker(*, is_open=False, is_exclusive=True):
+    """Yield a restarted broker, and the id and epoch of a producer from before the restart."""
     order = MemoryOrderStore(is_exclusive=is_exclusive)
     async with lone_broker(order=order) as old:
         await old.log.create_topic("a", 3)
         producer = await old.transactions.register("id", 60_000)
-        holder = producer.producer_id, producer.epoch
+        identity = producer.producer_id, producer.epoch
         if is_open:
-            await old.transactions.add(InTransaction("id", *holder, True), [TopicPartition("a", 0)])
+            await old.transactions.add(
+                InTransaction("id", *identity, True), [TopicPartition("a", 0)]
+            )
     async with lone_broker(order=order, seed="new") as new, asyncio.TaskGroup() as tasks:
         running = tasks.create_task(new.transactions.run())
         await asyncio.sleep(CHECK_INTERVAL_S)
-        yield new, holder
+        yield new, identity
         running.cancel()
 
 
-async def produce_twice(broker, holder, partition):
+async def produce_twice(broker, identity, partition):
     """Send a batch and retry it a little later; return both error codes."""
     data = {
         "index": partition,
-        "records": batch_of(producer=(*holder, 0), attributes=TRANSACTIONAL),
+        "records": batch_of(producer=(*identity, 0), attributes=TRANSACTIONAL),
     }
     topics = [{"name": "a", "partition_data": [data]}]
     codes = []
@@ -57,22 +59,22 @@ REJECTED = [ErrorCode.invalid_txn_state] * 2
 
 @pytest.mark.parametrize("is_open", [False, True])
 @on_virtual_time
-async def test_produce_adds_partitions_only_to_the_ongoing_transaction(is_open):
-    async with upgraded(is_open=is_open) as (broker, holder):
-        assert await produce_twice(broker, holder, 1) == RESTORED
-        await broker.transactions.end("id", holder, is_commit=True, raises_epoch=False)
+async def test_produce_restores_partitions_only_for_the_ongoing_transaction(is_open):
+    async with upgraded_broker(is_open=is_open) as (broker, identity):
+        assert await produce_twice(broker, identity, 1) == RESTORED
+        await broker.transactions.end("id", identity, is_commit=True, raises_epoch=False)
         assert await broker.log.known_end_offset(TopicPartition("a", 1)) == 2
-        assert await produce_twice(broker, holder, 2) == REJECTED
+        assert await produce_twice(broker, identity, 2) == REJECTED
 
 
 @on_virtual_time
-async def test_broker_of_a_cluster_adds_no_partitions():
-    async with upgraded(is_exclusive=False) as (broker, holder):
-        assert await produce_twice(broker, holder, 1) == REJECTED
+async def test_partitions_are_not_restored_in_a_cluster():
+    async with upgraded_broker(is_exclusive=False) as (broker, identity):
+        assert await produce_twice(broker, identity, 1) == REJECTED
 
 
 @on_virtual_time
-async def test_no_partitions_are_added_long_after_the_start():
-    async with upgraded() as (broker, holder):
+async def test_partitions_are_not_restored_long_after_startup():
+    async with upgraded_broker() as (broker, identity):
         await asyncio.sleep(FORGET_INTERVAL_S + 2 * CHECK_INTERVAL_S)
-        assert await produce_twice(broker, holder, 1) == REJECTED
+        assert await produce_twice(broker, identity, 1) == REJECTED

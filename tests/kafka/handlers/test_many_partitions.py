@@ -1,4 +1,4 @@
-"""Group requests that name the maximum number of partitions."""
+"""Group requests with the maximum number of partitions."""
 
 import asyncio
 from collections.abc import Coroutine, Sequence
@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from kio.schema.errors import ErrorCode
 
-from tests.kafka.handlers.test_transactions import Client, with_broker
+from tests.kafka.handlers.test_transactions import TransactionalProducer, with_broker
 from tests.support.kafka.broker_in_memory import call
 from tidings.core.limits import TOPIC_PARTITIONS_MAX
 from tidings.core.membership.document import GroupDocument, MemberProtocol, decode_group
@@ -20,67 +20,71 @@ from tidings.kafka.groups.group_log import Details
 from tidings.types import TopicPartition
 
 TOPIC = "clicks-of-the-european-shop"
-ALL = range(TOPIC_PARTITIONS_MAX)
+PARTITIONS = range(TOPIC_PARTITIONS_MAX)
 
 
-def named(**values: Any) -> list[dict[str, Any]]:
-    """Return all partitions of the topic, as requests name them."""
-    return [{"name": TOPIC, "partitions": [{"partition_index": n, **values} for n in ALL]}]
+def all_partitions(**values: Any) -> list[dict[str, Any]]:
+    """Return a request's `topics` field with every partition of the topic."""
+    return [{"name": TOPIC, "partitions": [{"partition_index": n, **values} for n in PARTITIONS]}]
 
 
-def codes(answer: Any) -> set[ErrorCode]:
-    return {each.error_code for topic in answer.topics for each in topic.partitions}
+def error_codes(response: Any) -> set[ErrorCode]:
+    return {partition.error_code for topic in response.topics for partition in topic.partitions}
 
 
-def committed(broker: Broker) -> int:
+def committed_count(broker: Broker) -> int:
     group = broker.log.state.groups.get("g")
     return len(group.committed) if group else 0
 
 
 def test_offsets_of_10_000_partitions_are_committed_and_deleted() -> None:
     async def scenario(broker: Broker) -> None:
-        await broker.log.create_topic(TOPIC, len(ALL))
-        topics = named(committed_offset=1, committed_metadata="")
-        answer = await call(broker, "offset_commit", 8, group_id="g", topics=topics)
-        assert codes(answer) == {ErrorCode.none}
-        assert committed(broker) == len(ALL)
-        answer = await call(broker, "offset_delete", 0, group_id="g", topics=named())
-        assert codes(answer) == {ErrorCode.none}
-        assert committed(broker) == 0
+        await broker.log.create_topic(TOPIC, len(PARTITIONS))
+        topics = all_partitions(committed_offset=1, committed_metadata="")
+        response = await call(broker, "offset_commit", 8, group_id="g", topics=topics)
+        assert error_codes(response) == {ErrorCode.none}
+        assert committed_count(broker) == len(PARTITIONS)
+        response = await call(broker, "offset_delete", 0, group_id="g", topics=all_partitions())
+        assert error_codes(response) == {ErrorCode.none}
+        assert committed_count(broker) == 0
 
     with_broker(scenario)
 
 
-def test_transaction_commits_offsets_of_10_000_partitions_together() -> None:
+def test_transaction_commits_offsets_of_10_000_partitions_atomically() -> None:
     async def scenario(broker: Broker) -> None:
-        await broker.log.create_topic(TOPIC, len(ALL))
-        producer = Client(broker)
+        await broker.log.create_topic(TOPIC, len(PARTITIONS))
+        producer = TransactionalProducer(broker)
         await producer.init()
-        topics = named(committed_offset=1)
+        topics = all_partitions(committed_offset=1)
         assert await producer.commit_offset(1, topics=topics) is ErrorCode.none
-        assert committed(broker) == 0
+        assert committed_count(broker) == 0
         assert await producer.end() is ErrorCode.none
-        assert committed(broker) == len(ALL)
+        assert committed_count(broker) == len(PARTITIONS)
 
     with_broker(scenario)
 
 
-def test_start_offsets_of_10_000_partitions_are_set_for_a_share_group() -> None:
+def test_share_group_start_offsets_are_set_for_10_000_partitions() -> None:
     async def scenario(broker: Broker) -> None:
-        await broker.log.create_topic(TOPIC, len(ALL))
-        partitions = [{"partition_index": number, "start_offset": 0} for number in ALL]
+        await broker.log.create_topic(TOPIC, len(PARTITIONS))
+        partitions = [{"partition_index": number, "start_offset": 0} for number in PARTITIONS]
         topics = [{"topic_name": TOPIC, "partitions": partitions}]
-        answer = await call(broker, "alter_share_group_offsets", 0, group_id="queue", topics=topics)
-        assert answer.error_code is ErrorCode.none
+        response = await call(
+            broker, "alter_share_group_offsets", 0, group_id="queue", topics=topics
+        )
+        assert response.error_code is ErrorCode.none
         groups = [{"group_id": "queue", "topics": None}]
         (group,) = (await call(broker, "describe_share_group_offsets", 1, groups=groups)).groups
-        assert [each.start_offset for each in group.topics[0].partitions] == [0] * len(ALL)
+        assert [partition.start_offset for partition in group.topics[0].partitions] == [0] * len(
+            PARTITIONS
+        )
 
     with_broker(scenario)
 
 
-def test_group_subscribed_to_10_000_topics_survives_a_restart() -> None:
-    """Each member repeats all names for each of its assignors."""
+def test_group_subscribed_to_10_000_topics_is_stored_compactly() -> None:
+    """Each member's metadata repeats all topic names once per assignor."""
     names = [f"region-{number % 7}.team-{number % 30}.events-{number}" for number in range(10_000)]
     subscription = write_subscription(names)
 
@@ -100,37 +104,42 @@ def test_group_subscribed_to_10_000_topics_survives_a_restart() -> None:
         assert (await join("a")).error is GroupError.NONE
         async with asyncio.TaskGroup() as tasks:
             joining = [tasks.create_task(join("b")), tasks.create_task(join("a", is_known=True))]
-        assert [each.result().error for each in joining] == [GroupError.NONE] * 2
+        assert [task.result().error for task in joining] == [GroupError.NONE] * 2
         stored = broker.log.state.groups["g"].document
         assert len(stored) < 1_000_000 < 4 * len(subscription)
         document = decode_group(stored)
         assert isinstance(document, GroupDocument)
-        assert [each.protocols[0].metadata for each in document.members] == [subscription] * 2
+        assert [member.protocols[0].metadata for member in document.members] == [subscription] * 2
 
     with_broker(scenario)
 
 
-def parts_of(
+def split_into_parts(
     names: Sequence[TopicPartition], details: Details | None = None
 ) -> list[Sequence[TopicPartition]]:
-    async def gathered() -> list[Sequence[TopicPartition]]:
+    async def collect() -> list[Sequence[TopicPartition]]:
         return [part async for part in in_parts(names, details)]
 
-    return asyncio.run(gathered())
+    return asyncio.run(collect())
 
 
-@pytest.mark.parametrize("texts", ["of topics", "of clients"])
-def test_parts_are_as_large_as_an_entry_allows(texts: str, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("long_field", ["topic name", "metadata"])
+def test_long_strings_split_a_commit_into_several_parts(
+    long_field: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(entry_parts, "PART_BYTES_MAX", 3_000)
-    long = "ü" * 500
-    names = [TopicPartition(long if texts == "of topics" else "t", number) for number in range(5)]
-    details = None if texts == "of topics" else dict.fromkeys(names, (-1, 2 * long))
-    parts = parts_of(names, details)
+    long_string = "ü" * 500
+    names = [
+        TopicPartition(long_string if long_field == "topic name" else "t", number)
+        for number in range(5)
+    ]
+    details = None if long_field == "topic name" else dict.fromkeys(names, (-1, 2 * long_string))
+    parts = split_into_parts(names, details)
     assert [len(part) for part in parts] == [1] * 5
     assert [name for part in parts for name in part] == names
-    assert parts_of([]) == []
+    assert split_into_parts([]) == []
 
 
-def test_10_000_partitions_of_a_topic_are_one_part() -> None:
-    """They must take effect atomically."""
-    assert len(parts_of([TopicPartition(TOPIC, number) for number in ALL])) == 1
+def test_10_000_partitions_of_one_topic_fit_in_one_part() -> None:
+    """A commit is atomic only if it is not split."""
+    assert len(split_into_parts([TopicPartition(TOPIC, number) for number in PARTITIONS])) == 1

@@ -14,11 +14,11 @@ from tidings.types import Offset, TopicPartition
 BULK, NEWS = (TopicPartition("t", number) for number in range(2))
 LARGE, SMALL = b"large" * 50, b"small"
 PUT_S = 1.0
-"""How long it takes to store a blob."""
+"""The duration of a blob write."""
 
 
 class SlowDisk(MemoryBlobStore):
-    """A blob store with slow puts, which records the blob sizes."""
+    """A blob store with slow writes that records the size of each blob."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -31,15 +31,15 @@ class SlowDisk(MemoryBlobStore):
 
 
 class Appends:
-    """Appends records without waiting, and records their completion order."""
+    """Starts appends without waiting for them, and records their completion order."""
 
     def __init__(self, log: Log) -> None:
         self.log = log
         self.done: list[str] = []
 
-    def append(self, what: str, name: TopicPartition, data: bytes) -> None:
+    def append(self, label: str, name: TopicPartition, data: bytes) -> None:
         results = self.log.append_soon([NewBatch(name, data)])
-        results.add_done_callback(lambda _: self.done.append(what))
+        results.add_done_callback(lambda _: self.done.append(label))
 
 
 @asynccontextmanager
@@ -56,7 +56,7 @@ async def busy_log(blobs: SlowDisk, blob_bytes_max: int = 10**6) -> AsyncIterato
 
 
 @on_virtual_time
-async def test_small_record_is_appended_before_large_ones_that_came_earlier() -> None:
+async def test_small_record_overtakes_large_records_of_other_partitions() -> None:
     async with busy_log(SlowDisk()) as appends:
         appends.append("large", BULK, LARGE)
         appends.append("small", NEWS, SMALL)
@@ -107,7 +107,7 @@ async def test_small_records_do_not_starve_a_large_one() -> None:
 
 
 @on_virtual_time
-async def test_large_records_beyond_the_size_of_a_blob_wait_for_the_next() -> None:
+async def test_large_records_above_the_blob_size_limit_go_to_the_next_blob() -> None:
     disk = SlowDisk()
     async with busy_log(disk, 3 * len(LARGE)) as appends:
         for _ in range(4):

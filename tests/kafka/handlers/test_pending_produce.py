@@ -1,4 +1,4 @@
-"""Produce requests keep their order on a connection without using a task."""
+"""Ordering and failure of Produce requests that are handled without a task."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -22,7 +22,7 @@ VALUES = [b"%d" % number for number in range(6)]
 
 
 def produce_frame(*values: bytes, version: int = 9, timeout_ms: int = 5000) -> bytes:
-    """Return a request with one batch for each of the first partitions."""
+    """Return a Produce request with one value per partition, starting at partition 0."""
     partitions = [
         {"index": index, "records": batch_of([MadeRecord(value=value)])}
         for index, value in enumerate(values)
@@ -33,7 +33,7 @@ def produce_frame(*values: bytes, version: int = 9, timeout_ms: int = 5000) -> b
     return len(data).to_bytes(4, "big") + data
 
 
-class Scene:
+class Harness:
     def __init__(self, tasks: asyncio.TaskGroup, log: RecordsLog) -> None:
         self.log = log
         broker = broker_on(log)
@@ -47,7 +47,7 @@ class Scene:
         self.log.waiting[number].set_result([Placed(Offset(number))])
 
     @property
-    def answer_count(self) -> int:
+    def response_count(self) -> int:
         count, rest = 0, self.transport.sent
         while rest:
             rest = rest[4 + int.from_bytes(rest[:4], "big") :]
@@ -55,15 +55,17 @@ class Scene:
         return count
 
 
-def play(act: Callable[[Scene], Awaitable[None]], log: RecordsLog | None = None) -> None:
+def run_with_harness(
+    scenario: Callable[[Harness], Awaitable[None]], log: RecordsLog | None = None
+) -> None:
     async def main() -> None:
         async with asyncio.TaskGroup() as tasks:
-            await act(Scene(tasks, log or RecordsLog(a=2)))
+            await scenario(Harness(tasks, log or RecordsLog(a=2)))
 
     run(main())
 
 
-def values_of(log: RecordsLog) -> list[bytes]:
+def appended_values(log: RecordsLog) -> list[bytes]:
     return [
         value
         for batches in log.appended
@@ -73,10 +75,10 @@ def values_of(log: RecordsLog) -> list[bytes]:
     ]
 
 
-def test_requests_of_all_kinds_are_appended_in_arrival_order() -> None:
+def test_mixed_produce_requests_are_appended_in_arrival_order() -> None:
     log = RecordsLog(a=2)
 
-    async def act(scene: Scene) -> None:
+    async def scenario(harness: Harness) -> None:
         frames = [
             produce_frame(VALUES[0]),
             produce_frame(VALUES[1], b"another"),
@@ -84,84 +86,84 @@ def test_requests_of_all_kinds_are_appended_in_arrival_order() -> None:
             produce_frame(VALUES[3], version=8, timeout_ms=6000),
             produce_frame(VALUES[4]),
         ]
-        scene.connection.data_received(b"".join(frames))
+        harness.connection.data_received(b"".join(frames))
         await settle()
-        assert scene.answer_count == 5
+        assert harness.response_count == 5
 
-    play(act, log)
-    assert values_of(log) == VALUES[:5]
+    run_with_harness(scenario, log)
+    assert appended_values(log) == VALUES[:5]
 
 
 def test_responses_keep_request_order() -> None:
     log = RecordsLog(a=1)
     log.is_stuck = True
 
-    async def act(scene: Scene) -> None:
-        scene.connection.data_received(produce_frame(b"1") + produce_frame(b"2", timeout_ms=9000))
+    async def scenario(harness: Harness) -> None:
+        harness.connection.data_received(produce_frame(b"1") + produce_frame(b"2", timeout_ms=9000))
         await settle()
-        scene.finish(1)
+        harness.finish(1)
         await settle()
-        assert scene.answer_count == 0
-        scene.finish(0)
+        assert harness.response_count == 0
+        harness.finish(0)
         await settle()
-        assert scene.answer_count == 2
+        assert harness.response_count == 2
 
-    play(act, log)
+    run_with_harness(scenario, log)
 
 
-def test_batch_of_a_client_that_leaves_is_appended() -> None:
+def test_batch_is_appended_even_if_the_client_disconnects() -> None:
     log = RecordsLog(a=1)
     log.is_stuck = True
 
-    async def act(scene: Scene) -> None:
-        scene.connection.data_received(produce_frame(b"1"))
-        scene.connection.connection_lost(None)
+    async def scenario(harness: Harness) -> None:
+        harness.connection.data_received(produce_frame(b"1"))
+        harness.connection.connection_lost(None)
         await settle()
         assert not log.waiting[0].done()
-        scene.finish(0)
+        harness.finish(0)
         await settle()
-        assert scene.connections.active_requests() == []
-        assert scene.transport.sent == b""
+        assert harness.connections.active_requests() == []
+        assert harness.transport.sent == b""
 
-    play(act, log)
+    run_with_harness(scenario, log)
 
 
-def test_client_that_leaves_when_its_request_failed_is_not_answered(
+def test_failed_produce_of_a_disconnected_client_gets_no_response(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     log = RecordsLog(a=1)
     log.error = Unavailable("full")
 
-    async def act(scene: Scene) -> None:
-        scene.connection.data_received(produce_frame(b"1"))
-        scene.connection.connection_lost(None)
+    async def scenario(harness: Harness) -> None:
+        harness.connection.data_received(produce_frame(b"1"))
+        harness.connection.connection_lost(None)
         await settle()
-        assert scene.transport.sent == b""
+        assert harness.transport.sent == b""
 
-    play(act, log)
+    run_with_harness(scenario, log)
     assert [record.name for record in caplog.records] == ["tidings.kafka.state.produce_errors"]
 
 
-@pytest.mark.parametrize("is_early", [True, False])
-def test_handler_bug_closes_only_its_connection(
-    is_early: bool, caplog: pytest.LogCaptureFixture
+@pytest.mark.parametrize("fails_synchronously", [True, False])
+def test_handler_exception_aborts_the_connection(
+    fails_synchronously: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
-    class Broken(RecordsLog):
+    class BrokenLog(RecordsLog):
         def append_soon(self, batches: Any, **_: object) -> Any:
-            if is_early:
+            if fails_synchronously:
                 raise AssertionError("a bug")
             future = super().append_soon(batches)
             future.set_exception(AssertionError("a bug"))
             return future
 
-    log = Broken(a=1)
+    log = BrokenLog(a=1)
     log.is_stuck = True
 
-    async def act(scene: Scene) -> None:
-        scene.connection.data_received(produce_frame(b"1") + produce_frame(b"2"))
+    async def scenario(harness: Harness) -> None:
+        harness.connection.data_received(produce_frame(b"1") + produce_frame(b"2"))
         await settle()
-        assert scene.transport.state == "aborted"
-        assert scene.transport.sent == b""
+        assert harness.transport.state == "aborted"
+        assert harness.transport.sent == b""
 
-    play(act, log)
+    run_with_harness(scenario, log)
     assert "a produce request failed" in caplog.text

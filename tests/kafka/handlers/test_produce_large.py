@@ -29,11 +29,11 @@ T = TypeVar("T")
 NEWS = TopicPartition("news", 0)
 LARGE = batch_of([MadeRecord(value=bytes(BYTES_ON_LOOP_MAX))], attributes=Compression.ZSTD)
 PART = Random(1).randbytes(COMPRESSED_ON_LOOP_BYTES_MAX // 2)
-MUCH_TOGETHER = [batch_of([MadeRecord(value=PART)], attributes=Compression.ZSTD)] * 3
+LARGE_IN_TOTAL = [batch_of([MadeRecord(value=PART)], attributes=Compression.ZSTD)] * 3
 
 
-class BusyThreads:
-    """Workers that start late, so that other requests could overtake."""
+class SlowWorkers:
+    """Workers that delay each job, so that later requests have a chance to overtake it."""
 
     def __init__(self) -> None:
         self.calls = 0
@@ -47,49 +47,49 @@ class BusyThreads:
         pass
 
 
-def values(*batches: bytes, acks: int = -1) -> dict[str, Any]:
+def request_body(*batches: bytes, acks: int = -1) -> dict[str, Any]:
     partitions = [{"index": index, "records": data} for index, data in enumerate(batches)]
     topic = {"name": "news", "partition_data": partitions}
     return {"acks": acks, "timeout": 5000, "topic_data": [topic]}
 
 
-def framed(*batches: bytes) -> bytes:
-    data = request_frame("produce", 9, values(*batches))
+def produce_frame(*batches: bytes) -> bytes:
+    data = request_frame("produce", 9, request_body(*batches))
     return len(data).to_bytes(4, "big") + data
 
 
-async def stored(broker: Broker, name: TopicPartition = NEWS) -> Sequence[bytes]:
+async def stored_batches(broker: Broker, name: TopicPartition = NEWS) -> Sequence[bytes]:
     return [batch.data for batch in await broker.log.fetch(name, Offset(0), 2**30)]
 
 
 @on_virtual_time
-async def test_slow_produce_keeps_its_order():
+async def test_request_validated_on_a_thread_is_not_overtaken():
     async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("news")
-        threads = broker.workers = BusyThreads()
+        workers = broker.workers = SlowWorkers()
         connections = Connections(broker.settings)
         connection = Connection(broker, tasks, connections)
         connection.connection_made(MemoryTransport(connection))
         small = [batch_of([MadeRecord(value=b"%d" % number)]) for number in range(3)]
         sent = [small[0], LARGE, small[1], small[2]]
-        connection.data_received(b"".join(map(framed, sent)))
+        connection.data_received(b"".join(map(produce_frame, sent)))
         connection.connection_lost(None)
         await connections.drain(60)
-        assert await stored(broker) == sent
-        assert threads.calls == 1, "only the large batch is for a thread"
+        assert await stored_batches(broker) == sent
+        assert workers.calls == 1, "only the large batch needs a thread"
 
 
 @on_virtual_time
-async def test_produce_to_many_partitions_is_appended_in_parts_and_answered_as_one():
+async def test_produce_to_many_partitions_is_split_but_gets_one_response():
     count = PARTITIONS_ON_LOOP_MAX + 1
     async with lone_broker() as broker:
         await broker.log.create_topic("news", count - 1)
-        answer = await call(broker, "produce", 9, **values(*[batch_of()] * count))
-        (topic,) = answer.responses
-        assert [each.index for each in topic.partition_responses] == list(range(count))
-        codes = [each.error_code for each in topic.partition_responses]
+        response = await call(broker, "produce", 9, **request_body(*[batch_of()] * count))
+        (topic,) = response.responses
+        assert [partition.index for partition in topic.partition_responses] == list(range(count))
+        codes = [partition.error_code for partition in topic.partition_responses]
         assert codes == [ErrorCode.none] * (count - 1) + [ErrorCode.unknown_topic_or_partition]
-        assert await stored(broker, TopicPartition("news", count - 2)) == [batch_of()]
+        assert await stored_batches(broker, TopicPartition("news", count - 2)) == [batch_of()]
 
 
 @on_virtual_time
@@ -99,35 +99,35 @@ async def test_large_compressed_batch_is_decompressed_once_on_a_thread(
     decompressed: list[int] = []
 
     def decompress(code: int, data: memoryview, size_bytes_max: int) -> memoryview:
-        decompressed.append(threads.calls)
+        decompressed.append(workers.calls)
         return decompress_strictly(code, data, size_bytes_max)
 
     decompress_strictly = append_rules.decompress_strictly
     monkeypatch.setattr(append_rules, "decompress_strictly", decompress)
     async with lone_broker() as broker:
-        await broker.log.create_topic("news", len(MUCH_TOGETHER))
-        threads = broker.workers = BusyThreads()
-        await call(broker, "produce", 9, **values(*MUCH_TOGETHER))
-        assert decompressed == [threads.calls] * len(MUCH_TOGETHER)
+        await broker.log.create_topic("news", len(LARGE_IN_TOTAL))
+        workers = broker.workers = SlowWorkers()
+        await call(broker, "produce", 9, **request_body(*LARGE_IN_TOTAL))
+        assert decompressed == [workers.calls] * len(LARGE_IN_TOTAL)
 
 
 @on_virtual_time
-async def test_next_request_is_checked_while_a_large_one_is_appended():
+async def test_next_request_is_validated_while_a_large_one_is_appended():
     order = GatedOrder()
     async with lone_broker(order=order) as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("news")
-        threads = broker.workers = BusyThreads()
+        workers = broker.workers = SlowWorkers()
         connections = Connections(broker.settings)
         connection = Connection(broker, tasks, connections)
         connection.connection_made(MemoryTransport(connection))
         order.gate.clear()
-        connection.data_received(framed(LARGE) * 2)
+        connection.data_received(produce_frame(LARGE) * 2)
         await asyncio.sleep(3)
-        assert threads.calls == 2
+        assert workers.calls == 2
         order.gate.set()
         connection.connection_lost(None)
         await connections.drain(60)
-        assert await stored(broker) == [LARGE, LARGE]
+        assert await stored_batches(broker) == [LARGE, LARGE]
 
 
 @on_virtual_time
@@ -137,8 +137,8 @@ async def test_decompression_limit_applies_to_the_whole_request(
     monkeypatch.setattr(produce_handler, "DECOMPRESSED_BYTES_MAX", 2 * BYTES_ON_LOOP_MAX)
     async with lone_broker() as broker:
         await broker.log.create_topic("news", 3)
-        answer = await call(broker, "produce", 9, **values(LARGE, LARGE, batch_of()))
-        codes = [each.error_code for each in answer.responses[0].partition_responses]
+        response = await call(broker, "produce", 9, **request_body(LARGE, LARGE, batch_of()))
+        codes = [partition.error_code for partition in response.responses[0].partition_responses]
         assert codes == [ErrorCode.none, ErrorCode.message_too_large, ErrorCode.none]
 
 
@@ -146,9 +146,9 @@ async def test_decompression_limit_applies_to_the_whole_request(
 async def test_recompression_runs_on_a_thread():
     async with lone_broker() as broker:
         await broker.log.create_topic("news", configs={"compression.type": "gzip"})
-        threads = broker.workers = BusyThreads()
-        answer = await call(broker, "produce", 9, **values(batch_of()))
-        assert answer.responses[0].partition_responses[0].error_code is ErrorCode.none
-        assert threads.calls == 1
-        (data,) = await stored(broker)
+        workers = broker.workers = SlowWorkers()
+        response = await call(broker, "produce", 9, **request_body(batch_of()))
+        assert response.responses[0].partition_responses[0].error_code is ErrorCode.none
+        assert workers.calls == 1
+        (data,) = await stored_batches(broker)
         assert data[22] == Compression.GZIP

@@ -1,4 +1,4 @@
-"""R5 through the Produce handlers: a batch that they refuse is not overtaken by the next one."""
+"""Invariant R5 in the Produce handlers: a rejected batch is not overtaken by its successor."""
 
 import uuid
 
@@ -30,7 +30,7 @@ async def produce(broker, records, *, version=9, topic_id=None, other_partitions
 @pytest.mark.parametrize("other_partitions", [0, 1, PARTITIONS_ON_LOOP_MAX])
 @pytest.mark.parametrize("version", [3, 9])
 @on_virtual_time
-async def test_r5_batch_waits_for_one_that_came_before_its_topic(version, other_partitions):
+async def test_r5_batch_is_held_back_after_unknown_topic_error(version, other_partitions):
     options = {"version": version, "other_partitions": other_partitions}
     async with lone_broker() as broker:
         assert await produce(broker, batch(0), **options) == ErrorCode.unknown_topic_or_partition
@@ -40,7 +40,7 @@ async def test_r5_batch_waits_for_one_that_came_before_its_topic(version, other_
 
 
 @on_virtual_time
-async def test_r5_batch_waits_for_one_that_named_a_topic_id_before_the_broker_knew_it():
+async def test_r5_batch_is_held_back_after_unknown_topic_id_error():
     async with lone_broker() as first, lone_broker() as second:
         # Both brokers have the same seed, so their first topics get the same id.
         await first.log.create_topic("a")
@@ -52,8 +52,8 @@ async def test_r5_batch_waits_for_one_that_named_a_topic_id_before_the_broker_kn
 
 
 @on_virtual_time
-async def test_r5_producer_may_drop_a_batch_whose_topic_was_deleted():
-    """Librdkafka does that, and continues with the next sequence in the same epoch."""
+async def test_r5_producer_may_skip_a_batch_of_a_deleted_topic():
+    """In this case, librdkafka continues with the next sequence number in the same epoch."""
     async with lone_broker() as broker:
         assert await produce(broker, batch(40)) == ErrorCode.unknown_topic_or_partition
         await broker.log.create_topic("a")
@@ -70,7 +70,7 @@ async def test_r5_producer_may_drop_a_batch_whose_topic_was_deleted():
 )
 @pytest.mark.parametrize("resent", [(0, 1), (1, 2)], ids=["repaired", "dropped"])
 @on_virtual_time
-async def test_r5_producer_may_repair_or_drop_an_invalid_first_batch(records, code, resent):
+async def test_r5_producer_may_resend_or_skip_a_rejected_first_batch(records, code, resent):
     async with lone_broker() as broker:
         await broker.log.create_topic("a", configs={"max.message.bytes": "1000"})
         assert await produce(broker, records) == code

@@ -23,8 +23,8 @@ from tidings.types import TopicPartition
 BROKERS = [KnownBroker(1, "one", 9092), KnownBroker(2, "two", 9093, "rack")]
 
 
-class Two:
-    """Two live brokers. The second is preferred for names that end in an odd number."""
+class TwoBrokers:
+    """Two live brokers. Broker 2 is preferred for keys that end in an odd number."""
 
     node_ids = (1, 2)
     absent_ids = (4,)
@@ -32,15 +32,17 @@ class Two:
     lowest_level = NEWEST_LEVEL
 
     def live(self, listener: Listener) -> Sequence[KnownBroker]:
-        return [each for each in BROKERS if each.node_id == 2 or listener.name != "second alone"]
+        return [
+            broker for broker in BROKERS if broker.node_id == 2 or listener.name != "broker 2 only"
+        ]
 
     def absent(self, listener: Listener) -> Sequence[KnownBroker]:
         return [KnownBroker(4, "stopped.test", 9092)] if not listener.name else []
 
-    def preferred(self, thing: str | TopicPartition, listener: Listener | None = None) -> int:
-        if listener and listener.name == "second alone":
+    def preferred(self, key: str | TopicPartition, listener: Listener | None = None) -> int:
+        if listener and listener.name == "broker 2 only":
             return 2
-        return 1 + int(thing[-1]) % 2
+        return 1 + int(key[-1]) % 2
 
 
 class ClusterLog(TopicsLog):
@@ -64,21 +66,23 @@ class ClusterLog(TopicsLog):
 
 
 def cluster_broker(log: Any) -> Broker:
-    return Broker(log, SimClock(lambda: 0.0), BrokerSettings(node_id=2), CLUSTER_ID, Two())
+    return Broker(log, SimClock(lambda: 0.0), BrokerSettings(node_id=2), CLUSTER_ID, TwoBrokers())
 
 
-def ask(log: Any, module: str, version: int, **values: Any) -> Any:
+def request(log: Any, module: str, version: int, **values: Any) -> Any:
     return run(call(cluster_broker(log), module, version, **values))
 
 
-def test_metadata_names_all_brokers_and_spreads_partitions_over_them() -> None:
-    answer = ask(ClusterLog(a=4), "metadata", 12, topics=[{"name": "a"}])
-    told = [(each.node_id, each.host, each.port, each.rack) for each in answer.brokers]
-    assert told == [tuple(each) for each in BROKERS]
-    assert answer.controller_id == 2
-    (topic,) = answer.topics
+def test_metadata_lists_all_brokers_and_spreads_leadership() -> None:
+    response = request(ClusterLog(a=4), "metadata", 12, topics=[{"name": "a"}])
+    listed = [
+        (broker.node_id, broker.host, broker.port, broker.rack) for broker in response.brokers
+    ]
+    assert listed == [tuple(broker) for broker in BROKERS]
+    assert response.controller_id == 2
+    (topic,) = response.topics
     leaders = [partition.leader_id for partition in topic.partitions]
-    assert leaders == [Two().preferred(partition_key("a", number)) for number in range(4)]
+    assert leaders == [TwoBrokers().preferred(partition_key("a", number)) for number in range(4)]
     assert [partition.isr_nodes for partition in topic.partitions] == [(1,), (2,), (1,), (2,)]
 
 
@@ -89,13 +93,15 @@ def test_topic_has_the_requested_replication_factor(
     factor: int, replicas: list[int], offline: list[int]
 ) -> None:
     log = ClusterLog()
-    wanted = {"name": "a", "num_partitions": 3, "replication_factor": factor}
+    new_topic = {"name": "a", "num_partitions": 3, "replication_factor": factor}
     configs = [{"name": "min.insync.replicas", "value": str(factor)}]
-    answer = ask(log, "create_topics", 7, topics=[{**wanted, "configs": configs}], timeout=1000)
-    (created,) = answer.topics
+    response = request(
+        log, "create_topics", 7, topics=[{**new_topic, "configs": configs}], timeout=1000
+    )
+    (created,) = response.topics
     assert (created.error_code, created.replication_factor) == (ErrorCode.none, factor)
-    (topic,) = ask(log, "metadata", 12, topics=[{"name": "a"}]).topics
-    described = ask(
+    (topic,) = request(log, "metadata", 12, topics=[{"name": "a"}]).topics
+    described = request(
         log,
         "describe_topic_partitions",
         0,
@@ -103,30 +109,34 @@ def test_topic_has_the_requested_replication_factor(
         response_partition_limit=9,
         cursor=None,
     )
-    for found in (topic.partitions, described.topics[0].partitions):
-        assert list(found[0].replica_nodes) == replicas
-        assert list(found[0].isr_nodes) == [each for each in replicas if each not in offline]
-        assert list(found[0].offline_replicas) == offline
+    for partitions in (topic.partitions, described.topics[0].partitions):
+        assert list(partitions[0].replica_nodes) == replicas
+        assert list(partitions[0].isr_nodes) == [
+            node_id for node_id in replicas if node_id not in offline
+        ]
+        assert list(partitions[0].offline_replicas) == offline
         # The other broker leads the next partition, and is its first replica.
-        assert found[1].replica_nodes[0] == found[1].leader_id == 2
+        assert partitions[1].replica_nodes[0] == partitions[1].leader_id == 2
 
 
-def test_replication_factor_above_the_broker_count_is_refused_with_kafkas_message() -> None:
+def test_replication_factor_above_the_broker_count_is_rejected() -> None:
     topics = [{"name": "a", "num_partitions": 1, "replication_factor": 4}]
-    (refused,) = ask(ClusterLog(), "create_topics", 7, topics=topics, timeout=1000).topics
-    assert refused.error_code == ErrorCode.invalid_replication_factor
-    assert refused.error_message == (
+    (result,) = request(ClusterLog(), "create_topics", 7, topics=topics, timeout=1000).topics
+    assert result.error_code == ErrorCode.invalid_replication_factor
+    assert result.error_message == (
         "Unable to replicate the partition 4 time(s): The target replication factor of 4 cannot"
         " be reached because only 3 broker(s) are registered."
     )
 
 
 def test_describe_cluster_and_describe_partitions_agree_with_metadata() -> None:
-    cluster = ask(ClusterLog(), "describe_cluster", 1)
-    told = [(each.broker_id, each.host, each.port, each.rack) for each in cluster.brokers]
-    assert told == [tuple(each) for each in BROKERS]
+    cluster = request(ClusterLog(), "describe_cluster", 1)
+    listed = [
+        (broker.broker_id, broker.host, broker.port, broker.rack) for broker in cluster.brokers
+    ]
+    assert listed == [tuple(broker) for broker in BROKERS]
     topics = [{"name": "a"}]
-    answer = ask(
+    response = request(
         ClusterLog(a=2),
         "describe_topic_partitions",
         0,
@@ -134,25 +144,25 @@ def test_describe_cluster_and_describe_partitions_agree_with_metadata() -> None:
         response_partition_limit=9,
         cursor=None,
     )
-    assert [each.leader_id for each in answer.topics[0].partitions] == [1, 2]
+    assert [partition.leader_id for partition in response.topics[0].partitions] == [1, 2]
 
 
 def test_group_coordinator_is_the_preferred_broker() -> None:
-    answer = ask(ClusterLog(), "find_coordinator", 4, coordinator_keys=["g0", "g1"])
-    for found in answer.coordinators:
-        node_id = Two().preferred(group_key(found.key))
-        assert (found.node_id, found.host, found.port) == BROKERS[node_id - 1][:3]
-    assert [found.node_id for found in answer.coordinators] == [1, 2]
+    response = request(ClusterLog(), "find_coordinator", 4, coordinator_keys=["g0", "g1"])
+    for coordinator in response.coordinators:
+        node_id = TwoBrokers().preferred(group_key(coordinator.key))
+        assert (coordinator.node_id, coordinator.host, coordinator.port) == BROKERS[node_id - 1][:3]
+    assert [coordinator.node_id for coordinator in response.coordinators] == [1, 2]
 
 
 @on_virtual_time
-async def test_client_on_a_listener_that_one_broker_lacks_is_sent_to_the_others() -> None:
-    broker, listener = cluster_broker(ClusterLog(a=4)), Listener("there", 1, "second alone")
-    found = await call_on(listener, broker, "metadata", 12, topics=[{"name": "a"}])
-    assert [each.node_id for each in found.brokers] == [2]
-    assert {each.leader_id for each in found.topics[0].partitions} == {2}
+async def test_responses_omit_brokers_without_the_client_listener() -> None:
+    broker, listener = cluster_broker(ClusterLog(a=4)), Listener("there", 1, "broker 2 only")
+    metadata = await call_on(listener, broker, "metadata", 12, topics=[{"name": "a"}])
+    assert [broker.node_id for broker in metadata.brokers] == [2]
+    assert {partition.leader_id for partition in metadata.topics[0].partitions} == {2}
     described = await call_on(listener, broker, "describe_cluster", 1)
-    assert [each.broker_id for each in described.brokers] == [2]
+    assert [broker.broker_id for broker in described.brokers] == [2]
     topics = [{"name": "a"}]
     partitions = await call_on(
         listener,
@@ -163,14 +173,14 @@ async def test_client_on_a_listener_that_one_broker_lacks_is_sent_to_the_others(
         response_partition_limit=9,
         cursor=None,
     )
-    assert {each.leader_id for each in partitions.topics[0].partitions} == {2}
+    assert {partition.leader_id for partition in partitions.topics[0].partitions} == {2}
 
 
 @on_virtual_time
-async def test_coordinator_without_the_listener_is_a_retriable_error() -> None:
-    broker, listener = cluster_broker(ClusterLog()), Listener("there", 1, "second alone")
-    found = await call_on(listener, broker, "find_coordinator", 4, coordinator_keys=["g0", "g1"])
-    codes = [each.error_code for each in found.coordinators]
+async def test_coordinator_without_the_client_listener_is_unavailable() -> None:
+    broker, listener = cluster_broker(ClusterLog()), Listener("there", 1, "broker 2 only")
+    response = await call_on(listener, broker, "find_coordinator", 4, coordinator_keys=["g0", "g1"])
+    codes = [coordinator.error_code for coordinator in response.coordinators]
     assert codes == [ErrorCode.coordinator_not_available, ErrorCode.none]
 
 
@@ -179,25 +189,25 @@ async def test_coordinator_without_the_listener_is_a_retriable_error() -> None:
 async def test_metadata_is_served_from_memory_during_a_store_outage(*, hangs: bool) -> None:
     log = ClusterLog(a=1)
     log.hangs, log.error = hangs, None if hangs else Unavailable("away")
-    answer = await call(cluster_broker(log), "metadata", 12, topics=None)
-    assert [topic.name for topic in answer.topics] == ["a"]
+    response = await call(cluster_broker(log), "metadata", 12, topics=None)
+    assert [topic.name for topic in response.topics] == ["a"]
     now = asyncio.get_running_loop().time()
     assert now == (CATCH_UP_TIMEOUT_S if hangs else 0)
 
 
 @on_virtual_time
-async def test_metadata_waits_for_a_broker_that_has_not_read_the_journal_yet() -> None:
+async def test_metadata_waits_for_journal_recovery() -> None:
     log = ClusterLog(a=1)
     log.recovered.clear()
     async with asyncio.TaskGroup() as tasks:
-        asked = tasks.create_task(call(cluster_broker(log), "metadata", 12, topics=None))
+        pending = tasks.create_task(call(cluster_broker(log), "metadata", 12, topics=None))
         await asyncio.sleep(10 * CATCH_UP_TIMEOUT_S)
-        assert not asked.done()
+        assert not pending.done()
         log.recovered.set()
-    assert [topic.name for topic in asked.result().topics] == ["a"]
+    assert [topic.name for topic in pending.result().topics] == ["a"]
 
 
-class AwayLog(GroupsLog):
+class UnavailableLog(GroupsLog):
     async def barrier(self) -> None:
         raise Unavailable("away")
 
@@ -207,28 +217,28 @@ def test_offset_fetch_of_one_group_is_retriable_during_a_store_outage(
     version: int,
 ) -> None:
     topics = [{"name": "a", "partition_indexes": [0]}]
-    answer = ask(AwayLog(), "offset_fetch", version, group_id="g", topics=topics)
-    assert answer.error_code == ErrorCode.coordinator_not_available
-    assert answer.topics == ()
+    response = request(UnavailableLog(), "offset_fetch", version, group_id="g", topics=topics)
+    assert response.error_code == ErrorCode.coordinator_not_available
+    assert response.topics == ()
 
 
 def test_offset_fetch_of_several_groups_is_retriable_during_a_store_outage() -> None:
     groups = [{"group_id": "g", "topics": None}, {"group_id": "h", "topics": []}]
-    answer = ask(AwayLog(), "offset_fetch", 8, groups=groups, require_stable=False)
-    told = [(group.group_id, group.error_code) for group in answer.groups]
-    assert told == [(name, ErrorCode.coordinator_not_available) for name in ("g", "h")]
+    response = request(UnavailableLog(), "offset_fetch", 8, groups=groups, require_stable=False)
+    listed = [(group.group_id, group.error_code) for group in response.groups]
+    assert listed == [(name, ErrorCode.coordinator_not_available) for name in ("g", "h")]
 
 
-def test_describe_log_dirs_lists_only_the_partitions_that_metadata_places_here() -> None:
+def test_describe_log_dirs_lists_only_partitions_of_this_broker() -> None:
     log = ClusterLog(a=4)
     log.state.partitions = {}
-    (topic,) = ask(log, "describe_log_dirs", 4, topics=None).results[0].topics
+    (topic,) = request(log, "describe_log_dirs", 4, topics=None).results[0].topics
     assert [partition.partition_index for partition in topic.partitions] == [1, 3]
 
 
 @pytest.mark.parametrize("includes_fenced", [False, True])
 def test_describe_cluster_lists_a_stopped_broker_as_fenced_on_request(includes_fenced) -> None:
-    response = ask(
+    response = request(
         ClusterLog(),
         "describe_cluster",
         2,

@@ -1,4 +1,4 @@
-"""DeleteRecords, OffsetForLeaderEpoch, InitProducerId: small handlers, a few tests each."""
+"""The DeleteRecords, OffsetForLeaderEpoch and InitProducerId handlers."""
 
 import asyncio
 from typing import Any
@@ -28,39 +28,39 @@ def log() -> RecordsLog:
 # DeleteRecords -----------------------------------------------------------------------------------
 
 
-def delete(
+def delete_records(
     log: RecordsLog, offset: int, *, version: int = 2, topic: str = "a"
 ) -> tuple[ErrorCode, int]:
-    """Return error code and low watermark."""
+    """Return the error code and low watermark."""
     topics = [{"name": topic, "partitions": [{"partition_index": 0, "offset": offset}]}]
     values = {"topics": topics, "timeout": 3000}
     response = run(call(broker_on(log), "delete_records", version, **values))
-    (found,) = response.topics[0].partitions
-    return found.error_code, found.low_watermark
+    (partition,) = response.topics[0].partitions
+    return partition.error_code, partition.low_watermark
 
 
 @pytest.mark.parametrize("version", range(3))
 def test_delete_records_moves_the_log_start_offset(log: RecordsLog, version: int) -> None:
-    assert delete(log, 4, version=version) == (ErrorCode.none, 4)
+    assert delete_records(log, 4, version=version) == (ErrorCode.none, 4)
     assert log.state.log_start_offset(A0) == 4
 
 
 def test_delete_records_up_to_the_high_watermark_deletes_all(log: RecordsLog) -> None:
-    assert delete(log, -1) == (ErrorCode.none, 10)
+    assert delete_records(log, -1) == (ErrorCode.none, 10)
 
 
-def test_delete_records_again_changes_nothing(log: RecordsLog) -> None:
-    delete(log, 4)
-    assert delete(log, 2) == (ErrorCode.none, 4)
+def test_delete_records_below_the_log_start_changes_nothing(log: RecordsLog) -> None:
+    delete_records(log, 4)
+    assert delete_records(log, 2) == (ErrorCode.none, 4)
 
 
 @pytest.mark.parametrize("offset", [11, -2])
 def test_delete_records_outside_the_log_is_out_of_range(log: RecordsLog, offset: int) -> None:
-    assert delete(log, offset) == (ErrorCode.offset_out_of_range, -1)
+    assert delete_records(log, offset) == (ErrorCode.offset_out_of_range, -1)
 
 
-def test_delete_records_of_a_missing_partition_is_an_error(log: RecordsLog) -> None:
-    assert delete(log, 1, topic="nowhere") == (ErrorCode.unknown_topic_or_partition, -1)
+def test_delete_records_of_an_unknown_topic_returns_an_error(log: RecordsLog) -> None:
+    assert delete_records(log, 1, topic="nowhere") == (ErrorCode.unknown_topic_or_partition, -1)
 
 
 @pytest.mark.parametrize(
@@ -75,13 +75,13 @@ def test_delete_records_requires_the_delete_policy(
     log: RecordsLog, policy: str, code: ErrorCode
 ) -> None:
     log.state.topics["a"].configs = {"cleanup.policy": policy}
-    assert delete(log, 1)[0] == code
+    assert delete_records(log, 1)[0] == code
 
 
-def test_delete_records_without_an_outcome_times_out(log: RecordsLog) -> None:
+def test_delete_records_times_out_if_the_store_hangs(log: RecordsLog) -> None:
     log.is_stuck = True
 
-    async def scenario() -> float:
+    async def main() -> float:
         loop = asyncio.get_running_loop()
         start = loop.time()
         partitions = [{"partition_index": index, "offset": 0} for index in (0, 1)]
@@ -91,7 +91,7 @@ def test_delete_records_without_an_outcome_times_out(log: RecordsLog) -> None:
         assert results == [(ErrorCode.request_timed_out, -1)] * 2
         return loop.time() - start
 
-    assert run(scenario()) == 7.0
+    assert run(main()) == 7.0
 
 
 # OffsetForLeaderEpoch ----------------------------------------------------------------------------
@@ -100,21 +100,21 @@ def test_delete_records_without_an_outcome_times_out(log: RecordsLog) -> None:
 def end_of_epoch(
     log: RecordsLog, epoch: int, *, current: int = -1, version: int = 4, topic: str = "a"
 ) -> tuple[ErrorCode, int, int]:
-    """Return error code, leader epoch and end offset."""
+    """Return the error code, leader epoch and end offset."""
     partition = {"partition": 0, "current_leader_epoch": current, "leader_epoch": epoch}
     topics = [{"topic": topic, "partitions": [partition]}]
     response = run(call(broker_on(log), "offset_for_leader_epoch", version, topics=topics))
-    (found,) = response.topics[0].partitions
-    return found.error_code, found.leader_epoch, found.end_offset
+    (result,) = response.topics[0].partitions
+    return result.error_code, result.leader_epoch, result.end_offset
 
 
 @pytest.mark.parametrize("version", versions_of("offset_for_leader_epoch"))
-def test_only_epoch_ends_at_the_log_end_offset(log: RecordsLog, version: int) -> None:
+def test_epoch_0_ends_at_the_log_end_offset(log: RecordsLog, version: int) -> None:
     assert end_of_epoch(log, 0, version=version) == (ErrorCode.none, 0, 10)
 
 
 @pytest.mark.parametrize("epoch", [-1, 1])
-def test_end_of_an_unknown_epoch_is_unknown(log: RecordsLog, epoch: int) -> None:
+def test_unknown_epoch_has_no_end_offset(log: RecordsLog, epoch: int) -> None:
     assert end_of_epoch(log, epoch) == (ErrorCode.none, -1, -1)
 
 
@@ -122,18 +122,18 @@ def test_end_of_an_unknown_epoch_is_unknown(log: RecordsLog, epoch: int) -> None
     ("current", "code"),
     [(0, ErrorCode.none), (1, ErrorCode.unknown_leader_epoch), (-2, ErrorCode.fenced_leader_epoch)],
 )
-def test_end_of_epoch_with_another_current_epoch_is_refused(
+def test_offset_for_leader_epoch_validates_the_current_epoch(
     log: RecordsLog, current: int, code: ErrorCode
 ) -> None:
     assert end_of_epoch(log, 0, current=current)[0] == code
 
 
-def test_end_of_epoch_of_a_missing_partition_is_an_error(log: RecordsLog) -> None:
-    refused = end_of_epoch(log, 0, topic="nowhere")
-    assert refused == (ErrorCode.unknown_topic_or_partition, -1, -1)
+def test_offset_for_leader_epoch_of_an_unknown_topic_returns_an_error(log: RecordsLog) -> None:
+    result = end_of_epoch(log, 0, topic="nowhere")
+    assert result == (ErrorCode.unknown_topic_or_partition, -1, -1)
 
 
-def test_end_of_epoch_is_current_or_fails(log: RecordsLog) -> None:
+def test_offset_for_leader_epoch_fails_if_the_store_is_down(log: RecordsLog) -> None:
     log.error = Unavailable("no answer")
     assert end_of_epoch(log, 0) == (ErrorCode.kafka_storage_error, -1, -1)
 
@@ -141,8 +141,10 @@ def test_end_of_epoch_is_current_or_fails(log: RecordsLog) -> None:
 # InitProducerId ----------------------------------------------------------------------------------
 
 
-def init(log: RecordsLog, version: int = 5, **values: Any) -> tuple[ErrorCode, int, int]:
-    """Return error code, producer id and epoch."""
+def init_producer_id(
+    log: RecordsLog, version: int = 5, **values: Any
+) -> tuple[ErrorCode, int, int]:
+    """Return the error code, producer id and epoch."""
     values = {"transactional_id": None, "transaction_timeout": 60_000, **values}
     response = run(call(broker_on(log), "init_producer_id", version, **values))
     return response.error_code, response.producer_id, response.producer_epoch
@@ -150,20 +152,22 @@ def init(log: RecordsLog, version: int = 5, **values: Any) -> tuple[ErrorCode, i
 
 @pytest.mark.parametrize("version", range(6))
 def test_init_producer_id_returns_unique_ids(log: RecordsLog, version: int) -> None:
-    assert init(log, version) == (ErrorCode.none, 1001, 0)
-    assert init(log, version) == (ErrorCode.none, 1002, 0)
+    assert init_producer_id(log, version) == (ErrorCode.none, 1001, 0)
+    assert init_producer_id(log, version) == (ErrorCode.none, 1002, 0)
 
 
-def test_init_producer_id_with_an_old_id_gives_a_new_one(log: RecordsLog) -> None:
-    assert init(log, producer_id=7, producer_epoch=3) == (ErrorCode.none, 1001, 0)
+def test_init_producer_id_with_an_existing_id_returns_a_new_id(log: RecordsLog) -> None:
+    assert init_producer_id(log, producer_id=7, producer_epoch=3) == (ErrorCode.none, 1001, 0)
 
 
 @pytest.mark.parametrize("values", [{"transactional_id": ""}, {"producer_id": 7}])
-def test_inconsistent_init_producer_id_is_rejected(log: RecordsLog, values: dict[str, Any]) -> None:
-    assert init(log, **values) == (ErrorCode.invalid_request, -1, -1)
+def test_init_producer_id_with_invalid_fields_is_rejected(
+    log: RecordsLog, values: dict[str, Any]
+) -> None:
+    assert init_producer_id(log, **values) == (ErrorCode.invalid_request, -1, -1)
 
 
 @pytest.mark.parametrize("error", [Unavailable("full"), Indeterminate("who knows")])
 def test_failed_init_producer_id_is_retriable(log: RecordsLog, error: TidingsError) -> None:
     log.error = error
-    assert init(log) == (ErrorCode.coordinator_load_in_progress, -1, -1)
+    assert init_producer_id(log) == (ErrorCode.coordinator_load_in_progress, -1, -1)

@@ -1,4 +1,4 @@
-"""Creating, growing and deleting topics, on a real log. Codes are those of Apache Kafka 4.2."""
+"""CreateTopics, CreatePartitions and DeleteTopics on a real log. Error codes match Kafka 4.2."""
 
 import uuid
 from collections.abc import Awaitable, Callable
@@ -20,7 +20,7 @@ Values = dict[str, Any]
 
 
 class TwoBrokers(OneBroker):
-    """One of them restarts."""
+    """A cluster of two brokers, of which broker 2 is offline."""
 
     absent_ids = (2,)
 
@@ -33,40 +33,42 @@ def with_broker(scenario: Callable[[Broker], Awaitable[None]], **settings: Any) 
     run(main())
 
 
-def topic(name: str = "t", count: int = 1, copies: int = 1, **values: Any) -> Values:
+def topic(name: str = "t", count: int = 1, replication_factor: int = 1, **values: Any) -> Values:
     configs = [{"name": key, "value": value} for key, value in values.pop("configs", {}).items()]
     return {
         "name": name,
         "num_partitions": count,
-        "replication_factor": copies,
+        "replication_factor": replication_factor,
         "configs": configs,
         **values,
     }
 
 
-def assigned(*placements: tuple[int, list[int]], count: int = -1, copies: int = -1) -> Values:
+def assigned(
+    *placements: tuple[int, list[int]], count: int = -1, replication_factor: int = -1
+) -> Values:
     assignments = [{"partition_index": index, "broker_ids": ids} for index, ids in placements]
-    return topic(count=count, copies=copies, assignments=assignments)
+    return topic(count=count, replication_factor=replication_factor, assignments=assignments)
 
 
 async def create(broker: Broker, *topics: Values, version: int = 7, **values: Any) -> Any:
-    answer = await call(broker, "create_topics", version, topics=topics, **values)
-    return answer.topics
+    response = await call(broker, "create_topics", version, topics=topics, **values)
+    return response.topics
 
 
-async def create_one(broker: Broker, wanted: Values, **values: Any) -> Any:
-    (created,) = await create(broker, wanted, **values)
+async def create_one(broker: Broker, new_topic: Values, **values: Any) -> Any:
+    (created,) = await create(broker, new_topic, **values)
     return created
 
 
 @pytest.mark.parametrize("version", versions_of("create_topics"))
 def test_create_topic_in_every_version(version: int) -> None:
     async def scenario(broker: Broker) -> None:
-        wanted = topic("t", 3, configs={"retention.ms": " 5 "})
-        created = await create_one(broker, wanted, version=version)
-        known = broker.log.state.topics["t"]
+        new_topic = topic("t", 3, configs={"retention.ms": " 5 "})
+        created = await create_one(broker, new_topic, version=version)
+        stored = broker.log.state.topics["t"]
         assert (created.name, created.error_code) == ("t", ErrorCode.none)
-        assert (known.partition_count, known.configs) == (3, {"retention.ms": "5"})
+        assert (stored.partition_count, stored.configs) == (3, {"retention.ms": "5"})
         if version >= 5:
             assert (created.num_partitions, created.replication_factor) == (3, 1)
             configs = {config.name: config for config in created.configs}
@@ -77,32 +79,32 @@ def test_create_topic_in_every_version(version: int) -> None:
             )
             assert configs["segment.bytes"].config_source == 5
         if version >= 7:
-            assert created.topic_id.bytes == known.topic_id
+            assert created.topic_id.bytes == stored.topic_id
 
     with_broker(scenario)
 
 
-def test_create_topic_with_defaults_takes_those_of_the_broker() -> None:
+def test_create_topic_uses_broker_defaults() -> None:
     async def scenario(broker: Broker) -> None:
-        created = await create_one(broker, topic(count=-1, copies=-1))
+        created = await create_one(broker, topic(count=-1, replication_factor=-1))
         assert (created.num_partitions, created.replication_factor) == (4, 1)
 
     with_broker(scenario, num_partitions=4)
 
 
-def test_validate_only_create_returns_the_same_response_and_creates_nothing() -> None:
+def test_validate_only_create_topics_creates_nothing() -> None:
     async def scenario(broker: Broker) -> None:
         created = await create_one(broker, topic(count=3), validate_only=True)
         assert (created.error_code, created.num_partitions) == (ErrorCode.none, 3)
         assert not broker.log.state.topics
-        refused = await create_one(broker, topic(count=0), validate_only=True)
-        assert refused.error_code == ErrorCode.invalid_partitions
+        result = await create_one(broker, topic(count=0), validate_only=True)
+        assert result.error_code == ErrorCode.invalid_partitions
 
     with_broker(scenario)
 
 
 @pytest.mark.parametrize(
-    ("wanted", "code"),
+    ("new_topic", "code"),
     [
         (topic(""), ErrorCode.invalid_topic_exception),
         (topic("a b"), ErrorCode.invalid_topic_exception),
@@ -113,14 +115,14 @@ def test_validate_only_create_returns_the_same_response_and_creates_nothing() ->
         (topic(count=0), ErrorCode.invalid_partitions),
         (topic(count=-2), ErrorCode.invalid_partitions),
         (topic(count=PARTITION_COUNT_MAX + 1), ErrorCode.policy_violation),
-        (topic(copies=0), ErrorCode.invalid_replication_factor),
-        (topic(copies=3), ErrorCode.invalid_replication_factor),
+        (topic(replication_factor=0), ErrorCode.invalid_replication_factor),
+        (topic(replication_factor=3), ErrorCode.invalid_replication_factor),
         (topic(configs={"nope": "1"}), ErrorCode.invalid_config),
-        (topic(count=0, copies=9, configs={"nope": "1"}), ErrorCode.invalid_config),
+        (topic(count=0, replication_factor=9, configs={"nope": "1"}), ErrorCode.invalid_config),
         (topic(configs={"retention.ms": None}), ErrorCode.invalid_config),
         (topic(configs={"remote.storage.enable": "true"}), ErrorCode.invalid_config),
         (assigned((0, [1]), count=1), ErrorCode.invalid_request),
-        (assigned((0, [1]), copies=1), ErrorCode.invalid_request),
+        (assigned((0, [1]), replication_factor=1), ErrorCode.invalid_request),
         (assigned((1, [1])), ErrorCode.invalid_replica_assignment),
         (assigned((0, [1]), (0, [1])), ErrorCode.invalid_replica_assignment),
         (assigned((0, [2])), ErrorCode.invalid_replica_assignment),
@@ -128,13 +130,15 @@ def test_validate_only_create_returns_the_same_response_and_creates_nothing() ->
         (assigned((0, [])), ErrorCode.invalid_replica_assignment),
     ],
 )
-def test_invalid_create_topic_has_kafkas_code(wanted: Values, code: ErrorCode) -> None:
+def test_invalid_create_topic_returns_the_kafka_error_code(
+    new_topic: Values, code: ErrorCode
+) -> None:
     async def scenario(broker: Broker) -> None:
         await create(broker, topic("old"), topic("dotted.name"))
-        refused = await create_one(broker, wanted)
-        assert refused.error_code == code
-        assert refused.error_message
-        assert (refused.num_partitions, refused.configs or ()) == (-1, ())
+        result = await create_one(broker, new_topic)
+        assert result.error_code == code
+        assert result.error_message
+        assert (result.num_partitions, result.configs or ()) == (-1, ())
         assert sorted(broker.log.state.topics) == ["dotted.name", "old"]
 
     with_broker(scenario)
@@ -148,11 +152,11 @@ def test_create_topic_accepts_assignments_in_any_order() -> None:
     with_broker(scenario)
 
 
-def test_create_topics_of_one_request_are_independent() -> None:
+def test_topics_in_one_create_request_fail_independently() -> None:
     async def scenario(broker: Broker) -> None:
-        asked = [topic("twice"), topic("good"), topic("bad", 0), topic("twice", 2)]
-        created = await create(broker, *asked)
-        assert [(each.name, each.error_code) for each in created] == [
+        topics = [topic("twice"), topic("good"), topic("bad", 0), topic("twice", 2)]
+        created = await create(broker, *topics)
+        assert [(result.name, result.error_code) for result in created] == [
             ("twice", ErrorCode.invalid_request),
             ("good", ErrorCode.none),
             ("bad", ErrorCode.invalid_partitions),
@@ -162,7 +166,7 @@ def test_create_topics_of_one_request_are_independent() -> None:
     with_broker(scenario)
 
 
-def test_first_of_two_colliding_topics_is_created() -> None:
+def test_only_the_first_of_two_colliding_topic_names_is_created() -> None:
     async def scenario(broker: Broker) -> None:
         first, second = await create(broker, topic("a.b"), topic("a_b"))
         assert (first.error_code, second.error_code) == (
@@ -173,26 +177,29 @@ def test_first_of_two_colliding_topics_is_created() -> None:
     with_broker(scenario)
 
 
-def test_partition_limit_of_a_request_rejects_the_later_topics() -> None:
+def test_topics_beyond_the_request_partition_limit_are_rejected() -> None:
     async def scenario(broker: Broker) -> None:
         half = PARTITION_COUNT_MAX // 2 + 1
         created = await create(broker, topic("a", half), topic("b", half), validate_only=True)
-        assert [each.error_code for each in created] == [ErrorCode.none, ErrorCode.policy_violation]
+        assert [result.error_code for result in created] == [
+            ErrorCode.none,
+            ErrorCode.policy_violation,
+        ]
 
     with_broker(scenario)
 
 
-async def delete(broker: Broker, *wanted: Values, version: int = 6) -> Any:
-    answer = await call(broker, "delete_topics", version, topics=wanted)
-    return answer.responses
+async def delete(broker: Broker, *topics: Values, version: int = 6) -> Any:
+    response = await call(broker, "delete_topics", version, topics=topics)
+    return response.responses
 
 
 @pytest.mark.parametrize("version", range(1, 6))
-def test_delete_topics_by_name_in_older_versions_removes_them(version: int) -> None:
+def test_delete_topics_by_name_before_v6(version: int) -> None:
     async def scenario(broker: Broker) -> None:
         await create(broker, topic("a"), topic("b"), topic("c"))
-        answer = await call(broker, "delete_topics", version, topic_names=["b", "nope", "a"])
-        assert {each.name: each.error_code for each in answer.responses} == {
+        response = await call(broker, "delete_topics", version, topic_names=["b", "nope", "a"])
+        assert {result.name: result.error_code for result in response.responses} == {
             "a": ErrorCode.none,
             "b": ErrorCode.none,
             "nope": ErrorCode.unknown_topic_or_partition,
@@ -213,38 +220,38 @@ def test_delete_topic_by_id_removes_it_and_returns_its_name() -> None:
     with_broker(scenario)
 
 
-def test_delete_of_a_missing_topic_has_kafkas_code() -> None:
+def test_delete_of_an_unknown_topic_returns_the_kafka_error_code() -> None:
     async def scenario(broker: Broker) -> None:
         unknown = uuid.UUID(int=99)
-        by_name, by_id, by_nothing = sorted(
+        by_name, by_id, unnamed = sorted(
             await delete(
                 broker, {"name": "nope"}, {"name": None, "topic_id": unknown}, {"name": None}
             ),
-            key=lambda answer: (answer.name is None, answer.topic_id is None),
+            key=lambda result: (result.name is None, result.topic_id is None),
         )
         assert by_name.error_code == ErrorCode.unknown_topic_or_partition
         assert (by_id.error_code, by_id.topic_id) == (ErrorCode.unknown_topic_id, unknown)
-        assert by_nothing.error_code == ErrorCode.invalid_request
+        assert unnamed.error_code == ErrorCode.invalid_request
 
     with_broker(scenario)
 
 
-def test_delete_topic_named_in_two_ways_or_twice_deletes_it_at_most_once() -> None:
+def test_duplicate_or_ambiguous_topic_in_delete_is_rejected() -> None:
     async def scenario(broker: Broker) -> None:
-        a = (await create_one(broker, topic("a"))).topic_id
-        (both,) = await delete(broker, {"name": "a", "topic_id": a})
+        topic_id = (await create_one(broker, topic("a"))).topic_id
+        (both,) = await delete(broker, {"name": "a", "topic_id": topic_id})
         assert both.error_code == ErrorCode.invalid_request
-        (twice,) = await delete(broker, {"name": "a"}, {"name": "a"})
-        assert twice.error_code == ErrorCode.invalid_request
+        (duplicate,) = await delete(broker, {"name": "a"}, {"name": "a"})
+        assert duplicate.error_code == ErrorCode.invalid_request
         assert list(broker.log.state.topics) == ["a"]
-        answers = await delete(broker, {"name": "a"}, {"name": None, "topic_id": a})
-        codes = sorted(answer.error_code for answer in answers)
+        results = await delete(broker, {"name": "a"}, {"name": None, "topic_id": topic_id})
+        codes = sorted(result.error_code for result in results)
         assert codes == [ErrorCode.none, ErrorCode.invalid_request]
 
     with_broker(scenario)
 
 
-def test_recreated_topic_has_a_new_identity() -> None:
+def test_recreated_topic_has_a_new_topic_id() -> None:
     async def scenario(broker: Broker) -> None:
         old = await create_one(broker, topic("a"))
         await delete(broker, {"name": "a"})
@@ -256,21 +263,25 @@ def test_recreated_topic_has_a_new_identity() -> None:
     with_broker(scenario)
 
 
-def growth(count: int, *assignments: list[int], name: str = "a", **values: Any) -> Values:
-    given = [{"broker_ids": ids} for ids in assignments] or None
-    return {"name": name, "count": count, "assignments": given, **values}
+def partition_increase(
+    count: int, *assignments: list[int], name: str = "a", **values: Any
+) -> Values:
+    replicas = [{"broker_ids": ids} for ids in assignments] or None
+    return {"name": name, "count": count, "assignments": replicas, **values}
 
 
-async def grow(broker: Broker, *wanted: Values, version: int = 3, **values: Any) -> Any:
-    answer = await call(broker, "create_partitions", version, topics=wanted, **values)
-    return answer.results
+async def create_partitions(
+    broker: Broker, *topics: Values, version: int = 3, **values: Any
+) -> Any:
+    response = await call(broker, "create_partitions", version, topics=topics, **values)
+    return response.results
 
 
 @pytest.mark.parametrize("version", range(4))
-def test_create_partitions_in_every_version_grows_the_topic(version: int) -> None:
+def test_create_partitions_in_every_version(version: int) -> None:
     async def scenario(broker: Broker) -> None:
         await create(broker, topic("a", 2))
-        (grown,) = await grow(broker, growth(4), version=version)
+        (grown,) = await create_partitions(broker, partition_increase(4), version=version)
         assert (grown.name, grown.error_code) == ("a", ErrorCode.none)
         assert broker.log.state.topics["a"].partition_count == 4
 
@@ -278,29 +289,29 @@ def test_create_partitions_in_every_version_grows_the_topic(version: int) -> Non
 
 
 @pytest.mark.parametrize(
-    ("wanted", "code"),
+    ("increase", "code"),
     [
-        (growth(3), ErrorCode.none),
-        (growth(3, [1]), ErrorCode.none),
-        (growth(2), ErrorCode.invalid_partitions),
-        (growth(1), ErrorCode.invalid_partitions),
-        (growth(-1), ErrorCode.invalid_partitions),
-        (growth(PARTITION_COUNT_MAX + 1), ErrorCode.invalid_partitions),
-        (growth(3, name="nope"), ErrorCode.unknown_topic_or_partition),
-        (growth(4, [1]), ErrorCode.invalid_replica_assignment),
-        ({**growth(4), "assignments": []}, ErrorCode.invalid_replica_assignment),
-        (growth(3, [2]), ErrorCode.invalid_replica_assignment),
-        (growth(3, [1, 1]), ErrorCode.invalid_replica_assignment),
+        (partition_increase(3), ErrorCode.none),
+        (partition_increase(3, [1]), ErrorCode.none),
+        (partition_increase(2), ErrorCode.invalid_partitions),
+        (partition_increase(1), ErrorCode.invalid_partitions),
+        (partition_increase(-1), ErrorCode.invalid_partitions),
+        (partition_increase(PARTITION_COUNT_MAX + 1), ErrorCode.invalid_partitions),
+        (partition_increase(3, name="nope"), ErrorCode.unknown_topic_or_partition),
+        (partition_increase(4, [1]), ErrorCode.invalid_replica_assignment),
+        ({**partition_increase(4), "assignments": []}, ErrorCode.invalid_replica_assignment),
+        (partition_increase(3, [2]), ErrorCode.invalid_replica_assignment),
+        (partition_increase(3, [1, 1]), ErrorCode.invalid_replica_assignment),
     ],
 )
-def test_validate_only_create_partitions_has_kafkas_code_and_changes_nothing(
-    wanted: Values, code: ErrorCode
+def test_validate_only_create_partitions_returns_the_kafka_error_code(
+    increase: Values, code: ErrorCode
 ) -> None:
     async def scenario(broker: Broker) -> None:
         await create(broker, topic("a", 2))
-        (answer,) = await grow(broker, wanted, validate_only=True)
-        assert answer.error_code == code
-        assert (answer.error_message is None) == (code == ErrorCode.none)
+        (result,) = await create_partitions(broker, increase, validate_only=True)
+        assert result.error_code == code
+        assert (result.error_message is None) == (code == ErrorCode.none)
         assert broker.log.state.topics["a"].partition_count == 2
 
     with_broker(scenario)
@@ -310,23 +321,25 @@ def test_manual_replica_assignment_is_kept() -> None:
     async def scenario(broker: Broker) -> None:
         broker.brokers = TwoBrokers(1)
         await create(broker, assigned((0, [1])))
-        (grown,) = await grow(broker, growth(3, [2], [1], name="t"))
+        (grown,) = await create_partitions(broker, partition_increase(3, [2], [1], name="t"))
         assert grown.error_code == ErrorCode.none
-        chosen = broker.assignments.of(broker.log.state.topics["t"])
-        assert chosen == {0: [1], 1: [2], 2: [1]}
+        assignment = broker.assignments.of(broker.log.state.topics["t"])
+        assert assignment == {0: [1], 1: [2], 2: [1]}
 
     with_broker(scenario)
 
 
-def test_create_partitions_of_a_topic_named_twice_changes_only_the_others() -> None:
+def test_create_partitions_rejects_only_duplicate_topics() -> None:
     async def scenario(broker: Broker) -> None:
         await create(broker, topic("a"), topic("b"))
-        results = await grow(broker, growth(3), growth(2, name="b"), growth(4))
-        assert [(each.name, each.error_code) for each in results] == [
+        results = await create_partitions(
+            broker, partition_increase(3), partition_increase(2, name="b"), partition_increase(4)
+        )
+        assert [(entry.name, entry.error_code) for entry in results] == [
             ("a", ErrorCode.invalid_request),
             ("b", ErrorCode.none),
         ]
-        counts = [each.partition_count for each in broker.log.state.topics.values()]
+        counts = [entry.partition_count for entry in broker.log.state.topics.values()]
         assert counts == [1, 2]
 
     with_broker(scenario)

@@ -1,7 +1,6 @@
-"""Seeded runs of older transactional clients on a broker that is killed repeatedly.
+"""Seeded simulations of pre-KIP-890 transactional producers on a repeatedly killed broker.
 
-Whenever the broker dies, a producer that follows the protocol can continue, and each transaction is
-atomic.
+Wherever the kill falls, a correct producer can continue, and each transaction is atomic.
 """
 
 import asyncio
@@ -24,14 +23,14 @@ from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.loop import run
 from tidings.types import Offset, Slot, TopicPartition
 
-KEPT: Final = ("a", "b")
-REMADE: Final = "c"
+STABLE_TOPICS: Final = ("a", "b")
+RECREATED_TOPIC: Final = "c"
 """A topic that is deleted and recreated during the run."""
 
 TIMEOUT_MS: Final = 3_000
 RUN_S: Final = 20.0
 
-_AGAIN = (
+_RETRIABLE = (
     ErrorCode.coordinator_load_in_progress,
     ErrorCode.coordinator_not_available,
     ErrorCode.concurrent_transactions,
@@ -44,28 +43,28 @@ _FENCED = (ErrorCode.producer_fenced, ErrorCode.invalid_producer_epoch)
 
 
 class Killed(Exception):
-    """The broker died before it answered."""
+    """The broker was killed before it responded."""
 
 
 class Fenced(Exception):
-    """The producer has lost its transactional id."""
+    """The producer was fenced by another instance or by a transaction timeout."""
 
 
 class TopicGone(Exception):
-    """Its topic was deleted during the transaction."""
+    """A topic was deleted during the transaction."""
 
 
-class Disk(MemoryOrderStore):
-    """A single broker's order store, which has latency and rejects some entries."""
+class FlakyOrderStore(MemoryOrderStore):
+    """An exclusive order store with random latency and occasional failed appends."""
 
     def __init__(self, rng: Random) -> None:
         super().__init__(is_exclusive=True)
         self._rng = rng
-        self.refuses = 0.02
+        self.failure_rate = 0.02
 
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         await asyncio.sleep(self._rng.uniform(0, 0.002))
-        if self._rng.random() < self.refuses:
+        if self._rng.random() < self.failure_rate:
             raise Unavailable("the disk is full")
         outcome = await super().append(slot, entry)
         # A kill here leaves the entry written but unacknowledged.
@@ -84,21 +83,21 @@ class Transaction:
 
 
 class World:
-    """A broker across restarts."""
+    """The stores and transaction history that outlive each broker process."""
 
     def __init__(self, seed: int) -> None:
         self.rng = Random(seed)
-        self.disk, self._blobs = Disk(self.rng), MemoryBlobStore()
+        self.disk, self._blobs = FlakyOrderStore(self.rng), MemoryBlobStore()
         self.transactions: list[Transaction] = []
         self._seed = seed
-        self._lives = 0
+        self._starts = 0
         self._broker: Broker | None = None
         self._requests: dict[asyncio.Task[Any], None] = {}
 
-    async def live(self, life_s: float) -> None:
+    async def run_broker(self, uptime_s: float) -> None:
         """Run the broker for the given time, then kill it."""
-        self._lives += 1
-        seed = f"{self._seed}/{self._lives}"
+        self._starts += 1
+        seed = f"{self._seed}/{self._starts}"
         async with (
             lone_broker(order=self.disk, blobs=self._blobs, seed=seed) as broker,
             asyncio.TaskGroup() as self._tasks,
@@ -106,20 +105,20 @@ class World:
             await broker.log.wait_until_recovered()
             upkeep = self._tasks.create_task(broker.run())
             self._broker = broker
-            await asyncio.sleep(life_s)
+            await asyncio.sleep(uptime_s)
             self._broker = None
             for task in (upkeep, *self._requests):
                 task.cancel()
 
-    async def ask(self, module: str, version: int, **values: Any) -> Any:
-        """Send a request; raise `Killed` if the broker dies before it answers, or is dead."""
+    async def request(self, module: str, version: int, **values: Any) -> Any:
+        """Send a request; raise `Killed` if the broker is down or dies before it responds."""
         if self._broker is None:
             raise Killed
-        ended = asyncio.Event()
+        finished = asyncio.Event()
         task = self._tasks.create_task(call(self._broker, module, version, **values))
         self._requests[task] = None
-        task.add_done_callback(lambda _: ended.set())
-        await ended.wait()
+        task.add_done_callback(lambda _: finished.set())
+        await finished.wait()
         del self._requests[task]
         if task.cancelled():
             raise Killed
@@ -127,32 +126,39 @@ class World:
 
     async def committed(self) -> Counter[bytes]:
         """Return the records that a `read_committed` consumer sees."""
-        found: Counter[bytes] = Counter()
+        values: Counter[bytes] = Counter()
         async with lone_broker(order=self.disk, blobs=self._blobs, seed="judge") as broker:
             await broker.log.wait_until_recovered()
             state = broker.log.state
-            for name in [TopicPartition(topic, 0) for topic in KEPT]:
-                offset, end = Offset(0), state.stable_offset(name)
-                aborted = state.aborted_between(name, offset, end)
+            for partition in [TopicPartition(topic, 0) for topic in STABLE_TOPICS]:
+                offset, end = Offset(0), state.stable_offset(partition)
+                aborted = state.aborted_between(partition, offset, end)
                 while offset < end:
-                    (batch, *_) = await broker.log.fetch(name, offset, 0)
+                    (batch, *_) = await broker.log.fetch(partition, offset, 0)
                     header = read_header(batch.data)
                     is_dropped = any(
-                        each.producer_id == header.producer_id
-                        and each.first_offset <= batch.base_offset < each.marker_offset
-                        for each in aborted
+                        abort.producer_id == header.producer_id
+                        and abort.first_offset <= batch.base_offset < abort.marker_offset
+                        for abort in aborted
                     )
                     if not (header.is_control or is_dropped):
-                        found.update(each.fields.value or b"" for each in decode_batch(batch.data))
+                        values.update(
+                            record.fields.value or b"" for record in decode_batch(batch.data)
+                        )
                     offset = Offset(batch.last_offset + 1)
-        return found
+        return values
 
 
 class Producer:
     """A correct client that retries each request until it gets a response."""
 
-    def __init__(self, world: World, name: str, number: int, *, is_alone: bool) -> None:
-        self._world, self._name, self._number, self._is_alone = world, name, number, is_alone
+    def __init__(self, world: World, name: str, number: int, *, is_sole_owner: bool) -> None:
+        self._world, self._name, self._number, self._is_sole_owner = (
+            world,
+            name,
+            number,
+            is_sole_owner,
+        )
         self._rng = Random(f"{world.rng.random()}/{number}")
         self._count = 0
 
@@ -167,75 +173,77 @@ class Producer:
             except Fenced:
                 pass
 
-    async def _surely(self, module: str, version: int, *path: Any, **values: Any) -> Any:
-        """Retry until the error code at `path` reports success, and return the response."""
+    async def _request_with_retries(
+        self, module: str, version: int, *path: Any, **values: Any
+    ) -> Any:
+        """Retry until the error code at attribute path `path` is NONE; return the response."""
         while True:
             try:
-                answer = await self._world.ask(module, version, **values)
+                response = await self._world.request(module, version, **values)
             except Killed:
                 await asyncio.sleep(self._rng.uniform(0, 0.05))
                 continue
-            code = answer
+            code = response
             for part in path:
                 code = getattr(code, part) if isinstance(part, str) else code[part]
             if code is ErrorCode.none:
-                return answer
-            if code not in _AGAIN:
-                self._refused(module, code)
+                return response
+            if code not in _RETRIABLE:
+                self._raise_for(module, code)
             await asyncio.sleep(0.01)
 
-    def _refused(self, module: str, code: ErrorCode) -> None:
-        is_late = asyncio.get_running_loop().time() - self._began_s > TIMEOUT_MS / 1000 - 0.1
-        if code in _FENCED and (is_late or not self._is_alone):
+    def _raise_for(self, module: str, code: ErrorCode) -> None:
+        is_late = asyncio.get_running_loop().time() - self._start_s > TIMEOUT_MS / 1000 - 0.1
+        if code in _FENCED and (is_late or not self._is_sole_owner):
             raise Fenced
-        if self._topic == REMADE:
+        if self._topic == RECREATED_TOPIC:
             raise TopicGone
         raise AssertionError(f"{self._name}: {module} was refused with {code.name}")
 
     async def _register(self) -> None:
-        self._began_s, self._topic = -1e9, ""
+        self._start_s, self._topic = -1e9, ""
         self._sequences: Counter[str] = Counter()
-        named = {"transactional_id": self._name, "transaction_timeout": TIMEOUT_MS}
-        found = await self._surely(
-            "init_producer_id", 3, "error_code", **named, producer_id=-1, producer_epoch=-1
+        fields = {"transactional_id": self._name, "transaction_timeout": TIMEOUT_MS}
+        response = await self._request_with_retries(
+            "init_producer_id", 3, "error_code", **fields, producer_id=-1, producer_epoch=-1
         )
-        self._identity = found.producer_id, found.producer_epoch
+        self._identity = response.producer_id, response.producer_epoch
 
     async def _transact(self) -> None:
-        mine = Transaction()
-        self._world.transactions.append(mine)
-        self._began_s = asyncio.get_running_loop().time()
-        commits = self._rng.random() < 0.7
+        transaction = Transaction()
+        self._world.transactions.append(transaction)
+        self._start_s = asyncio.get_running_loop().time()
+        should_commit = self._rng.random() < 0.7
         added: dict[str, None] = {}
         try:
             for _ in range(self._rng.randint(1, 3)):
-                self._topic = self._rng.choice((*KEPT, *KEPT, REMADE))
+                self._topic = self._rng.choice((*STABLE_TOPICS, *STABLE_TOPICS, RECREATED_TOPIC))
                 if self._topic not in added:
                     await self._add(self._topic)
                     added[self._topic] = None
                 await asyncio.sleep(self._rng.choice((0, 0, 0, 0, 0.001, 0.1, 1.1, 2.0)))
                 if self._rng.random() < 0.9:
-                    await self._produce(mine)
+                    await self._produce(transaction)
         except TopicGone:
-            commits = False
+            should_commit = False
         self._topic = ""
         if not added:
             return
-        if commits:
-            mine.is_committed = None
-        await self._surely(
+        if should_commit:
+            transaction.is_committed = None
+        await self._request_with_retries(
             "end_txn",
             3,
             "error_code",
             transactional_id=self._name,
             producer_id=self._identity[0],
             producer_epoch=self._identity[1],
-            committed=commits,
+            committed=should_commit,
         )
-        mine.is_committed = commits
+        transaction.is_committed = should_commit
 
     async def _add(self, topic: str) -> None:
-        await self._surely(
+        await self._request_with_retries(
             "add_partitions_to_txn",
             3,
             *("results_by_topic_v3_and_below", 0, "results_by_partition", 0),
@@ -246,7 +254,7 @@ class Producer:
             v3_and_below_topics=[{"name": topic, "partitions": [0]}],
         )
 
-    async def _produce(self, mine: Transaction) -> None:
+    async def _produce(self, transaction: Transaction) -> None:
         topic = self._topic
         self._count += 1
         value = b"%d/%d" % (self._number, self._count)
@@ -254,9 +262,9 @@ class Producer:
         data = encode_batch(
             [RecordFields(1, None, value, ())], Compression.NONE, stamp, TRANSACTIONAL
         )
-        if topic != REMADE:
-            mine.values[value] += 1
-        await self._surely(
+        if topic != RECREATED_TOPIC:
+            transaction.values[value] += 1
+        await self._request_with_retries(
             "produce",
             9,
             *("responses", 0, "partition_responses", 0, "error_code"),
@@ -268,24 +276,24 @@ class Producer:
         self._sequences[topic] += 1
 
 
-async def remake_topic(world: World) -> None:
+async def recreate_topic(world: World) -> None:
     """Recreate a topic repeatedly until the deadline."""
     while asyncio.get_running_loop().time() < RUN_S:
         try:
             await asyncio.sleep(world.rng.uniform(0, 5))
-            await world.ask("delete_topics", 5, topic_names=[REMADE], timeout=1000)
+            await world.request("delete_topics", 5, topic_names=[RECREATED_TOPIC], timeout=1000)
             await asyncio.sleep(world.rng.uniform(0, 0.1))
-            await create(world, REMADE)
+            await create(world, RECREATED_TOPIC)
         except Killed:
             pass
 
 
 async def create(world: World, *topics: str) -> None:
-    wanted = {"num_partitions": 1, "replication_factor": 1, "assignments": [], "configs": []}
-    await world.ask(
+    fields = {"num_partitions": 1, "replication_factor": 1, "assignments": [], "configs": []}
+    await world.request(
         "create_topics",
         5,
-        topics=[{"name": topic, **wanted} for topic in topics],
+        topics=[{"name": topic, **fields} for topic in topics],
         timeout=1000,
         validate_only=False,
     )
@@ -293,40 +301,46 @@ async def create(world: World, *topics: str) -> None:
 
 async def simulate(seed: int) -> None:
     world = World(seed)
-    # Two of them have one transactional id, and fence each other.
+    # The last two producers share a transactional id and fence each other.
     names = ["t", "u", "v", "v"]
     producers = [
-        Producer(world, name, number, is_alone=names.count(name) == 1)
+        Producer(world, name, number, is_sole_owner=names.count(name) == 1)
         for number, name in enumerate(names)
     ]
     loop = asyncio.get_running_loop()
-    refuses, world.disk.refuses = world.disk.refuses, 0.0
+    failure_rate, world.disk.failure_rate = world.disk.failure_rate, 0.0
     async with asyncio.TaskGroup() as tasks:
-        first = tasks.create_task(world.live(1.0))
+        first = tasks.create_task(world.run_broker(1.0))
         await asyncio.sleep(0.5)
-        await create(world, *KEPT, REMADE)
+        await create(world, *STABLE_TOPICS, RECREATED_TOPIC)
         await first
-        world.disk.refuses = refuses
-        others = [tasks.create_task(each.run()) for each in producers]
-        others.append(tasks.create_task(remake_topic(world)))
-        while not all(task.done() for task in others):
-            await world.live(
+        world.disk.failure_rate = failure_rate
+        clients = [tasks.create_task(producer.run()) for producer in producers]
+        clients.append(tasks.create_task(recreate_topic(world)))
+        while not all(task.done() for task in clients):
+            await world.run_broker(
                 world.rng.choice((0.005, 0.02, 0.1, 1.0, 5.0)) * 2 * world.rng.random()
             )
             if loop.time() > RUN_S:
-                world.disk.refuses = 0.0
-                await world.live(30.0)
-    found = await world.committed()
-    for each in world.transactions:
-        seen = {value: found.pop(value, 0) for value in each.values}
-        if each.is_committed is None:
-            assert seen in ({**each.values}, dict.fromkeys(each.values, 0)), "visible in part"
+                world.disk.failure_rate = 0.0
+                await world.run_broker(30.0)
+    committed = await world.committed()
+    for transaction in world.transactions:
+        visible = {value: committed.pop(value, 0) for value in transaction.values}
+        if transaction.is_committed is None:
+            assert visible in ({**transaction.values}, dict.fromkeys(transaction.values, 0)), (
+                "partially visible"
+            )
         else:
-            expected = {**each.values} if each.is_committed else dict.fromkeys(each.values, 0)
-            assert seen == expected, each
-    assert not found
+            expected = (
+                {**transaction.values}
+                if transaction.is_committed
+                else dict.fromkeys(transaction.values, 0)
+            )
+            assert visible == expected, transaction
+    assert not committed
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_transactions_of_older_clients_survive_kills(seed: int) -> None:
+def test_v1_transactions_survive_broker_kills(seed: int) -> None:
     run(simulate(seed))

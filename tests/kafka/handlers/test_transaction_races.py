@@ -1,4 +1,4 @@
-"""A decision about a transaction never applies to one that begins later."""
+"""A delayed request for one transaction must not affect the producer's next transaction."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -34,7 +34,7 @@ async def abort_overdue(broker: Broker) -> None:
 
 
 async def write_markers(broker: Broker) -> None:
-    """Abort as Kafka's tools do."""
+    """Abort the first transaction with WriteTxnMarkers, as Kafka's admin tools do."""
     by_id = broker.log.state.transactions.by_id
     markers = [
         {
@@ -51,39 +51,39 @@ async def write_markers(broker: Broker) -> None:
 
 
 @pytest.mark.parametrize("raises_epoch", [True, False])
-@pytest.mark.parametrize("decide", [abort_overdue, write_markers])
-def test_transaction_that_begins_while_others_are_aborted_stays_open(
-    decide: Callable[[Broker], Awaitable[None]],
+@pytest.mark.parametrize("abort", [abort_overdue, write_markers])
+def test_delayed_abort_does_not_affect_the_next_transaction(
+    abort: Callable[[Broker], Awaitable[None]],
     raises_epoch: bool,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def scenario(broker: Broker) -> None:
         log, coordinator = broker.log, broker.transactions
         await log.create_topic("a")
-        held = {}
+        identities = {}
         for name in NAMES:
-            found = await coordinator.register(name, TIMEOUT_MS)
-            held[name] = found.producer_id, found.epoch
-            await coordinator.add(InTransaction(name, *held[name], joins=True), [A])
+            producer = await coordinator.register(name, TIMEOUT_MS)
+            identities[name] = producer.producer_id, producer.epoch
+            await coordinator.add(InTransaction(name, *identities[name], joins=True), [A])
         await asyncio.sleep(TIMEOUT_MS / 1000)
         end_transaction = log.end_transaction
 
-        async def end_later(request: EndTransaction) -> TransactionEnded:
-            """Let all producers commit and begin again before the first request arrives."""
+        async def delayed_end(request: EndTransaction) -> TransactionEnded:
+            """Let every producer commit and start a new transaction before the abort is applied."""
             monkeypatch.undo()
             for name in NAMES:
                 ended = await coordinator.end(
-                    name, held[name], is_commit=True, raises_epoch=raises_epoch
+                    name, identities[name], is_commit=True, raises_epoch=raises_epoch
                 )
-                held[name] = ended.producer_id, ended.epoch
-                await coordinator.add(InTransaction(name, *held[name], joins=True), [A])
+                identities[name] = ended.producer_id, ended.epoch
+                await coordinator.add(InTransaction(name, *identities[name], joins=True), [A])
             return await end_transaction(request)
 
-        monkeypatch.setattr(log, "end_transaction", end_later)
-        await decide(broker)
+        monkeypatch.setattr(log, "end_transaction", delayed_end)
+        await abort(broker)
         for name in NAMES:
-            known = log.state.transactions.by_id[name]
-            assert (known.status, known.number) == (Status.OPEN, 2), name
+            transaction = log.state.transactions.by_id[name]
+            assert (transaction.status, transaction.number) == (Status.OPEN, 2), name
 
     async def main() -> None:
         async with lone_broker() as broker:
@@ -108,21 +108,21 @@ async def coordinators() -> AsyncIterator[list[tuple[Log, TransactionCoordinator
             task.cancel()
 
 
-def test_late_request_of_an_older_client_begins_no_transaction(
+def test_delayed_v1_add_partitions_does_not_start_a_transaction(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """The producer has since committed through another broker, so it would never end a new one."""
+    """The producer has already committed through another broker and would never end it."""
 
     async def main() -> None:
         async with coordinators() as ((log, first), (other, second)), asyncio.TaskGroup() as tasks:
             await log.create_topic("a")
-            found = await first.register("t", TIMEOUT_MS)
-            holder = found.producer_id, found.epoch
-            claim = InTransaction("t", *holder, joins=True)
-            is_open, add = asyncio.Event(), log.add_to_transaction
+            producer = await first.register("t", TIMEOUT_MS)
+            identity = producer.producer_id, producer.epoch
+            claim = InTransaction("t", *identity, joins=True)
+            gate, add = asyncio.Event(), log.add_to_transaction
 
             async def add_late(*operation: Any) -> None:
-                await is_open.wait()
+                await gate.wait()
                 await add(*operation)
 
             monkeypatch.setattr(log, "add_to_transaction", add_late)
@@ -130,45 +130,47 @@ def test_late_request_of_an_older_client_begins_no_transaction(
             await asyncio.sleep(1)
             await other.barrier()
             assert await second.add(claim, [A])
-            within = InTransaction("t", *holder)
-            stamp = ProducerStamp(*holder, 0)
-            assert await other.append_all([NewBatch(A, b"x", 1, stamp, transaction=within)]) == [0]
-            await second.end("t", holder, is_commit=True, raises_epoch=False)
-            is_open.set()
+            in_transaction = InTransaction("t", *identity)
+            stamp = ProducerStamp(*identity, 0)
+            assert await other.append_all(
+                [NewBatch(A, b"x", 1, stamp, transaction=in_transaction)]
+            ) == [0]
+            await second.end("t", identity, is_commit=True, raises_epoch=False)
+            gate.set()
             assert not await late
-            known = log.state.transactions.by_id["t"]
-            assert (known.status, known.number) == (Status.COMMITTED, 1)
+            transaction = log.state.transactions.by_id["t"]
+            assert (transaction.status, transaction.number) == (Status.COMMITTED, 1)
 
     run(main())
 
 
-def test_late_commit_of_an_older_client_ends_no_later_transaction(
+def test_delayed_v1_commit_does_not_end_the_next_transaction(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def main() -> None:
         async with coordinators() as ((log, first), (other, second)), asyncio.TaskGroup() as tasks:
             await log.create_topic("a")
-            found = await first.register("t", TIMEOUT_MS)
-            holder = found.producer_id, found.epoch
-            claim = InTransaction("t", *holder, joins=True)
+            producer = await first.register("t", TIMEOUT_MS)
+            identity = producer.producer_id, producer.epoch
+            claim = InTransaction("t", *identity, joins=True)
             assert await first.add(claim, [A])
-            is_open, end = asyncio.Event(), log.end_transaction
+            gate, end = asyncio.Event(), log.end_transaction
 
             async def end_late(request: EndTransaction) -> TransactionEnded:
-                await is_open.wait()
+                await gate.wait()
                 return await end(request)
 
             monkeypatch.setattr(log, "end_transaction", end_late)
             commit = {"is_commit": True, "raises_epoch": False}
-            late = tasks.create_task(_outcome_of(first.end("t", holder, **commit)))
+            late = tasks.create_task(_outcome_of(first.end("t", identity, **commit)))
             await asyncio.sleep(1)
             await other.barrier()
-            await second.end("t", holder, **commit)
+            await second.end("t", identity, **commit)
             assert await second.add(claim, [A])
-            is_open.set()
+            gate.set()
             assert isinstance(await late, Unavailable)
-            known = log.state.transactions.by_id["t"]
-            assert (known.status, known.number) == (Status.OPEN, 2)
+            transaction = log.state.transactions.by_id["t"]
+            assert (transaction.status, transaction.number) == (Status.OPEN, 2)
 
     run(main())
 
@@ -185,17 +187,17 @@ def test_request_to_a_lagging_node_succeeds_on_retry() -> None:
         async with coordinators() as ((log, first), (other, second)):
             await log.create_topic("a")
             await other.barrier()
-            found = await first.register("t", TIMEOUT_MS)
-            holder = found.producer_id, found.epoch
-            claim = InTransaction("t", *holder, joins=True)
-            # The other one has not heard of the producer.
+            producer = await first.register("t", TIMEOUT_MS)
+            identity = producer.producer_id, producer.epoch
+            claim = InTransaction("t", *identity, joins=True)
+            # The second node has not seen the producer yet.
             assert not await second.add(claim, [A])
             assert await second.add(claim, [A])
-            await second.end("t", holder, is_commit=True, raises_epoch=False)
-            # The first one has not heard of this transaction.
+            await second.end("t", identity, is_commit=True, raises_epoch=False)
+            # The first node has not seen the commit yet.
             assert not await first.add(claim, [A])
             assert await first.add(claim, [A])
-            known = log.state.transactions.by_id["t"]
-            assert (known.status, known.number) == (Status.OPEN, 2)
+            transaction = log.state.transactions.by_id["t"]
+            assert (transaction.status, transaction.number) == (Status.OPEN, 2)
 
     run(main())

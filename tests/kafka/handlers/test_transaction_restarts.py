@@ -1,21 +1,21 @@
-"""Transactions of older clients continue on another broker, however the first one ended."""
+"""Transactions of pre-KIP-890 clients continue after their broker is killed."""
 
 import pytest
 from kio.schema.errors import ErrorCode
 
-from tests.kafka.handlers.test_transactions import Client
+from tests.kafka.handlers.test_transactions import TransactionalProducer
 from tests.support.kafka.lone_broker import lone_broker
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.loop import run
 
 
-def across_a_kill(before, after, *, moves_to_a_cluster):
+def run_across_restart(before, after, *, moves_to_a_cluster):
     async def main():
         order, blobs = MemoryOrderStore(is_exclusive=True), MemoryBlobStore()
         async with lone_broker(order=order, blobs=blobs) as broker:
             await broker.log.create_topic("a")
             await broker.log.create_topic("b")
-            client = Client(broker, is_new=False)
+            client = TransactionalProducer(broker, uses_v2=False)
             await client.init()
             await before(client)
         order.is_exclusive = not moves_to_a_cluster
@@ -45,12 +45,12 @@ async def produce_to_another_partition(client):
 
 @pytest.mark.parametrize("moves_to_a_cluster", [False, True])
 @pytest.mark.parametrize("after", [commit, abort, produce_to_another_partition])
-def test_next_broker_knows_exactly_the_partitions_that_were_added(after, moves_to_a_cluster):
-    across_a_kill(add, after, moves_to_a_cluster=moves_to_a_cluster)
+def test_added_partitions_survive_a_restart(after, moves_to_a_cluster):
+    run_across_restart(add, after, moves_to_a_cluster=moves_to_a_cluster)
 
 
 @pytest.mark.parametrize("is_commit", [True, False])
-def test_transaction_cannot_end_the_other_way_after_a_restart(is_commit):
+def test_transaction_outcome_cannot_be_reversed_after_a_restart(is_commit):
     async def end(client):
         assert await client.produce() is ErrorCode.none
         assert await client.end(commit=is_commit) is ErrorCode.none
@@ -59,4 +59,4 @@ def test_transaction_cannot_end_the_other_way_after_a_restart(is_commit):
         assert await client.end(commit=not is_commit) is ErrorCode.invalid_txn_state
         assert await client.end(commit=is_commit) is ErrorCode.none
 
-    across_a_kill(end, end_again, moves_to_a_cluster=False)
+    run_across_restart(end, end_again, moves_to_a_cluster=False)

@@ -1,4 +1,4 @@
-"""Transactions of both protocol generations, through the handlers and a real log."""
+"""Transaction protocols v1 and v2 (KIP-890), through the request handlers on a real log."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -32,7 +32,7 @@ RETRIABLE = (
 """Errors that every client retries."""
 TIMEOUT_MS = 60_000
 RESPONSE_HEADER_BYTES = 9
-"""Size, correlation id and the count of tagged fields."""
+"""The length of the size prefix, the correlation id and the tagged field count."""
 
 
 def with_broker(scenario: Callable[[Broker], Awaitable[None]], **settings: Any) -> None:
@@ -50,24 +50,24 @@ def with_broker(scenario: Callable[[Broker], Awaitable[None]], **settings: Any) 
     run(main())
 
 
-class Client:
-    """A producer with a transactional id, of one protocol generation."""
+class TransactionalProducer:
+    """A producer with the transactional id `t` that speaks transaction protocol v1 or v2."""
 
-    def __init__(self, broker: Broker, *, is_new: bool = True) -> None:
+    def __init__(self, broker: Broker, *, uses_v2: bool = True) -> None:
         self.broker = broker
-        self.is_new = is_new
+        self.uses_v2 = uses_v2
         self.producer = (-1, -1)
         # The next sequence number of each topic.
         self.sequences: dict[str, int] = {}
 
-    async def ask(self, module: str, version: int, **values: Any) -> Any:
+    async def request(self, module: str, version: int, **values: Any) -> Any:
         producer_id, epoch = self.producer
-        named = {"transactional_id": "t", "producer_id": producer_id, "producer_epoch": epoch}
-        return await call(self.broker, module, version, **{**named, **values})
+        identity = {"transactional_id": "t", "producer_id": producer_id, "producer_epoch": epoch}
+        return await call(self.broker, module, version, **{**identity, **values})
 
     async def init(self, version: int = 5, **values: Any) -> ErrorCode:
-        asked = {"transaction_timeout": TIMEOUT_MS, **values}
-        response = await self.ask("init_producer_id", version, **asked)
+        fields = {"transaction_timeout": TIMEOUT_MS, **values}
+        response = await self.request("init_producer_id", version, **fields)
         if response.error_code is ErrorCode.none:
             self.producer, self.sequences = (response.producer_id, response.producer_epoch), {}
         return response.error_code
@@ -83,11 +83,11 @@ class Client:
             v3_and_below_producer_epoch=epoch,
             v3_and_below_topics=[{"name": topic, "partitions": [0]} for topic in topics],
         )
-        found = response.results_by_topic_v3_and_below
-        return [topic.results_by_partition[0].partition_error_code for topic in found]
+        results = response.results_by_topic_v3_and_below
+        return [topic.results_by_partition[0].partition_error_code for topic in results]
 
     async def produce(self, value: bytes = b"x", topic: str = "a", **changes: Any) -> ErrorCode:
-        if not self.is_new and "version" not in changes:
+        if not self.uses_v2 and "version" not in changes:
             await self.add(topic)
         record = RecordFields(1, None, value, ())
         stamp = (*self.producer, self.sequences.get(topic, 0))
@@ -95,7 +95,7 @@ class Client:
         response = await call(
             self.broker,
             "produce",
-            changes.get("version", 12 if self.is_new else 9),
+            changes.get("version", 12 if self.uses_v2 else 9),
             transactional_id=changes.get("transactional_id", "t"),
             acks=-1,
             timeout=5000,
@@ -106,8 +106,8 @@ class Client:
             self.sequences[topic] = self.sequences.get(topic, 0) + 1
         return code
 
-    async def refusal_of(self, values: dict[str, bytes]) -> str:
-        """Return the error for a producer whose records are rejected."""
+    async def produce_error_message(self, values: dict[str, bytes]) -> str:
+        """Produce one value per topic, expecting a rejection; return the first error message."""
         stamp = (*self.producer, 1)
         data = {
             topic: encode_batch(
@@ -127,25 +127,25 @@ class Client:
                 for topic, records in data.items()
             ],
         )
-        text = response.responses[0].partition_responses[0].error_message
-        assert isinstance(text, str)
-        return text
+        message = response.responses[0].partition_responses[0].error_message
+        assert isinstance(message, str)
+        return message
 
     async def commit_offset(self, offset: int, version: int = 5, **values: Any) -> ErrorCode:
         partition = {"partition_index": 0, "committed_offset": offset}
-        asked = {"group_id": "g", "topics": [{"name": "a", "partitions": [partition]}], **values}
-        response = await self.ask("txn_offset_commit", version, **asked)
+        fields = {"group_id": "g", "topics": [{"name": "a", "partitions": [partition]}], **values}
+        response = await self.request("txn_offset_commit", version, **fields)
         return response.topics[0].partitions[0].error_code
 
     async def end(self, *, commit: bool = True, version: int = 0) -> ErrorCode:
-        version = version or (5 if self.is_new else 3)
-        response = await self.ask("end_txn", version, committed=commit)
+        version = version or (5 if self.uses_v2 else 3)
+        response = await self.request("end_txn", version, committed=commit)
         if response.error_code is ErrorCode.none and version >= 5:
             self.producer, self.sequences = (response.producer_id, response.producer_epoch), {}
         return response.error_code
 
 
-async def fetch(broker: Broker, offset: int = 0, *, committed: bool = True, **more: Any) -> Any:
+async def fetch(broker: Broker, offset: int = 0, *, committed: bool = True, **fields: Any) -> Any:
     partition = {"partition": 0, "fetch_offset": offset, "partition_max_bytes": 1 << 20}
     values = {
         "replica_id": -1,
@@ -154,33 +154,33 @@ async def fetch(broker: Broker, offset: int = 0, *, committed: bool = True, **mo
         "session_epoch": -1,
         "isolation_level": int(committed),
         "topics": [{"topic": "a", "partitions": [partition]}],
-        **more,
+        **fields,
     }
     response = await call(broker, "fetch", 12, **values)
     return response.responses[0].partitions[0]
 
 
 def base_offsets(records: bytes | None) -> list[int]:
-    found = []
+    offsets = []
     data = bytes(records or b"")
     while data:
         header = read_header(data)
-        found.append(header.base_offset)
+        offsets.append(header.base_offset)
         data = data[12 + header.length_bytes :]
-    return found
+    return offsets
 
 
 async def offset_of(broker: Broker, *, stable: bool) -> tuple[ErrorCode, int]:
     groups = [{"group_id": "g", "topics": [{"name": "a", "partition_indexes": [0]}]}]
     response = await call(broker, "offset_fetch", 8, groups=groups, require_stable=stable)
-    (found,) = response.groups[0].topics[0].partitions
-    return found.error_code, found.committed_offset
+    (partition,) = response.groups[0].topics[0].partitions
+    return partition.error_code, partition.committed_offset
 
 
-@pytest.mark.parametrize("is_new", [True, False])
-def test_committed_records_and_offsets_appear_together(is_new: bool) -> None:
+@pytest.mark.parametrize("uses_v2", [True, False])
+def test_records_and_offsets_become_visible_together_on_commit(uses_v2: bool) -> None:
     async def scenario(broker: Broker) -> None:
-        client = Client(broker, is_new=is_new)
+        client = TransactionalProducer(broker, uses_v2=uses_v2)
         assert await client.init() is ErrorCode.none
         assert await client.produce() is ErrorCode.none
         assert await client.produce(topic="b") is ErrorCode.none
@@ -201,19 +201,22 @@ def test_committed_records_and_offsets_appear_together(is_new: bool) -> None:
     with_broker(scenario)
 
 
-@pytest.mark.parametrize("is_new", [True, False])
-def test_fetch_names_aborted_transactions_to_read_committed_clients(is_new: bool) -> None:
+@pytest.mark.parametrize("uses_v2", [True, False])
+def test_read_committed_fetch_lists_aborted_transactions(uses_v2: bool) -> None:
     async def scenario(broker: Broker) -> None:
-        client = Client(broker, is_new=is_new)
+        client = TransactionalProducer(broker, uses_v2=uses_v2)
         await client.init()
         producer_id, _ = client.producer
         for commit in (False, True, False):
             assert await client.produce() is ErrorCode.none
             assert await client.commit_offset(5) is ErrorCode.none
             assert await client.end(commit=commit) is ErrorCode.none
-        found = await fetch(broker)
-        assert base_offsets(found.records) == [0, 1, 2, 3, 4, 5]
-        aborted = [(each.producer_id, each.first_offset) for each in found.aborted_transactions]
+        partition = await fetch(broker)
+        assert base_offsets(partition.records) == [0, 1, 2, 3, 4, 5]
+        aborted = [
+            (transaction.producer_id, transaction.first_offset)
+            for transaction in partition.aborted_transactions
+        ]
         assert aborted == [(producer_id, 0), (producer_id, 4)]
         assert (await fetch(broker, committed=False)).aborted_transactions is None
         assert len((await fetch(broker, 2)).aborted_transactions) == 1
@@ -221,9 +224,9 @@ def test_fetch_names_aborted_transactions_to_read_committed_clients(is_new: bool
     with_broker(scenario)
 
 
-def test_fetch_that_waits_for_committed_records_gets_them_when_the_transaction_ends() -> None:
+def test_waiting_read_committed_fetch_returns_on_commit() -> None:
     async def scenario(broker: Broker) -> None:
-        client = Client(broker)
+        client = TransactionalProducer(broker)
         await client.init()
         await client.produce()
         async with asyncio.TaskGroup() as tasks:
@@ -231,20 +234,20 @@ def test_fetch_that_waits_for_committed_records_gets_them_when_the_transaction_e
             await asyncio.sleep(1)
             assert not waiting.done()
             await client.end()
-            started = asyncio.get_running_loop().time()
-            found = await waiting
-        assert base_offsets(found.records) == [0, 1]
-        assert asyncio.get_running_loop().time() - started < 1
+            start_s = asyncio.get_running_loop().time()
+            partition = await waiting
+        assert base_offsets(partition.records) == [0, 1]
+        assert asyncio.get_running_loop().time() - start_s < 1
 
     with_broker(scenario)
 
 
 def test_read_committed_list_offsets_ends_at_the_last_stable_offset() -> None:
     async def scenario(broker: Broker) -> None:
-        client = Client(broker)
+        client = TransactionalProducer(broker)
         await client.init()
         await client.produce()
-        found = []
+        offsets = []
         for isolation_level in (0, 1):
             for timestamp in (-1, 0, -2, -4):
                 partition = {"partition_index": 0, "timestamp": timestamp}
@@ -256,15 +259,15 @@ def test_read_committed_list_offsets_ends_at_the_last_stable_offset() -> None:
                     isolation_level=isolation_level,
                     topics=[{"name": "a", "partitions": [partition]}],
                 )
-                found.append(response.topics[0].partitions[0].offset)
-        assert found == [1, 0, 0, 0, 0, -1, 0, 0]
+                offsets.append(response.topics[0].partitions[0].offset)
+        assert offsets == [1, 0, 0, 0, 0, -1, 0, 0]
 
     with_broker(scenario)
 
 
-def test_second_producer_fences_the_first_and_aborts_its_transaction() -> None:
+def test_new_producer_fences_the_old_one_and_aborts_its_transaction() -> None:
     async def scenario(broker: Broker) -> None:
-        first, second = Client(broker), Client(broker)
+        first, second = TransactionalProducer(broker), TransactionalProducer(broker)
         await first.init()
         await first.produce()
         await first.commit_offset(3)
@@ -274,22 +277,22 @@ def test_second_producer_fences_the_first_and_aborts_its_transaction() -> None:
         assert await first.end() is ErrorCode.producer_fenced
         assert await first.end(version=1) is ErrorCode.invalid_producer_epoch
         producer_id, epoch = first.producer
-        held = {"producer_id": producer_id, "producer_epoch": epoch}
-        assert await first.init(**held) is ErrorCode.producer_fenced
-        assert await first.init(3, **held) is ErrorCode.invalid_producer_epoch
+        identity = {"producer_id": producer_id, "producer_epoch": epoch}
+        assert await first.init(**identity) is ErrorCode.producer_fenced
+        assert await first.init(3, **identity) is ErrorCode.invalid_producer_epoch
         assert (await fetch(broker)).last_stable_offset == 2
         assert await offset_of(broker, stable=True) == (ErrorCode.none, -1)
 
     with_broker(scenario)
 
 
-def test_duration_filter_counts_from_the_start_of_the_last_transaction() -> None:
+def test_duration_filter_measures_from_the_last_transaction_start() -> None:
     async def scenario(broker: Broker) -> None:
         async def listed(duration_ms: int) -> list[str]:
             response = await call(broker, "list_transactions", 1, duration_filter=duration_ms)
             return [item.transaction_state for item in response.transaction_states]
 
-        client = Client(broker)
+        client = TransactionalProducer(broker)
         await client.init()
         await client.produce()
         await asyncio.sleep(2)
@@ -300,9 +303,9 @@ def test_duration_filter_counts_from_the_start_of_the_last_transaction() -> None
     with_broker(scenario)
 
 
-def test_check_interval_bounds_the_delay_of_an_abort() -> None:
+def test_timed_out_transaction_is_aborted_within_the_check_interval() -> None:
     async def scenario(broker: Broker) -> None:
-        client = Client(broker)
+        client = TransactionalProducer(broker)
         await client.init(transaction_timeout=300)
         await client.produce()
         await asyncio.sleep(0.6)
@@ -311,9 +314,9 @@ def test_check_interval_bounds_the_delay_of_an_abort() -> None:
     with_broker(scenario, transaction_check_interval_ms=200)
 
 
-def test_timed_out_transaction_is_aborted_and_its_producer_continues() -> None:
+def test_producer_can_continue_after_a_transaction_timeout() -> None:
     async def scenario(broker: Broker) -> None:
-        client = Client(broker)
+        client = TransactionalProducer(broker)
         await client.init(transaction_timeout=10_000)
         await client.produce()
         await asyncio.sleep(9)
@@ -321,7 +324,9 @@ def test_timed_out_transaction_is_aborted_and_its_producer_continues() -> None:
         await asyncio.sleep(1 + 2 * CHECK_INTERVAL_S)
         assert (await fetch(broker)).last_stable_offset == 2
         for others in ({}, {"b": b"y"}):
-            assert "timeout of 10000 ms" in await client.refusal_of({"a": b"x", **others})
+            assert "timeout of 10000 ms" in await client.produce_error_message(
+                {"a": b"x", **others}
+            )
         assert await client.end() is ErrorCode.invalid_txn_state
         assert await client.end(version=4) is ErrorCode.producer_fenced
         assert await client.end(commit=False) is ErrorCode.none
@@ -335,10 +340,10 @@ def test_timed_out_transaction_is_aborted_and_its_producer_continues() -> None:
 def test_transaction_timeout_is_unaffected_by_wall_clock_jumps(
     ahead_ms: int,
 ) -> None:
-    """The transaction may have begun on another broker with this clock skew."""
+    """The jump also models a transaction that began on a broker with a skewed clock."""
 
     async def scenario(broker: Broker) -> None:
-        client = Client(broker)
+        client = TransactionalProducer(broker)
         await client.init(transaction_timeout=10_000)
         await client.produce()
         clock = broker.clock
@@ -352,9 +357,9 @@ def test_transaction_timeout_is_unaffected_by_wall_clock_jumps(
     with_broker(scenario)
 
 
-def test_idle_transactional_id_is_forgotten() -> None:
+def test_idle_transactional_id_expires() -> None:
     async def scenario(broker: Broker) -> None:
-        client = Client(broker)
+        client = TransactionalProducer(broker)
         await client.init()
         await client.produce()
         await client.end()
@@ -367,7 +372,7 @@ def test_idle_transactional_id_is_forgotten() -> None:
 
 def test_end_txn_is_idempotent_and_cannot_be_reversed() -> None:
     async def scenario(broker: Broker) -> None:
-        client = Client(broker)
+        client = TransactionalProducer(broker)
         await client.init()
         before = client.producer
         await client.produce()
@@ -385,22 +390,22 @@ def test_end_txn_is_idempotent_and_cannot_be_reversed() -> None:
     ("version", "code"),
     [(10, ErrorCode.invalid_txn_state), (11, ErrorCode.transaction_abortable)],
 )
-def test_partition_that_an_older_client_did_not_add_is_refused(
+def test_v1_produce_to_a_partition_not_in_the_transaction_is_rejected(
     version: int, code: ErrorCode
 ) -> None:
     async def scenario(broker: Broker) -> None:
-        client = Client(broker, is_new=False)
+        client = TransactionalProducer(broker, uses_v2=False)
         await client.init()
         assert await client.produce(version=version) is code
 
     with_broker(scenario)
 
 
-def test_repeated_end_of_an_older_client_never_reaches_the_journal() -> None:
-    """The request names no transaction, so it could end the next one, which has the same epoch."""
+def test_repeated_v1_end_txn_writes_nothing_to_the_journal() -> None:
+    """In v1 the next transaction has the same epoch, so a stored retry could end it."""
 
     async def scenario(broker: Broker) -> None:
-        client = Client(broker, is_new=False)
+        client = TransactionalProducer(broker, uses_v2=False)
         await client.init()
         assert await client.produce() is ErrorCode.none
         assert await client.end() is ErrorCode.none
@@ -414,7 +419,7 @@ def test_repeated_end_of_an_older_client_never_reaches_the_journal() -> None:
 
 def test_partitions_are_added_atomically() -> None:
     async def scenario(broker: Broker) -> None:
-        client = Client(broker, is_new=False)
+        client = TransactionalProducer(broker, uses_v2=False)
         await client.init()
         not_attempted = ErrorCode.operation_not_attempted
         unknown = ErrorCode.unknown_topic_or_partition
@@ -424,56 +429,56 @@ def test_partitions_are_added_atomically() -> None:
     with_broker(scenario)
 
 
-def test_transactional_batch_needs_a_request_with_a_transactional_id() -> None:
+def test_transactional_batch_without_a_transactional_id_is_rejected() -> None:
     async def scenario(broker: Broker) -> None:
-        client = Client(broker)
+        client = TransactionalProducer(broker)
         await client.init()
-        refused = ErrorCode.transactional_id_authorization_failed
-        assert await client.produce(transactional_id=None) is refused
+        expected = ErrorCode.transactional_id_authorization_failed
+        assert await client.produce(transactional_id=None) is expected
 
     with_broker(scenario)
 
 
 @pytest.mark.parametrize("timeout_ms", [0, -1, 900_001])
-def test_timeout_out_of_range_is_refused(timeout_ms: int) -> None:
+def test_out_of_range_transaction_timeout_is_rejected(timeout_ms: int) -> None:
     async def scenario(broker: Broker) -> None:
-        code = await Client(broker).init(transaction_timeout=timeout_ms)
+        code = await TransactionalProducer(broker).init(transaction_timeout=timeout_ms)
         assert code is ErrorCode.invalid_transaction_timeout
 
     with_broker(scenario)
 
 
-def test_offsets_of_an_unknown_member_are_refused() -> None:
+def test_txn_offset_commit_of_an_unknown_member_is_rejected() -> None:
     async def scenario(broker: Broker) -> None:
-        client = Client(broker)
+        client = TransactionalProducer(broker)
         await client.init()
-        asked = {"generation_id": 4, "member_id": "m"}
-        assert await client.commit_offset(1, **asked) is ErrorCode.illegal_generation
+        fields = {"generation_id": 4, "member_id": "m"}
+        assert await client.commit_offset(1, **fields) is ErrorCode.illegal_generation
 
     with_broker(scenario)
 
 
-def test_tools_see_and_abort_transactions() -> None:
+def test_admin_apis_list_describe_and_abort_a_transaction() -> None:
     async def scenario(broker: Broker) -> None:
-        client = Client(broker)
+        client = TransactionalProducer(broker)
         await client.init()
         await client.produce()
         producer_id, epoch = client.producer
         listed = await call(
             broker, "list_transactions", 1, state_filters=["Ongoing", "Strange"], duration_filter=-1
         )
-        assert [each.transactional_id for each in listed.transaction_states] == ["t"]
+        assert [state.transactional_id for state in listed.transaction_states] == ["t"]
         assert listed.unknown_state_filters == ("Strange",)
-        asked = {"transactional_ids": ["t", "other", ""]}
-        described = await call(broker, "describe_transactions", 0, **asked)
-        known, unknown, nameless = described.transaction_states
-        assert nameless.error_code is ErrorCode.invalid_request
-        assert (known.transaction_state, known.topics[0].topic) == ("Ongoing", "a")
+        fields = {"transactional_ids": ["t", "other", ""]}
+        described = await call(broker, "describe_transactions", 0, **fields)
+        ongoing, unknown, unnamed = described.transaction_states
+        assert unnamed.error_code is ErrorCode.invalid_request
+        assert (ongoing.transaction_state, ongoing.topics[0].topic) == ("Ongoing", "a")
         assert unknown.error_code is ErrorCode.transactional_id_not_found
         topics = [{"name": "a", "partition_indexes": [0, 1]}]
         producers = await call(broker, "describe_producers", 0, topics=topics)
-        found, missing = producers.topics[0].partitions
-        (producer,) = found.active_producers
+        partition, missing = producers.topics[0].partitions
+        (producer,) = partition.active_producers
         assert (producer.current_txn_start_offset, producer.coordinator_epoch) == (0, 0)
         assert missing.error_code is ErrorCode.unknown_topic_or_partition
         marker = {
@@ -489,8 +494,8 @@ def test_tools_see_and_abort_transactions() -> None:
         assert (await fetch(broker)).last_stable_offset == 0
         marker["topics"] = [{"name": "a", "partition_indexes": [0, 1]}]
         written = await call(broker, "write_txn_markers", 1, markers=[marker])
-        found, missing = written.markers[0].topics[0].partitions
-        assert found.error_code is ErrorCode.none
+        partition, missing = written.markers[0].topics[0].partitions
+        assert partition.error_code is ErrorCode.none
         assert missing.error_code is ErrorCode.unknown_topic_or_partition
         assert (await fetch(broker)).last_stable_offset == 2
         producers = await call(broker, "describe_producers", 0, topics=topics)
@@ -500,17 +505,17 @@ def test_tools_see_and_abort_transactions() -> None:
     with_broker(scenario)
 
 
-def test_transaction_has_no_start_time_after_a_new_registration() -> None:
+def test_init_producer_id_clears_the_transaction_start_time() -> None:
     async def scenario(broker: Broker) -> None:
         async def has_started() -> bool:
-            """Check for a start time without kio, which cannot parse Kafka's -1."""
+            """Decode with our own reader, because kio cannot parse a start time of -1."""
             frame = request_frame("describe_transactions", 0, {"transactional_ids": ["t"]})
             cursor = Cursor(await answer_bytes(broker, frame))
             cursor.take(RESPONSE_HEADER_BYTES)
-            answer = reader_of(response_class("describe_transactions", 0))(cursor)
-            return answer.transaction_states[0].transaction_start_time is not None
+            response = reader_of(response_class("describe_transactions", 0))(cursor)
+            return response.transaction_states[0].transaction_start_time is not None
 
-        client = Client(broker)
+        client = TransactionalProducer(broker)
         await client.init()
         assert not await has_started()
         await client.produce()
@@ -522,27 +527,29 @@ def test_transaction_has_no_start_time_after_a_new_registration() -> None:
     with_broker(scenario)
 
 
-def test_offsets_with_an_empty_group_id_are_rejected() -> None:
+def test_txn_offset_commit_with_an_empty_group_id_is_rejected() -> None:
     async def scenario(broker: Broker) -> None:
-        client = Client(broker)
+        client = TransactionalProducer(broker)
         await client.init()
         assert await client.commit_offset(1, group_id="") is ErrorCode.invalid_group_id
 
     with_broker(scenario)
 
 
-def test_transactional_ids_are_listed_by_a_pattern() -> None:
+def test_list_transactions_filters_by_id_pattern() -> None:
     async def scenario(broker: Broker) -> None:
         for name in ("pay-1", "pay-2", "größe 1"):
-            await Client(broker).init(transactional_id=name)
+            await TransactionalProducer(broker).init(transactional_id=name)
 
         async def listed(pattern: str | None) -> tuple[ErrorCode, list[str]]:
             filters = {"state_filters": [], "transactional_id_pattern": pattern}
-            found = await call(broker, "list_transactions", 2, duration_filter=-1, **filters)
-            return found.error_code, [each.transactional_id for each in found.transaction_states]
+            response = await call(broker, "list_transactions", 2, duration_filter=-1, **filters)
+            return response.error_code, [
+                state.transactional_id for state in response.transaction_states
+            ]
 
-        every = ["pay-1", "pay-2", "größe 1"]
-        assert [await listed(pattern) for pattern in (None, "")] == [(ErrorCode.none, every)] * 2
+        all_ids = ["pay-1", "pay-2", "größe 1"]
+        assert [await listed(pattern) for pattern in (None, "")] == [(ErrorCode.none, all_ids)] * 2
         assert await listed("pay") == (ErrorCode.none, [])
         assert await listed("pay-.*") == (ErrorCode.none, ["pay-1", "pay-2"])
         assert await listed(r".* \d|.*-2") == (ErrorCode.none, ["pay-2", "größe 1"])
@@ -552,9 +559,9 @@ def test_transactional_ids_are_listed_by_a_pattern() -> None:
     with_broker(scenario)
 
 
-def test_transactions_wait_until_the_last_older_broker_is_upgraded() -> None:
-    """No entry may have an operation that the older broker cannot read or folds differently."""
-    known = [FENCED_LEVEL]
+def test_transactions_are_unavailable_until_all_brokers_are_upgraded() -> None:
+    """The journal must not contain operations that an old broker would misread."""
+    cluster_level = [FENCED_LEVEL]
 
     async def scenario(broker: Broker) -> None:
         submitted: list[Operation] = []
@@ -563,29 +570,34 @@ def test_transactions_wait_until_the_last_older_broker_is_upgraded() -> None:
                 operation for submission, _ in applied for operation in submission.operations
             )
         )
-        client, older = Client(broker), Client(broker, is_new=False)
+        client, v1_client = (
+            TransactionalProducer(broker),
+            TransactionalProducer(broker, uses_v2=False),
+        )
         assert await client.init() in RETRIABLE
-        client.producer = older.producer = (0, 0)
+        client.producer = v1_client.producer = (0, 0)
         assert await client.produce() in RETRIABLE
         assert await client.commit_offset(1) in RETRIABLE
         assert await client.end() in RETRIABLE
-        assert await older.add("a") == [ErrorCode.concurrent_transactions]
+        assert await v1_client.add("a") == [ErrorCode.concurrent_transactions]
         assert broker.log.state.level == FENCED_LEVEL
         assert submitted
         assert all(needed_level(operation) <= FENCED_LEVEL for operation in submitted)
-        known[0] = NEWEST_LEVEL
+        cluster_level[0] = NEWEST_LEVEL
         assert await client.init() is ErrorCode.none
         assert await client.produce() is ErrorCode.none
         assert await client.end() is ErrorCode.none
 
-    with_broker(scenario, known_level=lambda: known[0])
+    with_broker(scenario, known_level=lambda: cluster_level[0])
 
 
-def test_transactions_are_a_feature_in_api_versions() -> None:
+def test_api_versions_advertises_transaction_version_2() -> None:
     async def scenario(broker: Broker) -> None:
-        asked = {"client_software_name": "tests", "client_software_version": "1"}
-        response = await call(broker, "api_versions", 3, **asked)
-        features = {each.name: each.max_version_level for each in response.finalized_features}
+        fields = {"client_software_name": "tests", "client_software_version": "1"}
+        response = await call(broker, "api_versions", 3, **fields)
+        features = {
+            feature.name: feature.max_version_level for feature in response.finalized_features
+        }
         assert features["transaction.version"] == 2
         assert response.finalized_features_epoch >= 0
 

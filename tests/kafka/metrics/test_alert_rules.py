@@ -1,4 +1,4 @@
-"""promtool checks the example alert rules, and evaluates each on a healthy and a faulty series."""
+"""Check the example alert rules with promtool, on healthy and on faulty time series."""
 
 import json
 import re
@@ -41,7 +41,7 @@ SERIES = {
     "TidingsGroupBeyondEnd": ("tidings_group_beyond_end_records", "5 stale", "5x20"),
     "TidingsTableBehind": ("tidings_table_lag_seconds", "60x20", "4000x20"),
 }
-"""For each alert, a series with its healthy and its faulty values, one per minute."""
+"""For each alert: the series name, its healthy values and its faulty values, one per minute."""
 
 
 def promtool(*arguments: object) -> None:
@@ -62,8 +62,8 @@ def test_each_alert_fires_only_for_its_fault(tmp_path: Path) -> None:
 
     def case(faulty: str | None) -> dict[str, object]:
         series = [
-            {"series": name, "values": bad if alert == faulty else good}
-            for alert, (name, good, bad) in SERIES.items()
+            {"series": name, "values": faulty_values if alert == faulty else healthy_values}
+            for alert, (name, healthy_values, faulty_values) in SERIES.items()
         ]
         series.append({"series": "tidings_disk_size_bytes", "values": "1e12x20"})
         expected = [{"labels": f'{{alertname="{faulty}"}}', "value": 1}] if faulty else []
@@ -78,7 +78,7 @@ def test_each_alert_fires_only_for_its_fault(tmp_path: Path) -> None:
 
 
 def test_rules_use_documented_metrics() -> None:
-    # test_broker_metrics.py compares the page with a running broker.
+    # test_broker_metrics.py checks this docs page against a running broker.
     documented = re.findall(
         r"^\| `(\w+)` \|", (ROOT / "docs" / "operations.md").read_text(), re.MULTILINE
     )

@@ -35,50 +35,50 @@ WAIT_TIMEOUT_S = 60.0
 SUFFIXES = ("_bucket", "_sum", "_count")
 
 
-class Served(NamedTuple):
+class BrokerProcess(NamedTuple):
     process: subprocess.Popen[str]
     address: str
-    operations: str
-    """The base URL."""
+    base_url: str
+    """The URL of the metrics and health server."""
 
 
 @contextmanager
-def serving(folder: Path) -> Iterator[Served]:
+def running_broker(folder: Path) -> Iterator[BrokerProcess]:
     options = ["--data", str(folder), "--port", "0", "--metrics-port", "0"]
     command = [sys.executable, "-m", "tidings", "serve", *options]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout
-            said = process.stdout.readline() + process.stdout.readline()
-            match = re.search(r"listens on (\S+:\d+);.*\nMetrics are at (\S+)/metrics\n", said)
-            assert match, said
-            yield Served(process, match[1], match[2])
+            output = process.stdout.readline() + process.stdout.readline()
+            match = re.search(r"listens on (\S+:\d+);.*\nMetrics are at (\S+)/metrics\n", output)
+            assert match, output
+            yield BrokerProcess(process, match[1], match[2])
         finally:
             process.kill()
 
 
 def get(url: str) -> str:
-    with urllib.request.urlopen(url, timeout=WAIT_TIMEOUT_S) as answer:
-        return str(answer.read().decode())
+    with urllib.request.urlopen(url, timeout=WAIT_TIMEOUT_S) as response:
+        return str(response.read().decode())
 
 
-def is_ready(served: Served) -> bool:
+def is_ready(broker: BrokerProcess) -> bool:
     try:
-        return get(f"{served.operations}/readyz") == "ok\n"
+        return get(f"{broker.base_url}/readyz") == "ok\n"
     except urllib.error.HTTPError as error:
         error.close()
         return error.code != 503
 
 
-def scrape(served: Served) -> dict[str, Metric]:
-    text = get(f"{served.operations}/metrics")
-    return {one.name: one for one in text_string_to_metric_families(text)}
+def scrape(broker: BrokerProcess) -> dict[str, Metric]:
+    text = get(f"{broker.base_url}/metrics")
+    return {family.name: family for family in text_string_to_metric_families(text)}
 
 
-def work(address: str) -> None:
-    """Append 30 records, read 20 of them in a group, commit, and delete 22.
+def run_workload(address: str) -> None:
+    """Produce 30 records, consume and commit 20 in a group, and delete the first 22.
 
-    Another group commits an offset beyond the end.
+    A second group commits an offset beyond the log end.
     """
     producer = Producer({"bootstrap.servers": address})
     for number in range(30):
@@ -93,8 +93,8 @@ def work(address: str) -> None:
         }
     )
     consumer.subscribe(["news"])
-    read = consumer.consume(20, WAIT_TIMEOUT_S)
-    consumer.commit(message=read[-1], asynchronous=False)
+    consumed = consumer.consume(20, WAIT_TIMEOUT_S)
+    consumer.commit(message=consumed[-1], asynchronous=False)
     consumer.close()
     admin = AdminClient({"bootstrap.servers": address})
     for deletion in admin.delete_records([TopicPartition("news", 0, 22)]).values():
@@ -105,14 +105,14 @@ def work(address: str) -> None:
 
 @pytest.fixture(scope="module")
 def exported(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Metric]:
-    with serving(tmp_path_factory.mktemp("data")) as served:
-        work(served.address)
-        return scrape(served)
+    with running_broker(tmp_path_factory.mktemp("data")) as broker:
+        run_workload(broker.address)
+        return scrape(broker)
 
 
 @pytest.fixture(scope="module")
 def exported_in_a_cluster(exported: dict[str, Metric]) -> dict[str, Metric]:
-    """Return the additional metrics of a cluster broker."""
+    """Return `exported` plus the metrics that only a broker in a cluster has."""
     brokers = [
         Registration(number, f"life {number}", "h", 1, "h", 2, None, 0, is_serving=True)
         for number in (1, 2)
@@ -132,31 +132,31 @@ def exported_in_a_cluster(exported: dict[str, Metric]) -> dict[str, Metric]:
         return render(families(presence, [2]))
 
     text = run(main()).decode()
-    return exported | {one.name: one for one in text_string_to_metric_families(text)}
+    return exported | {family.name: family for family in text_string_to_metric_families(text)}
 
 
 def value(metric: Metric, **labels: str) -> float:
-    (found,) = [one.value for one in metric.samples if one.labels == labels]
-    return float(found)
+    (result,) = [sample.value for sample in metric.samples if sample.labels == labels]
+    return float(result)
 
 
-def test_metrics_count_requests_of_clients(exported: dict[str, Metric]) -> None:
-    place = {"topic": "news", "partition": "0"}
+def test_metrics_reflect_the_client_workload(exported: dict[str, Metric]) -> None:
+    labels = {"topic": "news", "partition": "0"}
     assert value(exported["tidings_appended_records"]) == 30
-    assert value(exported["tidings_partition_end_offset"], **place) == 30
-    assert value(exported["tidings_partition_log_start_offset"], **place) == 22
-    assert value(exported["tidings_group_lag_records"], group="readers", **place) == 8
+    assert value(exported["tidings_partition_end_offset"], **labels) == 30
+    assert value(exported["tidings_partition_log_start_offset"], **labels) == 22
+    assert value(exported["tidings_group_lag_records"], group="readers", **labels) == 8
     assert value(exported["tidings_topics"]) == value(exported["tidings_partitions"]) == 1
     assert value(exported["tidings_groups"]) == 2
     (beyond_end,) = exported["tidings_group_beyond_end_records"].samples
-    assert (beyond_end.labels, beyond_end.value) == ({"group": "ahead", **place}, 5)
+    assert (beyond_end.labels, beyond_end.value) == ({"group": "ahead", **labels}, 5)
     assert value(exported["tidings_publishes"], outcome="appended") > 1
     assert value(exported["tidings_journal_next_slot"]) > 1
     assert value(exported["tidings_index_entries"]) >= 1
     counts = {
-        one.labels["api"]: one.value
-        for one in exported["tidings_request_duration_seconds"].samples
-        if one.name.endswith("_count")
+        sample.labels["api"]: sample.value
+        for sample in exported["tidings_request_duration_seconds"].samples
+        if sample.name.endswith("_count")
     }
     assert {"Produce", "Fetch", "Metadata", "JoinGroup", "OffsetCommit"} <= set(counts)
     assert all(count >= 1 for count in counts.values())
@@ -164,7 +164,7 @@ def test_metrics_count_requests_of_clients(exported: dict[str, Metric]) -> None:
     assert value(exported["tidings_response_bytes"], api="Fetch") > 30
 
 
-def table() -> dict[str, str]:
+def documented_types() -> dict[str, str]:
     """Return the type of each documented metric, by name."""
     rows = re.findall(
         r"^\| `(\w+)` \| (counter|gauge|histogram) \|",
@@ -182,11 +182,11 @@ def exported_names(exported: dict[str, Metric]) -> dict[str, str]:
     }
 
 
-def test_page_lists_every_metric_that_is_exported_with_its_kind(
+def test_docs_list_every_exported_metric_with_its_type(
     exported_in_a_cluster: dict[str, Metric],
 ) -> None:
-    # Exported only after a checkpoint, with secure listeners, and with tables.
-    sometimes = {
+    # These are exported only after a checkpoint, with secure listeners, or with Iceberg tables.
+    conditional = {
         "tidings_checkpoint_timestamp_seconds": "gauge",
         "tidings_guests": "gauge",
         "tidings_guests_turned_away_total": "counter",
@@ -200,73 +200,79 @@ def test_page_lists_every_metric_that_is_exported_with_its_kind(
         "tidings_table_missed_records_total": "counter",
         "tidings_table_failures_total": "counter",
     }
-    assert table() == {**exported_names(exported_in_a_cluster), **sometimes}
+    assert documented_types() == {**exported_names(exported_in_a_cluster), **conditional}
 
 
-def queries() -> list[str]:
-    board = json.loads((DOCS / "grafana-dashboard.json").read_text())
-    variables = [one["query"] for one in board["templating"]["list"] if one["type"] == "query"]
-    return variables + [target["expr"] for panel in board["panels"] for target in panel["targets"]]
+def dashboard_queries() -> list[str]:
+    dashboard = json.loads((DOCS / "grafana-dashboard.json").read_text())
+    variables = [
+        variable["query"]
+        for variable in dashboard["templating"]["list"]
+        if variable["type"] == "query"
+    ]
+    return variables + [
+        target["expr"] for panel in dashboard["panels"] for target in panel["targets"]
+    ]
 
 
 def labels_of(metric: Metric) -> set[str]:
     """Return the labels of a metric, including those that Prometheus adds."""
-    return {"instance", "job"} | {name for one in metric.samples for name in one.labels}
+    return {"instance", "job"} | {name for sample in metric.samples for name in sample.labels}
 
 
-@pytest.mark.parametrize("query", queries())
+@pytest.mark.parametrize("query", dashboard_queries())
 def test_dashboard_queries_use_exported_metrics(
     exported_in_a_cluster: dict[str, Metric], query: str
 ) -> None:
     exported = exported_in_a_cluster
     names = re.findall(r"\b(?:tidings|process)_\w+", query)
     assert names
-    known: set[str] = set()
-    series = {one.name for metric in exported.values() for one in metric.samples}
+    available: set[str] = set()
+    series = {sample.name for metric in exported.values() for sample in metric.samples}
     for name in names:
         base = re.sub(r"_(bucket|sum|count|total)$", "", name)
         assert base in exported, name
         assert name in series or not exported[base].samples, name
-        known |= labels_of(exported[base])
+        available |= labels_of(exported[base])
         if not exported[base].samples:
-            known |= {"api", "store", "call"}
+            available |= {"api", "store", "call"}
     used = re.findall(r"(\w+)\s*=~?\s*\"", query)
     for group in re.findall(r"by \(([^)]*)\)", query):
         used += [name.strip() for name in group.split(",")]
-    assert set(used) <= known
+    assert set(used) <= available
 
 
 def test_health_and_readiness_are_served_until_the_broker_stops(tmp_path: Path) -> None:
-    with serving(tmp_path) as served:
-        assert get(f"{served.operations}/healthz") == "ok\n"
-        while not is_ready(served):
+    with running_broker(tmp_path) as broker:
+        assert get(f"{broker.base_url}/healthz") == "ok\n"
+        while not is_ready(broker):
             pass
-        served.process.send_signal(signal.SIGTERM)
-        assert served.process.wait(WAIT_TIMEOUT_S) == 0
+        broker.process.send_signal(signal.SIGTERM)
+        assert broker.process.wait(WAIT_TIMEOUT_S) == 0
 
 
 def test_metrics_after_a_restart_exclude_earlier_appends(tmp_path: Path) -> None:
-    with serving(tmp_path) as served:
-        work(served.address)
-    with serving(tmp_path) as served:
-        while not is_ready(served):
+    with running_broker(tmp_path) as broker:
+        run_workload(broker.address)
+    with running_broker(tmp_path) as broker:
+        while not is_ready(broker):
             pass
-        exported = scrape(served)
+        exported = scrape(broker)
     assert value(exported["tidings_appended_records"]) == 0
-    place = {"topic": "news", "partition": "0"}
-    assert value(exported["tidings_partition_end_offset"], **place) == 30
+    labels = {"topic": "news", "partition": "0"}
+    assert value(exported["tidings_partition_end_offset"], **labels) == 30
 
 
-def test_metrics_port_in_use_says_what_to_do(tmp_path: Path) -> None:
-    with serving(tmp_path / "one") as served:
-        port = served.operations.rpartition(":")[2]
+def test_metrics_port_in_use_error_names_the_option(tmp_path: Path) -> None:
+    with running_broker(tmp_path / "one") as broker:
+        port = broker.base_url.rpartition(":")[2]
         command = [sys.executable, "-m", "tidings", "serve", "--memory", "--port", "0"]
-        ended = subprocess.run(
+        result = subprocess.run(
             [*command, "--metrics-port", port],
             capture_output=True,
             text=True,
             check=False,
             timeout=WAIT_TIMEOUT_S,
         )
-    assert ended.returncode == 2
-    assert "--metrics-port" in ended.stderr
+    assert result.returncode == 2
+    assert "--metrics-port" in result.stderr

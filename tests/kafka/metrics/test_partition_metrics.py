@@ -1,4 +1,4 @@
-"""Metrics of partitions, read from the state of a broker that does not run."""
+"""Partition metrics, computed from the state of a broker that is not running."""
 
 import random
 
@@ -21,7 +21,7 @@ def extent(origin: str, last_offset: int) -> Extent:
 
 
 async def compacted_offsets() -> dict[str, float]:
-    """Return the metric of a partition that is compacted up to 5, and of one that is not."""
+    """Return the compacted offset by topic. Only topic `a` is compacted, up to offset 5."""
     memory, clock = new_memory("cluster"), SystemClock()
     log = Log(memory.order, memory.blobs, peers=NoPeers("n1"), clock=clock, rng=random.Random(1))
     gathered = extent(f"n1/1{GATHERED}", 9)
@@ -30,12 +30,12 @@ async def compacted_offsets() -> dict[str, float]:
         partition.extents = extents
         log.state.partitions[TopicPartition(topic, 0)] = partition
     settings = BrokerSettings()
-    found = families(Broker(log, clock, settings, "cluster"), Connections(settings))
+    exported = families(Broker(log, clock, settings, "cluster"), Connections(settings))
     (samples,) = [
-        each.samples for each in found if each.name == "tidings_partition_compacted_offset"
+        family.samples for family in exported if family.name == "tidings_partition_compacted_offset"
     ]
     return {sample.labels["topic"]: float(sample.value) for sample in samples}
 
 
-def test_records_that_were_only_gathered_do_not_count_as_compacted() -> None:
+def test_compacted_offset_excludes_merged_but_uncompacted_extents() -> None:
     assert run(compacted_offsets()) == {"a": 5.0}

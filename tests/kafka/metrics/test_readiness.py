@@ -1,4 +1,4 @@
-"""A broker that has not read its journal is not ready."""
+"""The readiness check."""
 
 import asyncio
 import random
@@ -16,7 +16,7 @@ from tidings.testing.loop import run
 from tidings.types import Slot
 
 
-def test_broker_is_ready_once_it_has_read_its_journal() -> None:
+def test_broker_is_ready_after_journal_recovery() -> None:
     async def main() -> list[Page]:
         memory = new_memory("cluster")
         clock = SystemClock()
@@ -36,8 +36,8 @@ def test_broker_is_ready_once_it_has_read_its_journal() -> None:
     assert b"journal" in before.body
 
 
-def test_hung_order_store_makes_the_broker_unready_with_a_reason() -> None:
-    class Hanging(MemoryOrderStore):
+def test_hung_order_store_fails_the_readiness_check() -> None:
+    class HangingOrderStore(MemoryOrderStore):
         hangs = False
 
         async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
@@ -46,7 +46,7 @@ def test_hung_order_store_makes_the_broker_unready_with_a_reason() -> None:
             return await super().read(start, count_max)
 
     async def main() -> Page:
-        order = Hanging()
+        order = HangingOrderStore()
         clock = SystemClock()
         rng = random.Random("readiness")
         log = Log(order, MemoryBlobStore(), peers=NoPeers("n1"), clock=clock, rng=rng)
@@ -55,8 +55,8 @@ def test_hung_order_store_makes_the_broker_unready_with_a_reason() -> None:
             node = tasks.create_task(log.run())
             await log.barrier()
             order.hangs = True
-            found = await readiness(broker)
+            page = await readiness(broker)
             node.cancel()
-        return found
+        return page
 
     assert run(main()) == Page(503, b"the order store did not respond within 2 s\n")

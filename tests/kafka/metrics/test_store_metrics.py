@@ -6,7 +6,7 @@ from tidings.testing.loop import run
 from tidings.types import Slot
 
 
-def test_store_metrics_count_the_bytes_of_each_call_in_either_direction() -> None:
+def test_store_metrics_count_bytes_read_and_written_per_call() -> None:
     metrics = StoreMetrics(lambda: 0.0, lambda: 0)
 
     async def main() -> None:
@@ -26,9 +26,12 @@ def test_store_metrics_count_the_bytes_of_each_call_in_either_direction() -> Non
         await order.read(Slot(0), 10)
 
     run(main())
-    (told,) = [each for each in metrics.families() if each.name == "tidings_store_call_bytes_total"]
+    (byte_counts,) = [
+        family for family in metrics.families() if family.name == "tidings_store_call_bytes_total"
+    ]
     assert {
-        (sample.labels["store"], sample.labels["call"]): sample.value for sample in told.samples
+        (sample.labels["store"], sample.labels["call"]): sample.value
+        for sample in byte_counts.samples
     } == {
         ("order", "append"): 12,
         ("order", "read"): 12,

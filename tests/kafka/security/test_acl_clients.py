@@ -31,19 +31,19 @@ WAIT_TIMEOUT_S = 60.0
 
 
 @pytest.fixture(scope="module")
-def shared() -> Iterator[Addresses]:
+def shared_broker() -> Iterator[Addresses]:
     users = [("admin", "a"), ("alice", "b")]
-    with threaded_broker(*users, super_users=("User:admin", "User:ANONYMOUS")) as found:
-        yield found
+    with threaded_broker(*users, super_users=("User:admin", "User:ANONYMOUS")) as addresses:
+        yield addresses
 
 
 @pytest.fixture
-def broker(shared: Addresses) -> Addresses:
-    run(shared, "remove", "--all")
-    return shared
+def broker(shared_broker: Addresses) -> Addresses:
+    run_acls(shared_broker, "remove", "--all")
+    return shared_broker
 
 
-def as_user(broker: Addresses, name: str, password: str) -> dict[str, str]:
+def client_config(broker: Addresses, name: str, password: str) -> dict[str, str]:
     return {
         "bootstrap.servers": broker.login,
         "security.protocol": "SASL_PLAINTEXT",
@@ -53,14 +53,14 @@ def as_user(broker: Addresses, name: str, password: str) -> dict[str, str]:
     }
 
 
-def run(broker: Addresses, *arguments: str, status: int = 0) -> Result:
+def run_acls(broker: Addresses, *arguments: str, status: int = 0) -> Result:
     result = CliRunner().invoke(main, ["acls", *arguments, "--broker", broker.open])
     assert result.exit_code == status, result.output
     return result
 
 
-def code_of(action: object) -> int | None:
-    """Return the error code with which an action fails; None if it does not."""
+def error_code_of(action: object) -> int | None:
+    """Call `action`; return the code of the KafkaException that it raises, or None."""
     try:
         action()
     except KafkaException as error:
@@ -69,9 +69,9 @@ def code_of(action: object) -> int | None:
 
 
 def test_acl_created_with_confluent_kafka_takes_effect(broker: Addresses) -> None:
-    admin = AdminClient(as_user(broker, "admin", "a"))
+    admin = AdminClient(client_config(broker, "admin", "a"))
     admin.create_topics([NewTopic("news", 1)])["news"].result(WAIT_TIMEOUT_S)
-    alice = as_user(broker, "alice", "b")
+    alice = client_config(broker, "alice", "b")
 
     def produce() -> int | None:
         outcomes = []
@@ -97,7 +97,7 @@ def test_acl_created_with_confluent_kafka_takes_effect(broker: Addresses) -> Non
     message = consumer.poll(WAIT_TIMEOUT_S)
     assert message.error().code() == KafkaError.GROUP_AUTHORIZATION_FAILED
     consumer.close()
-    everything = AclBindingFilter(
+    match_all = AclBindingFilter(
         ResourceType.ANY,
         None,
         ResourcePatternType.ANY,
@@ -106,31 +106,32 @@ def test_acl_created_with_confluent_kafka_takes_effect(broker: Addresses) -> Non
         AclOperation.ANY,
         AclPermissionType.ANY,
     )
-    assert admin.describe_acls(everything).result(WAIT_TIMEOUT_S) == [binding]
-    other = AdminClient(alice)
-    # This library ignores errors of DescribeAcls.
-    refused = other.delete_acls([everything])[everything]
+    assert admin.describe_acls(match_all).result(WAIT_TIMEOUT_S) == [binding]
+    unauthorized = AdminClient(alice)
+    # Use DeleteAcls, because confluent-kafka ignores DescribeAcls errors.
+    denied = unauthorized.delete_acls([match_all])[match_all]
     assert (
-        code_of(lambda: refused.result(WAIT_TIMEOUT_S)) == KafkaError.CLUSTER_AUTHORIZATION_FAILED
+        error_code_of(lambda: denied.result(WAIT_TIMEOUT_S))
+        == KafkaError.CLUSTER_AUTHORIZATION_FAILED
     )
-    assert admin.delete_acls([everything])[everything].result(WAIT_TIMEOUT_S) == [binding]
+    assert admin.delete_acls([match_all])[match_all].result(WAIT_TIMEOUT_S) == [binding]
 
 
-def test_kafka_python_creates_finds_and_deletes_acls(broker: Addresses) -> None:
+def test_kafka_python_creates_describes_and_deletes_acls(broker: Addresses) -> None:
     admin = KafkaAdminClient(bootstrap_servers=broker.open)
     acl = ACL("User:bob", "*", Operation.READ, Permission.ALLOW, ResourcePattern(Kind.GROUP, "g"))
     assert admin.create_acls([acl])["succeeded"] == [acl]
-    everything = ResourcePatternFilter(Kind.ANY, None, Pattern.ANY)
-    wanted = ACLFilter("User:bob", None, Operation.ANY, Permission.ANY, everything)
-    found, _ = admin.describe_acls(wanted)
-    assert found == [acl]
-    admin.delete_acls([wanted])
-    assert admin.describe_acls(wanted)[0] == []
+    any_resource = ResourcePatternFilter(Kind.ANY, None, Pattern.ANY)
+    acl_filter = ACLFilter("User:bob", None, Operation.ANY, Permission.ANY, any_resource)
+    described, _ = admin.describe_acls(acl_filter)
+    assert described == [acl]
+    admin.delete_acls([acl_filter])
+    assert admin.describe_acls(acl_filter)[0] == []
     admin.close()
 
 
-def test_command_adds_lists_and_removes_acls(broker: Addresses) -> None:
-    run(
+def test_acls_command_adds_lists_and_removes_acls(broker: Addresses) -> None:
+    run_acls(
         broker,
         "add",
         "--principal",
@@ -140,22 +141,25 @@ def test_command_adds_lists_and_removes_acls(broker: Addresses) -> None:
         "--topic",
         "a",
     )
-    run(broker, "add", "--principal", "*", "--deny", "all", "--prefixed", "--group", "g")
-    titles = ["RESOURCE", "NAME", "PATTERN", "PRINCIPAL", "HOST", "PERMISSION", "OPERATION"]
+    run_acls(broker, "add", "--principal", "*", "--deny", "all", "--prefixed", "--group", "g")
+    header = ["RESOURCE", "NAME", "PATTERN", "PRINCIPAL", "HOST", "PERMISSION", "OPERATION"]
     topics = [
         ["topic", "a", "literal", "User:alice", "*", "allow", "read"],
         ["topic", "a", "literal", "User:alice", "*", "allow", "describe-configs"],
     ]
     group = ["group", "g", "prefixed", "User:*", "*", "deny", "all"]
-    assert table(run(broker, "list")) == [titles, *topics, group]
-    assert table(run(broker, "list", "--group", "gang")) == [titles, group]
-    assert table(run(broker, "list", "--principal", "alice")) == [titles, *topics]
-    assert table(run(broker, "remove", "--principal", "alice", "--topic", "a")) == [titles, *topics]
-    assert '"pattern":"prefixed"' in run(broker, "list", "--json").output
-    assert table(run(broker, "remove", "--all")) == [titles, group]
+    assert parse_table(run_acls(broker, "list")) == [header, *topics, group]
+    assert parse_table(run_acls(broker, "list", "--group", "gang")) == [header, group]
+    assert parse_table(run_acls(broker, "list", "--principal", "alice")) == [header, *topics]
+    assert parse_table(run_acls(broker, "remove", "--principal", "alice", "--topic", "a")) == [
+        header,
+        *topics,
+    ]
+    assert '"pattern":"prefixed"' in run_acls(broker, "list", "--json").output
+    assert parse_table(run_acls(broker, "remove", "--all")) == [header, group]
 
 
-def table(result: Result) -> list[list[str]]:
+def parse_table(result: Result) -> list[list[str]]:
     return [line.split() for line in result.output.splitlines()]
 
 
@@ -178,5 +182,5 @@ def table(result: Result) -> list[list[str]]:
         (["list", "--topic", "t", "--group", "g"], "cannot be combined"),
     ],
 )
-def test_command_names_missing_options(broker: Addresses, arguments, reason) -> None:
-    assert reason in run(broker, *arguments, status=2).output
+def test_acls_command_rejects_invalid_options(broker: Addresses, arguments, reason) -> None:
+    assert reason in run_acls(broker, *arguments, status=2).output

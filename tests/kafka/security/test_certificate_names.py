@@ -1,4 +1,4 @@
-"""Mapping certificates to users, with Java as the oracle."""
+"""Mapping of client certificates to principals, with Java's X500Principal as the oracle."""
 
 import random
 import subprocess
@@ -42,20 +42,20 @@ ENCODINGS = {
 CHARACTERS = "abzAZ09 ,=+<>#;\"\\'()-./:?\r\n\t\0*_@&é雪\u00ad😀"
 
 
-def der(kind: int, content: bytes) -> bytes:
-    """Return a value in DER."""
+def der(tag: int, content: bytes) -> bytes:
+    """Encode a DER tag-length-value."""
     size = len(content)
     if size < 0x80:
-        return bytes([kind, size]) + content
+        return bytes([tag, size]) + content
     encoded = size.to_bytes((size.bit_length() + 7) // 8, "big")
-    return bytes([kind, 0x80 | len(encoded)]) + encoded + content
+    return bytes([tag, 0x80 | len(encoded)]) + encoded + content
 
 
-def object_identifier(number: str) -> bytes:
-    first, second, *others = map(int, number.split("."))
+def object_identifier(oid: str) -> bytes:
+    first, second, *others = map(int, oid.split("."))
     content = b""
-    for each in (40 * first + second, *others):
-        groups, rest = [each & 0x7F], each >> 7
+    for arc in (40 * first + second, *others):
+        groups, rest = [arc & 0x7F], arc >> 7
         while rest:
             groups.insert(0, 0x80 | rest & 0x7F)
             rest >>= 7
@@ -63,9 +63,9 @@ def object_identifier(number: str) -> bytes:
     return der(0x06, content)
 
 
-def attribute(number: str, text: str, kind: int = UTF8) -> bytes:
-    value = der(kind, text.encode(ENCODINGS[kind], "replace"))
-    return der(0x30, object_identifier(number) + value)
+def attribute(oid: str, text: str, tag: int = UTF8) -> bytes:
+    value = der(tag, text.encode(ENCODINGS[tag], "replace"))
+    return der(0x30, object_identifier(oid) + value)
 
 
 def name(*parts: list[bytes]) -> bytes:
@@ -73,7 +73,7 @@ def name(*parts: list[bytes]) -> bytes:
 
 
 @pytest.mark.parametrize(
-    ("subject", "written"),
+    ("subject", "expected"),
     [
         (name(), ""),
         (name([attribute(ORGANIZATION, "us")], [attribute(COMMON_NAME, "bob")]), "CN=bob,O=us"),
@@ -90,12 +90,12 @@ def name(*parts: list[bytes]) -> bytes:
         (name([attribute(COMMON_NAME, "a", UNIVERSAL)]), "CN=#1c0400000061"),
     ],
 )
-def test_name_is_written_as_java_does(subject: bytes, written: str) -> None:
-    assert name_of(subject) == written
+def test_distinguished_name_is_formatted_like_java(subject: bytes, expected: str) -> None:
+    assert name_of(subject) == expected
 
 
 @pytest.mark.real
-def test_any_name_is_written_as_the_installed_java_does(tmp_path: Path) -> None:
+def test_random_distinguished_names_match_the_installed_java(tmp_path: Path) -> None:
     rng = random.Random(1)
 
     def part() -> list[bytes]:
@@ -113,21 +113,21 @@ def test_any_name_is_written_as_the_installed_java_does(tmp_path: Path) -> None:
         compiler, java = fetched.program("javac"), fetched.java()
     source = Path(__file__).with_name("Names.java")
     subprocess.run([compiler, "-d", str(tmp_path), str(source)], check=True)
-    text = "".join(f"{each.hex()}\n" for each in names)
+    text = "".join(f"{subject.hex()}\n" for subject in names)
     command = [*java, "-cp", str(tmp_path), "Names"]
-    done = subprocess.run(command, input=text, capture_output=True, text=True, check=True)
-    written = [bytes.fromhex(line).decode() for line in done.stdout.splitlines()]
-    assert [name_of(each) for each in names] == written
+    result = subprocess.run(command, input=text, capture_output=True, text=True, check=True)
+    expected = [bytes.fromhex(line).decode() for line in result.stdout.splitlines()]
+    assert [name_of(subject) for subject in names] == expected
 
 
-@pytest.mark.parametrize("is_extended", [False, True])
-def test_name_is_found_in_a_certificate(*, is_extended: bool) -> None:
+@pytest.mark.parametrize("has_extension", [False, True])
+def test_subject_is_extracted_from_a_certificate(*, has_extension: bool) -> None:
     key = ec.generate_private_key(ec.SECP256R1())
     surname = x509.NameAttribute(NameOID.SURNAME, "Adams", _ASN1Type.PrintableString)
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "alice"), surname])
     now = datetime(2030, 1, 1, tzinfo=UTC)
     builder = x509.CertificateBuilder(x509.Name([]), subject, key.public_key(), 1, now, now)
-    if is_extended:
+    if has_extension:
         constraints = x509.BasicConstraints(ca=False, path_length=None)
         builder = builder.add_extension(constraints, critical=True)
     certificate = builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.DER)
@@ -156,9 +156,7 @@ RULES = (
         ("RULE:O=.*/x/,RULE:CN=.*/y/", "CN=a", "y"),
     ],
 )
-def test_first_rule_that_matches_the_whole_name_applies(
-    rules: str, name: str, user: str | None
-) -> None:
+def test_first_fully_matching_mapping_rule_applies(rules: str, name: str, user: str | None) -> None:
     assert MappingRules(rules).user_of(name) == user
 
 
@@ -166,6 +164,6 @@ def test_first_rule_that_matches_the_whole_name_applies(
     "text",
     ["", "default", "RULE:a/b", "RULE:a/b/X", "RULE:(/b/", "RULE:a/$1/", "DEFAULT;DEFAULT", "RULE"],
 )
-def test_invalid_mapping_rule_is_refused(text: str) -> None:
+def test_invalid_mapping_rule_is_rejected(text: str) -> None:
     with pytest.raises(InvalidRequest):
         MappingRules(text)

@@ -1,4 +1,4 @@
-"""Certificate and key files: valid, reloaded and invalid."""
+"""Loading, reloading and validation of certificate and key files."""
 
 import logging
 import ssl
@@ -27,86 +27,88 @@ def authority(tmp_path: Path) -> Authority:
     return Authority(tmp_path)
 
 
-def split(both: Path, password: bytes | None = None) -> tuple[Path, Path]:
-    """Return a file with the certificate, and one with its key, which may be encrypted."""
-    text = both.read_bytes()
+def split_pem(combined: Path, password: bytes | None = None) -> tuple[Path, Path]:
+    """Split a PEM file into a certificate file and an optionally encrypted key file."""
+    text = combined.read_bytes()
     encryption: Any = serialization.NoEncryption()
     if password is not None:
         encryption = serialization.BestAvailableEncryption(password)
     key = serialization.load_pem_private_key(text, None).private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, encryption
     )
-    certificate, secret = both.with_suffix(".crt"), both.with_suffix(".key")
+    certificate, key_file = combined.with_suffix(".crt"), combined.with_suffix(".key")
     certificate.write_bytes(text[text.index(b"-----BEGIN CERTIFICATE") :])
-    secret.write_bytes(key)
-    return certificate, secret
+    key_file.write_bytes(key)
+    return certificate, key_file
 
 
-def test_key_may_be_in_a_file_of_its_own_and_encrypted(authority: Authority) -> None:
-    both = authority.issue("broker")
-    Certificates(TlsSettings(both))
-    Certificates(TlsSettings(*split(both)))
-    certificate, key = split(both, b"open")
+def test_key_file_can_be_separate_and_encrypted(authority: Authority) -> None:
+    combined = authority.issue("broker")
+    Certificates(TlsSettings(combined))
+    Certificates(TlsSettings(*split_pem(combined)))
+    certificate, key = split_pem(combined, b"open")
     Certificates(TlsSettings(certificate, key, "open"))
     for password, reason in ((None, "is encrypted. Add --ssl-key-password"), ("shut", "cannot be")):
         with pytest.raises(InvalidRequest, match=reason):
             Certificates(TlsSettings(certificate, key, password))
 
 
-FORMS: dict[str, Callable[[str], bytes]] = {
-    "with a mark": lambda text: b"\xef\xbb\xbf" + text.encode(),
-    "in UTF-16": lambda text: text.encode("utf-16"),
-    "from Windows": lambda text: text.replace("\n", "\r\n").encode(),
-    "from an old Mac": lambda text: text.replace("\n", "\r").encode(),
+PEM_VARIANTS: dict[str, Callable[[str], bytes]] = {
+    "UTF-8 BOM": lambda text: b"\xef\xbb\xbf" + text.encode(),
+    "UTF-16": lambda text: text.encode("utf-16"),
+    "CRLF": lambda text: text.replace("\n", "\r\n").encode(),
+    "CR": lambda text: text.replace("\n", "\r").encode(),
     "indented": lambda text: text.replace("\n", "\n    ").encode(),
-    "in one line": lambda text: text.replace("\n", " ").encode(),
-    "with escaped line ends": lambda text: text.replace("\n", "\\n").encode(),
-    "with remarks": lambda text: f"Zertifikat für\n{text}".encode("latin-1"),
-    "with parameters": lambda text: f"{PARAMETERS}{text}".encode(),
+    "single line": lambda text: text.replace("\n", " ").encode(),
+    "escaped newlines": lambda text: text.replace("\n", "\\n").encode(),
+    "Latin-1 preamble": lambda text: f"Zertifikat für\n{text}".encode("latin-1"),
+    "EC parameters": lambda text: f"{EC_PARAMETERS}{text}".encode(),
 }
-PARAMETERS = "-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n"
+EC_PARAMETERS = "-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n"
 
 
-@pytest.mark.parametrize("form", FORMS)
-def test_pem_files_are_read_however_editors_save_them(authority: Authority, form: str) -> None:
-    both = authority.issue("broker")
-    expected = Certificates(TlsSettings(both)).own
-    both.write_bytes(FORMS[form](both.read_text()))
-    settings = TlsSettings(both, client_authorities=both, client_auth=ClientAuth.REQUIRED)
+@pytest.mark.parametrize("variant", PEM_VARIANTS)
+def test_pem_encoding_and_whitespace_variants_are_accepted(
+    authority: Authority, variant: str
+) -> None:
+    combined = authority.issue("broker")
+    expected = Certificates(TlsSettings(combined)).own
+    combined.write_bytes(PEM_VARIANTS[variant](combined.read_text()))
+    settings = TlsSettings(combined, client_authorities=combined, client_auth=ClientAuth.REQUIRED)
     assert Certificates(settings).own == expected
 
 
 def test_openssl_trust_attributes_are_ignored(authority: Authority) -> None:
-    both = authority.issue("broker")
-    text = both.read_text()
-    own = Certificates(TlsSettings(both)).own
-    remarked = ssl.DER_cert_to_PEM_cert(own + bytes.fromhex("300a300806062b0601050507"))
-    trusted = remarked.replace("CERTIFICATE", "TRUSTED CERTIFICATE")
-    both.write_text(text[: text.index("-----BEGIN CERTIFICATE")] + trusted)
-    assert Certificates(TlsSettings(both)).own == own
+    combined = authority.issue("broker")
+    text = combined.read_text()
+    der = Certificates(TlsSettings(combined)).own
+    with_attributes = ssl.DER_cert_to_PEM_cert(der + bytes.fromhex("300a300806062b0601050507"))
+    trusted = with_attributes.replace("CERTIFICATE", "TRUSTED CERTIFICATE")
+    combined.write_text(text[: text.index("-----BEGIN CERTIFICATE")] + trusted)
+    assert Certificates(TlsSettings(combined)).own == der
 
 
-@pytest.mark.parametrize("mark", ["\n", " "])
-def test_legacy_encrypted_key_is_read(authority: Authority, mark: str) -> None:
-    certificate, key = split(authority.issue("broker"))
-    secret = serialization.load_pem_private_key(key.read_bytes(), None).private_bytes(
+@pytest.mark.parametrize("separator", ["\n", " "])
+def test_legacy_encrypted_key_is_read(authority: Authority, separator: str) -> None:
+    certificate, key = split_pem(authority.issue("broker"))
+    encrypted = serialization.load_pem_private_key(key.read_bytes(), None).private_bytes(
         serialization.Encoding.PEM,
         serialization.PrivateFormat.TraditionalOpenSSL,
         serialization.BestAvailableEncryption(b"open"),
     )
-    assert b"DEK-Info" in secret
-    key.write_text(secret.decode().replace("\n", mark))
+    assert b"DEK-Info" in encrypted
+    key.write_text(encrypted.decode().replace("\n", separator))
     Certificates(TlsSettings(certificate, key, "open"))
 
 
-def test_unusable_file_is_named(authority: Authority, tmp_path: Path) -> None:
-    both = authority.issue("broker")
-    certificate, key = split(both)
-    _, other = split(authority.issue("other"))
+def test_load_error_names_the_file_and_the_cause(authority: Authority, tmp_path: Path) -> None:
+    combined = authority.issue("broker")
+    certificate, key = split_pem(combined)
+    _, other = split_pem(authority.issue("other"))
     keystore = tmp_path / "keystore.jks"
     keystore.write_bytes(b"\xfe\xed\xfe\xed\0\0\0\2")
     broken = tmp_path / "broken.pem"
-    broken.write_text(both.read_text().replace("M", "N"))
+    broken.write_text(combined.read_text().replace("M", "N"))
     missing = tmp_path / "missing.pem"
     for settings, reason in (
         (TlsSettings(missing), "Cannot read .*missing.pem: No such file"),
@@ -119,8 +121,11 @@ def test_unusable_file_is_named(authority: Authority, tmp_path: Path) -> None:
             TlsSettings(PemText("x", "--ssl-keystore-key")),
             "ssl-keystore-key does not contain PEM",
         ),
-        (TlsSettings(both, client_auth=ClientAuth.REQUIRED), "--ssl-truststore-location"),
-        (TlsSettings(both, None, None, key, ClientAuth.REQUIRED), "broker.key has no certificate"),
+        (TlsSettings(combined, client_auth=ClientAuth.REQUIRED), "--ssl-truststore-location"),
+        (
+            TlsSettings(combined, None, None, key, ClientAuth.REQUIRED),
+            "broker.key has no certificate",
+        ),
     ):
         with pytest.raises(InvalidRequest, match=reason):
             Certificates(settings)
@@ -130,36 +135,38 @@ def test_certificate_and_key_are_reloaded_once_they_match(
     authority: Authority, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
-    certificate, key = split(authority.issue("broker"))
+    certificate, key = split_pem(authority.issue("broker"))
     certificates = Certificates(TlsSettings(certificate, key))
-    former = certificates.context
+    previous = certificates.context
     assert not certificates.renew()
-    new_certificate, new_key = split(authority.issue("next"))
+    new_certificate, new_key = split_pem(authority.issue("next"))
     certificate.write_bytes(new_certificate.read_bytes())
     for _ in range(3):
         assert not certificates.renew()
-    assert certificates.context is former
-    assert [each for each in caplog.messages if "keeping the previous certificate" in each] != []
+    assert certificates.context is previous
+    assert [
+        message for message in caplog.messages if "keeping the previous certificate" in message
+    ] != []
     assert len(caplog.messages) == 1
     new_key.replace(key)
     assert certificates.renew()
-    assert certificates.context is not former
+    assert certificates.context is not previous
     key.unlink()
     assert not certificates.renew()
 
 
-def test_broker_detects_certificates_that_clients_will_reject(authority: Authority) -> None:
+def test_self_check_detects_wrong_host_and_expired_certificate(authority: Authority) -> None:
     past = datetime(2020, 1, 1, tzinfo=UTC)
-    good = TlsSettings(authority.issue("good", "log.example", "127.0.0.1"))
+    valid = TlsSettings(authority.issue("good", "log.example", "127.0.0.1"))
     expired = TlsSettings(authority.issue("expired", "log.example", not_after=past))
-    assert client_rejection(good, "log.example") is None
-    assert client_rejection(good, "127.0.0.1") is None
-    assert "log.test" in str(client_rejection(good, "log.test"))
-    assert "127.0.0.2" in str(client_rejection(good, "127.0.0.2"))
+    assert client_rejection(valid, "log.example") is None
+    assert client_rejection(valid, "127.0.0.1") is None
+    assert "log.test" in str(client_rejection(valid, "log.test"))
+    assert "127.0.0.2" in str(client_rejection(valid, "127.0.0.2"))
     assert client_rejection(expired, "log.example") == "certificate has expired"
     assert Certificates(expired).expires_s is None
-    soon = TlsSettings(authority.issue("soon", not_after=datetime(2099, 1, 1, tzinfo=UTC)))
-    assert Certificates(soon).expires_s == datetime(2099, 1, 1, tzinfo=UTC).timestamp()
+    expiring = TlsSettings(authority.issue("soon", not_after=datetime(2099, 1, 1, tzinfo=UTC)))
+    assert Certificates(expiring).expires_s == datetime(2099, 1, 1, tzinfo=UTC).timestamp()
 
 
 @pytest.mark.parametrize(
@@ -170,23 +177,34 @@ def test_weak_certificate_is_not_reported_as_a_wrong_password(
 ) -> None:
     issuer, key, request, certificate = (
         str(path)
-        for path in (authority.issue("x"), *(tmp_path / each for each in ("key", "csr", "pem")))
+        for path in (authority.issue("x"), *(tmp_path / name for name in ("key", "csr", "pem")))
     )
     with needed():
         openssl = fetched.program("openssl")
-    ask = ["req", "-newkey", f"rsa:{bits}", "-passout", "pass:right", "-subj", "/CN=broker"]
+    create_request = [
+        "req",
+        "-newkey",
+        f"rsa:{bits}",
+        "-passout",
+        "pass:right",
+        "-subj",
+        "/CN=broker",
+    ]
     sign = ["x509", "-req", "-in", request, "-CA", issuer, "-set_serial", "7", digest]
-    for command in ([*ask, "-keyout", key, "-out", request], [*sign, "-out", certificate]):
+    for command in (
+        [*create_request, "-keyout", key, "-out", request],
+        [*sign, "-out", certificate],
+    ):
         subprocess.run([openssl, *command], check=True, capture_output=True)
-    with pytest.raises(InvalidRequest, match=reason) as refusal:
+    with pytest.raises(InvalidRequest, match=reason) as raised:
         Certificates(TlsSettings(Path(certificate), Path(key), "right"))
-    assert "password" not in str(refusal.value)
+    assert "password" not in str(raised.value)
 
 
-def test_key_of_another_type_does_not_match_the_certificate(
+def test_key_of_a_different_algorithm_is_reported_as_a_mismatch(
     authority: Authority, tmp_path: Path
 ) -> None:
-    certificate, _ = split(authority.issue("broker"))
+    certificate, _ = split_pem(authority.issue("broker"))
     key = rsa.generate_private_key(65537, 2048).private_bytes(
         serialization.Encoding.PEM,
         serialization.PrivateFormat.PKCS8,
@@ -199,7 +217,7 @@ def test_key_of_another_type_does_not_match_the_certificate(
 
 
 def accepts(settings: TlsSettings, certificate: Path) -> bool:
-    """Whether a broker completes the handshake with a client that has this certificate."""
+    """Return whether the broker completes a TLS handshake with this client certificate."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.load_cert_chain(certificate)
@@ -215,7 +233,7 @@ def accepts(settings: TlsSettings, certificate: Path) -> bool:
     return bool(server.getpeercert())
 
 
-def test_each_certificate_in_the_truststore_is_a_trust_anchor(
+def test_each_truststore_certificate_is_a_trust_anchor(
     authority: Authority, tmp_path: Path
 ) -> None:
     root = trustme.CA()

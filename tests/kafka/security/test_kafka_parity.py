@@ -1,4 +1,4 @@
-"""SASL requests in every order, compared with Apache Kafka."""
+"""Valid and invalid SASL request sequences, compared with Apache Kafka."""
 
 import asyncio
 import subprocess
@@ -20,8 +20,8 @@ from tidings.cli import main
 pytestmark = pytest.mark.real
 
 WAIT_TIMEOUT_S = 60.0
-STAYS_S = 0.3
-"""A connection that is still open after this time stays open. Kafka closes after 0.1 s."""
+CLOSE_GRACE_S = 0.3
+"""How long to wait for the broker to close a connection. Kafka closes it after 0.1 s."""
 
 CLOSED = "closed"
 
@@ -30,7 +30,7 @@ JAAS = "org.apache.kafka.common.security"
 
 @contextmanager
 def kafka() -> Iterator[int]:
-    """Run Apache Kafka with a user; yield the port for logins."""
+    """Run Apache Kafka with the user `alice`; yield its SASL port."""
     port = brokers.free_port()
     plain = f'{JAAS}.plain.PlainLoginModule required user_alice="secret";'
     scram = f"{JAAS}.scram.ScramLoginModule required;"
@@ -42,10 +42,10 @@ def kafka() -> Iterator[int]:
         f"listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config={scram}",
     ]
     user = 'SCRAM-SHA-256=[name="alice",password="secret"]'
-    more = [f"SASL_PLAINTEXT://127.0.0.1:{port}"]
-    formatted = ["--add-scram", user]
+    listeners = [f"SASL_PLAINTEXT://127.0.0.1:{port}"]
+    format_options = ["--add-scram", user]
     with brokers.kafka(
-        settings=settings, formatted=formatted, more_listeners=more, is_measured=False
+        settings=settings, formatted=format_options, more_listeners=listeners, is_measured=False
     ):
         yield port
 
@@ -64,11 +64,11 @@ def tidings(folder: Path) -> Iterator[int]:
 def ports(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[int, int]]:
     """The ports of Tidings and of Kafka."""
     with ExitStack() as stack:
-        theirs = stack.enter_context(obtained(kafka))
-        yield stack.enter_context(tidings(tmp_path_factory.mktemp("tidings"))), theirs
+        kafka_port = stack.enter_context(obtained(kafka))
+        yield stack.enter_context(tidings(tmp_path_factory.mktemp("tidings"))), kafka_port
 
 
-async def ask(client: Client, module: str, version: int, **values: Any) -> Any:
+async def request(client: Client, module: str, version: int, **values: Any) -> Any:
     """Return the response to a request, or `CLOSED`."""
     client.write(module, version, **values)
     try:
@@ -77,103 +77,103 @@ async def ask(client: Client, module: str, version: int, **values: Any) -> Any:
         return CLOSED
 
 
-async def choose(client: Client, mechanism: str = "PLAIN") -> Any:
-    return await ask(client, "sasl_handshake", 1, mechanism=mechanism)
+async def handshake(client: Client, mechanism: str = "PLAIN") -> Any:
+    return await request(client, "sasl_handshake", 1, mechanism=mechanism)
 
 
-async def say(client: Client, message: bytes) -> Any:
-    return await ask(client, "sasl_authenticate", 1, auth_bytes=message)
+async def authenticate(client: Client, message: bytes) -> Any:
+    return await request(client, "sasl_authenticate", 1, auth_bytes=message)
 
 
 async def metadata_first(client: Client) -> Any:
-    return await ask(client, "metadata", 12, topics=None)
+    return await request(client, "metadata", 12, topics=None)
 
 
 async def authenticate_first(client: Client) -> Any:
-    return await say(client, b"\0alice\0secret")
+    return await authenticate(client, b"\0alice\0secret")
 
 
-async def choose_twice(client: Client) -> Any:
-    await choose(client)
-    return await choose(client)
+async def handshake_twice(client: Client) -> Any:
+    await handshake(client)
+    return await handshake(client)
 
 
-async def list_groups_amid(client: Client) -> Any:
-    await choose(client)
-    return await ask(client, "list_groups", 4)
+async def list_groups_after_handshake(client: Client) -> Any:
+    await handshake(client)
+    return await request(client, "list_groups", 4)
 
 
-async def versions_amid(client: Client) -> Any:
-    await choose(client, "SCRAM-SHA-256")
-    return await ask(client, "api_versions", 3)
+async def api_versions_after_handshake(client: Client) -> Any:
+    await handshake(client, "SCRAM-SHA-256")
+    return await request(client, "api_versions", 3)
 
 
-async def topic_amid(client: Client) -> Any:
-    await choose(client)
-    answer = await ask(client, "metadata", 12, topics=[{"name": "news"}])
-    return answer if answer == CLOSED else answer.topics[0]
+async def metadata_after_handshake(client: Client) -> Any:
+    await handshake(client)
+    response = await request(client, "metadata", 12, topics=[{"name": "news"}])
+    return response if response == CLOSED else response.topics[0]
 
 
 def plain(message: bytes) -> Callable[[Client], Awaitable[Any]]:
-    async def scene(client: Client) -> Any:
-        await choose(client)
-        return await say(client, message)
+    async def scenario(client: Client) -> Any:
+        await handshake(client)
+        return await authenticate(client, message)
 
-    return scene
+    return scenario
 
 
-async def choose_again_when_in(client: Client) -> Any:
+async def handshake_after_login(client: Client) -> Any:
     await plain(b"\0alice\0secret")(client)
-    return await choose(client)
+    return await handshake(client)
 
 
-async def authenticate_again_when_in(client: Client) -> Any:
+async def authenticate_after_login(client: Client) -> Any:
     await plain(b"\0alice\0secret")(client)
-    return await say(client, b"\0alice\0secret")
+    return await authenticate(client, b"\0alice\0secret")
 
 
 def scram(password: str) -> Callable[[Client], Awaitable[Any]]:
-    async def scene(client: Client) -> Any:
-        await choose(client, "SCRAM-SHA-256")
-        own = scramp.ScramClient(["SCRAM-SHA-256"], "alice", password)
-        first = await say(client, own.get_client_first().encode())
-        own.set_server_first(bytes(first.auth_bytes).decode())
-        return await say(client, own.get_client_final().encode())
+    async def scenario(client: Client) -> Any:
+        await handshake(client, "SCRAM-SHA-256")
+        scram_client = scramp.ScramClient(["SCRAM-SHA-256"], "alice", password)
+        first = await authenticate(client, scram_client.get_client_first().encode())
+        scram_client.set_server_first(bytes(first.auth_bytes).decode())
+        return await authenticate(client, scram_client.get_client_final().encode())
 
-    return scene
+    return scenario
 
 
-SCENES: dict[str, Callable[[Client], Awaitable[Any]]] = {
+SCENARIOS: dict[str, Callable[[Client], Awaitable[Any]]] = {
     "metadata first": metadata_first,
     "authenticate first": authenticate_first,
-    "choose twice": choose_twice,
-    "another request amid the login": list_groups_amid,
-    "versions amid the login": versions_amid,
-    "a topic amid the login": topic_amid,
-    "right password": plain(b"\0alice\0secret"),
+    "handshake twice": handshake_twice,
+    "ListGroups after handshake": list_groups_after_handshake,
+    "ApiVersions after handshake": api_versions_after_handshake,
+    "Metadata after handshake": metadata_after_handshake,
+    "correct password": plain(b"\0alice\0secret"),
     "wrong password": plain(b"\0alice\0wrong"),
     "unknown user": plain(b"\0eve\0secret"),
-    "for another user": plain(b"eve\0alice\0secret"),
-    "nonsense": plain(b"secret"),
-    "right password by SCRAM": scram("secret"),
-    "wrong password by SCRAM": scram("wrong"),
-    "choose again when in": choose_again_when_in,
-    "authenticate again when in": authenticate_again_when_in,
+    "different authorization id": plain(b"eve\0alice\0secret"),
+    "malformed message": plain(b"secret"),
+    "correct SCRAM password": scram("secret"),
+    "wrong SCRAM password": scram("wrong"),
+    "handshake after login": handshake_after_login,
+    "authenticate after login": authenticate_after_login,
 }
 
 
-async def outcome(port: int, scene: Callable[[Client], Awaitable[Any]]) -> tuple[Any, bool]:
-    """Return the error code of the last answer, and whether the connection is closed then."""
+async def outcome(port: int, scenario: Callable[[Client], Awaitable[Any]]) -> tuple[Any, bool]:
+    """Return the last response's error code, and whether the broker then closes the connection."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     client = Client(reader, writer)
     try:
         async with asyncio.timeout(WAIT_TIMEOUT_S):
-            answer = await scene(client)
-            code = answer if answer == CLOSED else answer.error_code
+            response = await scenario(client)
+            code = response if response == CLOSED else response.error_code
             if code == CLOSED or code.value not in (0, 34):
                 return code, await client.is_cut_off()
         try:
-            async with asyncio.timeout(STAYS_S):
+            async with asyncio.timeout(CLOSE_GRACE_S):
                 return code, await client.is_cut_off()
         except TimeoutError:
             return code, False
@@ -182,23 +182,33 @@ async def outcome(port: int, scene: Callable[[Client], Awaitable[Any]]) -> tuple
         await asyncio.sleep(0)
 
 
-@pytest.mark.parametrize("name", SCENES)
-def test_logins_get_the_same_responses_as_with_kafka(ports: tuple[int, int], name: str) -> None:
-    ours, theirs = (asyncio.run(outcome(port, SCENES[name])) for port in ports)
+@pytest.mark.parametrize("name", SCENARIOS)
+def test_sasl_responses_match_kafka(ports: tuple[int, int], name: str) -> None:
+    ours, theirs = (asyncio.run(outcome(port, SCENARIOS[name])) for port in ports)
     assert ours == theirs
 
 
 @pytest.mark.parametrize("mechanism", [None, "PLAIN", "SCRAM-SHA-256"])
-def test_our_commands_log_in_at_kafka(ports: tuple[int, int], mechanism: str | None) -> None:
-    chosen = ["--mechanism", mechanism] if mechanism else []
+def test_cli_authenticates_to_tidings_and_kafka(
+    ports: tuple[int, int], mechanism: str | None
+) -> None:
+    mechanism_options = ["--mechanism", mechanism] if mechanism else []
     for port in ports:
-        words = ["topics", "list", "--broker", f"127.0.0.1:{port}", "--user", "alice", *chosen]
-        result = CliRunner().invoke(main, words, env={"TIDINGS_PASSWORD": "secret"})
+        arguments = [
+            "topics",
+            "list",
+            "--broker",
+            f"127.0.0.1:{port}",
+            "--user",
+            "alice",
+            *mechanism_options,
+        ]
+        result = CliRunner().invoke(main, arguments, env={"TIDINGS_PASSWORD": "secret"})
         assert result.exit_code == 0, result.output
 
 
-def test_tools_of_kafka_manage_users(ports: tuple[int, int], tmp_path: Path) -> None:
-    own = f"127.0.0.1:{ports[0]}"
+def test_kafka_configs_tool_creates_a_scram_user(ports: tuple[int, int], tmp_path: Path) -> None:
+    address = f"127.0.0.1:{ports[0]}"
     config = tmp_path / "admin.properties"
     login = f'{JAAS}.scram.ScramLoginModule required username="alice" password="secret";'
     config.write_text(
@@ -206,7 +216,7 @@ def test_tools_of_kafka_manage_users(ports: tuple[int, int], tmp_path: Path) -> 
         f"sasl.jaas.config={login}\n"
     )
     java = fetched.java("-cp", f"{fetched.kafka_jars()}/*")
-    tool = [*java, "kafka.admin.ConfigCommand", "--bootstrap-server", own]
+    tool = [*java, "kafka.admin.ConfigCommand", "--bootstrap-server", address]
     user = ["--command-config", str(config), "--entity-type", "users", "--entity-name", "bob"]
     added = subprocess.run(
         [*tool, *user, "--alter", "--add-config", "SCRAM-SHA-256=[password=hidden]"],
@@ -215,6 +225,15 @@ def test_tools_of_kafka_manage_users(ports: tuple[int, int], tmp_path: Path) -> 
         check=False,
     )
     assert added.returncode == 0, added.stdout + added.stderr
-    words = ["users", "list", "--broker", own, "--user", "bob", "--mechanism", "SCRAM-SHA-256"]
-    result = CliRunner().invoke(main, words, env={"TIDINGS_PASSWORD": "hidden"})
+    arguments = [
+        "users",
+        "list",
+        "--broker",
+        address,
+        "--user",
+        "bob",
+        "--mechanism",
+        "SCRAM-SHA-256",
+    ]
+    result = CliRunner().invoke(main, arguments, env={"TIDINGS_PASSWORD": "hidden"})
     assert "bob" in result.output

@@ -1,4 +1,4 @@
-"""Arbitrary request orders and bytes from an unauthenticated client, without a network."""
+"""Fuzz the login with random request sequences and bytes, without a network."""
 
 import asyncio
 import random
@@ -23,51 +23,54 @@ from tidings.protocol.wire.codec import Buffers
 from tidings.testing.loop import run
 
 
-class Passwords:
-    """Knows one user."""
+class StubPasswords:
+    """A password checker that accepts only alice."""
 
     async def is_right(self, name: str, password: str) -> bool:
         await asyncio.sleep(0)
         return (name, password) == ("alice", "secret")
 
 
-def choosing(mechanism: str, version: int = 1) -> bytes:
+def handshake_frame(mechanism: str, version: int = 1) -> bytes:
     return request_frame("sasl_handshake", version, {"mechanism": mechanism})
 
 
-def saying(message: bytes) -> bytes:
+def authenticate_frame(message: bytes) -> bytes:
     return request_frame("sasl_authenticate", 2, {"auth_bytes": message})
 
 
-RIGHT, WRONG = b"\0alice\0secret", b"\0alice\0wrong"
+CORRECT, WRONG = b"\0alice\0secret", b"\0alice\0wrong"
 
 REQUESTS = {
     "versions": request_frame("api_versions", 0, {}),
     "metadata": request_frame("metadata", 12, {"topics": None}),
-    "choose plain": choosing("PLAIN"),
-    "choose plain, old": choosing("PLAIN", 0),
-    "choose scram": choosing("SCRAM-SHA-256"),
-    "choose nothing known": choosing("GSSAPI"),
-    "right": saying(RIGHT),
-    "wrong": saying(WRONG),
-    "right, bare": RIGHT,
-    "wrong, bare": WRONG,
+    "PLAIN handshake": handshake_frame("PLAIN"),
+    "PLAIN handshake v0": handshake_frame("PLAIN", 0),
+    "SCRAM handshake": handshake_frame("SCRAM-SHA-256"),
+    "unsupported handshake": handshake_frame("GSSAPI"),
+    "correct password": authenticate_frame(CORRECT),
+    "wrong password": authenticate_frame(WRONG),
+    "raw correct password": CORRECT,
+    "raw wrong password": WRONG,
 }
 
 
-def gets_in(names: Sequence[str]) -> bool:
-    """A model of Kafka's rules: whether these requests authenticate the client."""
-    chosen = ""
-    refusals = 0
+def should_authenticate(names: Sequence[str]) -> bool:
+    """Return whether this request sequence authenticates a client under Kafka's rules."""
+    handshake = ""
+    rejections = 0
     for name in names:
-        match name, chosen:
+        match name, handshake:
             case "versions", "":
                 pass
-            case "choose nothing known", "" if refusals < 2:
-                refusals += 1
-            case "choose plain" | "choose plain, old" | "choose scram", "":
-                chosen = name
-            case ("right", "choose plain") | ("right, bare", "choose plain, old"):
+            case "unsupported handshake", "" if rejections < 2:
+                rejections += 1
+            case "PLAIN handshake" | "PLAIN handshake v0" | "SCRAM handshake", "":
+                handshake = name
+            case ("correct password", "PLAIN handshake") | (
+                "raw correct password",
+                "PLAIN handshake v0",
+            ):
                 return True
             case _:
                 return False
@@ -75,12 +78,12 @@ def gets_in(names: Sequence[str]) -> bool:
 
 
 async def login_after(stream: bytes, size: int) -> Login:
-    """Send bytes in chunks of the given size and disconnect; return the login."""
+    """Send `stream` in chunks of `size` bytes and disconnect; return the login state."""
     async with lone_broker() as broker:
         authenticator = Authenticator(
             broker.log,
             users=broker.users,
-            passwords=Passwords(),  # type: ignore[arg-type] # it has what is needed
+            passwords=StubPasswords(),  # type: ignore[arg-type] # a stub
             settings=LoginSettings(),
             clock=broker.clock,
             rng=random.Random(1),
@@ -93,8 +96,8 @@ async def login_after(stream: bytes, size: int) -> Login:
             return (b"",)
 
         async def send() -> None:
-            for place in range(0, len(stream), size):
-                guest.data_received(stream[place : place + size])
+            for position in range(0, len(stream), size):
+                guest.data_received(stream[position : position + size])
                 await asyncio.sleep(0)
             guest.connection_lost(None)
 
@@ -115,26 +118,24 @@ def framed(frame: bytes) -> bytes:
 
 
 @given(st.lists(st.sampled_from(sorted(REQUESTS)), max_size=8), st.sampled_from([1, 7, 100_000]))
-@example(["versions", "choose nothing known", "choose plain", "right"], 7)
-@example(["choose plain, old", "right, bare"], 1)
-@example(["choose plain", "metadata", "right"], 100_000)
+@example(["versions", "unsupported handshake", "PLAIN handshake", "correct password"], 7)
+@example(["PLAIN handshake v0", "raw correct password"], 1)
+@example(["PLAIN handshake", "metadata", "correct password"], 100_000)
 @settings(max_examples=150)
-def test_only_the_right_password_at_the_right_time_lets_a_client_in(
-    names: list[str], size: int
-) -> None:
+def test_login_succeeds_only_for_a_valid_request_sequence(names: list[str], size: int) -> None:
     stream = b"".join(framed(REQUESTS[name]) for name in names)
     login = run(login_after(stream, size))
-    assert (login.session is not None) == gets_in(names)
+    assert (login.session is not None) == should_authenticate(names)
     assert login.session is None or login.session.user == "alice"
 
 
 @given(st.binary(max_size=200), st.integers(0, 3), st.integers(1, 50))
 @settings(max_examples=150)
-def test_any_bytes_end_the_login_or_run_into_the_timeout(
-    data: bytes, begun: int, size: int
-) -> None:
-    before = [framed(REQUESTS[name]) for name in ("versions", "choose scram", "right")]
-    assert run(login_after(b"".join(before[:begun]) + data, size)).session is None
+def test_random_bytes_never_authenticate(data: bytes, prefix_count: int, size: int) -> None:
+    prefix = [
+        framed(REQUESTS[name]) for name in ("versions", "SCRAM handshake", "correct password")
+    ]
+    assert run(login_after(b"".join(prefix[:prefix_count]) + data, size)).session is None
 
 
 async def read_all(guest: Guest) -> None:
@@ -142,7 +143,7 @@ async def read_all(guest: Guest) -> None:
         await guest.read_frame()
 
 
-def test_unauthenticated_client_that_sends_too_much_is_disconnected() -> None:
+def test_oversized_input_before_login_closes_the_connection() -> None:
     async def main() -> None:
         guest = Guest(100)
         transport = MemoryTransport(guest)

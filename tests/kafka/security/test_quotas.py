@@ -34,7 +34,7 @@ def entity(**names: str | None) -> Entity:
     return entity_of((kind.replace("_", "-"), name) for kind, name in names.items())
 
 
-ORDER = [
+PRECEDENCE = [
     entity(user="alice", client_id="app"),
     entity(user="alice", client_id=None),
     entity(user="alice"),
@@ -44,26 +44,26 @@ ORDER = [
     entity(client_id="app"),
     entity(client_id=None),
 ]
-"""Kafka's order of precedence."""
+"""Quota entities in Kafka's order of precedence."""
 
 
-@given(st.sets(st.sampled_from(range(len(ORDER)))))
-def test_first_limit_in_kafkas_order_applies(there):
-    limits = Limits({ORDER[place]: {BYTES: float(place)} for place in sorted(there)})
-    found = limits.find(BYTES, "alice", "app")
-    assert (None if found is None else found[1]) == (min(there) if there else None)
+@given(st.sets(st.sampled_from(range(len(PRECEDENCE)))))
+def test_most_specific_quota_applies(configured):
+    limits = Limits({PRECEDENCE[rank]: {BYTES: float(rank)} for rank in sorted(configured)})
+    match = limits.find(BYTES, "alice", "app")
+    assert (None if match is None else match[1]) == (min(configured) if configured else None)
     assert limits.find(Limit.FETCHED_BYTES, "alice", "app") is None
     for user in ("alice", "bob"):
         has_any = any(limits.find(BYTES, user, client_id) for client_id in ("app", "other"))
         assert limits.concerns(user) == has_any
 
 
-def test_address_quotas_do_not_apply_to_requests():
+def test_ip_quotas_do_not_apply_to_requests():
     assert not Limits({entity(ip=None): {Limit.CONNECTIONS: 1.0}}).concerns("alice")
 
 
 @pytest.mark.parametrize(
-    ("whose", "shared_with"),
+    ("quota_entity", "shared_with"),
     [
         (entity(user="alice", client_id=None), []),
         (entity(user=None, client_id=None), []),
@@ -73,15 +73,15 @@ def test_address_quotas_do_not_apply_to_requests():
         (entity(client_id=None), [("bob", "app")]),
     ],
 )
-def test_user_shares_its_limit_among_its_clients_and_a_client_id_among_its_users(
-    whose, shared_with
-):
-    limits = Limits({whose: {BYTES: 1.0}})
-    found = limits.find(BYTES, "alice", "app")
-    assert found is not None
+def test_clients_matching_the_same_quota_entity_share_its_limit(quota_entity, shared_with):
+    limits = Limits({quota_entity: {BYTES: 1.0}})
+    match = limits.find(BYTES, "alice", "app")
+    assert match is not None
     clients = itertools.product(["alice", "bob"], ["app", "other"])
-    same = [who for who in clients if (limits.find(BYTES, *who) or [None])[0] == found[0]]
-    assert [who for who in same if who != ("alice", "app")] == shared_with
+    sharing = [
+        client for client in clients if (limits.find(BYTES, *client) or [None])[0] == match[0]
+    ]
+    assert [client for client in sharing if client != ("alice", "app")] == shared_with
 
 
 @pytest.mark.parametrize(
@@ -95,13 +95,13 @@ def test_user_shares_its_limit_among_its_clients_and_a_client_id_among_its_users
         [("ip", "example.org")],
     ],
 )
-def test_invalid_entity_of_a_quota_is_refused(parts):
+def test_invalid_quota_entity_is_rejected(parts):
     with pytest.raises(InvalidRequest):
         entity_of(parts)
 
 
 @pytest.mark.parametrize(
-    ("whose", "name", "value"),
+    ("quota_entity", "name", "value"),
     [
         (entity(user="a"), "producer_bytes", 1.0),
         (entity(user="a"), "connection_creation_rate", 1.0),
@@ -111,9 +111,9 @@ def test_invalid_entity_of_a_quota_is_refused(parts):
         (entity(user="a"), "request_percentage", float("nan")),
     ],
 )
-def test_invalid_limit_is_refused(whose, name, value):
+def test_invalid_quota_key_or_value_is_rejected(quota_entity, name, value):
     with pytest.raises(InvalidRequest):
-        limit_of(whose, name, value)
+        limit_of(quota_entity, name, value)
 
 
 # Throttling -------------------------------------------------------------------------------------
@@ -123,31 +123,33 @@ def test_invalid_limit_is_refused(whose, name, value):
     st.lists(st.tuples(st.floats(0, 3), st.floats(0, 100)), min_size=1, max_size=30),
     st.floats(0.5, 20),
 )
-def test_client_that_waits_as_requested_keeps_its_rate(spent, per_s):
-    """After each wait, its total use is within the rate plus the initial burst."""
-    purse = TokenBucket()
+def test_client_honoring_throttle_time_stays_within_its_rate(requests, rate):
+    """After each wait, total usage is at most the rate times the elapsed time plus the burst."""
+    bucket = TokenBucket()
     now_s = 0.0
     used = 0.0
-    for pause_s, amount in spent:
+    for pause_s, amount in requests:
         now_s += pause_s
         used += amount
-        now_s += purse.spend(now_s, amount, per_s)
-        assert used <= per_s * (now_s + WINDOW_S) + 1e-6
+        now_s += bucket.spend(now_s, amount, rate)
+        assert used <= rate * (now_s + WINDOW_S) + 1e-6
 
 
-def test_client_below_its_rate_never_waits():
-    purse = TokenBucket()
-    assert [purse.spend(float(second), 5, 5) for second in range(100)] == [0.0] * 100
+def test_client_below_its_rate_is_never_throttled():
+    bucket = TokenBucket()
+    assert [bucket.spend(float(second), 5, 5) for second in range(100)] == [0.0] * 100
 
 
-async def set_quota(broker: Broker, whose: Entity, **limits: float | None) -> ErrorCode:
-    answer = await call(
+async def set_quota(broker: Broker, quota_entity: Entity, **limits: float | None) -> ErrorCode:
+    response = await call(
         broker,
         "alter_client_quotas",
         1,
         entries=[
             {
-                "entity": [{"entity_type": kind, "entity_name": name} for kind, name in whose],
+                "entity": [
+                    {"entity_type": kind, "entity_name": name} for kind, name in quota_entity
+                ],
                 "ops": [
                     {"key": key, "value": value or 0.0, "remove": value is None}
                     for key, value in limits.items()
@@ -156,7 +158,7 @@ async def set_quota(broker: Broker, whose: Entity, **limits: float | None) -> Er
         ],
         validate_only=False,
     )
-    return answer.entries[0].error_code
+    return response.entries[0].error_code
 
 
 def produce(version: int = 9, acks: int = 1) -> bytes:
@@ -192,7 +194,7 @@ async def until(condition: Any) -> None:
 
 
 @pytest.mark.parametrize(
-    ("module", "version", "request_of", "limit"),
+    ("module", "version", "build_request", "limit"),
     [
         ("produce", 3, lambda: produce(3), "producer_byte_rate"),
         ("produce", 9, produce, "producer_byte_rate"),
@@ -200,27 +202,24 @@ async def until(condition: Any) -> None:
     ],
 )
 @on_virtual_time
-async def test_client_over_its_quota_gets_a_throttle_time_and_is_not_read(
-    module, version, request_of, limit
-):
+async def test_client_over_quota_is_throttled_and_muted(module, version, build_request, limit):
     async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("news")
         await call(broker, "produce", 9, **produce_values())
         connection = Connection(broker, tasks, Connections(broker.settings))
         transport = MemoryTransport(connection)
         connection.connection_made(transport)
-        connection.data_received(request_of())
+        connection.data_received(build_request())
         await until(lambda: transport.sent)
         assert read_response(module, version, transport.sent).throttle_time.total_seconds() == 0
-        # The whole response has been sent.
         size = len(transport.sent)
         assert await set_quota(broker, entity(client_id="app"), **{limit: 5.0}) == NONE
         loop = asyncio.get_running_loop()
-        begun_s = loop.time()
-        connection.data_received(request_of())
+        start_s = loop.time()
+        connection.data_received(build_request())
         await until(lambda: len(transport.sent) > size)
-        answer = read_response(module, version, transport.sent[size:])
-        wait_s = answer.throttle_time.total_seconds()
+        response = read_response(module, version, transport.sent[size:])
+        wait_s = response.throttle_time.total_seconds()
         assert wait_s > 1
         assert broker.quotas.throttled == dict.fromkeys(Limit, 0) | {Limit(limit): 1}
         size = len(transport.sent)
@@ -228,7 +227,7 @@ async def test_client_over_its_quota_gets_a_throttle_time_and_is_not_read(
         await settle()
         assert transport.is_paused()
         await until(lambda: len(transport.sent) > size)
-        assert loop.time() - begun_s == pytest.approx(wait_s, abs=0.1)
+        assert loop.time() - start_s == pytest.approx(wait_s, abs=0.1)
         assert not transport.is_paused()
 
 
@@ -238,21 +237,21 @@ def produce_values() -> dict[str, Any]:
 
 
 @on_virtual_time
-async def test_producer_without_acks_over_its_quota_is_not_read():
+async def test_acks_0_producer_over_quota_is_muted():
     async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("news")
         await set_quota(broker, entity(user=None), producer_byte_rate=5.0)
         connection = Connection(broker, tasks, Connections(broker.settings))
         transport = MemoryTransport(connection)
         connection.connection_made(transport)
-        begun_s = asyncio.get_running_loop().time()
+        start_s = asyncio.get_running_loop().time()
         connection.data_received(produce(acks=0) + metadata())
         await until(lambda: transport.sent)
-        assert asyncio.get_running_loop().time() - begun_s > 1
+        assert asyncio.get_running_loop().time() - start_s > 1
 
 
 @on_virtual_time
-async def test_received_requests_are_carried_out_when_a_throttled_client_leaves():
+async def test_queued_requests_run_when_a_throttled_client_disconnects():
     async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("news")
         await set_quota(broker, entity(user=None), producer_byte_rate=5.0)
@@ -263,20 +262,20 @@ async def test_received_requests_are_carried_out_when_a_throttled_client_leaves(
         connection.data_received(produce() + produce())
         await until(lambda: transport.sent)
         connection.connection_lost(None)
-        begun_s = asyncio.get_running_loop().time()
+        start_s = asyncio.get_running_loop().time()
         assert await connections.drain(1.0) == []
-        assert asyncio.get_running_loop().time() - begun_s < 1
-        assert len(await broker.log.fetch(*first_records())) == 2
+        assert asyncio.get_running_loop().time() - start_s < 1
+        assert len(await broker.log.fetch(*fetch_arguments())) == 2
 
 
-def first_records() -> tuple[Any, Any, int]:
+def fetch_arguments() -> tuple[Any, Any, int]:
     from tidings.types import Offset, TopicPartition  # noqa: PLC0415
 
     return TopicPartition("news", 0), Offset(0), 10_000
 
 
 @on_virtual_time
-async def test_connections_of_a_host_are_rate_limited():
+async def test_connection_creation_rate_is_limited_per_ip():
     async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
         await set_quota(broker, entity(ip=None), connection_creation_rate=1.0)
         connections = Connections(broker.settings)
@@ -293,7 +292,7 @@ async def test_connections_of_a_host_are_rate_limited():
 
 
 @on_virtual_time
-async def test_partitions_beyond_the_quota_are_refused_until_there_is_room():
+async def test_controller_mutation_quota_throttles_topic_creation():
     async with lone_broker() as broker:
         await set_quota(broker, entity(user=None), controller_mutation_rate=1.0)
 
@@ -305,7 +304,7 @@ async def test_partitions_beyond_the_quota_are_refused_until_there_is_room():
                 "assignments": [],
                 "configs": [],
             }
-            answer = await call(
+            response = await call(
                 broker,
                 "create_topics",
                 version,
@@ -313,7 +312,7 @@ async def test_partitions_beyond_the_quota_are_refused_until_there_is_room():
                 timeout=1000,
                 validate_only=False,
             )
-            return answer.topics[0].error_code
+            return response.topics[0].error_code
 
         assert await create("a") == NONE
         assert await create("b") == ErrorCode.throttling_quota_exceeded
@@ -323,7 +322,7 @@ async def test_partitions_beyond_the_quota_are_refused_until_there_is_room():
 
 
 @on_virtual_time
-async def test_request_time_excludes_waiting():
+async def test_request_quota_time_excludes_awaits():
     steps: list[str] = []
 
     async def work() -> str:
@@ -348,56 +347,62 @@ async def test_request_time_excludes_waiting():
     assert 0 < timed.busy_s < 5
 
 
-# The requests -----------------------------------------------------------------------------------
+# Admin requests ---------------------------------------------------------------------------------
 
 
-async def described(broker: Broker, *wanted: tuple[str, int, str | None], strict: bool) -> Any:
-    answer = await call(
+async def describe_quotas(
+    broker: Broker, *components: tuple[str, int, str | None], strict: bool
+) -> Any:
+    response = await call(
         broker,
         "describe_client_quotas",
         1,
         components=[
             {"entity_type": kind, "match_type": match_type, "match": match}
-            for kind, match_type, match in wanted
+            for kind, match_type, match in components
         ],
         strict=strict,
     )
-    if answer.error_code != NONE:
-        return answer.error_code
+    if response.error_code != NONE:
+        return response.error_code
     return {
         tuple((part.entity_type, part.entity_name) for part in entry.entity): {
             value.key: value.value for value in entry.values
         }
-        for entry in answer.entries
+        for entry in response.entries
     }
 
 
 @on_virtual_time
-async def test_quotas_are_set_found_by_filters_and_removed():
+async def test_quotas_can_be_set_filtered_and_removed():
     async with lone_broker() as broker:
         alice, pair = entity(user="alice"), entity(user="alice", client_id=None)
         assert (
             await set_quota(broker, alice, producer_byte_rate=5.0, request_percentage=0.5) == NONE
         )
         assert await set_quota(broker, pair, consumer_byte_rate=7.0) == NONE
-        bad = ErrorCode.invalid_request
-        assert await set_quota(broker, alice, producer_byte_rate=9.0, no_rate=1.0) == bad
-        of_alice = {alice: {"producer_byte_rate": 5.0, "request_percentage": 0.5}}
-        of_pair = {pair: {"consumer_byte_rate": 7.0}}
-        assert await described(broker, strict=False) == of_alice | of_pair
+        invalid = ErrorCode.invalid_request
+        assert await set_quota(broker, alice, producer_byte_rate=9.0, no_rate=1.0) == invalid
+        alice_quotas = {alice: {"producer_byte_rate": 5.0, "request_percentage": 0.5}}
+        pair_quotas = {pair: {"consumer_byte_rate": 7.0}}
+        assert await describe_quotas(broker, strict=False) == alice_quotas | pair_quotas
         exact = ("user", 0, "alice")
-        assert await described(broker, exact, strict=False) == of_alice | of_pair
-        assert await described(broker, exact, strict=True) == of_alice
-        assert await described(broker, exact, ("client-id", 1, None), strict=True) == of_pair
-        assert await described(broker, ("client-id", 2, None), strict=False) == of_pair
-        assert await described(broker, ("user", 0, "bob"), strict=False) == {}
-        assert await described(broker, exact, exact, strict=False) == bad
-        assert await described(broker, ("user", 1, "alice"), strict=False) == bad
-        assert await described(broker, ("user", 3, None), strict=False) == bad
-        assert await described(broker, exact, ("ip", 2, None), strict=False) == bad
-        unknown = await described(broker, ("host", 2, None), strict=False)
+        assert await describe_quotas(broker, exact, strict=False) == alice_quotas | pair_quotas
+        assert await describe_quotas(broker, exact, strict=True) == alice_quotas
+        assert (
+            await describe_quotas(broker, exact, ("client-id", 1, None), strict=True) == pair_quotas
+        )
+        assert await describe_quotas(broker, ("client-id", 2, None), strict=False) == pair_quotas
+        assert await describe_quotas(broker, ("user", 0, "bob"), strict=False) == {}
+        assert await describe_quotas(broker, exact, exact, strict=False) == invalid
+        assert await describe_quotas(broker, ("user", 1, "alice"), strict=False) == invalid
+        assert await describe_quotas(broker, ("user", 3, None), strict=False) == invalid
+        assert await describe_quotas(broker, exact, ("ip", 2, None), strict=False) == invalid
+        unknown = await describe_quotas(broker, ("host", 2, None), strict=False)
         assert unknown == ErrorCode.unsupported_version
         assert await set_quota(broker, alice, producer_byte_rate=None) == NONE
-        assert await described(broker, exact, strict=True) == {alice: {"request_percentage": 0.5}}
+        assert await describe_quotas(broker, exact, strict=True) == {
+            alice: {"request_percentage": 0.5}
+        }
         assert await set_quota(broker, alice, request_percentage=None) == NONE
-        assert await described(broker, strict=False) == of_pair
+        assert await describe_quotas(broker, strict=False) == pair_quotas

@@ -1,4 +1,4 @@
-"""Every API checks and enforces the permissions that its table row states."""
+"""Every API enforces the permissions that `security/rights.py` lists for it."""
 
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
@@ -21,11 +21,11 @@ from tidings.protocol.security.principal import Client
 
 TOPIC, GROUP, TRANSACTION = "secret", "secret-group", "secret-id"
 
-TOPICS_REFUSED = {29}
-GROUP_REFUSED = {30}
-CLUSTER_REFUSED = {31}
-ID_REFUSED = {53}
-NOTHING_TOLD = {0}
+TOPIC_DENIED = {29}
+GROUP_DENIED = {30}
+CLUSTER_DENIED = {31}
+TRANSACTIONAL_ID_DENIED = {53}
+FILTERED = {0}
 NO_CODES: set[int] = set()
 
 PARTITION = {"partition_index": 0}
@@ -41,17 +41,17 @@ ANY_ACL = {
 }
 
 
-def resource(kind: int, name: str, **more: object) -> dict[str, Any]:
-    return {"resource_type": kind, "resource_name": name, **more}
+def resource(kind: int, name: str, **fields: object) -> dict[str, Any]:
+    return {"resource_type": kind, "resource_name": name, **fields}
 
 
-def commit(**more: object) -> dict[str, Any]:
+def commit(**fields: object) -> dict[str, Any]:
     partition = {**PARTITION, "committed_offset": 0, "committed_metadata": ""}
     return {
         "group_id": GROUP,
         "member_id": "",
         "topics": [{"name": TOPIC, "partitions": [partition]}],
-        **more,
+        **fields,
     }
 
 
@@ -77,7 +77,7 @@ REQUESTS: list[tuple[str, int, dict[str, Any], set[int]]] = [
                 {"name": TOPIC, "partition_data": [{"index": 0, "records": batch_of()}]}
             ],
         },
-        TOPICS_REFUSED,
+        TOPIC_DENIED,
     ),
     (
         "fetch",
@@ -97,7 +97,7 @@ REQUESTS: list[tuple[str, int, dict[str, Any], set[int]]] = [
                 }
             ],
         },
-        TOPICS_REFUSED,
+        TOPIC_DENIED,
     ),
     (
         "list_offsets",
@@ -106,12 +106,12 @@ REQUESTS: list[tuple[str, int, dict[str, Any], set[int]]] = [
             "replica_id": -1,
             "topics": [{"name": TOPIC, "partitions": [PARTITION | {"timestamp": -1}]}],
         },
-        TOPICS_REFUSED,
+        TOPIC_DENIED,
     ),
-    ("metadata", 9, {"topics": [{"name": TOPIC}]}, TOPICS_REFUSED),
-    ("metadata", 9, {"topics": [{"name": "new"}]}, TOPICS_REFUSED),
+    ("metadata", 9, {"topics": [{"name": TOPIC}]}, TOPIC_DENIED),
+    ("metadata", 9, {"topics": [{"name": "new"}]}, TOPIC_DENIED),
     ("metadata", 9, {"topics": None}, NO_CODES),
-    ("offset_commit", 8, commit(generation_id_or_member_epoch=-1), GROUP_REFUSED),
+    ("offset_commit", 8, commit(generation_id_or_member_epoch=-1), GROUP_DENIED),
     (
         "offset_fetch",
         8,
@@ -122,10 +122,15 @@ REQUESTS: list[tuple[str, int, dict[str, Any], set[int]]] = [
             ],
             "require_stable": False,
         },
-        GROUP_REFUSED,
+        GROUP_DENIED,
     ),
-    ("find_coordinator", 4, {"key_type": 0, "coordinator_keys": [GROUP]}, GROUP_REFUSED),
-    ("find_coordinator", 4, {"key_type": 1, "coordinator_keys": [TRANSACTION]}, ID_REFUSED),
+    ("find_coordinator", 4, {"key_type": 0, "coordinator_keys": [GROUP]}, GROUP_DENIED),
+    (
+        "find_coordinator",
+        4,
+        {"key_type": 1, "coordinator_keys": [TRANSACTION]},
+        TRANSACTIONAL_ID_DENIED,
+    ),
     (
         "join_group",
         5,
@@ -136,18 +141,18 @@ REQUESTS: list[tuple[str, int, dict[str, Any], set[int]]] = [
             "protocol_type": "consumer",
             "protocols": [{"name": "range", "metadata": b""}],
         },
-        GROUP_REFUSED,
+        GROUP_DENIED,
     ),
-    ("heartbeat", 3, {**MEMBER, "generation_id": 1}, GROUP_REFUSED),
+    ("heartbeat", 3, {**MEMBER, "generation_id": 1}, GROUP_DENIED),
     (
         "leave_group",
         3,
         {"group_id": GROUP, "members": [{"member_id": "", "group_instance_id": None}]},
-        GROUP_REFUSED,
+        GROUP_DENIED,
     ),
-    ("sync_group", 3, {**MEMBER, "generation_id": 1, "assignments": []}, GROUP_REFUSED),
-    ("describe_groups", 5, {"groups": [GROUP]}, GROUP_REFUSED),
-    ("list_groups", 3, {}, NOTHING_TOLD),
+    ("sync_group", 3, {**MEMBER, "generation_id": 1, "assignments": []}, GROUP_DENIED),
+    ("describe_groups", 5, {"groups": [GROUP]}, GROUP_DENIED),
+    ("list_groups", 3, {}, FILTERED),
     (
         "create_topics",
         7,
@@ -164,9 +169,9 @@ REQUESTS: list[tuple[str, int, dict[str, Any], set[int]]] = [
             "timeout": 1000,
             "validate_only": False,
         },
-        TOPICS_REFUSED,
+        TOPIC_DENIED,
     ),
-    ("delete_topics", 5, {"topic_names": [TOPIC], "timeout": 1000}, TOPICS_REFUSED),
+    ("delete_topics", 5, {"topic_names": [TOPIC], "timeout": 1000}, TOPIC_DENIED),
     (
         "delete_records",
         1,
@@ -174,14 +179,14 @@ REQUESTS: list[tuple[str, int, dict[str, Any], set[int]]] = [
             "topics": [{"name": TOPIC, "partitions": [PARTITION | {"offset": -1}]}],
             "timeout": 1000,
         },
-        TOPICS_REFUSED,
+        TOPIC_DENIED,
     ),
-    ("init_producer_id", 0, {"transactional_id": None, "transaction_timeout": 0}, CLUSTER_REFUSED),
+    ("init_producer_id", 0, {"transactional_id": None, "transaction_timeout": 0}, CLUSTER_DENIED),
     (
         "init_producer_id",
         0,
         {"transactional_id": TRANSACTION, "transaction_timeout": 1000},
-        ID_REFUSED,
+        TRANSACTIONAL_ID_DENIED,
     ),
     (
         "offset_for_leader_epoch",
@@ -195,7 +200,7 @@ REQUESTS: list[tuple[str, int, dict[str, Any], set[int]]] = [
                 }
             ],
         },
-        TOPICS_REFUSED,
+        TOPIC_DENIED,
     ),
     (
         "add_partitions_to_txn",
@@ -204,10 +209,10 @@ REQUESTS: list[tuple[str, int, dict[str, Any], set[int]]] = [
             **{f"v3_and_below_{name}": value for name, value in PRODUCER.items()},
             "v3_and_below_topics": [{"name": TOPIC, "partitions": [0]}],
         },
-        ID_REFUSED,
+        TRANSACTIONAL_ID_DENIED,
     ),
-    ("add_offsets_to_txn", 0, {**PRODUCER, "group_id": GROUP}, ID_REFUSED),
-    ("end_txn", 0, {**PRODUCER, "committed": True}, ID_REFUSED),
+    ("add_offsets_to_txn", 0, {**PRODUCER, "group_id": GROUP}, TRANSACTIONAL_ID_DENIED),
+    ("end_txn", 0, {**PRODUCER, "committed": True}, TRANSACTIONAL_ID_DENIED),
     (
         "write_txn_markers",
         1,
@@ -222,10 +227,10 @@ REQUESTS: list[tuple[str, int, dict[str, Any], set[int]]] = [
                 }
             ]
         },
-        CLUSTER_REFUSED,
+        CLUSTER_DENIED,
     ),
-    ("txn_offset_commit", 0, {**commit(), **PRODUCER}, ID_REFUSED),
-    ("describe_acls", 1, ANY_ACL, CLUSTER_REFUSED),
+    ("txn_offset_commit", 0, {**commit(), **PRODUCER}, TRANSACTIONAL_ID_DENIED),
+    ("describe_acls", 1, ANY_ACL, CLUSTER_DENIED),
     (
         "create_acls",
         1,
@@ -242,9 +247,9 @@ REQUESTS: list[tuple[str, int, dict[str, Any], set[int]]] = [
                 )
             ]
         },
-        CLUSTER_REFUSED,
+        CLUSTER_DENIED,
     ),
-    ("delete_acls", 1, {"filters": [ANY_ACL]}, CLUSTER_REFUSED),
+    ("delete_acls", 1, {"filters": [ANY_ACL]}, CLUSTER_DENIED),
     (
         "describe_configs",
         1,
@@ -252,55 +257,55 @@ REQUESTS: list[tuple[str, int, dict[str, Any], set[int]]] = [
             "resources": [resource(2, TOPIC, configuration_keys=None)],
             "include_synonyms": False,
         },
-        TOPICS_REFUSED,
+        TOPIC_DENIED,
     ),
     (
         "describe_configs",
         1,
         {"resources": [resource(4, "", configuration_keys=None)], "include_synonyms": False},
-        CLUSTER_REFUSED,
+        CLUSTER_DENIED,
     ),
     (
         "describe_configs",
         1,
         {"resources": [resource(32, GROUP, configuration_keys=None)], "include_synonyms": False},
-        GROUP_REFUSED,
+        GROUP_DENIED,
     ),
     (
         "incremental_alter_configs",
         0,
         {"resources": [resource(32, GROUP, configs=CONFIGS)], "validate_only": False},
-        GROUP_REFUSED,
+        GROUP_DENIED,
     ),
     (
         "alter_configs",
         0,
         {"resources": [resource(2, TOPIC, configs=CONFIGS)], "validate_only": False},
-        TOPICS_REFUSED,
+        TOPIC_DENIED,
     ),
     (
         "alter_configs",
         0,
         {"resources": [resource(4, "", configs=CONFIGS)], "validate_only": False},
-        CLUSTER_REFUSED,
+        CLUSTER_DENIED,
     ),
     (
         "incremental_alter_configs",
         0,
         {"resources": [resource(2, TOPIC, configs=CONFIGS)], "validate_only": False},
-        TOPICS_REFUSED,
+        TOPIC_DENIED,
     ),
     (
         "incremental_alter_configs",
         0,
         {"resources": [resource(4, "", configs=CONFIGS)], "validate_only": False},
-        CLUSTER_REFUSED,
+        CLUSTER_DENIED,
     ),
     (
         "alter_replica_log_dirs",
         1,
         {"dirs": [{"path": "tidings", "topics": [{"name": TOPIC, "partitions": [0]}]}]},
-        CLUSTER_REFUSED,
+        CLUSTER_DENIED,
     ),
     (
         "elect_leaders",
@@ -310,7 +315,7 @@ REQUESTS: list[tuple[str, int, dict[str, Any], set[int]]] = [
             "topic_partitions": [{"topic": TOPIC, "partitions": [0]}],
             "timeout": 1000,
         },
-        CLUSTER_REFUSED,
+        CLUSTER_DENIED,
     ),
     (
         "alter_partition_reassignments",
@@ -319,20 +324,20 @@ REQUESTS: list[tuple[str, int, dict[str, Any], set[int]]] = [
             "timeout": 1000,
             "topics": [{"name": TOPIC, "partitions": [{"partition_index": 0, "replicas": [1]}]}],
         },
-        CLUSTER_REFUSED,
+        CLUSTER_DENIED,
     ),
-    ("list_partition_reassignments", 0, {"timeout": 1000, "topics": None}, CLUSTER_REFUSED),
-    ("describe_quorum", 0, {"topics": []}, CLUSTER_REFUSED),
-    ("update_features", 0, {"timeout": 1000, "feature_updates": []}, CLUSTER_REFUSED),
-    ("unregister_broker", 0, {"broker_id": 7}, CLUSTER_REFUSED),
-    ("list_config_resources", 1, {"resource_types": []}, CLUSTER_REFUSED),
+    ("list_partition_reassignments", 0, {"timeout": 1000, "topics": None}, CLUSTER_DENIED),
+    ("describe_quorum", 0, {"topics": []}, CLUSTER_DENIED),
+    ("update_features", 0, {"timeout": 1000, "feature_updates": []}, CLUSTER_DENIED),
+    ("unregister_broker", 0, {"broker_id": 7}, CLUSTER_DENIED),
+    ("list_config_resources", 1, {"resource_types": []}, CLUSTER_DENIED),
     (
         "describe_configs",
         1,
         {"resources": [resource(8, "1", configuration_keys=None)], "include_synonyms": False},
-        CLUSTER_REFUSED,
+        CLUSTER_DENIED,
     ),
-    ("describe_log_dirs", 3, {"topics": None}, CLUSTER_REFUSED),
+    ("describe_log_dirs", 3, {"topics": None}, CLUSTER_DENIED),
     (
         "create_partitions",
         1,
@@ -341,16 +346,16 @@ REQUESTS: list[tuple[str, int, dict[str, Any], set[int]]] = [
             "timeout": 1000,
             "validate_only": False,
         },
-        TOPICS_REFUSED,
+        TOPIC_DENIED,
     ),
-    ("delete_groups", 1, {"groups_names": [GROUP]}, GROUP_REFUSED),
+    ("delete_groups", 1, {"groups_names": [GROUP]}, GROUP_DENIED),
     (
         "offset_delete",
         0,
         {"group_id": GROUP, "topics": [{"name": TOPIC, "partitions": [PARTITION]}]},
-        GROUP_REFUSED,
+        GROUP_DENIED,
     ),
-    ("describe_client_quotas", 0, {"components": [], "strict": False}, CLUSTER_REFUSED),
+    ("describe_client_quotas", 0, {"components": [], "strict": False}, CLUSTER_DENIED),
     (
         "alter_client_quotas",
         0,
@@ -363,14 +368,14 @@ REQUESTS: list[tuple[str, int, dict[str, Any], set[int]]] = [
             ],
             "validate_only": False,
         },
-        CLUSTER_REFUSED,
+        CLUSTER_DENIED,
     ),
-    ("describe_user_scram_credentials", 0, {"users": None}, CLUSTER_REFUSED),
+    ("describe_user_scram_credentials", 0, {"users": None}, CLUSTER_DENIED),
     (
         "alter_user_scram_credentials",
         0,
         {"deletions": [{"name": "alice", "mechanism": 1}], "upsertions": []},
-        CLUSTER_REFUSED,
+        CLUSTER_DENIED,
     ),
     (
         "consumer_group_heartbeat",
@@ -385,9 +390,9 @@ REQUESTS: list[tuple[str, int, dict[str, Any], set[int]]] = [
             "server_assignor": None,
             "topic_partitions": [],
         },
-        GROUP_REFUSED,
+        GROUP_DENIED,
     ),
-    ("consumer_group_describe", 0, {"group_ids": [GROUP]}, GROUP_REFUSED),
+    ("consumer_group_describe", 0, {"group_ids": [GROUP]}, GROUP_DENIED),
     (
         "share_group_heartbeat",
         1,
@@ -397,9 +402,9 @@ REQUESTS: list[tuple[str, int, dict[str, Any], set[int]]] = [
             "member_epoch": 0,
             "subscribed_topic_names": [TOPIC],
         },
-        GROUP_REFUSED,
+        GROUP_DENIED,
     ),
-    ("share_group_describe", 1, {"group_ids": [SHARE_GROUP]}, GROUP_REFUSED),
+    ("share_group_describe", 1, {"group_ids": [SHARE_GROUP]}, GROUP_DENIED),
     (
         "share_fetch",
         1,
@@ -411,9 +416,9 @@ REQUESTS: list[tuple[str, int, dict[str, Any], set[int]]] = [
             "batch_size": 1,
             "forgotten_topics_data": [],
         },
-        GROUP_REFUSED,
+        GROUP_DENIED,
     ),
-    ("share_acknowledge", 1, SHARING, GROUP_REFUSED),
+    ("share_acknowledge", 1, SHARING, GROUP_DENIED),
     (
         "streams_group_heartbeat",
         0,
@@ -428,14 +433,14 @@ REQUESTS: list[tuple[str, int, dict[str, Any], set[int]]] = [
             "standby_tasks": [],
             "warmup_tasks": [],
         },
-        GROUP_REFUSED,
+        GROUP_DENIED,
     ),
-    ("streams_group_describe", 0, {"group_ids": ["secret-app"]}, GROUP_REFUSED),
+    ("streams_group_describe", 0, {"group_ids": ["secret-app"]}, GROUP_DENIED),
     (
         "describe_share_group_offsets",
         0,
         {"groups": [{"group_id": SHARE_GROUP, "topics": None}]},
-        GROUP_REFUSED,
+        GROUP_DENIED,
     ),
     (
         "alter_share_group_offsets",
@@ -444,27 +449,27 @@ REQUESTS: list[tuple[str, int, dict[str, Any], set[int]]] = [
             "group_id": SHARE_GROUP,
             "topics": [{"topic_name": TOPIC, "partitions": [PARTITION | {"start_offset": 0}]}],
         },
-        GROUP_REFUSED,
+        GROUP_DENIED,
     ),
     (
         "delete_share_group_offsets",
         0,
         {"group_id": SHARE_GROUP, "topics": [{"topic_name": TOPIC}]},
-        GROUP_REFUSED,
+        GROUP_DENIED,
     ),
     (
         "describe_producers",
         0,
         {"topics": [{"name": TOPIC, "partition_indexes": [0]}]},
-        TOPICS_REFUSED,
+        TOPIC_DENIED,
     ),
-    ("describe_transactions", 0, {"transactional_ids": ["unknown"]}, ID_REFUSED),
-    ("list_transactions", 0, {"state_filters": [], "producer_id_filters": []}, NOTHING_TOLD),
+    ("describe_transactions", 0, {"transactional_ids": ["unknown"]}, TRANSACTIONAL_ID_DENIED),
+    ("list_transactions", 0, {"state_filters": [], "producer_id_filters": []}, FILTERED),
     (
         "describe_topic_partitions",
         0,
         {"topics": [{"name": TOPIC}], "response_partition_limit": 10, "cursor": None},
-        TOPICS_REFUSED,
+        TOPIC_DENIED,
     ),
     (
         "describe_topic_partitions",
@@ -473,29 +478,29 @@ REQUESTS: list[tuple[str, int, dict[str, Any], set[int]]] = [
         NO_CODES,
     ),
 ]
-"""A request for each API that needs a permission, and the error codes without it."""
+"""Requests to every protected API, with the error codes that an unauthorized client gets."""
 
 
-class Recorder(Authorizer):
-    """Records the permissions that are checked."""
+class RecordingAuthorizer(Authorizer):
+    """An authorizer that records which permissions are checked."""
 
-    asked: set[Right]
+    checked: set[Right]
 
     def allows(self, client: Client, right: Right, name: str = CLUSTER_NAME) -> bool:
-        self.asked.add(right)
+        self.checked.add(right)
         return super().allows(client, right, name)
 
     def shows(self, client: Client, right: Right, name: str = CLUSTER_NAME) -> bool:
-        self.asked.add(right)
+        self.checked.add(right)
         return super().shows(client, right, name)
 
     def allows_somewhere(self, client: Client, right: Right) -> bool:
-        self.asked.add(right)
+        self.checked.add(right)
         return super().allows_somewhere(client, right)
 
 
 def codes(response: object) -> Iterator[int]:
-    """Yield every error code in a response, wherever it is."""
+    """Yield every error code in a response, at any depth."""
     if isinstance(response, tuple):
         for item in response:
             yield from codes(item)
@@ -509,8 +514,8 @@ def codes(response: object) -> Iterator[int]:
 
 
 @asynccontextmanager
-async def filled_broker() -> AsyncIterator[Broker]:
-    """Run a broker with all resources that the requests name."""
+async def populated_broker() -> AsyncIterator[Broker]:
+    """Run a broker with the topic, group and transactional id that `REQUESTS` refers to."""
     async with guarded_broker() as broker:
         await broker.log.create_topic(TOPIC)
         values = commit(generation_id_or_member_epoch=-1)
@@ -520,43 +525,41 @@ async def filled_broker() -> AsyncIterator[Broker]:
         yield broker
 
 
-def test_every_api_has_stated_rights():
-    assert set(NEEDED) >= {api.module for api in APIS}, "give it a row in security/rights.py"
+def test_every_api_declares_its_permissions():
+    assert set(NEEDED) >= {api.module for api in APIS}, "add the API to security/rights.py"
 
 
-def test_every_api_that_needs_a_right_is_tested_without_it():
-    needing = {api.module for api in APIS if NEEDED[api.module]}
-    assert needing == {module for module, *_ in REQUESTS}
+def test_every_protected_api_has_a_test_request():
+    protected = {api.module for api in APIS if NEEDED[api.module]}
+    assert protected == {module for module, *_ in REQUESTS}
 
 
 EACH_REQUEST = pytest.mark.parametrize(
     ("module", "version", "values", "expected"),
     REQUESTS,
-    ids=[f"{place}-{module}" for place, (module, *_) in enumerate(REQUESTS)],
+    ids=[f"{index}-{module}" for index, (module, *_) in enumerate(REQUESTS)],
 )
 
 
 @EACH_REQUEST
 @on_virtual_time
-async def test_client_without_rights_is_refused_and_changes_nothing(
-    module, version, values, expected
-):
-    async with filled_broker() as broker:
-        recorder = Recorder(broker.log, [ADMIN.principal])
-        recorder.asked = set()
+async def test_unauthorized_request_is_denied_and_writes_nothing(module, version, values, expected):
+    async with populated_broker() as broker:
+        recorder = RecordingAuthorizer(broker.log, [ADMIN.principal])
+        recorder.checked = set()
         broker.authorizer = recorder
         before = broker.log.state.next_slot
         response = await call_as(ALICE, broker, module, version, **values)
         assert set(codes(response)) == expected
-        assert broker.log.state.next_slot == before, "nothing was written"
-        assert recorder.asked, "a right was checked"
-        assert recorder.asked <= set(NEEDED[module])
+        assert broker.log.state.next_slot == before, "the request wrote to the journal"
+        assert recorder.checked, "no permission was checked"
+        assert recorder.checked <= set(NEEDED[module])
 
 
 @EACH_REQUEST
 @on_virtual_time
-async def test_super_user_is_never_refused(module, version, values, expected):  # noqa: ARG001
-    async with filled_broker() as broker:
+async def test_super_user_is_never_denied(module, version, values, expected):  # noqa: ARG001
+    async with populated_broker() as broker:
         response = await call_as(ADMIN, broker, module, version, **values)
-        refusals = TOPICS_REFUSED | GROUP_REFUSED | CLUSTER_REFUSED | ID_REFUSED
-        assert not refusals & set(codes(response))
+        denials = TOPIC_DENIED | GROUP_DENIED | CLUSTER_DENIED | TRANSACTIONAL_ID_DENIED
+        assert not denials & set(codes(response))

@@ -1,4 +1,4 @@
-"""Listeners with TLS, on real sockets."""
+"""TLS listeners, on real sockets."""
 
 import asyncio
 import logging
@@ -28,49 +28,49 @@ def authority(tmp_path: Path) -> Authority:
 
 @pytest.fixture(params=LOOPS, ids=["asyncio", "uvloop"])
 def run(request: pytest.FixtureRequest) -> Run:
-    def runs(scene: Coroutine[Any, Any, None]) -> None:
+    def run_coroutine(coroutine: Coroutine[Any, Any, None]) -> None:
         with asyncio.Runner(loop_factory=request.param) as runner:
-            runner.run(in_time(scene))
+            runner.run(in_time(coroutine))
 
-    return runs
-
-
-async def addresses(client: Client) -> list[tuple[str, int]]:
-    found = await client.ask("metadata", 12, topics=None)
-    return [(each.host, each.port) for each in found.brokers]
+    return run_coroutine
 
 
-def test_each_listener_answers_with_its_own_address(run: Run, authority: Authority) -> None:
-    async def scene() -> None:
+async def broker_addresses(client: Client) -> list[tuple[str, int]]:
+    metadata = await client.ask("metadata", 12, topics=None)
+    return [(broker.host, broker.port) for broker in metadata.brokers]
+
+
+def test_each_listener_advertises_its_own_address(run: Run, authority: Authority) -> None:
+    async def main() -> None:
         async with secure_broker(SSL, tls=authority.settings()) as broker:
             for name, context in (("SSL", authority.trusting()), ("", None)):
                 client = await broker.connect(name, context)
-                assert await addresses(client) == [tuple(broker.told(name)[:2])]
+                assert await broker_addresses(client) == [tuple(broker.told(name)[:2])]
             assert [peer.client.principal for peer in broker.asked] == [ANONYMOUS, ANONYMOUS]
 
-    run(scene())
+    run(main())
 
 
-def test_failed_broker_stops_listening(run: Run, authority: Authority) -> None:
-    places = []
+def test_failed_broker_closes_its_listeners(run: Run, authority: Authority) -> None:
+    addresses = []
 
-    async def failing() -> None:
+    async def run_and_fail() -> None:
         async with secure_broker(SSL, tls=authority.settings()) as broker:
-            places.extend(broker.told(name)[:2] for name in ("SSL", ""))
+            addresses.extend(broker.told(name)[:2] for name in ("SSL", ""))
             raise ValueError
 
-    async def scene() -> None:
+    async def main() -> None:
         with pytest.raises(ExceptionGroup):
-            await failing()
-        for host, port in places:
+            await run_and_fail()
+        for host, port in addresses:
             with pytest.raises(ConnectionRefusedError):
                 await asyncio.open_connection(host, port)
 
-    run(scene())
+    run(main())
 
 
-def test_large_requests_and_answers_pass(run: Run, authority: Authority) -> None:
-    async def scene() -> None:
+def test_large_requests_and_responses_work_over_tls(run: Run, authority: Authority) -> None:
+    async def main() -> None:
         async with secure_broker(SSL, tls=authority.settings()) as broker:
             client = await broker.connect("SSL", authority.trusting())
             topics = [
@@ -86,128 +86,128 @@ def test_large_requests_and_answers_pass(run: Run, authority: Authority) -> None
             await client.ask("create_topics", 5, topics=topics, timeout=30_000, validate_only=False)
             assert len((await client.ask("metadata", 12, topics=None)).topics) == 3000
 
-    run(scene())
+    run(main())
 
 
 @pytest.mark.parametrize("client_auth", [ClientAuth.REQUESTED, ClientAuth.REQUIRED])
-def test_certificate_of_a_client_identifies_its_user(
+def test_client_certificate_determines_the_principal(
     run: Run, authority: Authority, client_auth: ClientAuth
 ) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         rules = "RULE:CN=(.*?),OU=it.*/$1/L,DEFAULT"
         async with secure_broker(SSL, tls=authority.settings(client_auth, rules)) as broker:
             names = {"organization_name": "Example, Inc", "common_name": "Alice"}
             for unit in ("it", "sales"):
                 file = authority.issue(unit, organization_unit_name=unit, **names)
                 client = await broker.connect("SSL", authority.trusting(file))
-                await addresses(client)
+                await broker_addresses(client)
         principals = [peer.client.principal for peer in broker.asked]
         assert principals == ["User:alice", r"User:CN=Alice,OU=sales,O=Example\, Inc"]
 
-    run(scene())
+    run(main())
 
 
-def test_listeners_can_differ_in_certificates_and_logins(run: Run, tmp_path: Path) -> None:
+def test_listeners_have_independent_tls_and_sasl_settings(run: Run, tmp_path: Path) -> None:
     authorities = {name: Authority(tmp_path / name) for name in ("inside", "outside")}
     inside, outside = authorities.values()
     login = LoginSettings(("PLAIN",), first_users=(("alice", "secret"),))
     sasl = {"tls": outside.settings(ClientAuth.REQUIRED), "login": login}
 
-    async def scene() -> None:
+    async def main() -> None:
         async with secure_broker(
             SSL, SASL_SSL, own={SASL_SSL: sasl}, tls=inside.settings()
         ) as broker:
-            await addresses(await broker.connect("SSL", inside.trusting()))
-            trusting = outside.trusting(outside.issue("client", common_name="x"))
-            client = await broker.connect("SASL_SSL", trusting)
-            found = await client.ask("sasl_handshake", 1, mechanism="SCRAM-SHA-256")
-            assert found.mechanisms == ("PLAIN",)
+            await broker_addresses(await broker.connect("SSL", inside.trusting()))
+            context = outside.trusting(outside.issue("client", common_name="x"))
+            client = await broker.connect("SASL_SSL", context)
+            response = await client.ask("sasl_handshake", 1, mechanism="SCRAM-SHA-256")
+            assert response.mechanisms == ("PLAIN",)
             await client.ask("sasl_handshake", 1, mechanism="PLAIN")
             await client.ask("sasl_authenticate", 1, auth_bytes=b"\0alice\0secret")
-            await addresses(client)
+            await broker_addresses(client)
             # SASL determines the principal, but the certificate is still required.
             assert broker.asked[-1].client.principal == "User:alice"
             client = await broker.connect("SASL_SSL", outside.trusting())
             assert await client.is_cut_off()
 
-    run(scene())
+    run(main())
 
 
-def test_client_without_a_certificate_is_anonymous_or_refused(
+def test_missing_client_certificate_is_anonymous_unless_required(
     run: Run, authority: Authority, caplog: pytest.LogCaptureFixture
 ) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with secure_broker(SSL, tls=authority.settings(ClientAuth.REQUESTED)) as broker:
             client = await broker.connect("SSL", authority.trusting())
-            await addresses(client)
+            await broker_addresses(client)
             assert broker.asked[0].client.principal == ANONYMOUS
         async with secure_broker(SSL, tls=authority.settings(ClientAuth.REQUIRED)) as broker:
             client = await broker.connect("SSL", authority.trusting())
             with pytest.raises((ssl.SSLError, ConnectionError, asyncio.IncompleteReadError)):
-                await addresses(client)
+                await broker_addresses(client)
             assert not broker.asked
 
-    run(scene())
+    run(main())
     assert "rejected 127.0.0.1: it sent no certificate" in caplog.text
 
 
-def test_certificate_whose_name_no_rule_matches_is_refused(
+def test_certificate_without_a_matching_mapping_rule_is_rejected(
     run: Run, authority: Authority, caplog: pytest.LogCaptureFixture
 ) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         settings = authority.settings(ClientAuth.REQUIRED, "RULE:CN=a/a/")
         async with secure_broker(SSL, tls=settings) as broker:
             file = authority.issue("client", common_name="b")
             client = await broker.connect("SSL", authority.trusting(file))
             assert await client.is_cut_off()
 
-    run(scene())
+    run(main())
     assert "no rule matches the name in its certificate" in caplog.text
 
 
-def test_clients_without_a_handshake_do_not_affect_others(
+def test_stalled_handshakes_do_not_affect_other_clients(
     run: Run, authority: Authority, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(entrance, "GUESTS_MAX", 20)
 
-    async def scene() -> None:
+    async def main() -> None:
         async with secure_broker(SSL, tls=authority.settings()) as broker:
-            honest = await broker.connect("SSL", authority.trusting())
-            await addresses(honest)
+            established = await broker.connect("SSL", authority.trusting())
+            await broker_addresses(established)
             idle = [await broker.connect("SSL") for _ in range(50)]
             for client in idle[::2]:
                 # Send only the start of a handshake.
                 client.writer.write(b"\x16\x03\x01\x02\x00\x01")
-            # There is room for the newest.
+            # The oldest pending connections are closed to make room for new ones.
             for client in idle[:30]:
                 assert await client.is_cut_off()
             newcomer = await broker.connect("SSL", authority.trusting())
-            assert await addresses(newcomer) == await addresses(honest)
+            assert await broker_addresses(newcomer) == await broker_addresses(established)
 
-    run(scene())
+    run(main())
 
 
-def test_client_that_takes_too_long_for_its_handshake_is_cut_off(
+def test_connection_is_closed_after_the_handshake_timeout(
     run: Run,
     authority: Authority,
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     monkeypatch.setattr(entrance, "GUEST_TIMEOUT_S", 0.05)
-    assert guest.GUEST_TIMEOUT_S > 1, "an honest client may be slow"
+    assert guest.GUEST_TIMEOUT_S > 1, "the default must allow for slow clients"
 
-    async def scene() -> None:
+    async def main() -> None:
         async with secure_broker(SSL, tls=authority.settings()) as broker:
             assert await (await broker.connect("SSL")).is_cut_off()
 
-    run(scene())
+    run(main())
     assert "it did not authenticate within" in caplog.text
 
 
 def test_each_distinct_client_error_is_logged_once(
     run: Run, authority: Authority, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         settings = authority.settings(ClientAuth.REQUIRED)
         async with secure_broker(SSL, tls=settings) as broker:
             for _ in range(3):
@@ -215,13 +215,13 @@ def test_each_distinct_client_error_is_logged_once(
                 client.writer.write(b"\0\0\0\x0a\0\x12\0\0\0\0\0\1\xff\xff")
                 assert await client.is_cut_off()
             # Another client at the same address has a different error.
-            stranger = Authority(tmp_path / "other").issue("eve", common_name="eve")
-            client = await broker.connect("SSL", authority.trusting(stranger))
+            untrusted = Authority(tmp_path / "other").issue("eve", common_name="eve")
+            client = await broker.connect("SSL", authority.trusting(untrusted))
             assert await client.is_cut_off()
 
-    run(scene())
-    said = [each for each in caplog.messages if each.startswith("rejected ")]
-    assert said == [
+    run(main())
+    rejections = [message for message in caplog.messages if message.startswith("rejected ")]
+    assert rejections == [
         "rejected 127.0.0.1: it sent plaintext to a TLS listener",
         (
             "rejected 127.0.0.1: its certificate failed verification: "
@@ -230,7 +230,7 @@ def test_each_distinct_client_error_is_logged_once(
     ]
 
 
-def test_certificate_that_was_replaced_is_shown_to_new_clients(
+def test_new_connections_get_the_reloaded_certificate(
     run: Run,
     authority: Authority,
     monkeypatch: pytest.MonkeyPatch,
@@ -239,36 +239,36 @@ def test_certificate_that_was_replaced_is_shown_to_new_clients(
     monkeypatch.setattr(certificates, "CHECK_INTERVAL_S", 0.01)
     caplog.set_level(logging.INFO)
 
-    async def shown(broker: Any) -> int:
+    async def serial_number(broker: Any) -> int:
         client = await broker.connect("SSL", authority.trusting())
         return client.writer.get_extra_info("peercert")["serialNumber"]
 
-    async def scene() -> None:
+    async def main() -> None:
         async with secure_broker(SSL, tls=authority.settings()) as broker:
-            former = await shown(broker)
+            previous = await serial_number(broker)
             authority.issue("broker")
-            while await shown(broker) == former:
+            while await serial_number(broker) == previous:
                 pass
 
-    run(scene())
+    run(main())
     assert "reloaded the certificate" in caplog.text
 
 
-def test_certificate_that_clients_will_refuse_is_reported_at_the_start(
+def test_certificate_for_the_wrong_host_is_logged_at_startup(
     run: Run, authority: Authority, caplog: pytest.LogCaptureFixture
 ) -> None:
     settings = authority.settings()
     authority.issue("broker", "log.example")
 
-    async def scene() -> None:
+    async def main() -> None:
         async with secure_broker(SSL, tls=settings):
             pass
 
-    run(scene())
+    run(main())
     assert "clients that connect to 127.0.0.1 will refuse the certificate" in caplog.text
 
 
-def test_new_certificate_that_clients_will_refuse_is_logged(
+def test_certificate_for_the_wrong_host_is_logged_on_reload(
     run: Run,
     authority: Authority,
     monkeypatch: pytest.MonkeyPatch,
@@ -276,26 +276,26 @@ def test_new_certificate_that_clients_will_refuse_is_logged(
 ) -> None:
     monkeypatch.setattr(certificates, "CHECK_INTERVAL_S", 0.01)
 
-    async def scene() -> None:
+    async def main() -> None:
         async with secure_broker(SSL, tls=authority.settings()):
             assert not caplog.messages
             authority.issue("broker", "log.example")
-            while not caplog.messages:  # noqa: ASYNC110 -- a log has no event
+            while not caplog.messages:  # noqa: ASYNC110 -- caplog has no event to await
                 await asyncio.sleep(0.01)
 
-    run(scene())
+    run(main())
     assert "clients that connect to 127.0.0.1 will refuse the certificate" in caplog.text
 
 
-class Clock:
-    """A frozen clock that counts its reads."""
+class CountingClock:
+    """A manually advanced clock that counts how often it is read."""
 
     def __init__(self) -> None:
         self.now = 0
-        self.looks = 0
+        self.reads = 0
 
     def now_ms(self) -> int:
-        self.looks += 1
+        self.reads += 1
         return self.now
 
 
@@ -303,19 +303,21 @@ def test_expiring_certificate_is_logged_once(
     run: Run, authority: Authority, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(certificates, "CHECK_INTERVAL_S", 0.001)
-    clock, told = Clock(), []
+    clock, warning_times = CountingClock(), []
     certificate = certificates.Certificates(authority.settings())
     assert certificate.expires_s is not None
 
-    async def scene() -> None:
+    async def main() -> None:
         async with asyncio.TaskGroup() as tasks:
-            task = tasks.create_task(certificate.keep_fresh(clock, lambda: told.append(clock.now)))
+            task = tasks.create_task(
+                certificate.keep_fresh(clock, lambda: warning_times.append(clock.now))
+            )
             for now_ms in (0, 10**14):
                 clock.now = now_ms
-                until = clock.looks + 5
-                while clock.looks < until:  # noqa: ASYNC110 -- nor has this clock
+                target = clock.reads + 5
+                while clock.reads < target:  # noqa: ASYNC110 -- the clock has no event to await
                     await asyncio.sleep(0.001)
             task.cancel()
 
-    run(scene())
-    assert told == [10**14]
+    run(main())
+    assert warning_times == [10**14]

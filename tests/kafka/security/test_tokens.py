@@ -30,44 +30,49 @@ def keys(tmp_path: Path) -> Path:
     return file
 
 
-def signed(key: Any = KEY, algorithm: str = "ES256", **claims: Any) -> str:
-    """Return a token; claims that are None are left out."""
-    told = {name: value for name, value in (CLAIMS | claims).items() if value is not None}
+def signed_token(key: Any = KEY, algorithm: str = "ES256", **claims: Any) -> str:
+    """Return a signed JWT. A claim that is set to None is omitted."""
+    payload = {name: value for name, value in (CLAIMS | claims).items() if value is not None}
     header = {"alg": algorithm, "kid": key.kid} if key.kid else {"alg": algorithm}
-    return jwt.encode(header, told, key, algorithms=[algorithm])
+    return jwt.encode(header, payload, key, algorithms=[algorithm])
 
 
-def message(token: str, header: str = "n,,", more: str = "") -> bytes:
-    return f"{header}\x01auth=Bearer {token}\x01{more}\x01".encode()
+def sasl_message(token: str, header: str = "n,,", extensions: str = "") -> bytes:
+    return f"{header}\x01auth=Bearer {token}\x01{extensions}\x01".encode()
 
 
-def take(settings: TokenSettings, *messages: bytes) -> list[Accepted | str]:
-    """Return the results of sequential logins."""
+def authenticate(settings: TokenSettings, *messages: bytes) -> list[Accepted | str]:
+    """Authenticate with each message in turn; return an `Accepted` or an error message for each."""
 
     async def main() -> list[Accepted | str]:
         checker = TokenChecker(settings, lambda: NOW_S * 1000)
-        found: list[Accepted | str] = []
+        results: list[Accepted | str] = []
         try:
-            for each in messages:
+            for data in messages:
                 try:
-                    found.append(await TokenExchange(checker).take(each))
-                except LoginRefused as refusal:
-                    found.append(str(refusal))
+                    results.append(await TokenExchange(checker).take(data))
+                except LoginRefused as error:
+                    results.append(str(error))
         finally:
             checker.close()
-        return found
+        return results
 
     return asyncio.run(main())
 
 
-def test_token_identifies_its_owner_until_it_expires(keys: Path) -> None:
+def test_valid_token_yields_its_user_and_remaining_lifetime(keys: Path) -> None:
     settings = TokenSettings(str(keys), "us")
     alice = Accepted("alice", b"", 60.0)
-    spelled = message(signed()).replace(b"Bearer", b"bearer ")
-    extended = message(signed(), "n,a=alice,", "traceId=1\x01")
+    lowercase_scheme = sasl_message(signed_token()).replace(b"Bearer", b"bearer ")
+    with_extension = sasl_message(signed_token(), "n,a=alice,", "traceId=1\x01")
     by_name = TokenSettings(f"file://{keys}", user_claim="name")
-    assert take(settings, message(signed()), spelled, extended) == [alice] * 3
-    assert take(by_name, message(signed(name="Al", sub=None))) == [Accepted("Al", b"", 60.0)]
+    assert (
+        authenticate(settings, sasl_message(signed_token()), lowercase_scheme, with_extension)
+        == [alice] * 3
+    )
+    assert authenticate(by_name, sasl_message(signed_token(name="Al", sub=None))) == [
+        Accepted("Al", b"", 60.0)
+    ]
 
 
 @pytest.mark.parametrize(
@@ -84,9 +89,9 @@ def test_token_identifies_its_owner_until_it_expires(keys: Path) -> None:
         ({"iss": None}, "missing_claim"),
     ],
 )
-def test_token_with_wrong_claims_is_rejected(keys: Path, claims: Any, reason: str) -> None:
-    (refusal,) = take(TokenSettings(str(keys), "us"), message(signed(**claims)))
-    assert reason in str(refusal)
+def test_token_with_invalid_claims_is_rejected(keys: Path, claims: Any, reason: str) -> None:
+    (error,) = authenticate(TokenSettings(str(keys), "us"), sasl_message(signed_token(**claims)))
+    assert reason in str(error)
 
 
 @pytest.mark.parametrize("expected", [(), ("log", "other")])
@@ -97,54 +102,59 @@ def test_token_is_valid_only_for_its_audience(
     keys: Path, expected: tuple[str, ...], audience: Any
 ) -> None:
     settings = TokenSettings(str(keys), "us", expected)
-    (found,) = take(settings, message(signed(aud=audience)))
-    is_for_us = audience in ("log", ["x", "log"]) if expected else audience is None
-    assert isinstance(found, Accepted) == is_for_us, found
+    (result,) = authenticate(settings, sasl_message(signed_token(aud=audience)))
+    is_valid = audience in ("log", ["x", "log"]) if expected else audience is None
+    assert isinstance(result, Accepted) == is_valid, result
     if not expected and audience == "billing":
-        assert "'billing'" in str(found)
-        assert "--sasl-oauthbearer-expected-audience" in str(found)
+        assert "'billing'" in str(result)
+        assert "--sasl-oauthbearer-expected-audience" in str(result)
 
 
-def test_token_that_the_issuer_did_not_sign_is_refused(keys: Path) -> None:
-    another = ECKey.generate_key("P-256", {"kid": "one"})
+def test_token_not_signed_by_the_issuer_is_rejected(keys: Path) -> None:
+    impostor = ECKey.generate_key("P-256", {"kid": "one"})
     unknown = RSAKey.generate_key(2048, {"kid": "two"})
-    head, claims, signature = signed().split(".")
+    header, claims, signature = signed_token().split(".")
     unsigned = "eyJhbGciOiJub25lIn0." + claims + "."
     secret = OctKey.import_key(json.dumps(KEY.as_dict(private=False)), {"kid": "one"})
     for token in (
-        signed(another),
-        signed(unknown, "RS256"),
+        signed_token(impostor),
+        signed_token(unknown, "RS256"),
         unsigned,
-        signed(secret, "HS256"),
-        f"{head}.{claims}.{signature[:-4]}AAAA",
-        f"{head}.{claims}",
-        f"WyJhbGciXQ.{claims}.{signature}",  # Its header is ["alg"].
+        signed_token(secret, "HS256"),
+        f"{header}.{claims}.{signature[:-4]}AAAA",
+        f"{header}.{claims}",
+        f"WyJhbGciXQ.{claims}.{signature}",  # The header decodes to ["alg"].
         "x",
     ):
-        (refusal,) = take(TokenSettings(str(keys)), message(token))
-        assert isinstance(refusal, str), token
+        (error,) = authenticate(TokenSettings(str(keys)), sasl_message(token))
+        assert isinstance(error, str), token
 
 
-def test_key_sets_are_read_as_issuers_publish_them(tmp_path: Path) -> None:
+def test_common_key_set_formats_are_accepted(tmp_path: Path) -> None:
     other = RSAKey.generate_key(2048, {"kid": "two"}).as_dict(private=False)
-    own = KEY.as_dict(private=False)
-    nameless = {name: value for name, value in own.items() if name != "kid"}
+    public = KEY.as_dict(private=False)
+    without_kid = {name: value for name, value in public.items() if name != "kid"}
     unknown = [{"kty": "OKP", "crv": "X999", "x": "abc"}, {"kty": "AKP", "kid": "one"}]
     private = KEY.as_dict(private=True)
     del private["kid"]
-    without_id = signed(ECKey.import_key(private)), signed(ECKey.generate_key("P-256"))
-    for number, told in enumerate(
-        ({"keys": [*unknown, other, own]}, {"keys": [other, nameless]}, own, nameless)
+    tokens_without_kid = (
+        signed_token(ECKey.import_key(private)),
+        signed_token(ECKey.generate_key("P-256")),
+    )
+    for number, key_set in enumerate(
+        ({"keys": [*unknown, other, public]}, {"keys": [other, without_kid]}, public, without_kid)
     ):
         file = tmp_path / f"{number}.json"
-        file.write_text(json.dumps(told), "utf-8-sig")
-        found = take(TokenSettings(str(file)), *map(message, (signed(), *without_id)))
-        assert found[:2] == [Accepted("alice", b"", 60.0)] * 2, told
-        assert isinstance(found[2], str)
+        file.write_text(json.dumps(key_set), "utf-8-sig")
+        results = authenticate(
+            TokenSettings(str(file)), *map(sasl_message, (signed_token(), *tokens_without_kid))
+        )
+        assert results[:2] == [Accepted("alice", b"", 60.0)] * 2, key_set
+        assert isinstance(results[2], str)
 
 
 @pytest.mark.parametrize(
-    "wrong",
+    "data",
     [
         b"",
         b"n,,\x01auth=Bearer \x01\x01",
@@ -155,27 +165,27 @@ def test_key_sets_are_read_as_issuers_publish_them(tmp_path: Path) -> None:
         b"n,,\x01auth=Bearer \xff\x01\x01",
     ],
 )
-def test_invalid_oauthbearer_message_is_refused(keys: Path, wrong: bytes) -> None:
-    assert take(TokenSettings(str(keys)), wrong) == [
+def test_invalid_oauthbearer_message_is_rejected(keys: Path, data: bytes) -> None:
+    assert authenticate(TokenSettings(str(keys)), data) == [
         "its message is not a valid OAUTHBEARER message"
     ]
 
 
-def test_owner_of_a_token_cannot_act_for_another(keys: Path) -> None:
-    (refusal,) = take(TokenSettings(str(keys)), message(signed(), "n,a=bob,"))
-    assert refusal == "its authorization id names another user"
+def test_authorization_id_must_match_the_token_subject(keys: Path) -> None:
+    (error,) = authenticate(TokenSettings(str(keys)), sasl_message(signed_token(), "n,a=bob,"))
+    assert error == "its authorization id names another user"
 
 
 def test_key_set_is_refetched_for_an_unknown_key(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(tokens, "KEYS_MIN_AGE_S", -1.0)
-    new = ECKey.generate_key("P-256", {"kid": "new"})
-    served = [KeySet([KEY]), KeySet([KEY, new]), "error", "no HTTP"]
+    new_key = ECKey.generate_key("P-256", {"kid": "new"})
+    responses = [KeySet([KEY]), KeySet([KEY, new_key]), "error", "no HTTP"]
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
-            match served.pop(0):
+            match responses.pop(0):
                 case KeySet() as keys:
                     self.send_response(200)
                     self.end_headers()
@@ -191,17 +201,17 @@ def test_key_set_is_refetched_for_an_unknown_key(
         Thread(target=server.serve_forever).start()
         try:
             settings = TokenSettings(f"http://127.0.0.1:{server.server_port}/keys")
-            unknown = signed(ECKey.generate_key("P-256", {"kid": "unknown"}))
-            told = [signed(), signed(new), unknown, unknown, signed()]
-            found = take(settings, *map(message, told))
+            unknown = signed_token(ECKey.generate_key("P-256", {"kid": "unknown"}))
+            sent_tokens = [signed_token(), signed_token(new_key), unknown, unknown, signed_token()]
+            results = authenticate(settings, *map(sasl_message, sent_tokens))
         finally:
             server.shutdown()
-    # The last responses had no keys, so the earlier keys remain valid.
-    assert [isinstance(each, Accepted) for each in found] == [True, True, False, False, True]
-    assert not served
+    # The last two refetches failed, so the cached keys remain in use.
+    assert [isinstance(result, Accepted) for result in results] == [True, True, False, False, True]
+    assert not responses
 
 
-def test_unreadable_key_set_is_named(tmp_path: Path) -> None:
+def test_unreadable_key_set_gives_a_clear_error(tmp_path: Path) -> None:
     file = tmp_path / "keys.json"
     with pytest.raises(InvalidRequest, match=r"Cannot read the key set .*keys\.json"):
         read_keys(str(file))
@@ -209,5 +219,5 @@ def test_unreadable_key_set_is_named(tmp_path: Path) -> None:
         file.write_text(text)
         with pytest.raises(InvalidRequest, match="JSON Web Key Set"):
             read_keys(str(file))
-    (refusal,) = take(TokenSettings(str(file)), message(signed()))
-    assert "JSON Web Key Set" in str(refusal)
+    (error,) = authenticate(TokenSettings(str(file)), sasl_message(signed_token()))
+    assert "JSON Web Key Set" in str(error)

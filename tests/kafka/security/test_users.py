@@ -1,4 +1,4 @@
-"""SCRAM credential requests, and their storage in the journal."""
+"""Describing and altering SCRAM credentials, and their storage in the journal."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -17,8 +17,8 @@ SALT = b"0123456789abcdef"
 
 def upsertion(name: str, scram: Scram = Scram.SHA_256, **changes: Any) -> dict[str, Any]:
     salted = salted_password(scram, "secret", SALT, 4096)
-    wish = {"name": name, "mechanism": scram.number, "iterations": 4096}
-    return {**wish, "salt": SALT, "salted_password": salted, **changes}
+    fields = {"name": name, "mechanism": scram.number, "iterations": 4096}
+    return {**fields, "salt": SALT, "salted_password": salted, **changes}
 
 
 def deletion(name: str, mechanism: int = 1) -> dict[str, Any]:
@@ -28,28 +28,28 @@ def deletion(name: str, mechanism: int = 1) -> dict[str, Any]:
 async def alter(
     broker: Broker, upsertions: Sequence[Any] = (), deletions: Sequence[Any] = ()
 ) -> dict[str, int]:
-    answer = await call(
+    response = await call(
         broker,
         "alter_user_scram_credentials",
         0,
         upsertions=upsertions,
         deletions=deletions,
     )
-    return {each.user: each.error_code.value for each in answer.results}
+    return {result.user: result.error_code.value for result in response.results}
 
 
 async def describe(broker: Broker, *names: str) -> dict[str, Any]:
     users = [{"name": name} for name in names] or None
-    answer = await call(broker, "describe_user_scram_credentials", 0, users=users)
+    response = await call(broker, "describe_user_scram_credentials", 0, users=users)
     return {
-        each.user: each.error_code.value
-        or [(info.mechanism, info.iterations) for info in each.credential_infos]
-        for each in answer.results
+        result.user: result.error_code.value
+        or [(info.mechanism, info.iterations) for info in result.credential_infos]
+        for result in response.results
     }
 
 
 @on_virtual_time
-async def test_user_has_a_password_for_each_variant() -> None:
+async def test_credentials_are_stored_per_mechanism() -> None:
     async with lone_broker() as broker:
         assert await describe(broker) == {}
         assert await alter(broker, [upsertion("bob"), upsertion("amy", Scram.SHA_512)]) == {
@@ -60,9 +60,9 @@ async def test_user_has_a_password_for_each_variant() -> None:
         assert await describe(broker) == {"amy": [(2, 4096)], "bob": [(1, 4096), (2, 5000)]}
         assert await describe(broker, "bob", "eve") == {"bob": [(1, 4096), (2, 5000)], "eve": 91}
         salted = salted_password(Scram.SHA_256, "secret", SALT, 4096)
-        kept = broker.users.find(Scram.SHA_256, "bob")
-        assert kept == credential(Scram.SHA_256, salted, SALT, 4096)
-        stored = b"".join(each.content for each in broker.log.state.shared.by_name.values())
+        stored_credential = broker.users.find(Scram.SHA_256, "bob")
+        assert stored_credential == credential(Scram.SHA_256, salted, SALT, 4096)
+        stored = b"".join(document.content for document in broker.log.state.shared.by_name.values())
         assert salted not in stored
         assert await alter(broker, deletions=[deletion("bob"), deletion("amy", 2)]) == {
             "bob": 0,
@@ -72,7 +72,7 @@ async def test_user_has_a_password_for_each_variant() -> None:
 
 
 @pytest.mark.parametrize(
-    ("wish", "code"),
+    ("change", "code"),
     [
         (upsertion("x", iterations=4095), 93),
         (upsertion("x", iterations=16385), 93),
@@ -85,14 +85,14 @@ async def test_user_has_a_password_for_each_variant() -> None:
     ],
 )
 @on_virtual_time
-async def test_refused_user_does_not_affect_the_others(wish: Any, code: int) -> None:
+async def test_invalid_credential_does_not_affect_other_users(change: Any, code: int) -> None:
     async with lone_broker() as broker:
-        assert await alter(broker, [wish, upsertion("good")]) == {wish["name"]: code, "good": 0}
+        assert await alter(broker, [change, upsertion("good")]) == {change["name"]: code, "good": 0}
         assert await describe(broker) == {"good": [(1, 4096)]}
 
 
 @pytest.mark.parametrize(
-    "wish",
+    "change",
     [
         upsertion("x", salted_password=b"eighteen bytes...."),
         upsertion("x", salted_password=b"s" * 1000),
@@ -102,18 +102,18 @@ async def test_refused_user_does_not_affect_the_others(wish: Any, code: int) -> 
     ],
 )
 @on_virtual_time
-async def test_credentials_that_kafka_stores_are_stored_and_deleted(wish: Any) -> None:
+async def test_unusual_credentials_are_accepted_as_in_kafka(change: Any) -> None:
     async with lone_broker() as broker:
-        assert await alter(broker, [wish]) == {wish["name"]: 0}
-        assert await describe(broker) == {wish["name"]: [(1, 4096)]}
-        assert await alter(broker, deletions=[deletion(wish["name"])]) == {wish["name"]: 0}
+        assert await alter(broker, [change]) == {change["name"]: 0}
+        assert await describe(broker) == {change["name"]: [(1, 4096)]}
+        assert await alter(broker, deletions=[deletion(change["name"])]) == {change["name"]: 0}
         assert await describe(broker) == {}
 
 
 @pytest.mark.parametrize(
     ("deletions", "upsertions", "code"),
     [
-        # As Apache Kafka 4.2 answers.
+        # The codes match Apache Kafka 4.2.
         ([deletion("")], [], 93),
         ([deletion("bob", 7)], [], 33),
         ([deletion("eve", 1), deletion("eve", 2)], [], 91),
@@ -129,16 +129,16 @@ async def test_first_error_for_a_user_is_reported(
 ) -> None:
     async with lone_broker() as broker:
         await alter(broker, [upsertion("bob")])
-        (found,) = (await alter(broker, upsertions, deletions)).values()
-        assert found == code
+        (error_code,) = (await alter(broker, upsertions, deletions)).values()
+        assert error_code == code
         assert await describe(broker) == {"bob": [(1, 4096)]}
 
 
 @on_virtual_time
-async def test_unknown_and_repeated_users_are_refused() -> None:
+async def test_unknown_and_duplicate_users_are_rejected() -> None:
     async with lone_broker() as broker:
-        twice = [upsertion("bob"), upsertion("bob", Scram.SHA_512)]
-        assert await alter(broker, twice) == {"bob": 92}
+        duplicates = [upsertion("bob"), upsertion("bob", Scram.SHA_512)]
+        assert await alter(broker, duplicates) == {"bob": 92}
         assert await alter(broker, [], [deletion("bob")]) == {"bob": 91}
         assert await describe(broker) == {}
         await alter(broker, [upsertion("bob")])
@@ -147,7 +147,7 @@ async def test_unknown_and_repeated_users_are_refused() -> None:
 
 
 @on_virtual_time
-async def test_fake_salt_of_an_unknown_user_is_plausible_and_stable() -> None:
+async def test_unknown_user_gets_a_plausible_and_stable_decoy_salt() -> None:
     async with lone_broker() as broker:
         users = broker.users
         new = users.new_credentials("secret")

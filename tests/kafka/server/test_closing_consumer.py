@@ -1,4 +1,4 @@
-"""A Java consumer that closes sends a last Fetch, and waits for the one before it."""
+"""A closing Java consumer sends a final Fetch, then waits for its previous Fetch to return."""
 
 import asyncio
 import uuid
@@ -20,11 +20,11 @@ def fetch(topics: list[dict], epoch: int, min_bytes: int = 1, session_id: int = 
 
 
 @pytest.mark.parametrize("kind", ["fast path", "task", "session"])
-@pytest.mark.parametrize("turns_between", [0, 20])
+@pytest.mark.parametrize("iterations_between", [0, 20])
 @pytest.mark.parametrize("is_closing", [True, False])
 @on_virtual_time
-async def test_only_a_closing_fetch_ends_the_wait_of_the_previous_one(
-    kind: str, turns_between: int, *, is_closing: bool
+async def test_only_a_closing_fetch_completes_the_pending_fetch(
+    kind: str, iterations_between: int, *, is_closing: bool
 ) -> None:
     async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("a", PARTITIONS_MIN)
@@ -42,7 +42,7 @@ async def test_only_a_closing_fetch_ends_the_wait_of_the_previous_one(
             waiting = fetch([], 1, session_id=int.from_bytes(transport.sent[15:19]))
 
         connection.data_received(waiting)
-        for _ in range(turns_between):
+        for _ in range(iterations_between):
             await asyncio.sleep(0)
         assert connection.active_requests() == ["fetch"]
         connection.data_received(fetch([] if is_closing else topics, -1))
@@ -52,4 +52,4 @@ async def test_only_a_closing_fetch_ends_the_wait_of_the_previous_one(
         await asyncio.sleep(2)
         connection.data_received(fetch(topics, -1, min_bytes=2))
         await asyncio.sleep(0.4)
-        assert connection.active_requests() == ["fetch"], "later requests wait as usual"
+        assert connection.active_requests() == ["fetch"], "later fetches must wait as usual"

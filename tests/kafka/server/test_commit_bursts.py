@@ -1,4 +1,4 @@
-"""The commits of one connection share entries of the journal, and keep their order."""
+"""Pipelined OffsetCommit requests are merged into bursts that share a journal entry."""
 
 import asyncio
 import random
@@ -30,29 +30,29 @@ PARTITIONS = 4
 
 
 class RemoteStore(MemoryOrderStore):
-    """Counts its calls, each of which takes a round trip."""
+    """An order store that counts its calls and adds a round-trip delay to each."""
 
     call_count = 0
-    refusals = 0
+    failures_left = 0
 
     async def append(self, slot, entry):
-        await self._travel()
-        if self.refusals:
-            self.refusals -= 1
+        await self._round_trip()
+        if self.failures_left:
+            self.failures_left -= 1
             raise Unavailable("no connection")
         return await super().append(slot, entry)
 
     async def read(self, start, count_max):
-        await self._travel()
+        await self._round_trip()
         return await super().read(start, count_max)
 
-    async def _travel(self):
+    async def _round_trip(self):
         self.call_count += 1
         await asyncio.sleep(ROUND_TRIP_S)
 
 
 @asynccontextmanager
-async def serving(order=None, *, has_rivals=False, handler=REQUEST_HANDLER):
+async def connected_clients(order=None, *, has_rivals=False, handler=REQUEST_HANDLER):
     async with lone_broker(order=order or RemoteStore()) as broker, asyncio.TaskGroup() as tasks:
         broker.coordinator._groups._has_rivals = has_rivals
         running = tasks.create_task(broker.run())
@@ -87,32 +87,32 @@ def frames_of(transport):
     return frames
 
 
-def codes(transport):
+def error_codes(transport):
     responses = [read_response("offset_commit", 9, frame) for frame in frames_of(transport)]
     return [response.topics[0].partitions[0].error_code for response in responses]
 
 
-def committed(clients):
+def committed_offset(clients):
     return clients.broker.log.state.committed_offset("g", A0)
 
 
 @pytest.mark.parametrize("has_rivals", [False, True])
 @on_virtual_time
-async def test_commits_of_a_connection_share_round_trips_and_the_last_one_wins(has_rivals):
+async def test_pipelined_commits_share_round_trips_and_the_last_wins(has_rivals):
     order = RemoteStore()
-    async with serving(order, has_rivals=has_rivals) as clients:
+    async with connected_clients(order, has_rivals=has_rivals) as clients:
         order.call_count = 0
         offsets = range(2 * BURST_REQUESTS_MAX + 1, 0, -1)
         frames = [commit(offset, indexes=[(offset - 1) % PARTITIONS]) for offset in offsets]
         transport = clients.send(*frames)
         await asyncio.sleep(0.5)
-        assert (codes(transport), committed(clients)) == ([NONE] * len(frames), 1)
+        assert (error_codes(transport), committed_offset(clients)) == ([NONE] * len(frames), 1)
         assert order.call_count == 3
 
 
 @on_virtual_time
-async def test_commit_that_is_decoded_on_a_thread_is_not_overtaken():
-    async with serving() as clients:
+async def test_commit_decoded_on_a_thread_is_not_overtaken():
+    async with connected_clients() as clients:
         run = clients.broker.workers.run
 
         class SlowWorkers:
@@ -123,12 +123,12 @@ async def test_commit_that_is_decoded_on_a_thread_is_not_overtaken():
         clients.broker.workers = SlowWorkers()
         transport = clients.send(commit(1, "m" * 4096), commit(2))
         await asyncio.sleep(0.5)
-        assert (codes(transport), committed(clients)) == ([NONE, NONE], 2)
+        assert (error_codes(transport), committed_offset(clients)) == ([NONE, NONE], 2)
 
 
 @pytest.mark.parametrize("seed", range(3))
 @on_virtual_time
-async def test_burst_has_the_responses_and_the_effect_of_single_commits(seed):
+async def test_burst_is_equivalent_to_sequential_commits(seed):
     rng = random.Random(seed)
     senders = [{}, {}, {}, {"group_id": "h"}, {"generation_id_or_member_epoch": 3}]
     frames = numbered(
@@ -142,7 +142,7 @@ async def test_burst_has_the_responses_and_the_effect_of_single_commits(seed):
     )
     outcomes = []
     for handler in REQUEST_HANDLER, RequestHandler(answer, begin):
-        async with serving(handler=handler) as clients:
+        async with connected_clients(handler=handler) as clients:
             transport = clients.send(*frames)
             await asyncio.sleep(5)
             offsets = {
@@ -156,14 +156,14 @@ async def test_burst_has_the_responses_and_the_effect_of_single_commits(seed):
 
 
 @on_virtual_time
-async def test_commit_for_a_partition_that_is_not_owned_does_not_fail_the_others():
-    async with serving() as clients:
+async def test_stale_epoch_commit_does_not_fail_the_rest_of_a_burst():
+    async with connected_clients() as clients:
         subscription = {"subscribed_topic_names": ["a"], "topic_partitions": []}
         member = {"group_id": "g", "member_id": "m", "rebalance_timeout": 60_000}
         join = request_frame("consumer_group_heartbeat", 1, member | subscription)
         clients.send(join)
         await asyncio.sleep(2)
-        # The new partition begins a new epoch. The old epoch stays valid for the old partitions.
+        # Adding a partition bumps the epoch. The old epoch stays valid for the old partitions.
         await clients.broker.log.create_partitions("a", PARTITIONS + 1)
         transport = clients.send(join)
         await asyncio.sleep(0.1)
@@ -171,23 +171,29 @@ async def test_commit_for_a_partition_that_is_not_owned_does_not_fail_the_others
         stale = {"member_id": "m", "generation_id_or_member_epoch": epoch - 1}
         transport = clients.send(commit(1, **stale), commit(2, indexes=[PARTITIONS], **stale))
         await asyncio.sleep(0.1)
-        assert (codes(transport), committed(clients)) == ([NONE, ErrorCode.stale_member_epoch], 1)
+        assert (error_codes(transport), committed_offset(clients)) == (
+            [NONE, ErrorCode.stale_member_epoch],
+            1,
+        )
 
 
 @on_virtual_time
-async def test_burst_that_fails_does_not_fail_or_undo_later_commits():
+async def test_failed_burst_does_not_affect_later_commits():
     order = RemoteStore()
-    async with serving(order) as clients:
-        order.refusals = 1
+    async with connected_clients(order) as clients:
+        order.failures_left = 1
         transport = clients.send(*(commit(offset) for offset in range(BURST_REQUESTS_MAX + 1)))
         await asyncio.sleep(1)
         failed = [ErrorCode.coordinator_not_available] * BURST_REQUESTS_MAX
-        assert (codes(transport), committed(clients)) == ([*failed, NONE], BURST_REQUESTS_MAX)
+        assert (error_codes(transport), committed_offset(clients)) == (
+            [*failed, NONE],
+            BURST_REQUESTS_MAX,
+        )
 
 
 @on_virtual_time
-async def test_commit_fenced_by_an_own_save_is_retried_before_the_next_one(monkeypatch):
-    async with serving() as clients:
+async def test_commit_fenced_by_a_local_save_is_retried_in_order(monkeypatch):
+    async with connected_clients() as clients:
         log, attempts = clients.broker.log, []
         commit_offsets = log.commit_offsets
 
@@ -202,12 +208,16 @@ async def test_commit_fenced_by_an_own_save_is_retried_before_the_next_one(monke
         monkeypatch.setattr(clients.broker.coordinator._groups, "has_saved_since", lambda *_: True)
         transport = clients.send(commit(1), commit(2, member_id="other"))
         await asyncio.sleep(0.5)
-        assert (codes(transport), attempts, committed(clients)) == ([NONE, NONE], [1, 1, 2], 2)
+        assert (error_codes(transport), attempts, committed_offset(clients)) == (
+            [NONE, NONE],
+            [1, 1, 2],
+            2,
+        )
 
 
 @on_virtual_time
-async def test_heartbeat_behind_many_commits_waits_for_one_round_trip():
-    async with serving() as clients:
+async def test_heartbeat_after_many_commits_waits_only_one_round_trip():
+    async with connected_clients() as clients:
         heartbeat = request_frame("heartbeat", 4, {"group_id": "g", "member_id": "m"})
         transport = clients.send(*(commit(offset) for offset in range(300)), heartbeat)
         await asyncio.sleep(2 * ROUND_TRIP_S)
@@ -215,17 +225,17 @@ async def test_heartbeat_behind_many_commits_waits_for_one_round_trip():
 
 
 @on_virtual_time
-async def test_commits_before_a_malformed_one_take_effect_and_later_ones_do_not():
-    async with serving() as clients:
+async def test_malformed_commit_drops_only_itself_and_later_commits():
+    async with connected_clients() as clients:
         transport = clients.send(commit(1), commit(2), commit(3)[:-5], commit(4))
         await asyncio.sleep(0.1)
-        assert (transport.is_closing(), committed(clients)) == (True, 2)
+        assert (transport.is_closing(), committed_offset(clients)) == (True, 2)
 
 
 @on_virtual_time
-async def test_metrics_count_each_commit_of_a_burst_and_its_memory_is_released():
+async def test_burst_is_counted_per_commit_and_releases_its_memory():
     metrics = RequestMetrics(asyncio.get_running_loop().time)
-    async with serving(handler=metrics.request_handler) as clients:
+    async with connected_clients(handler=metrics.request_handler) as clients:
         transport = clients.send(*[commit(1)] * 9)
         await asyncio.sleep(0.1)
         counts = metrics._of["offset_commit"]

@@ -39,49 +39,49 @@ def pipelined(monkeypatch: pytest.MonkeyPatch) -> Gate:
 # Requests and responses ---------------------------------------------------------------------------
 
 
-def test_request_in_one_piece_is_answered() -> None:
-    async def act(scene: Scene) -> None:
+def test_complete_request_gets_a_response() -> None:
+    async def scenario(scene: Scene) -> None:
         await scene.receive(frame("metadata", 12, topics=None))
-        answer = read_response("metadata", 12, scene.transport.sent)
-        assert [topic.name for topic in answer.topics] == ["a"]
+        response = read_response("metadata", 12, scene.transport.sent)
+        assert [topic.name for topic in response.topics] == ["a"]
 
-    play(act)
+    play(scenario)
 
 
-def test_request_byte_by_byte_is_answered_once() -> None:
-    async def act(scene: Scene) -> None:
+def test_request_split_into_single_bytes_gets_one_response() -> None:
+    async def scenario(scene: Scene) -> None:
         data = frame("metadata", 12, topics=None)
-        for place in range(len(data)):
+        for position in range(len(data)):
             assert scene.transport.sent == b""
-            await scene.receive(data[place : place + 1])
+            await scene.receive(data[position : position + 1])
         read_response("metadata", 12, scene.transport.sent)
 
-    play(act)
+    play(scenario)
 
 
-def test_answer_names_the_address_that_the_client_reached() -> None:
-    async def act(scene: Scene) -> None:
+def test_metadata_defaults_to_the_local_socket_address() -> None:
+    async def scenario(scene: Scene) -> None:
         await scene.receive(frame("metadata", 1, topics=[]))
         (broker,) = read_response("metadata", 1, scene.transport.sent).brokers
         assert (broker.host, broker.port) == ("10.0.0.1", 9092)
 
-    play(act)
+    play(scenario)
 
 
-def test_answer_names_the_advertised_address() -> None:
-    async def act(scene: Scene) -> None:
+def test_metadata_returns_the_advertised_address() -> None:
+    async def scenario(scene: Scene) -> None:
         await scene.receive(frame("metadata", 1, topics=[]))
         (broker,) = read_response("metadata", 1, scene.transport.sent).brokers
         assert (broker.host, broker.port) == ("log.example", 19092)
 
-    play(act, advertised_host="log.example", advertised_port=19092)
+    play(scenario, advertised_host="log.example", advertised_port=19092)
 
 
 @pytest.mark.parametrize("advertised", [None, "log.example"])
-def test_answer_names_the_address_of_the_listener_on_which_the_client_asks(
+def test_metadata_returns_the_address_of_the_client_listener(
     advertised: str | None,
 ) -> None:
-    async def act(scene: Scene) -> None:
+    async def scenario(scene: Scene) -> None:
         outside = ListenerSettings("outside", "0.0.0.0", 1, advertised)
         connection, transport = scene.connect(outside)
         connection.data_received(frame("metadata", 1, topics=[]))
@@ -89,14 +89,14 @@ def test_answer_names_the_address_of_the_listener_on_which_the_client_asks(
         (broker,) = read_response("metadata", 1, transport.sent).brokers
         assert (broker.host, broker.port) == (advertised or "10.0.0.1", 9092)
 
-    play(act, advertised_host="not this", advertised_port=7)
+    play(scenario, advertised_host="not this", advertised_port=7)
 
 
-# Order --------------------------------------------------------------------------------------------
+# Request ordering ---------------------------------------------------------------------------------
 
 
-def test_ordinary_requests_are_handled_sequentially(gate: Gate) -> None:
-    async def act(scene: Scene) -> None:
+def test_non_pipelined_requests_run_sequentially(gate: Gate) -> None:
+    async def scenario(scene: Scene) -> None:
         await scene.receive(asking("a") + asking("b"))
         assert gate.begun == ["a"]
         gate.open("b")
@@ -105,11 +105,11 @@ def test_ordinary_requests_are_handled_sequentially(gate: Gate) -> None:
         assert gate.begun == ["a", "b"]
         assert scene.transport.sent == answering("a") + answering("b")
 
-    play(act)
+    play(scenario)
 
 
-def test_pipelined_requests_begin_together_and_are_answered_in_order(pipelined: Gate) -> None:
-    async def act(scene: Scene) -> None:
+def test_pipelined_requests_run_concurrently_and_respond_in_order(pipelined: Gate) -> None:
+    async def scenario(scene: Scene) -> None:
         await scene.receive(asking("a") + asking("b") + asking("c"))
         assert pipelined.begun == ["a", "b", "c"]
         pipelined.open("c")
@@ -120,11 +120,11 @@ def test_pipelined_requests_begin_together_and_are_answered_in_order(pipelined: 
         await settle()
         assert scene.transport.sent == b"".join(map(answering, "abc"))
 
-    play(act)
+    play(scenario)
 
 
-def test_ordinary_and_pipelined_requests_wait_for_each_other(pipelined: Gate) -> None:
-    async def act(scene: Scene) -> None:
+def test_pipelined_and_non_pipelined_requests_do_not_overlap(pipelined: Gate) -> None:
+    async def scenario(scene: Scene) -> None:
         await scene.receive(asking("a") + frame("api_versions", 0) + asking("b"))
         assert pipelined.begun == ["a"]
         pipelined.open("a")
@@ -136,11 +136,11 @@ def test_ordinary_and_pipelined_requests_wait_for_each_other(pipelined: Gate) ->
         await settle()
         assert scene.transport.sent.endswith(answering("b"))
 
-    play(act)
+    play(scenario)
 
 
 def test_pipelined_requests_are_bounded(pipelined: Gate) -> None:
-    async def act(scene: Scene) -> None:
+    async def scenario(scene: Scene) -> None:
         await scene.receive(b"".join(map(asking, "abcdef")))
         assert pipelined.begun == ["a", "b"]
         for name in "abcdef":
@@ -148,22 +148,22 @@ def test_pipelined_requests_are_bounded(pipelined: Gate) -> None:
         await settle()
         assert scene.transport.sent == b"".join(map(answering, "abcdef"))
 
-    play(act, pipelined_requests_max=2)
+    play(scenario, pipelined_requests_max=2)
 
 
-def test_request_that_expects_no_answer_gets_none(pipelined: Gate) -> None:
-    async def act(scene: Scene) -> None:
+def test_request_without_a_response_does_not_block_later_ones(pipelined: Gate) -> None:
+    async def scenario(scene: Scene) -> None:
         await scene.receive(asking("silent") + asking("b"))
         pipelined.open("b")
         pipelined.open("silent")
         await settle()
         assert scene.transport.sent == answering("b")
 
-    play(act)
+    play(scenario)
 
 
 def test_requests_wait_for_recovery(gate: Gate) -> None:
-    async def act(scene: Scene) -> None:
+    async def scenario(scene: Scene) -> None:
         scene.connections.is_ready = False
         await scene.receive(frame("api_versions", 0) + asking("a"))
         versions = scene.transport.sent
@@ -174,7 +174,7 @@ def test_requests_wait_for_recovery(gate: Gate) -> None:
         await settle()
         assert scene.transport.sent == versions + answering("a")
 
-    play(act)
+    play(scenario)
 
 
 # Invalid requests ---------------------------------------------------------------------------------
@@ -183,27 +183,27 @@ def test_requests_wait_for_recovery(gate: Gate) -> None:
 @pytest.mark.parametrize(
     "data",
     [
-        pytest.param(b"GET / HTTP/1.1\r\n\r\n", id="another protocol"),
-        pytest.param(b"\x00\x00\x00\x00", id="an empty frame"),
-        pytest.param(b"\xff\xff\xff\xff", id="a negative size"),
-        pytest.param(b"\0\0\0\x0a\0\x03\0\x01\0\0\0\1\0\5", id="half a client id"),
-        pytest.param(b"\0\0\0\x0e\0\x03\0\x63\0\0\0\1\0\0" + bytes(4), id="a version of tomorrow"),
-        pytest.param(b"\0\0\0\x0e\x7f\x03\0\0\0\0\0\1\0\0" + bytes(4), id="no such API"),
+        pytest.param(b"GET / HTTP/1.1\r\n\r\n", id="HTTP request"),
+        pytest.param(b"\x00\x00\x00\x00", id="empty frame"),
+        pytest.param(b"\xff\xff\xff\xff", id="negative size"),
+        pytest.param(b"\0\0\0\x0a\0\x03\0\x01\0\0\0\1\0\5", id="truncated client id"),
+        pytest.param(b"\0\0\0\x0e\0\x03\0\x63\0\0\0\1\0\0" + bytes(4), id="unknown version"),
+        pytest.param(b"\0\0\0\x0e\x7f\x03\0\0\0\0\0\1\0\0" + bytes(4), id="unknown API key"),
     ],
 )
-def test_client_with_an_invalid_request_is_disconnected(data: bytes) -> None:
-    async def act(scene: Scene) -> None:
+def test_invalid_request_closes_the_connection(data: bytes) -> None:
+    async def scenario(scene: Scene) -> None:
         await scene.receive(data)
         assert scene.transport.state == "aborted"
         assert scene.transport.sent == b""
         await scene.receive(frame("api_versions", 0))
         assert scene.transport.sent == b""
 
-    play(act)
+    play(scenario)
 
 
-def test_valid_request_is_answered_before_an_invalid_one_closes_the_connection(gate: Gate) -> None:
-    async def act(scene: Scene) -> None:
+def test_earlier_response_is_sent_before_an_invalid_request_aborts(gate: Gate) -> None:
+    async def scenario(scene: Scene) -> None:
         await scene.receive(asking("a") + b"\0\0\0\x04\x7f\0\0\0")
         assert scene.transport.state == "open"
         gate.open("a")
@@ -211,65 +211,68 @@ def test_valid_request_is_answered_before_an_invalid_one_closes_the_connection(g
         assert scene.transport.sent == answering("a")
         assert scene.transport.state == "aborted"
 
-    play(act)
+    play(scenario)
 
 
-def test_response_after_a_disconnect_is_dropped(pipelined: Gate) -> None:
-    async def act(scene: Scene) -> None:
+def test_pending_response_is_dropped_when_the_connection_aborts(pipelined: Gate) -> None:
+    async def scenario(scene: Scene) -> None:
         await scene.receive(asking("a"))
-        cut = asking("b")[4:-2]
-        scene.connection.data_received(len(cut).to_bytes(4, "big") + cut)
+        truncated = asking("b")[4:-2]
+        scene.connection.data_received(len(truncated).to_bytes(4, "big") + truncated)
         pipelined.open("a")
         await settle()
         assert scene.transport.state == "aborted"
         assert scene.transport.sent == b""
 
-    play(act)
+    play(scenario)
 
 
-def test_unknown_api_versions_version_gets_a_version_0_response_with_the_range() -> None:
-    async def act(scene: Scene) -> None:
+def test_unsupported_api_versions_request_gets_a_v0_response() -> None:
+    async def scenario(scene: Scene) -> None:
         await scene.receive(b"\0\0\0\x0b\0\x12\0\x63\0\0\0\x07\xff\xff\0")
-        answer = read_response("api_versions", 0, scene.transport.sent)
-        assert answer.error_code == ErrorCode.unsupported_version
-        (served,) = answer.api_keys
-        assert (served.api_key, served.min_version) == (API_VERSIONS, 0)
+        response = read_response("api_versions", 0, scene.transport.sent)
+        assert response.error_code == ErrorCode.unsupported_version
+        (supported,) = response.api_keys
+        assert (supported.api_key, supported.min_version) == (API_VERSIONS, 0)
         assert scene.transport.state == "open"
 
-    play(act)
+    play(scenario)
 
 
 @pytest.mark.parametrize(
-    ("error", "told"),
+    ("error", "message"),
     [
         (ZeroDivisionError(), "a metadata request failed"),
         (Unavailable("no answer"), "a metadata request cannot be answered: no answer"),
     ],
 )
-def test_request_that_a_handler_cannot_answer_closes_the_connection_and_is_logged(
-    error: Exception, told: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+def test_handler_error_is_logged_and_closes_the_connection(
+    error: Exception,
+    message: str,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
 ) -> None:
-    async def broken(*_: Any) -> Answer:
+    async def failing_handler(*_: Any) -> Answer:
         raise error
 
-    monkeypatch.setitem(API_OF_KEY, METADATA, Api(METADATA, "metadata", 0, 1, broken))
+    monkeypatch.setitem(API_OF_KEY, METADATA, Api(METADATA, "metadata", 0, 1, failing_handler))
 
-    async def act(scene: Scene) -> None:
+    async def scenario(scene: Scene) -> None:
         await scene.receive(asking("a"))
         assert scene.transport.state == "aborted"
         assert scene.transport.sent == b""
         _, other = scene.connect()
         assert other.state == "open"
 
-    play(act)
-    assert told in caplog.text
+    play(scenario)
+    assert message in caplog.text
 
 
 # Closing ------------------------------------------------------------------------------------------
 
 
 def test_requests_of_a_disconnected_client_run_in_order(gate: Gate) -> None:
-    async def act(scene: Scene) -> None:
+    async def scenario(scene: Scene) -> None:
         await scene.receive(asking("a") + asking("b") + asking("c")[:-1])
         scene.connection.connection_lost(None)
         await settle()
@@ -284,11 +287,11 @@ def test_requests_of_a_disconnected_client_run_in_order(gate: Gate) -> None:
         assert scene.transport.sent == b""
         assert scene.connections.held_bytes == 0
 
-    play(act)
+    play(scenario)
 
 
-def test_requests_of_a_disconnected_client_keep_their_timeout(gate: Gate) -> None:
-    async def act(scene: Scene) -> None:
+def test_requests_of_a_disconnected_client_are_cancelled_after_a_timeout(gate: Gate) -> None:
+    async def scenario(scene: Scene) -> None:
         sweep = scene.tasks.create_task(scene.connections.sweep())
         await scene.receive(asking("a") + asking("b"))
         scene.connection.connection_lost(None)
@@ -299,11 +302,11 @@ def test_requests_of_a_disconnected_client_keep_their_timeout(gate: Gate) -> Non
         assert scene.connections.held_bytes == 0
         sweep.cancel()
 
-    play(act)
+    play(scenario)
 
 
-def test_disconnected_client_counts_until_its_requests_finish(gate: Gate) -> None:
-    async def act(scene: Scene) -> None:
+def test_disconnected_client_counts_toward_the_limit_while_busy(gate: Gate) -> None:
+    async def scenario(scene: Scene) -> None:
         await scene.receive(asking("a"))
         scene.connection.connection_lost(None)
         assert scene.connections.count == 0
@@ -312,20 +315,20 @@ def test_disconnected_client_counts_until_its_requests_finish(gate: Gate) -> Non
         await settle()
         assert scene.connect()[1].state == "open"
 
-    play(act, connections_max=1)
+    play(scenario, connections_max=1)
 
 
 def test_client_accepted_during_shutdown_is_closed(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """Otherwise the connection would leak."""
+    """A connection accepted after the drain would otherwise leak."""
 
-    async def act(scene: Scene) -> None:
+    async def scenario(scene: Scene) -> None:
         assert await scene.connections.drain(1.0) == []
         assert scene.connect()[1].state != "open"
         assert "refused" not in caplog.text
 
-    play(act)
+    play(scenario)
 
 
 def test_read_only_requests_of_a_disconnected_client_are_dropped(
@@ -333,7 +336,7 @@ def test_read_only_requests_of_a_disconnected_client_are_dropped(
 ) -> None:
     gate = stand_in(monkeypatch, only_reads=True)
 
-    async def act(scene: Scene) -> None:
+    async def scenario(scene: Scene) -> None:
         await scene.receive(asking("a") + asking("b"))
         scene.connection.connection_lost(None)
         await settle()
@@ -342,11 +345,11 @@ def test_read_only_requests_of_a_disconnected_client_are_dropped(
         assert scene.connections.held_bytes == 0
         assert await scene.connections.drain(1.0) == []
 
-    play(act)
+    play(scenario)
 
 
-def test_request_before_garbage_is_executed_and_answered(gate: Gate) -> None:
-    async def act(scene: Scene) -> None:
+def test_request_before_an_invalid_frame_size_still_gets_a_response(gate: Gate) -> None:
+    async def scenario(scene: Scene) -> None:
         await scene.receive(asking("a"))
         await scene.receive(b"\xff\xff\xff\xff")
         gate.open("a")
@@ -354,21 +357,21 @@ def test_request_before_garbage_is_executed_and_answered(gate: Gate) -> None:
         assert scene.transport.sent == answering("a")
         assert scene.transport.state == "closed"
 
-    play(act)
+    play(scenario)
 
 
-def test_client_that_reset_its_connection_before_it_was_accepted_does_no_harm() -> None:
-    async def act(scene: Scene) -> None:
+def test_connection_reset_before_accept_is_not_counted() -> None:
+    async def scenario(scene: Scene) -> None:
         connection = Connection(scene.broker, scene.tasks, scene.connections)
         connection.connection_made(MemoryTransport(connection, client=None))
         connection.connection_lost(ConnectionResetError())
         assert scene.connections.count == 1
 
-    play(act)
+    play(scenario)
 
 
-def test_ipv4_mapped_address_is_converted_for_the_client() -> None:
-    async def act(scene: Scene) -> None:
+def test_ipv4_mapped_address_is_advertised_as_ipv4() -> None:
+    async def scenario(scene: Scene) -> None:
         connection = Connection(scene.broker, scene.tasks, scene.connections)
         transport = MemoryTransport(
             connection, client=("::ffff:10.0.0.9", 5, 0, 0), broker=("::ffff:10.0.0.1", 9, 0, 0)
@@ -379,11 +382,11 @@ def test_ipv4_mapped_address_is_converted_for_the_client() -> None:
         (broker,) = read_response("metadata", 1, transport.sent).brokers
         assert (broker.host, broker.port) == ("10.0.0.1", 9)
 
-    play(act)
+    play(scenario)
 
 
 def test_drain_executes_every_received_request(gate: Gate) -> None:
-    async def act(scene: Scene) -> None:
+    async def scenario(scene: Scene) -> None:
         await scene.receive(asking("a") + asking("b"))
         drain = scene.tasks.create_task(scene.connections.drain(1.0))
         await settle()
@@ -396,11 +399,11 @@ def test_drain_executes_every_received_request(gate: Gate) -> None:
         assert gate.begun == ["a", "b"]
         assert asyncio.get_running_loop().time() == 0
 
-    play(act)
+    play(scenario)
 
 
 def test_drain_times_out(gate: Gate) -> None:
-    async def act(scene: Scene) -> None:
+    async def scenario(scene: Scene) -> None:
         await scene.receive(asking("a"))
         assert scene.connections.active_requests() == ["metadata"]
         assert await scene.connections.drain(1.0) == ["metadata"]
@@ -408,4 +411,4 @@ def test_drain_times_out(gate: Gate) -> None:
         await settle()
         assert gate.cancelled == ["a"]
 
-    play(act)
+    play(scenario)

@@ -35,8 +35,8 @@ async def alter(scene: Scene, configs: dict[str, str]) -> Any:
         ),
     ],
 )
-def test_connections_beyond_a_limit_are_closed_until_one_leaves(configs, limit, count) -> None:
-    async def act(scene: Scene) -> None:
+def test_connections_above_a_limit_are_rejected_until_one_closes(configs, limit, count) -> None:
+    async def scenario(scene: Scene) -> None:
         host = scene.transport.get_extra_info("peername")[0]
         changes = {name: value.replace("HOST", host) for name, value in configs.items()}
         assert (await alter(scene, changes)).error_code is ErrorCode.none
@@ -49,11 +49,11 @@ def test_connections_beyond_a_limit_are_closed_until_one_leaves(configs, limit, 
         scene.connect()
         assert scene.connections.count == count
 
-    play(act)
+    play(scenario)
 
 
-def test_connections_beyond_the_rate_wait_and_a_flood_is_closed() -> None:
-    async def act(scene: Scene) -> None:
+def test_connection_rate_limit_delays_and_then_rejects() -> None:
+    async def scenario(scene: Scene) -> None:
         await alter(scene, {"max.connection.creation.rate": "2"})
         await asyncio.sleep(5)
         transports = []
@@ -67,7 +67,7 @@ def test_connections_beyond_the_rate_wait_and_a_flood_is_closed() -> None:
         assert sum(bool(transport.sent) for transport in transports) == 6
         assert scene.connections.refusals["rate"] == 30 - 2 * (1 + ADMISSION_DELAY_S_MAX)
 
-    play(act)
+    play(scenario)
 
 
 @pytest.mark.parametrize(
@@ -79,20 +79,20 @@ def test_connections_beyond_the_rate_wait_and_a_flood_is_closed() -> None:
         ("max.connections.per.ip.overrides", "10.0.0.1", "IP address"),
     ],
 )
-def test_limit_that_is_malformed_or_locks_everyone_out_is_refused(name, value, message) -> None:
-    async def act(scene: Scene) -> None:
+def test_invalid_connection_limit_is_rejected(name, value, message) -> None:
+    async def scenario(scene: Scene) -> None:
         result = await alter(scene, {name: value})
         assert (result.error_code, scene.broker.configs.changed) == (ErrorCode.invalid_request, {})
         assert message in result.error_message
 
-    play(act)
+    play(scenario)
 
 
 @pytest.mark.parametrize(("idle_s", "count"), [(-0.001, 1), (60, 0)])
-def test_negative_idle_time_keeps_connections_open(idle_s: float, count: int) -> None:
-    async def act(scene: Scene) -> None:
+def test_negative_idle_timeout_disables_idle_disconnects(idle_s: float, count: int) -> None:
+    async def scenario(scene: Scene) -> None:
         scene.connection.check_timeouts(10**6)
         await settle()
         assert scene.connections.count == count
 
-    play(act, idle_patience_s=idle_s)
+    play(scenario, idle_patience_s=idle_s)

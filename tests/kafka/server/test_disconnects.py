@@ -1,4 +1,4 @@
-"""Clients on real sockets that close early, and processes that keep copies of those sockets."""
+"""Real sockets that clients close early, or that a forked process keeps open."""
 
 import asyncio
 import fcntl
@@ -25,39 +25,39 @@ from tidings.types import TopicPartition
 pytestmark = pytest.mark.real
 
 WAIT_TIMEOUT_S = 60.0
-REQUESTS = 200
-"""More than a connection can queue."""
+REQUEST_COUNT = 200
+"""More requests than a connection can queue."""
 
-NAME = TopicPartition("a", 0)
+PARTITION = TopicPartition("a", 0)
 
 
 @pytest.fixture(params=["asyncio", "uvloop"])
-def play(request: pytest.FixtureRequest) -> Callable[[Coroutine[Any, Any, None]], None]:
+def run_on_loop(request: pytest.FixtureRequest) -> Callable[[Coroutine[Any, Any, None]], None]:
     """Run a scenario on one of the two event loops that brokers use."""
     factory = asyncio.new_event_loop if request.param == "asyncio" else serve.loop_factory()
 
-    def run(scene: Coroutine[Any, Any, None]) -> None:
+    def run(coroutine: Coroutine[Any, Any, None]) -> None:
         with asyncio.Runner(loop_factory=factory) as runner:
-            runner.run(scene)
+            runner.run(coroutine)
 
     return run
 
 
 @pytest.fixture
-def listening() -> Iterator[Sequence[Listening]]:
-    found = open_listeners(BrokerSettings(port=0))
-    yield found
-    found[0].socket.close()
+def listeners() -> Iterator[Sequence[Listening]]:
+    opened = open_listeners(BrokerSettings(port=0))
+    yield opened
+    opened[0].socket.close()
 
 
-def sized(frame: bytes) -> bytes:
+def with_size_prefix(frame: bytes) -> bytes:
     return len(frame).to_bytes(4, "big") + frame
 
 
 def produce(acks: int) -> bytes:
     partition = {"index": 0, "records": batch_of([MadeRecord(value=b"1")])}
     topics = [{"name": "a", "partition_data": [partition]}]
-    return sized(
+    return with_size_prefix(
         request_frame("produce", 9, {"acks": acks, "timeout": 30_000, "topic_data": topics})
     )
 
@@ -69,123 +69,125 @@ def wait_until_arrived(client: socket.socket) -> None:
         unacknowledged = fcntl.ioctl(client, termios.TIOCOUTQ, bytes(4))
 
 
-async def until_appended(log: Log, count: int) -> None:
+async def wait_for_end_offset(log: Log, count: int) -> None:
     async with asyncio.timeout(WAIT_TIMEOUT_S):
-        with log.watch([NAME]) as watch:
-            while log.state.end_offset(NAME) < count:
+        with log.watch([PARTITION]) as watch:
+            while log.state.end_offset(PARTITION) < count:
                 await watch.wait()
 
 
 @pytest.mark.parametrize("acks", [0, -1])
-def test_requests_run_although_the_client_closes_without_reading(
-    acks: int, play: Callable[..., None], listening: Sequence[Listening]
+def test_requests_run_if_the_client_closes_without_reading(
+    acks: int, run_on_loop: Callable[..., None], listeners: Sequence[Listening]
 ) -> None:
-    async def scene() -> None:
-        async with serve.serving(new_memory(), BrokerSettings(), listening) as at_work:
-            log = at_work.broker.log
+    async def main() -> None:
+        async with serve.serving(new_memory(), BrokerSettings(), listeners) as server:
+            log = server.broker.log
             await log.create_topic("a", 1)
-            with socket.create_connection(listening[0].address) as client:
+            with socket.create_connection(listeners[0].address) as client:
                 client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                for number in range(REQUESTS):
+                for number in range(REQUEST_COUNT):
                     client.sendall(produce(acks))
                     if number % 20 == 0:
-                        # The broker begins to answer.
+                        # Let the broker start responding.
                         await asyncio.sleep(0)
                 wait_until_arrived(client)
-            await until_appended(log, REQUESTS)
+            await wait_for_end_offset(log, REQUEST_COUNT)
 
-    play(scene())
+    run_on_loop(main())
 
 
 def test_half_closed_client_gets_all_responses(
-    play: Callable[..., None], listening: Sequence[Listening]
+    run_on_loop: Callable[..., None], listeners: Sequence[Listening]
 ) -> None:
-    async def scene() -> None:
-        async with serve.serving(new_memory(), BrokerSettings(), listening) as at_work:
-            await at_work.broker.log.create_topic("a", 1)
-            answers, client = await asyncio.open_connection(*listening[0].address)
-            client.write(produce(-1) * REQUESTS)
+    async def main() -> None:
+        async with serve.serving(new_memory(), BrokerSettings(), listeners) as server:
+            await server.broker.log.create_topic("a", 1)
+            reader, client = await asyncio.open_connection(*listeners[0].address)
+            client.write(produce(-1) * REQUEST_COUNT)
             client.write_eof()
             async with asyncio.timeout(WAIT_TIMEOUT_S):
-                received = await answers.read()
+                received = await reader.read()
             client.close()
             size = 4 + int.from_bytes(received[:4], "big")
-            assert len(received) == REQUESTS * size, "all answers have the same size"
+            assert len(received) == REQUEST_COUNT * size, (
+                "expected one equally sized response per request"
+            )
 
-    play(scene())
+    run_on_loop(main())
 
 
 def test_requests_received_before_shutdown_are_executed(
-    play: Callable[..., None], listening: Sequence[Listening]
+    run_on_loop: Callable[..., None], listeners: Sequence[Listening]
 ) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         settings = BrokerSettings(shutdown_patience_s=WAIT_TIMEOUT_S)
-        async with serve.serving(new_memory(), settings, listening) as at_work:
-            log = at_work.broker.log
+        async with serve.serving(new_memory(), settings, listeners) as server:
+            log = server.broker.log
             await log.create_topic("a", 1)
             for _ in range(40):
-                with socket.create_connection(listening[0].address) as client:
+                with socket.create_connection(listeners[0].address) as client:
                     client.sendall(produce(0))
-        assert log.state.end_offset(NAME) == 40
+        assert log.state.end_offset(PARTITION) == 40
 
-    play(scene())
+    run_on_loop(main())
 
 
-def test_health_checks_that_reset_their_connection_leave_nothing_behind(
-    play: Callable[..., None],
-    listening: Sequence[Listening],
+def test_health_checks_with_tcp_reset_leak_no_file_descriptors(
+    run_on_loop: Callable[..., None],
+    listeners: Sequence[Listening],
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     def open_files() -> int:
         return len(list(Path("/proc/self/fd").iterdir()))
 
-    async def scene() -> None:
-        async with serve.serving(new_memory(), BrokerSettings(), listening) as at_work:
-            await at_work.broker.log.barrier()
+    async def main() -> None:
+        async with serve.serving(new_memory(), BrokerSettings(), listeners) as server:
+            await server.broker.log.barrier()
             before = open_files()
             for _ in range(50):
-                with socket.create_connection(listening[0].address) as check:
+                with socket.create_connection(listeners[0].address) as check:
                     reset = struct.pack("ii", 1, 0)
                     check.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, reset)
-            answers, last = await asyncio.open_connection(*listening[0].address)
-            last.write(sized(request_frame("api_versions", 2, {})))
-            assert await answers.read(4)
+            reader, last = await asyncio.open_connection(*listeners[0].address)
+            last.write(with_size_prefix(request_frame("api_versions", 2, {})))
+            assert await reader.read(4)
             last.close()
             await last.wait_closed()
             assert open_files() <= before + 1
 
-    play(scene())
+    run_on_loop(main())
     assert "Traceback" not in caplog.text
     assert not [record for record in caplog.records if record.exc_info]
 
 
-def test_client_sees_the_close_although_a_forked_process_holds_the_socket(
-    play: Callable[..., None], listening: Sequence[Listening]
+def test_close_reaches_the_client_despite_a_forked_socket_copy(
+    run_on_loop: Callable[..., None], listeners: Sequence[Listening]
 ) -> None:
-    async def scene() -> None:
-        async with serve.serving(new_memory(), BrokerSettings(), listening) as at_work:
-            await at_work.broker.log.barrier()
-            answers, client = await asyncio.open_connection(*listening[0].address)
-            client.write(sized(request_frame("api_versions", 2, {})))
-            assert await answers.read(4)
+    async def main() -> None:
+        async with serve.serving(new_memory(), BrokerSettings(), listeners) as server:
+            await server.broker.log.barrier()
+            reader, client = await asyncio.open_connection(*listeners[0].address)
+            client.write(with_size_prefix(request_frame("api_versions", 2, {})))
+            assert await reader.read(4)
             worker = multiprocessing.get_context("fork").Process(target=time.sleep, args=(60,))
             worker.start()
             try:
                 client.write(b"\xff\xff\xff\xff")
                 async with asyncio.timeout(WAIT_TIMEOUT_S / 2):
-                    await answers.read()
+                    await reader.read()
             finally:
                 worker.kill()
                 worker.join()
                 client.close()
 
-    play(scene())
+    run_on_loop(main())
 
 
 def test_ipv6_wildcard_listener_accepts_ipv4() -> None:
     try:
-        (found,) = open_listeners(BrokerSettings(host="::", port=0))
-    except Exception:  # noqa: BLE001 -- whatever it is, this machine has no IPv6
-        pytest.skip("there is no IPv6 here")
-    with found.socket, socket.create_connection(("127.0.0.1", found.address.port)) as client:
+        (listener,) = open_listeners(BrokerSettings(host="::", port=0))
+    except Exception:  # noqa: BLE001 -- any failure means that IPv6 is unavailable
+        pytest.skip("IPv6 is not available")
+    with listener.socket, socket.create_connection(("127.0.0.1", listener.address.port)) as client:
         assert client.getpeername()[0] == "127.0.0.1"

@@ -1,4 +1,4 @@
-"""A broker's full garbage collections are short, and still find all garbage."""
+"""Garbage collection tuning keeps full collections short without leaking cycles."""
 
 import subprocess
 import sys
@@ -13,16 +13,16 @@ class Ring:
 
 tune_garbage_collection()
 ring = Ring()
-found = weakref.ref(ring)
+reference = weakref.ref(ring)
 gc.collect()
-assert not any(each is ring for each in gc.get_objects()), "it is looked at again"
+assert not any(obj is ring for obj in gc.get_objects()), "the object was not frozen"
 del ring
-assert found() is not None
+assert reference() is not None
 for _ in range(UNFREEZE_EVERY):
     gc.collect()
-assert found() is None, "it stays for ever"
+assert reference() is None, "the cycle was never collected"
 """
 
 
-def test_old_objects_are_skipped_by_most_collections_but_not_all() -> None:
+def test_frozen_objects_are_eventually_collected() -> None:
     subprocess.run([sys.executable, "-c", PROGRAM], check=True)

@@ -20,11 +20,11 @@ def world():
 
 
 def assert_still_serves(world: HostileWorld) -> None:
-    answer = read_response("api_versions", 0, world.send([API_VERSIONS]).sent)
-    assert len(answer.api_keys) > 5
+    response = read_response("api_versions", 0, world.send([API_VERSIONS]).sent)
+    assert len(response.api_keys) > 5
 
 
-def test_empty_request_of_every_version_of_every_api_is_answered_or_refused(
+def test_broker_survives_an_empty_request_of_every_api_version(
     world: HostileWorld,
 ) -> None:
     for data in REQUESTS:
@@ -34,14 +34,14 @@ def test_empty_request_of_every_version_of_every_api_is_answered_or_refused(
 
 @settings(deadline=None, max_examples=200)
 @given(chunks=st.lists(st.binary(max_size=200), max_size=5))
-def test_broker_survives_any_bytes(world: HostileWorld, chunks: list[bytes]) -> None:
+def test_broker_survives_random_bytes(world: HostileWorld, chunks: list[bytes]) -> None:
     world.send(chunks)
     assert_still_serves(world)
 
 
 @settings(deadline=None, max_examples=200)
 @given(head=st.sampled_from(REQUESTS), tail=st.binary(max_size=100), cut=st.integers(0, 30))
-def test_broker_survives_any_request_with_any_body(
+def test_broker_survives_random_request_bodies(
     world: HostileWorld, head: bytes, tail: bytes, cut: int
 ) -> None:
     world.send([framed(head[4 : max(12, len(head) - cut)] + tail)])
@@ -50,12 +50,10 @@ def test_broker_survives_any_request_with_any_body(
 
 @settings(deadline=None, max_examples=200)
 @given(data=st.data())
-def test_broker_survives_requests_with_changed_bytes(
-    world: HostileWorld, data: st.DataObject
-) -> None:
+def test_broker_survives_corrupted_requests(world: HostileWorld, data: st.DataObject) -> None:
     stream = bytearray(b"".join(data.draw(st.lists(st.sampled_from(REQUESTS), max_size=4))))
-    for place in data.draw(st.lists(st.integers(0, max(0, len(stream) - 1)), max_size=4)):
+    for position in data.draw(st.lists(st.integers(0, max(0, len(stream) - 1)), max_size=4)):
         if stream:
-            stream[place] = data.draw(st.integers(0, 255))
+            stream[position] = data.draw(st.integers(0, 255))
     world.send([bytes(stream)])
     assert_still_serves(world)

@@ -35,82 +35,82 @@ CALLS_MAX = 12_000
 """The maximum number of calls between two yields to the loop."""
 
 TOPICS, PARTITIONS = 200, 20
-SMALLER = 4
-"""The size ratio between the two brokers' topic counts and requests."""
+SIZE_RATIO = 4
+"""How many times larger the large workload is than the small one."""
 
 GROUPS = 1000
 
-GROWTH_MAX = 1.2 * SMALLER
+GROWTH_MAX = 1.2 * SIZE_RATIO
 PACING_CALLS_MAX = 5000
-"""Calls that only a large request makes, to free its items over many loop iterations."""
+"""Extra calls that only a large request makes, to free its items over many loop iterations."""
 
 TIMEOUT_S = 100
 
-FIRST = {
+PREREQUISITES = {
     "offset_fetch": "offset_commit",
     "offset_delete": "offset_commit",
     "describe_share_group_offsets": "alter_share_group_offsets",
     "delete_share_group_offsets": "alter_share_group_offsets",
 }
-"""Requests that create the data that others read."""
+"""For each API that reads or deletes data, the API that creates that data."""
 
-LARGE = [
+API_PARAMS = [
     pytest.param(api, id=api.module)
     for api in APIS
     if api.key not in (API_VERSIONS_KEY, SASL_HANDSHAKE_KEY, SASL_AUTHENTICATE_KEY)
 ]
 
 
-class Calls:
+class CallCounter:
     """Counts function calls between yields to the loop, excluding work on other threads.
 
     It also replaces the broker's thread pool.
     """
 
     def __init__(self) -> None:
-        self.all = 0
+        self.total = 0
         self.longest = 0
-        self._since_break = 0
+        self._since_yield = 0
 
     def __enter__(self) -> None:
-        self.all = self.longest = self._since_break = 0
-        sys.setprofile(self._see)
+        self.total = self.longest = self._since_yield = 0
+        sys.setprofile(self._on_event)
 
     def __exit__(self, *_: object) -> None:
         sys.setprofile(None)
 
-    def _see(self, frame: FrameType, event: str, _: object) -> None:
+    def _on_event(self, frame: FrameType, event: str, _: object) -> None:
         if event in ("call", "c_call"):
             # A call from the loop itself starts the next callback.
-            is_break = frame.f_code is SimLoop._run_until_done.__code__
-            self._since_break = 0 if is_break else self._since_break + 1
-            self.all += 1
-            self.longest = max(self.longest, self._since_break)
+            is_yield = frame.f_code is SimLoop._run_until_done.__code__
+            self._since_yield = 0 if is_yield else self._since_yield + 1
+            self.total += 1
+            self.longest = max(self.longest, self._since_yield)
 
     async def run(self, work: Callable[[], T]) -> T:
         """Run a function as if on another thread."""
         await asyncio.sleep(0)
-        outside = sys.getprofile()
+        profiler = sys.getprofile()
         sys.setprofile(None)
         try:
             return work()
         finally:
-            sys.setprofile(outside)
+            sys.setprofile(profiler)
 
     def close(self) -> None:
         """Do nothing."""
 
 
 class World:
-    """A broker with many topics, and clients of it."""
+    """A broker with many topics, on its own event loop."""
 
     def __init__(self, topic_count: int = TOPICS) -> None:
         self._topic_count = topic_count
         self.loop = new_loop()
-        self.calls = Calls()
-        self.broker: Broker = self.loop.run_until_complete(self._begin())
+        self.calls = CallCounter()
+        self.broker: Broker = self.loop.run_until_complete(self._start())
 
-    async def _begin(self) -> Broker:
+    async def _start(self) -> Broker:
         log = Log(
             MemoryOrderStore(is_exclusive=True),
             MemoryBlobStore(),
@@ -129,9 +129,9 @@ class World:
         return broker
 
     async def _create_topics(self) -> None:
-        """Create the topics that an earlier request may have deleted."""
+        """Create the topics, or recreate them if an earlier request deleted them."""
         log = self.broker.log
-        names = [f"t{place}" for place in range(self._topic_count)]
+        names = [f"t{index}" for index in range(self._topic_count)]
         async with asyncio.TaskGroup() as tasks:
             for name in names:
                 if name not in log.state.topics:
@@ -145,7 +145,7 @@ class World:
         connection.connection_made(transport)
         return connection, transport
 
-    async def ask(self, api: Api) -> None:
+    async def send_large_request(self, api: Api) -> None:
         """Send a large request and then, on another connection, a small one."""
         await self._create_topics()
         connection, transport = self.connect()
@@ -157,35 +157,35 @@ class World:
             other.data_received(len(versions).to_bytes(4, "big") + versions)
             async with asyncio.timeout(TIMEOUT_S):
                 while not transport.sent:
-                    assert transport.state == "open", "the broker refuses the request"
+                    assert transport.state == "open", "the broker rejected the request"
                     # Virtual time advances only when all other tasks are idle.
                     await asyncio.sleep(0.001)
-                    assert other_transport.sent, "the other client waits"
+                    assert other_transport.sent, "the small request was blocked"
         transport.abort()
         other_transport.abort()
 
 
 @pytest.fixture(scope="module")
 def worlds() -> Iterator[list[World]]:
-    # The first is not measured. It builds the codecs, unless an earlier test did.
-    worlds = [World(TOPICS // SMALLER), World(TOPICS // SMALLER), World(TOPICS)]
+    # The first world only warms up the codec caches and is not measured.
+    worlds = [World(TOPICS // SIZE_RATIO), World(TOPICS // SIZE_RATIO), World(TOPICS)]
     yield worlds
     for world in worlds:
         world.loop.cancel_all()
 
 
-@pytest.mark.parametrize("api", LARGE)
+@pytest.mark.parametrize("api", API_PARAMS)
 def test_large_request_yields_to_the_loop_and_has_linear_cost(
     worlds: list[World], api: Api
 ) -> None:
     for world in worlds:
-        for module in (FIRST.get(api.module), api.module):
-            for each in APIS:
-                if each.module == module:
-                    world.loop.run_until_complete(world.ask(each))
+        for module in (PREREQUISITES.get(api.module), api.module):
+            for candidate in APIS:
+                if candidate.module == module:
+                    world.loop.run_until_complete(world.send_large_request(candidate))
     _, smaller, larger = (world.calls for world in worlds)
     assert larger.longest <= CALLS_MAX
-    assert larger.all <= GROWTH_MAX * smaller.all + PACING_CALLS_MAX
+    assert larger.total <= GROWTH_MAX * smaller.total + PACING_CALLS_MAX
 
 
 def test_listing_many_groups_yields_to_the_loop() -> None:
@@ -198,9 +198,9 @@ def test_listing_many_groups_yields_to_the_loop() -> None:
         async with asyncio.TaskGroup() as tasks:
             for number in range(GROUPS):
                 tasks.create_task(log.commit_offsets(f"group-{number}", offsets))
-        await world.ask(next(api for api in APIS if api.module == "list_groups"))
+        await world.send_large_request(next(api for api in APIS if api.module == "list_groups"))
 
     world.loop.run_until_complete(main())
     world.loop.cancel_all()
-    assert world.calls.all > CALLS_MAX, "there are too few groups to tell"
+    assert world.calls.total > CALLS_MAX, "too few groups to require a yield"
     assert world.calls.longest <= CALLS_MAX

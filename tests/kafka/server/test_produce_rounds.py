@@ -1,4 +1,4 @@
-"""The Produce requests of one loop turn are appended together, and answered as if alone."""
+"""Produce requests of one loop iteration are appended as one round, but answered separately."""
 
 import asyncio
 from contextlib import asynccontextmanager
@@ -36,19 +36,19 @@ WITHOUT_ROUNDS = RequestHandler(answer, begin)
 A0 = TopicPartition("a", 0)
 
 
-class SlowStore(MemoryOrderStore):
+class GatedStore(MemoryOrderStore):
     def __init__(self):
         super().__init__()
-        self.is_open = asyncio.Event()
-        self.is_open.set()
+        self.gate = asyncio.Event()
+        self.gate.set()
 
     async def append(self, slot, entry):
-        await self.is_open.wait()
+        await self.gate.wait()
         return await super().append(slot, entry)
 
 
 class Clients:
-    """Connections to one broker. `rounds` has the number of requests in each answered round."""
+    """Connections to one broker. `rounds` records the request count of each completed round."""
 
     def __init__(self, broker, tasks, handler):
         self.broker, self._tasks, self._handler = broker, tasks, handler
@@ -68,14 +68,14 @@ class Clients:
 
 
 @asynccontextmanager
-async def serving(starting=None, handler=REQUEST_HANDLER):
-    async with starting or lone_broker() as broker, asyncio.TaskGroup() as tasks:
+async def connected_clients(broker_context=None, handler=REQUEST_HANDLER):
+    async with broker_context or lone_broker() as broker, asyncio.TaskGroup() as tasks:
         for name, configs in TOPICS.items():
             await broker.log.create_topic(name, PARTITIONS, configs=configs)
         yield Clients(broker, tasks, handler)
 
 
-def one(value=b"x", *, producer=(-1, -1, -1), attributes=0, topic="a", **values):
+def produce_request(value=b"x", *, producer=(-1, -1, -1), attributes=0, topic="a", **values):
     batch = batch_of([MadeRecord(value=value)], producer=producer, attributes=attributes)
     return produce_frame(9, [(topic, [(0, batch)])], **values)
 
@@ -90,39 +90,37 @@ def responses(transport):
 
 
 def results(transport):
-    """Return the base offset, or else the error code, of each response's first partition."""
-    partitions = [each.responses[0].partition_responses[0] for each in responses(transport)]
-    return [each.error_code or each.base_offset for each in partitions]
+    """Return the error code, or on success the base offset, of each response's first partition."""
+    partitions = [item.responses[0].partition_responses[0] for item in responses(transport)]
+    return [item.error_code or item.base_offset for item in partitions]
 
 
 @pytest.mark.parametrize("is_compiled", [True, False])
 @pytest.mark.parametrize("version", [3, 5, 8, 9, 13])
 @on_virtual_time
-async def test_responses_and_records_are_those_of_the_general_handler(
-    version, is_compiled, monkeypatch
-):
+async def test_rounds_match_the_general_handler(version, is_compiled, monkeypatch):
     if not is_compiled:
         monkeypatch.setattr(produce_codec, "read", produce_codec.read_in_python)
         monkeypatch.setattr(produce_codec, "respond", produce_codec.respond_in_python)
-    skips_a_batch = batch_of(producer=(2**40, 2, 30))
+    out_of_sequence = batch_of(producer=(2**40, 2, 30))
     requests = [[(topic, [(1, data)])] for topic in (*TOPICS, "none") for data in BATCHES.values()]
     requests += [
-        [("a", [(0, BATCHES["plain"]), (1, skips_a_batch)]), ("zstd", [(2, BATCHES["zstd"])])]
+        [("a", [(0, BATCHES["plain"]), (1, out_of_sequence)]), ("zstd", [(2, BATCHES["zstd"])])]
     ]
     outcomes = []
     for handler in (REQUEST_HANDLER, WITHOUT_ROUNDS):
-        async with serving(handler=handler) as clients:
+        async with connected_clients(handler=handler) as clients:
             state = clients.broker.log.state
             clients.broker.clock = SimClock(lambda: 0.0)
 
             def topic_id_of(name, topics=state.topics):
                 return topics[name].topic_id if name in topics else b"?" * 16
 
-            frames = [produce_frame(version, each, topic_id_of=topic_id_of) for each in requests]
+            frames = [produce_frame(version, item, topic_id_of=topic_id_of) for item in requests]
             transport = clients.send(*frames)
             await asyncio.sleep(10)
             sizes = {
-                name: (each.end_offset, each.end_bytes) for name, each in state.partitions.items()
+                name: (item.end_offset, item.end_bytes) for name, item in state.partitions.items()
             }
             outcomes.append((transport.sent, sizes))
             assert (sum(clients.rounds) >= 12) == (handler is REQUEST_HANDLER)
@@ -131,40 +129,56 @@ async def test_responses_and_records_are_those_of_the_general_handler(
 
 
 @on_virtual_time
-async def test_requests_of_many_connections_in_one_turn_are_one_round():
-    async with serving() as clients:
-        transports = [clients.send(one(), one()) for _ in range(50)]
+async def test_requests_in_one_loop_iteration_share_a_round():
+    async with connected_clients() as clients:
+        transports = [clients.send(produce_request(), produce_request()) for _ in range(50)]
         await asyncio.sleep(1)
         assert clients.rounds == [100]
-        assert [results(each) for each in transports] == [[2 * n, 2 * n + 1] for n in range(50)]
+        assert [results(transport) for transport in transports] == [
+            [2 * n, 2 * n + 1] for n in range(50)
+        ]
 
 
 @on_virtual_time
-async def test_requests_in_and_outside_rounds_keep_the_order_of_their_connection():
+async def test_mixed_fast_and_slow_path_requests_keep_their_order():
     unusual = produce_frame(9, [("a", [(0, BATCHES["max timestamp"])])])
     many = produce_frame(9, [("a", [(0, batch_of())] + [(1, batch_of())] * 300)])
-    frames = [one(), unusual, one(), one(timeout=9000), many, one(), one(bytes(50_000)), one()]
-    async with serving() as clients:
+    frames = [
+        produce_request(),
+        unusual,
+        produce_request(),
+        produce_request(timeout=9000),
+        many,
+        produce_request(),
+        produce_request(bytes(50_000)),
+        produce_request(),
+    ]
+    async with connected_clients() as clients:
         transport = clients.send(*frames * 5)
         await asyncio.sleep(5)
         assert results(transport) == list(range(40))
 
 
 @on_virtual_time
-async def test_round_is_bounded_in_batches_and_bytes_and_a_large_request_stays_alone(monkeypatch):
+async def test_round_size_is_bounded_in_batches_and_bytes(monkeypatch):
     monkeypatch.setattr(produce_rounds, "ROUND_BATCHES_MAX", 3)
     monkeypatch.setattr(produce_rounds, "ROUND_BYTES_MAX", 9000)
-    async with serving() as clients:
-        clients.send(*(one(bytes(size)) for size in (1, 1, 1, 5000, 5000, 1, 20_000, 1)))
+    async with connected_clients() as clients:
+        clients.send(
+            *(produce_request(bytes(size)) for size in (1, 1, 1, 5000, 5000, 1, 20_000, 1))
+        )
         await asyncio.sleep(1)
         assert sorted(clients.rounds) == [1, 1, 1, 2, 3]
 
 
 @on_virtual_time
-async def test_request_behind_an_upload_delays_no_other_connection():
+async def test_blob_upload_does_not_delay_other_connections():
     order, blobs = MemoryOrderStore(inline_bytes_max=300), DistantBlobs(latency_s=1)
-    async with serving(lone_broker(order=order, blobs=blobs)) as clients:
-        uploading, other = clients.send(one(bytes(400)), one()), clients.send(one())
+    async with connected_clients(lone_broker(order=order, blobs=blobs)) as clients:
+        uploading, other = (
+            clients.send(produce_request(bytes(400)), produce_request()),
+            clients.send(produce_request()),
+        )
         await asyncio.sleep(0.5)
         assert [len(responses(transport)) for transport in (uploading, other)] == [0, 1]
         await asyncio.sleep(1)
@@ -175,69 +189,74 @@ async def test_request_behind_an_upload_delays_no_other_connection():
 
 
 @on_virtual_time
-async def test_each_request_keeps_its_timeout_and_only_idempotent_batches_outlive_it():
-    order = SlowStore()
-    async with serving(lone_broker(order=order)) as clients:
-        order.is_open.clear()
-        clients.send(one(timeout=60_000))
+async def test_only_idempotent_batches_are_appended_after_their_timeout():
+    order = GatedStore()
+    async with connected_clients(lone_broker(order=order)) as clients:
+        order.gate.clear()
+        clients.send(produce_request(timeout=60_000))
         await asyncio.sleep(0.1)
-        dropped = clients.send(one(timeout=2000))
-        kept = clients.send(one(timeout=2000, producer=(1, 0, 0)))
-        patient = clients.send(one(timeout=60_000, producer=(2, 0, 0)))
+        dropped = clients.send(produce_request(timeout=2000))
+        idempotent = clients.send(produce_request(timeout=2000, producer=(1, 0, 0)))
+        long_timeout = clients.send(produce_request(timeout=60_000, producer=(2, 0, 0)))
         await asyncio.sleep(3)
-        assert results(dropped) == results(kept) == [ErrorCode.request_timed_out]
-        order.is_open.set()
+        assert results(dropped) == results(idempotent) == [ErrorCode.request_timed_out]
+        order.gate.set()
         await asyncio.sleep(1)
-        assert results(patient) == [2]
+        assert results(long_timeout) == [2]
 
 
 @on_virtual_time
-async def test_request_of_a_client_that_left_is_appended_and_disturbs_no_other():
-    async with serving() as clients:
-        left, stayed = clients.send(one()), clients.send(one())
-        left.abort()
+async def test_disconnect_does_not_affect_the_rest_of_a_round():
+    async with connected_clients() as clients:
+        disconnected, connected = clients.send(produce_request()), clients.send(produce_request())
+        disconnected.abort()
         await asyncio.sleep(1)
-        assert (results(left), results(stayed)) == ([], [1])
+        assert (results(disconnected), results(connected)) == ([], [1])
         assert (clients.connections.count, clients.connections.held_bytes) == (1, 0)
 
 
 @on_virtual_time
-async def test_broker_that_may_be_replaced_drops_batches_whose_copies_would_go_unnoticed():
+async def test_possibly_evicted_broker_drops_non_idempotent_batches():
     class Stalled(OneBroker):
         may_count_as_dead = False
 
-    async with serving() as clients:
+    async with connected_clients() as clients:
         clients.broker.brokers = brokers = Stalled(0)
-        before = clients.send(one())
+        before = clients.send(produce_request())
         brokers.may_count_as_dead = True
         await asyncio.sleep(1)
-        after = clients.send(one(), one(producer=(1, 0, 0)))
+        after = clients.send(produce_request(), produce_request(producer=(1, 0, 0)))
         await asyncio.sleep(1)
         assert results(before) == [ErrorCode.request_timed_out]
         assert results(after) == [ErrorCode.not_leader_or_follower, 0]
 
 
 @on_virtual_time
-async def test_bug_in_reading_a_request_leaves_it_to_the_general_handler(monkeypatch, caplog):
+async def test_codec_exception_falls_back_to_the_general_handler(monkeypatch, caplog):
     monkeypatch.setattr(produce_codec, "read", lambda *_: 1 / 0)
-    async with serving() as clients:
-        transport = clients.send(one())
+    async with connected_clients() as clients:
+        transport = clients.send(produce_request())
         await asyncio.sleep(1)
         assert results(transport) == [0]
     assert "ZeroDivisionError" in caplog.text
 
 
 @on_virtual_time
-async def test_rounds_check_the_rights_of_each_client_in_each_turn():
-    async with serving(guarded_broker()) as clients:
+async def test_round_authorizes_each_client_separately():
+    async with connected_clients(guarded_broker()) as clients:
         broker = clients.broker
         await allow(broker, Operation.WRITE, ResourceType.TOPIC, "a")
         producer = await broker.transactions.register("t", 60_000)
         stamp = producer.producer_id, producer.epoch, 0
         batch = batch_of(producer=stamp, attributes=TRANSACTIONAL)
         in_transaction = produce_frame(12, [("a", [(0, batch)])], transactional_id="t")
-        alice = clients.send(one(), one(topic="small"), in_transaction, principal=ALICE.principal)
-        bob = clients.send(one(), principal="User:bob")
+        alice = clients.send(
+            produce_request(),
+            produce_request(topic="small"),
+            in_transaction,
+            principal=ALICE.principal,
+        )
+        bob = clients.send(produce_request(), principal="User:bob")
         await asyncio.sleep(1)
         denied = ErrorCode.topic_authorization_failed
         assert results(alice) == [0, denied, ErrorCode.transactional_id_authorization_failed]
@@ -250,26 +269,28 @@ async def test_rounds_check_the_rights_of_each_client_in_each_turn():
 
 
 @on_virtual_time
-async def test_round_delays_only_the_client_that_exceeds_its_quota():
-    async with serving() as clients:
+async def test_round_throttles_only_the_client_over_its_quota():
+    async with connected_clients() as clients:
         await set_quota(clients.broker, entity(client_id="greedy"), producer_byte_rate=100)
-        greedy = clients.send(one(bytes(2000), client_id="greedy"))
-        modest = clients.send(one(bytes(2000)))
+        greedy = clients.send(produce_request(bytes(2000), client_id="greedy"))
+        modest = clients.send(produce_request(bytes(2000)))
         await asyncio.sleep(1)
         assert (clients.rounds, results(greedy), results(modest)) == ([2], [0], [1])
-        delays_s = [responses(each)[0].throttle_time.total_seconds() for each in (greedy, modest)]
+        delays_s = [
+            responses(transport)[0].throttle_time.total_seconds() for transport in (greedy, modest)
+        ]
         assert delays_s == [pytest.approx(11, abs=1), 0]
 
 
 @on_virtual_time
-async def test_metrics_count_the_requests_of_a_round_like_others():
+async def test_request_metrics_are_the_same_with_and_without_rounds():
     samples = []
     for inner in (REQUEST_HANDLER, WITHOUT_ROUNDS):
         metrics = RequestMetrics(lambda: 0.0, inner)
-        async with serving(handler=metrics.request_handler) as clients:
+        async with connected_clients(handler=metrics.request_handler) as clients:
             clients.broker.holds.now_s = lambda: 0.0
             clients.connections.produce_rounds.observe = metrics.observe_round
-            clients.send(one(), one(b"longer"), one())
+            clients.send(produce_request(), produce_request(b"longer"), produce_request())
             await asyncio.sleep(1)
         samples.append([family.samples for family in metrics.families()])
     assert samples[0] == samples[1]
@@ -284,7 +305,7 @@ async def test_large_compressed_request_is_decompressed_only_once(monkeypatch):
     )
     value = Random(1).randbytes(200_000) + bytes(700_000)
     batch = encode_batch([RecordFields(0, None, value, ())], Compression.ZSTD)
-    async with serving() as clients:
+    async with connected_clients() as clients:
         transport = clients.send(produce_frame(9, [("a", [(0, batch)] * 3)]))
         await asyncio.sleep(1)
         assert results(transport) == [0]

@@ -1,4 +1,4 @@
-"""What the broker logs when it closes a connection because of an unsupported request."""
+"""Log messages for connections that are closed because of an unsupported request."""
 
 import logging
 import struct
@@ -13,24 +13,24 @@ def request(key: int, version: int, client_id: bytes | None) -> bytes:
     return struct.pack(">hhih", key, version, 1, size) + (client_id or b"")
 
 
-def log_of(caplog: pytest.LogCaptureFixture, *requests: bytes) -> list[str]:
-    """Send each request on a new connection; return the reasons in the log."""
+def logged_reasons(caplog: pytest.LogCaptureFixture, *requests: bytes) -> list[str]:
+    """Send each request on a new connection; return the logged reasons for closing it."""
     caplog.set_level(logging.INFO, "tidings.kafka")
 
-    async def act(scene: Scene) -> None:
+    async def scenario(scene: Scene) -> None:
         for frame in requests:
             connection, transport = scene.connect()
             connection.data_received(len(frame).to_bytes(4, "big") + frame)
             assert transport.state == "aborted"
 
-    play(act)
+    play(scenario)
     assert {record.levelno for record in caplog.records} == {logging.WARNING}
     return [record.getMessage().partition(": ")[2] for record in caplog.records]
 
 
 def test_unsupported_request_is_logged_once_per_client(caplog: pytest.LogCaptureFixture) -> None:
     requests = [request(0, 2, b"sarama"), request(3, 99, b"kafka-python-2"), request(52, 0, b"ui")]
-    assert log_of(caplog, *requests, *requests, request(999, 0, None)) == [
+    assert logged_reasons(caplog, *requests, *requests, request(999, 0, None)) == [
         (
             "client 'sarama' sent Produce v2, but this broker supports v3 to v13. "
             "Upgrade the client, or set Sarama's Config.Version to Kafka 1.0 or later"
@@ -44,8 +44,10 @@ def test_unsupported_request_is_logged_once_per_client(caplog: pytest.LogCapture
     ]
 
 
-def test_client_with_a_custom_id_gets_every_setting(caplog: pytest.LogCaptureFixture) -> None:
-    (line,) = log_of(caplog, request(1, 0, b"billing"))
+def test_unrecognized_client_id_gets_hints_for_all_libraries(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    (line,) = logged_reasons(caplog, request(1, 0, b"billing"))
     assert line.startswith("client 'billing' sent Fetch v0")
     assert "Config.Version" in line
     assert "api_version" in line
@@ -62,7 +64,9 @@ def test_client_with_a_custom_id_gets_every_setting(caplog: pytest.LogCaptureFix
     ],
     ids=["newline", "long", "not UTF-8", "truncated", "missing"],
 )
-def test_unusual_client_id_stays_one_short_line(
+def test_client_id_is_escaped_and_truncated_in_the_log(
     caplog: pytest.LogCaptureFixture, frame: bytes, client: str
 ) -> None:
-    assert log_of(caplog, frame) == [f"{client} sent Vote, which this broker does not support"]
+    assert logged_reasons(caplog, frame) == [
+        f"{client} sent Vote, which this broker does not support"
+    ]

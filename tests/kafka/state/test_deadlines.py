@@ -1,4 +1,4 @@
-"""Deadlines that share timers."""
+"""Request deadlines that share timers."""
 
 import asyncio
 
@@ -6,60 +6,60 @@ from tests.support.virtual_time import on_virtual_time
 from tidings.kafka.state.deadlines import STEP_S, TIMEOUT_S_MAX, Deadlines
 
 
-class Runner:
-    """Records when its deadline expired."""
+class FakeRequest:
+    """Records when it expired and how often it was recalled."""
 
     def __init__(self) -> None:
-        self.given_up_s: float | None = None
+        self.expired_s: float | None = None
         self.recalls = 0
 
     def recall(self) -> None:
         self.recalls += 1
 
     def give_up(self) -> None:
-        self.given_up_s = asyncio.get_running_loop().time()
+        self.expired_s = asyncio.get_running_loop().time()
 
 
 @on_virtual_time
-async def test_requests_expire_within_one_step_after_their_timeout() -> None:
+async def test_request_expires_within_one_timer_step_of_its_timeout() -> None:
     deadlines = Deadlines()
-    runners = {timeout_s: Runner() for timeout_s in (0.1, 0.2, 1.0, 1.01, 30.0)}
-    started = asyncio.get_running_loop().time()
-    for timeout_s, runner in runners.items():
-        deadlines.join(runner, timeout_s)
+    requests = {timeout_s: FakeRequest() for timeout_s in (0.1, 0.2, 1.0, 1.01, 30.0)}
+    start_s = asyncio.get_running_loop().time()
+    for timeout_s, request in requests.items():
+        deadlines.join(request, timeout_s)
     await asyncio.sleep(60)
-    for timeout_s, runner in runners.items():
-        assert runner.given_up_s is not None
-        assert timeout_s <= runner.given_up_s - started <= timeout_s + STEP_S
+    for timeout_s, request in requests.items():
+        assert request.expired_s is not None
+        assert timeout_s <= request.expired_s - start_s <= timeout_s + STEP_S
 
 
 @on_virtual_time
-async def test_timeouts_are_capped_at_the_longest() -> None:
+async def test_timeouts_are_capped_at_the_maximum() -> None:
     deadlines = Deadlines()
-    runner = Runner()
-    bucket = deadlines.join(runner, 2**31 / 1000)
-    assert deadlines.join(Runner(), 2**30 / 1000) is bucket
+    request = FakeRequest()
+    bucket = deadlines.join(request, 2**31 / 1000)
+    assert deadlines.join(FakeRequest(), 2**30 / 1000) is bucket
     await asyncio.sleep(TIMEOUT_S_MAX + STEP_S)
-    assert runner.given_up_s is not None
+    assert request.expired_s is not None
 
 
 @on_virtual_time
-async def test_finished_requests_do_not_expire_and_are_not_kept() -> None:
+async def test_finished_request_does_not_expire() -> None:
     deadlines = Deadlines()
-    late, done = Runner(), Runner()
+    late, done = FakeRequest(), FakeRequest()
     bucket = deadlines.join(late, 1)
     assert deadlines.join(done, 1) is bucket
     del bucket[done]
     assert list(bucket) == [late]
     await asyncio.sleep(2)
-    assert late.given_up_s is not None
-    assert done.given_up_s is None
+    assert late.expired_s is not None
+    assert done.expired_s is None
 
 
 @on_virtual_time
-async def test_all_in_progress_requests_are_recalled() -> None:
+async def test_recall_reaches_only_requests_in_progress() -> None:
     deadlines = Deadlines()
-    early, late, done = Runner(), Runner(), Runner()
+    early, late, done = FakeRequest(), FakeRequest(), FakeRequest()
     deadlines.join(early, 1)
     bucket = deadlines.join(late, 30)
     assert deadlines.join(done, 30) is bucket

@@ -20,7 +20,7 @@ from tidings.kafka.state.early_joiners import INITIAL_DELAY_MS, EarlyJoiners
     ],
 )
 @on_virtual_time
-async def test_first_rebalance_is_delayed_by_software_name(software_names, delay_ms):
+async def test_initial_rebalance_delay_depends_on_the_client_software(software_names, delay_ms):
     async with serving() as broker:
         for name in software_names:
             software = {"client_software_name": name, "client_software_version": "3.0"}
@@ -31,7 +31,7 @@ async def test_first_rebalance_is_delayed_by_software_name(software_names, delay
         assert (loop.time() - start_s) * 1000 == pytest.approx(delay_ms, abs=20)
 
 
-def test_oldest_client_is_forgotten_at_the_limit(monkeypatch):
+def test_least_recent_client_is_evicted_at_the_limit(monkeypatch):
     monkeypatch.setattr(early_joiners, "CLIENTS_MAX", 2)
     joiners = EarlyJoiners()
     for client_id in "abac":

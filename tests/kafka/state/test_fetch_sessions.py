@@ -1,4 +1,4 @@
-"""Fetch sessions (KIP-227): a client that lists only changes misses nothing."""
+"""Incremental fetch sessions (KIP-227)."""
 
 import asyncio
 from collections import Counter
@@ -28,42 +28,46 @@ from tidings.testing.loop import run
 from tidings.types import Offset, TopicPartition
 
 NONE = ErrorCode.none
-COUNT = PARTITIONS_MIN
+PARTITION_COUNT = PARTITIONS_MIN
 
 
 async def append(broker: Broker, partition: int) -> None:
     data = {"index": partition, "records": batch_of()}
     topics = [{"name": "news", "partition_data": [data]}]
     values = {"transactional_id": None, "acks": -1, "timeout": 1000, "topic_data": topics}
-    answer = await call_as(ADMIN, broker, "produce", 9, **values)
-    assert answer.responses[0].partition_responses[0].error_code == NONE
+    response = await call_as(ADMIN, broker, "produce", 9, **values)
+    assert response.responses[0].partition_responses[0].error_code == NONE
 
 
 class Consumer:
-    """Fetches as Java's client does: everything once, then only what changes."""
+    """Fetches like the Java client: a full request first, then only the changed partitions."""
 
-    def __init__(self, broker: Broker, partitions: int = COUNT, topic: str = "news") -> None:
+    def __init__(
+        self, broker: Broker, partitions: int = PARTITION_COUNT, topic: str = "news"
+    ) -> None:
         self.broker = broker
         self.topic = topic
         self.positions = dict.fromkeys(range(partitions), 0)
         self.read: Counter[int] = Counter()
         self.session_id, self.epoch = 0, 0
         # The fetch offsets that this session has sent to the broker.
-        self._told: dict[int, int] = {}
+        self._sent_offsets: dict[int, int] = {}
 
     def forget(self) -> None:
         """Abandon the session."""
-        self.epoch, self._told = 0, {}
+        self.epoch, self._sent_offsets = 0, {}
 
     async def fetch(self, max_wait: int = 0, max_bytes: int = 1_000_000) -> dict[int, ErrorCode]:
-        """Fetch once; return the partitions in the response."""
+        """Fetch once; return the error code by partition, or a session error under the key -1."""
         changed = {
             partition: offset
             for partition, offset in self.positions.items()
-            if self._told.get(partition) != offset
+            if self._sent_offsets.get(partition) != offset
         }
-        forgotten = [partition for partition in self._told if partition not in self.positions]
-        answer = await call_as(
+        forgotten = [
+            partition for partition in self._sent_offsets if partition not in self.positions
+        ]
+        response = await call_as(
             ALICE,
             self.broker,
             "fetch",
@@ -94,30 +98,30 @@ class Consumer:
             forgotten_topics_data=[{"topic": self.topic, "partitions": forgotten}],
             rack_id="",
         )
-        if answer.error_code != NONE:
-            self.session_id, self.epoch, self._told = 0, 0, {}
-            return {-1: answer.error_code}
-        self._told = dict(self.positions) if answer.session_id else {}
-        self.epoch = self.epoch % EPOCH_MAX + 1 if answer.session_id else 0
-        self.session_id = answer.session_id
-        said = {}
-        for topic in answer.responses:
+        if response.error_code != NONE:
+            self.session_id, self.epoch, self._sent_offsets = 0, 0, {}
+            return {-1: response.error_code}
+        self._sent_offsets = dict(self.positions) if response.session_id else {}
+        self.epoch = self.epoch % EPOCH_MAX + 1 if response.session_id else 0
+        self.session_id = response.session_id
+        errors = {}
+        for topic in response.responses:
             for partition in topic.partitions:
-                said[partition.partition_index] = partition.error_code
+                errors[partition.partition_index] = partition.error_code
                 if partition.records:
                     # Each batch here has one record.
                     count = partition.records.count(batch_of()[61:])
                     self.read[partition.partition_index] += count
                     self.positions[partition.partition_index] += count
-        return said
+        return errors
 
 
 @on_virtual_time
-async def test_idle_partitions_are_neither_listed_nor_read():
+async def test_incremental_response_omits_idle_partitions():
     async with lone_broker() as broker:
-        await broker.log.create_topic("news", COUNT)
+        await broker.log.create_topic("news", PARTITION_COUNT)
         consumer = Consumer(broker)
-        assert set(await consumer.fetch()) == set(range(COUNT))
+        assert set(await consumer.fetch()) == set(range(PARTITION_COUNT))
         assert consumer.session_id
         assert await consumer.fetch() == {}
         await append(broker, 3)
@@ -129,56 +133,56 @@ async def test_idle_partitions_are_neither_listed_nor_read():
 @on_virtual_time
 async def test_client_with_few_partitions_gets_no_session():
     async with lone_broker() as broker:
-        await broker.log.create_topic("news", COUNT)
-        consumer = Consumer(broker, COUNT - 1)
+        await broker.log.create_topic("news", PARTITION_COUNT)
+        consumer = Consumer(broker, PARTITION_COUNT - 1)
         for _ in range(2):
-            assert len(await consumer.fetch()) == COUNT - 1
+            assert len(await consumer.fetch()) == PARTITION_COUNT - 1
             assert consumer.session_id == 0
 
 
 @on_virtual_time
-async def test_fetch_of_a_session_waits_for_records_in_any_of_its_partitions():
+async def test_incremental_fetch_waits_on_all_session_partitions():
     async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
-        await broker.log.create_topic("news", COUNT)
+        await broker.log.create_topic("news", PARTITION_COUNT)
         consumer = Consumer(broker)
         await consumer.fetch()
         loop = asyncio.get_running_loop()
-        begun_s = loop.time()
+        start_s = loop.time()
         assert await consumer.fetch(500) == {}
-        assert loop.time() - begun_s == pytest.approx(0.5, abs=0.01)
+        assert loop.time() - start_s == pytest.approx(0.5, abs=0.01)
         waiting = tasks.create_task(consumer.fetch(60_000))
         await asyncio.sleep(1)
         await append(broker, 7)
         assert await waiting == {7: NONE}
-        assert loop.time() - begun_s < 10
+        assert loop.time() - start_s < 10
 
 
 async def append_to_all(broker: Broker, after_s: float) -> None:
-    """Append one record to each partition, with one entry."""
+    """After a delay, append one record to each partition in a single journal entry."""
     await asyncio.sleep(after_s)
-    names = [TopicPartition("news", partition) for partition in range(COUNT)]
+    names = [TopicPartition("news", partition) for partition in range(PARTITION_COUNT)]
     await broker.log.append_all([NewBatch(name, batch_of()) for name in names])
 
 
 @on_virtual_time
-async def test_records_beyond_the_limit_arrive_in_later_fetches():
+async def test_records_above_max_bytes_arrive_in_later_fetches():
     async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
-        await broker.log.create_topic("news", COUNT)
+        await broker.log.create_topic("news", PARTITION_COUNT)
         consumer = Consumer(broker)
         await consumer.fetch()
         await consumer.fetch()
         tasks.create_task(append_to_all(broker, after_s=0.1))
         await consumer.fetch(500, max_bytes=1)
-        for _ in range(COUNT - 1):
+        for _ in range(PARTITION_COUNT - 1):
             await consumer.fetch(max_bytes=1)
-        assert consumer.read == dict.fromkeys(range(COUNT), 1)
+        assert consumer.read == dict.fromkeys(range(PARTITION_COUNT), 1)
 
 
 @pytest.mark.parametrize("is_due", [False, True])
 @on_virtual_time
-async def test_records_whose_read_outlasts_a_fetch_come_with_the_next_one(is_due, monkeypatch):
+async def test_records_read_too_slowly_arrive_in_the_next_fetch(is_due, monkeypatch):
     async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
-        await broker.log.create_topic("news", COUNT)
+        await broker.log.create_topic("news", PARTITION_COUNT)
         consumer = Consumer(broker)
         await consumer.fetch()
         if not is_due:
@@ -195,11 +199,11 @@ async def test_records_whose_read_outlasts_a_fetch_come_with_the_next_one(is_due
         assert await consumer.fetch(500) == {}
         monkeypatch.undo()
         await consumer.fetch()
-        assert consumer.read == dict.fromkeys(range(COUNT), 1)
+        assert consumer.read == dict.fromkeys(range(PARTITION_COUNT), 1)
 
 
 @on_virtual_time
-async def test_record_that_arrives_while_many_partitions_are_checked_ends_the_wait(monkeypatch):
+async def test_append_during_the_partition_scan_is_not_missed(monkeypatch):
     async with lone_broker() as broker:
         count = 2 * fetch_sessions.PARTITIONS_PER_TURN
         await broker.log.create_topic("news", count)
@@ -219,9 +223,9 @@ async def test_record_that_arrives_while_many_partitions_are_checked_ends_the_wa
 
 
 @on_virtual_time
-async def test_error_in_a_session_is_repeated_until_it_ends():
+async def test_partition_error_is_repeated_until_it_is_resolved():
     async with lone_broker() as broker:
-        await broker.log.create_topic("news", COUNT)
+        await broker.log.create_topic("news", PARTITION_COUNT)
         consumer = Consumer(broker)
         await consumer.fetch()
         consumer.positions[2] = 5
@@ -230,14 +234,14 @@ async def test_error_in_a_session_is_repeated_until_it_ends():
         consumer.positions[2] = 0
         assert await consumer.fetch() == {2: NONE}
         await broker.log.delete_topic("news")
-        said = await consumer.fetch()
-        assert said == dict.fromkeys(range(COUNT), ErrorCode.unknown_topic_or_partition)
+        errors = await consumer.fetch()
+        assert errors == dict.fromkeys(range(PARTITION_COUNT), ErrorCode.unknown_topic_or_partition)
 
 
 @on_virtual_time
-async def test_moved_log_start_offset_reaches_the_session():
+async def test_log_start_offset_change_is_reported_in_a_session():
     async with lone_broker() as broker:
-        await broker.log.create_topic("news", COUNT)
+        await broker.log.create_topic("news", PARTITION_COUNT)
         await append(broker, 1)
         consumer = Consumer(broker)
         for _ in range(3):
@@ -248,9 +252,9 @@ async def test_moved_log_start_offset_reaches_the_session():
 
 
 @on_virtual_time
-async def test_partitions_are_forgotten_and_a_session_ends_with_its_last():
+async def test_session_closes_when_its_last_partition_is_forgotten():
     async with lone_broker() as broker:
-        await broker.log.create_topic("news", COUNT)
+        await broker.log.create_topic("news", PARTITION_COUNT)
         consumer = Consumer(broker)
         await consumer.fetch()
         del consumer.positions[0]
@@ -263,35 +267,35 @@ async def test_partitions_are_forgotten_and_a_session_ends_with_its_last():
 
 
 @on_virtual_time
-async def test_client_that_lost_its_session_begins_again():
+async def test_client_recovers_from_session_errors_with_a_full_fetch():
     async with lone_broker() as broker:
-        await broker.log.create_topic("news", COUNT)
+        await broker.log.create_topic("news", PARTITION_COUNT)
         consumer = Consumer(broker)
         await consumer.fetch()
         consumer.epoch += 1
         assert await consumer.fetch() == {-1: ErrorCode.invalid_fetch_session_epoch}
         consumer.session_id, consumer.epoch = 12345, 1
         assert await consumer.fetch() == {-1: ErrorCode.fetch_session_id_not_found}
-        assert len(await consumer.fetch()) == COUNT
+        assert len(await consumer.fetch()) == PARTITION_COUNT
         assert consumer.session_id
         old = consumer.session_id
-        # A client that deliberately restarts names its old session.
-        consumer.epoch, consumer._told = 0, {}
-        assert len(await consumer.fetch()) == COUNT
+        # A full fetch that carries the old session id closes that session.
+        consumer.epoch, consumer._sent_offsets = 0, {}
+        assert len(await consumer.fetch()) == PARTITION_COUNT
         assert consumer.session_id != old
         consumer.session_id, consumer.epoch = old, 1
         assert await consumer.fetch() == {-1: ErrorCode.fetch_session_id_not_found}
 
 
 @on_virtual_time
-async def test_unused_sessions_are_evicted(monkeypatch):
+async def test_idle_session_is_evicted_when_the_cache_is_full(monkeypatch):
     monkeypatch.setattr(fetch_sessions, "SESSIONS_MAX", 2)
     async with lone_broker() as broker:
-        await broker.log.create_topic("news", COUNT)
+        await broker.log.create_topic("news", PARTITION_COUNT)
         consumers = [Consumer(broker) for _ in range(4)]
         for consumer in consumers[:3]:
             await consumer.fetch()
-        assert [bool(each.session_id) for each in consumers] == [True, True, False, False]
+        assert [bool(consumer.session_id) for consumer in consumers] == [True, True, False, False]
         await asyncio.sleep(IDLE_S / 2)
         assert await consumers[1].fetch() == {}
         await asyncio.sleep(IDLE_S / 2)
@@ -302,13 +306,13 @@ async def test_unused_sessions_are_evicted(monkeypatch):
 
 
 @on_virtual_time
-async def test_sessions_are_bounded(monkeypatch):
-    monkeypatch.setattr(fetch_sessions, "PARTITIONS_MAX", COUNT + 5)
+async def test_session_above_the_partition_limit_is_closed(monkeypatch):
+    monkeypatch.setattr(fetch_sessions, "PARTITIONS_MAX", PARTITION_COUNT + 5)
     async with lone_broker() as broker:
         await broker.log.create_topic("news", 100)
         consumer = Consumer(broker)
         await consumer.fetch()
-        consumer.positions |= dict.fromkeys(range(COUNT, 60), 0)
+        consumer.positions |= dict.fromkeys(range(PARTITION_COUNT, 60), 0)
         assert await consumer.fetch() == {-1: ErrorCode.fetch_session_id_not_found}
         assert len(await consumer.fetch()) == 60
         assert consumer.session_id == 0
@@ -318,14 +322,14 @@ async def test_sessions_are_bounded(monkeypatch):
 async def test_invalid_topic_name_gets_no_session():
     async with lone_broker() as broker:
         consumer = Consumer(broker, topic="x" * 10_000)
-        assert len(await consumer.fetch()) == COUNT
+        assert len(await consumer.fetch()) == PARTITION_COUNT
         assert consumer.session_id == 0
 
 
 @on_virtual_time
 async def test_revoked_permission_stops_a_session_from_reading():
     async with guarded_broker() as broker:
-        await broker.log.create_topic("news", COUNT)
+        await broker.log.create_topic("news", PARTITION_COUNT)
         await allow(broker, Operation.READ, ResourceType.TOPIC, "news")
         consumer = Consumer(broker)
         assert set((await consumer.fetch()).values()) == {NONE}
@@ -336,10 +340,10 @@ async def test_revoked_permission_stops_a_session_from_reading():
 
 
 step = st.one_of(
-    st.tuples(st.just("append"), st.integers(0, COUNT + 1)),
+    st.tuples(st.just("append"), st.integers(0, PARTITION_COUNT + 1)),
     st.tuples(st.just("fetch"), st.sampled_from([1, 200, 100_000])),
     st.tuples(st.just("lose"), st.just(0)),
-    st.tuples(st.just("add or drop"), st.integers(0, COUNT + 1)),
+    st.tuples(st.just("add or drop"), st.integers(0, PARTITION_COUNT + 1)),
 )
 
 
@@ -348,7 +352,7 @@ step = st.one_of(
 def test_consumer_reads_every_record_once_under_random_events(steps: list[tuple[str, int]]) -> None:
     async def main() -> None:
         async with lone_broker() as broker:
-            await broker.log.create_topic("news", COUNT + 2)
+            await broker.log.create_topic("news", PARTITION_COUNT + 2)
             consumer, written = Consumer(broker), Counter[int]()
             dropped: dict[int, int] = {}
             for action, number in steps:

@@ -18,40 +18,40 @@ BATCH = batch_of([MadeRecord()] * 3)
 
 
 @on_virtual_time
-async def test_only_large_responses_wait_for_each_other():
-    answers = LargeResponses(10 * SMALL_BYTES_MAX)
-    ended: list[str] = []
+async def test_only_large_responses_are_built_sequentially():
+    responses = LargeResponses(10 * SMALL_BYTES_MAX)
+    finished: list[str] = []
 
-    async def make(name: str, size_bytes: int, duration_s: float) -> None:
-        async with ResponseSize(answers) as size:
+    async def build(name: str, size_bytes: int, duration_s: float) -> None:
+        async with ResponseSize(responses) as size:
             await size.grow(size_bytes)
             await asyncio.sleep(duration_s)
-            ended.append(name)
+            finished.append(name)
 
     async with asyncio.TaskGroup() as tasks:
-        tasks.create_task(make("large", SMALL_BYTES_MAX + 1, 3))
-        tasks.create_task(make("another", SMALL_BYTES_MAX + 1, 1))
-        tasks.create_task(make("small", SMALL_BYTES_MAX, 2))
-    assert ended == ["small", "large", "another"]
+        tasks.create_task(build("large", SMALL_BYTES_MAX + 1, 3))
+        tasks.create_task(build("another", SMALL_BYTES_MAX + 1, 1))
+        tasks.create_task(build("small", SMALL_BYTES_MAX, 2))
+    assert finished == ["small", "large", "another"]
 
 
 @on_virtual_time
 async def test_responses_count_against_memory_while_they_are_built():
-    answers = LargeResponses(SMALL_BYTES_MAX)
-    answers.memory = connections = Connections(BrokerSettings(memory_bytes_max=1000))
+    responses = LargeResponses(SMALL_BYTES_MAX)
+    responses.memory = connections = Connections(BrokerSettings(memory_bytes_max=1000))
     held: list[tuple[str, int]] = []
 
-    async def make(name: str, size_bytes: int, duration_s: float) -> None:
-        async with ResponseSize(answers) as size:
+    async def build(name: str, size_bytes: int, duration_s: float) -> None:
+        async with ResponseSize(responses) as size:
             await size.grow(size_bytes)
             await asyncio.sleep(duration_s)
             held.append((name, connections.held_bytes))
 
     async with asyncio.TaskGroup() as tasks:
-        tasks.create_task(make("fits", 1000, 3))
-        tasks.create_task(make("does not", 10, 2))
-        tasks.create_task(make("waits for it", 20, 0.5))
-    assert held == [("does not", 1030), ("waits for it", 1020), ("fits", 1000)]
+        tasks.create_task(build("fits", 1000, 3))
+        tasks.create_task(build("exceeds", 10, 2))
+        tasks.create_task(build("queued", 20, 0.5))
+    assert held == [("exceeds", 1030), ("queued", 1020), ("fits", 1000)]
     assert connections.held_bytes == 0
 
 
@@ -63,9 +63,9 @@ async def test_records_count_against_memory_once_they_are_read():
         await broker.log.append(TopicPartition("t", 0), BATCH)
         partition = {"partition": 0, "fetch_offset": 0, "partition_max_bytes": 10**6}
         topics = [{"topic": "t", "partitions": [partition]}]
-        wish = {"max_wait": 1000, "min_bytes": 10**6, "max_bytes": 10**6, "topics": topics}
+        fields = {"max_wait": 1000, "min_bytes": 10**6, "max_bytes": 10**6, "topics": topics}
         async with asyncio.TaskGroup() as tasks:
-            fetching = tasks.create_task(call(broker, "fetch", 12, **wish))
+            fetching = tasks.create_task(call(broker, "fetch", 12, **fields))
             await asyncio.sleep(0.5)
             assert connections.held_bytes > len(BATCH)
         assert fetching.result().responses[0].partitions[0].records
@@ -73,14 +73,14 @@ async def test_records_count_against_memory_once_they_are_read():
 
 
 @on_virtual_time
-async def test_answer_that_is_larger_than_the_memory_of_the_broker_is_refused():
+async def test_response_larger_than_the_memory_limit_is_rejected():
     async with lone_broker(memory_bytes_max=100_000) as broker:
         for number in range(50):
             await broker.log.create_topic(f"t{number}")
         resources = [{"resource_type": 2, "resource_name": f"t{number}"} for number in range(50)]
-        wanted = {"include_synonyms": True, "include_documentation": True}
+        flags = {"include_synonyms": True, "include_documentation": True}
         with pytest.raises(InvalidRequest, match="exceed 100000 bytes"):
-            await call(broker, "describe_configs", 4, resources=resources, **wanted)
+            await call(broker, "describe_configs", 4, resources=resources, **flags)
         assert not broker.large_answers.turn.locked()
-        answer = await call(broker, "describe_configs", 4, resources=resources[:3], **wanted)
-        assert len(answer.results) == 3
+        response = await call(broker, "describe_configs", 4, resources=resources[:3], **flags)
+        assert len(response.results) == 3

@@ -1,4 +1,4 @@
-"""Long blocks of the event loop are measured and logged."""
+"""Requests that block the event loop are measured and logged."""
 
 import logging
 
@@ -12,8 +12,8 @@ def test_blocking_request_is_logged_with_a_rate_limit(
 ) -> None:
     now_s = 1000.0
     holds = Holds(lambda: now_s)
-    seen = []
-    holds.observe = lambda api, held_s: seen.append((api, held_s))
+    observed = []
+    holds.observe = lambda api, held_s: observed.append((api, held_s))
     with caplog.at_level(logging.WARNING):
         holds.note("metadata", HOLD_S_MAX)
         assert not caplog.messages
@@ -22,8 +22,8 @@ def test_blocking_request_is_logged_with_a_rate_limit(
         holds.note("list_groups", 0.5)
         now_s += WARNING_INTERVAL_S
         holds.note("metadata", 0.5)
-    named = [message.split()[1] for message in caplog.messages]
-    assert named == ["metadata", "list_groups", "metadata"]
+    logged_apis = [message.split()[1] for message in caplog.messages]
+    assert logged_apis == ["metadata", "list_groups", "metadata"]
     assert "500 ms" in caplog.messages[0]
     assert "2 more" in caplog.messages[2]
-    assert len(seen) == 6
+    assert len(observed) == 6

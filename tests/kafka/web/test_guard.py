@@ -1,4 +1,4 @@
-"""Web pages require the same security as the Kafka listeners on their address."""
+"""HTTP services require the same security as the Kafka listeners on the same address."""
 
 import asyncio
 from types import SimpleNamespace
@@ -16,36 +16,40 @@ from tidings.web.users import User
 OUTSIDE = "10.0.0.1"
 
 
-class Passwords:
+class StubPasswords:
     async def is_right(self, name: str, password: str) -> bool:
         return (name, password) == ("ann", "secret")
 
 
-def protected(page: str, *listeners: str, certificate: TlsSettings | None = None):
-    """Return a page's protection for the given listeners, each `PROTOCOL://ADDRESS`."""
-    named = []
-    for number, each in enumerate(listeners):
-        protocol, _, host = each.partition("://")
-        named.append(
+def page_protection(page_host: str, *listeners: str, certificate: TlsSettings | None = None):
+    """Return the protection of a page on `page_host`, given listeners as `PROTOCOL://HOST`."""
+    configured = []
+    for number, listener in enumerate(listeners):
+        protocol, _, host = listener.partition("://")
+        configured.append(
             ListenerSettings(f"l{number}", host, 9092, protocol=SecurityProtocol(protocol))
         )
-    settings = BrokerSettings(listeners=tuple(named), has_unnamed_listener=False, tls=certificate)
+    settings = BrokerSettings(
+        listeners=tuple(configured), has_unnamed_listener=False, tls=certificate
+    )
     opened = [
-        Listening(each, SimpleNamespace(getsockname=lambda each=each: (each.host, 9092)))
-        for each in named
+        Listening(
+            listener, SimpleNamespace(getsockname=lambda listener=listener: (listener.host, 9092))
+        )
+        for listener in configured
     ]
-    broker = SimpleNamespace(settings=settings, passwords=Passwords())
-    return protection_like(broker, opened, page, "console")
+    broker = SimpleNamespace(settings=settings, passwords=StubPasswords())
+    return protection_like(broker, opened, page_host, "console")
 
 
-def lets_in(protection, *login: str) -> bool:
+def allows(protection, *login: str) -> bool:
     if protection.is_user is None:
         return True
     return bool(login) and asyncio.run(protection.is_user(User(*login), "10.0.0.7"))
 
 
 @pytest.mark.parametrize(
-    ("page", "listeners", "anybody", "ann"),
+    ("page_host", "listeners", "allows_anonymous", "allows_ann"),
     [
         ("127.0.0.1", ["PLAINTEXT://127.0.0.1", "SASL_PLAINTEXT://0.0.0.0"], True, True),
         ("127.0.0.1", ["PLAINTEXT://10.0.0.1", "SASL_PLAINTEXT://0.0.0.0"], True, True),
@@ -56,35 +60,35 @@ def lets_in(protection, *login: str) -> bool:
         (OUTSIDE, ["PLAINTEXT://0.0.0.0", "SASL_PLAINTEXT://127.0.0.1"], True, True),
         ("0.0.0.0", ["PLAINTEXT://10.0.0.1", "SASL_PLAINTEXT://0.0.0.0"], False, True),
         ("::", ["PLAINTEXT://0.0.0.0"], True, True),
-        # No listener accepts logins from that address.
+        # No listener is reachable on that address, so nobody gets access.
         (OUTSIDE, ["PLAINTEXT://127.0.0.1", "SASL_PLAINTEXT://127.0.0.1"], False, False),
     ],
 )
-def test_page_requires_the_same_security_as_the_listeners(
-    page: str, listeners: list[str], anybody: bool, ann: bool
+def test_http_service_requires_the_same_login_as_the_listeners(
+    page_host: str, listeners: list[str], allows_anonymous: bool, allows_ann: bool
 ) -> None:
-    found = protected(page, *listeners)
-    assert lets_in(found) == anybody
-    assert lets_in(found, "ann", "secret") == ann
-    assert found.is_user is None or not lets_in(found, "ann", "wrong")
+    protection = page_protection(page_host, *listeners)
+    assert allows(protection) == allows_anonymous
+    assert allows(protection, "ann", "secret") == allows_ann
+    assert protection.is_user is None or not allows(protection, "ann", "wrong")
 
 
-def test_remote_page_of_an_insecure_broker_is_open_with_a_warning(
+def test_remote_http_service_without_security_logs_a_warning(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    assert lets_in(protected(OUTSIDE, "PLAINTEXT://127.0.0.1"))
+    assert allows(page_protection(OUTSIDE, "PLAINTEXT://127.0.0.1"))
     assert "anyone who can open the console on 10.0.0.1 has full access" in caplog.text
 
 
-def test_wrong_password_for_a_page_is_logged_with_the_address(
+def test_failed_http_login_is_logged_with_the_client_address(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    assert not lets_in(protected("127.0.0.1", "SASL_PLAINTEXT://127.0.0.1"), "ann", "guess")
+    assert not allows(page_protection("127.0.0.1", "SASL_PLAINTEXT://127.0.0.1"), "ann", "guess")
     assert "rejected 10.0.0.7: invalid user name or password for 'ann'" in caplog.text
 
 
 @pytest.mark.parametrize(
-    ("page", "listeners", "is_encrypted"),
+    ("page_host", "listeners", "is_encrypted"),
     [
         (OUTSIDE, ["SSL://0.0.0.0"], True),
         (OUTSIDE, ["SASL_SSL://0.0.0.0", "PLAINTEXT://127.0.0.1"], True),
@@ -92,15 +96,17 @@ def test_wrong_password_for_a_page_is_logged_with_the_address(
         ("127.0.0.1", ["SSL://0.0.0.0"], False),
     ],
 )
-def test_remote_page_uses_tls_unless_a_plaintext_listener_exists(
-    tmp_path, page: str, listeners: list[str], is_encrypted: bool
+def test_remote_http_service_uses_tls_unless_a_listener_is_plaintext(
+    tmp_path, page_host: str, listeners: list[str], is_encrypted: bool
 ) -> None:
     certificate = TlsSettings(Authority(tmp_path).issue("broker"), client_auth=ClientAuth.NONE)
-    found = protected(page, *listeners, certificate=certificate)
-    assert (found.tls is not None) == is_encrypted
+    protection = page_protection(page_host, *listeners, certificate=certificate)
+    assert (protection.tls is not None) == is_encrypted
 
 
-def test_pages_do_not_accept_client_certificates(tmp_path) -> None:
+def test_http_service_is_closed_if_listeners_require_certificates(tmp_path) -> None:
     certificate = TlsSettings(Authority(tmp_path).issue("broker"), client_auth=ClientAuth.REQUIRED)
-    found = protected(OUTSIDE, "SSL://0.0.0.0", "SASL_SSL://127.0.0.1", certificate=certificate)
-    assert not lets_in(found, "ann", "secret")
+    protection = page_protection(
+        OUTSIDE, "SSL://0.0.0.0", "SASL_SSL://127.0.0.1", certificate=certificate
+    )
+    assert not allows(protection, "ann", "secret")

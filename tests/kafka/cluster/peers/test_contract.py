@@ -1,4 +1,4 @@
-"""The TCP peer transport against the contract suite, on real sockets."""
+"""Run the peer contract suite on the TCP transport, with real sockets."""
 
 import pytest
 
@@ -9,5 +9,5 @@ CHECKS = peers_checks(is_lossless=True)
 
 
 @pytest.mark.parametrize("name", CHECKS)
-def test_tcp_peers_keep_the_contract(name: str) -> None:
+def test_tcp_transport_passes_the_peer_contract(name: str) -> None:
     run_real(CHECKS[name](tcp_networks, 0))

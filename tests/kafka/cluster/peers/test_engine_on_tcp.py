@@ -20,7 +20,7 @@ SETTINGS = Settings(anti_entropy_s=NEVER_S, anti_entropy_idle_s=NEVER_S)
 
 @asynccontextmanager
 async def cluster(names: list[str]) -> AsyncIterator[list[Log]]:
-    """Run nodes on one journal in memory."""
+    """Run connected nodes that share an in-memory journal."""
     order, blobs = MemoryOrderStore(), MemoryBlobStore()
     nodes = [Node(name) for name in names]
     introduce(*nodes)
@@ -50,7 +50,7 @@ async def cluster(names: list[str]) -> AsyncIterator[list[Log]]:
 
 
 def test_entries_reach_other_nodes_over_tcp() -> None:
-    async def scene() -> None:
+    async def main() -> None:
         async with cluster(["n0", "n1", "n2"]) as logs:
             for writer in logs:
                 offset = await writer.append(NEWS, b"news", create_topic=True)
@@ -62,4 +62,4 @@ def test_entries_reach_other_nodes_over_tcp() -> None:
                 batches = await reader.fetch(NEWS, Offset(0), 1000)
                 assert [batch.data for batch in batches] == [b"news"] * 3
 
-    run_real(scene())
+    run_real(main())

@@ -1,4 +1,4 @@
-"""Nodes reject non-nodes, nodes of other clusters, and misbehaving peers."""
+"""The peer transport rejects invalid handshakes, foreign nodes and misbehaving peers."""
 
 import asyncio
 import socket
@@ -40,30 +40,30 @@ def hello(
     return frame(msgspec.msgpack.encode(Hello(version, cluster, name, nonce)))
 
 
-HOSTILE = {
-    "nothing of ours": b"GET / HTTP/1.1\r\nHost: tidings\r\n\r\n",
-    "noise": Random("noise").randbytes(5000),
-    "a frame too long to be a hello": struct.pack(">I", 2**32 - 1),
-    "an empty frame": frame(b""),
-    "no MessagePack": frame(b"\xc1"),
+INVALID_HANDSHAKES = {
+    "HTTP request": b"GET / HTTP/1.1\r\nHost: tidings\r\n\r\n",
+    "random bytes": Random("noise").randbytes(5000),
+    "oversized hello": struct.pack(">I", 2**32 - 1),
+    "empty frame": frame(b""),
+    "invalid MessagePack": frame(b"\xc1"),
     "nested too deeply": frame(b"\x91" * 2000),
-    "bytes that are no text": frame(b"\x94\x01\xa1\xff\xa1a\xa1b"),
-    "another version": hello(version=2),
-    "another cluster": hello(cluster="another"),
-    "a node without a name": hello(name=""),
-    "a name that is too long": hello(name="n" * 201),
-    "a nonce that is too short": hello(nonce=b"short"),
-    "a name that should be connected to": hello(name="n2"),
-    "the node's own name": hello(name="n1"),
-    "a wrong proof": hello() + frame(bytes(32)),
-    "a proof of no length": hello() + frame(b""),
+    "invalid UTF-8": frame(b"\x94\x01\xa1\xff\xa1a\xa1b"),
+    "wrong version": hello(version=2),
+    "wrong cluster": hello(cluster="another"),
+    "empty node name": hello(name=""),
+    "node name too long": hello(name="n" * 201),
+    "nonce too short": hello(nonce=b"short"),
+    "wrong side dials": hello(name="n2"),
+    "same name as the acceptor": hello(name="n1"),
+    "wrong proof": hello() + frame(bytes(32)),
+    "empty proof": hello() + frame(b""),
 }
 
 
-def test_reset_health_check_is_not_counted_as_a_rejected_peer(
+def test_health_check_with_tcp_reset_is_not_counted_as_rejected(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    async def scene() -> None:
+    async def main() -> None:
         first, second = Node("n0"), Node("n1")
         async with running(first, second):
             for _ in range(5):
@@ -75,18 +75,18 @@ def test_reset_health_check_is_not_counted_as_a_rejected_peer(
             await until(lambda: second.peers.guests == 0)
             assert second.peers.refused == 0
 
-    run_real(scene())
+    run_real(main())
     assert not [record for record in caplog.records if record.levelname != "INFO"]
 
 
-@pytest.mark.parametrize("what", HOSTILE)
-def test_tcp_hostile_bytes_are_refused_and_others_served(what: str) -> None:
-    async def scene() -> None:
+@pytest.mark.parametrize("case", INVALID_HANDSHAKES)
+def test_invalid_handshake_is_rejected_without_affecting_peers(case: str) -> None:
+    async def main() -> None:
         first, second = Node("n0"), Node("n1")
         async with running(first, second):
             introduce(first, second)
             async with connected_to(second.address) as (reader, writer):
-                writer.write(HOSTILE[what])
+                writer.write(INVALID_HANDSHAKES[case])
                 try:
                     while await reader.read(1000):
                         pass
@@ -96,13 +96,13 @@ def test_tcp_hostile_bytes_are_refused_and_others_served(what: str) -> None:
             await until(lambda: second.received)
         assert second.received == [("n0", b"after that")]
 
-    run_real(scene())
+    run_real(main())
 
 
-def test_tcp_health_check_is_not_logged_as_refused() -> None:
-    """Nodes also connect and close after a failure, as do load balancer probes."""
+def test_connection_closed_without_data_is_not_counted_as_rejected() -> None:
+    """Load balancers, and nodes after a failure, probe the port by connecting and closing."""
 
-    async def scene() -> None:
+    async def main() -> None:
         node = Node("n1")
         async with running(node):
             async with connected_to(node.address):
@@ -112,13 +112,13 @@ def test_tcp_health_check_is_not_logged_as_refused() -> None:
                 assert not await reader.read()
         assert node.peers.refused == 1
 
-    run_real(scene())
+    run_real(main())
 
 
 def test_write_to_a_closed_connection_raises_a_connection_error() -> None:
-    """The transports of uvloop raise RuntimeError, which must be translated."""
+    """Under uvloop, the transport raises RuntimeError, which the channel must translate."""
 
-    async def scene() -> None:
+    async def main() -> None:
         node = Node("n1")
         async with running(node):
             async with channel_to(node.address, "n1") as channel:
@@ -132,11 +132,11 @@ def test_write_to_a_closed_connection_raises_a_connection_error() -> None:
                 with pytest.raises(ConnectionResetError):
                     await dial(reader, writer, Identity(CLUSTER, "n0", SECRET), "n1", Random())
 
-    run_real(scene())
+    run_real(main())
 
 
-def test_node_with_another_secret_cannot_send_or_receive() -> None:
-    async def scene() -> None:
+def test_node_with_the_wrong_secret_cannot_send_or_receive() -> None:
+    async def main() -> None:
         node, other = Node("n1"), Node("n0", secret=OTHER_SECRET)
         async with running(node, other):
             introduce(node, other)
@@ -146,50 +146,50 @@ def test_node_with_another_secret_cannot_send_or_receive() -> None:
             assert node.peers.connected() == other.peers.connected() == []
         assert node.received == other.received == []
 
-    run_real(scene())
+    run_real(main())
 
 
-def test_tcp_acceptor_sends_no_proof_to_a_dialer_with_another_secret() -> None:
-    async def scene() -> None:
+def test_acceptor_sends_no_proof_to_a_dialer_with_the_wrong_secret() -> None:
+    async def main() -> None:
         node = Node("n1")
         async with running(node):
             with pytest.raises((EOFError, ConnectionResetError)):
                 async with channel_to(node.address, "n1", secret=OTHER_SECRET):
                     pass
 
-    run_real(scene())
+    run_real(main())
 
 
-def test_tcp_dialer_refuses_an_acceptor_without_the_secret() -> None:
-    """The acceptor implements the protocol and reflects the dialer's proof."""
+def test_dialer_rejects_a_reflected_proof() -> None:
+    """The acceptor lacks the secret, so it sends the dialer's own proof back."""
 
-    async def scene() -> None:
+    async def main() -> None:
         node = Node("n0")
-        tried = asyncio.Event()
+        rejected = asyncio.Event()
 
-        async def mirror(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            head = await reader.readexactly(4)
-            await reader.readexactly(struct.unpack(">I", head)[0])
+        async def reflect(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            size_prefix = await reader.readexactly(4)
+            await reader.readexactly(struct.unpack(">I", size_prefix)[0])
             writer.write(hello(name="n1"))
             writer.write(await reader.readexactly(4 + 32))
             assert await reader.read(1) == b""
             writer.transport.abort()
-            tried.set()
+            rejected.set()
 
-        server = await asyncio.start_server(mirror, "127.0.0.1", 0)
+        server = await asyncio.start_server(reflect, "127.0.0.1", 0)
         async with server, running(node):
             node.peers.tell({"n1": PeerAddress(*server.sockets[0].getsockname()[:2])})
             node.peers.send("n1", b"for n1 alone")
-            await tried.wait()
+            await rejected.wait()
             assert node.peers.connected() == []
 
-    run_real(scene())
+    run_real(main())
 
 
-def test_tcp_nodes_of_different_clusters_refuse_each_other() -> None:
-    """Even with the same secret: they would fold each other's entries."""
+def test_nodes_of_different_clusters_reject_each_other() -> None:
+    """A shared secret is not enough, because the nodes would apply each other's entries."""
 
-    async def scene() -> None:
+    async def main() -> None:
         node, other = Node("n1"), Node("n0", cluster="another")
         async with running(node, other):
             introduce(node, other)
@@ -197,11 +197,11 @@ def test_tcp_nodes_of_different_clusters_refuse_each_other() -> None:
             await until(lambda: node.peers.refused >= 2 or node.received)
         assert node.received == []
 
-    run_real(scene())
+    run_real(main())
 
 
-def test_different_node_at_a_known_address_receives_nothing() -> None:
-    async def scene() -> None:
+def test_unexpected_node_at_a_peer_address_receives_no_messages() -> None:
+    async def main() -> None:
         first, third = Node("n0"), Node("n2")
         async with running(first, third):
             first.peers.tell({"n1": third.address})
@@ -209,11 +209,11 @@ def test_different_node_at_a_known_address_receives_nothing() -> None:
             await until(lambda: third.peers.refused >= 2 or third.received)
         assert third.received == []
 
-    run_real(scene())
+    run_real(main())
 
 
 def test_oversized_frame_closes_only_its_connection() -> None:
-    async def scene() -> None:
+    async def main() -> None:
         node = Node("n2")
         async with (
             running(node),
@@ -227,25 +227,25 @@ def test_oversized_frame_closes_only_its_connection() -> None:
             await until(lambda: node.received)
         assert node.received == [("n1", b"still here")]
 
-    run_real(scene())
+    run_real(main())
 
 
-def test_tcp_frame_of_an_unknown_kind_ends_the_connection() -> None:
-    async def scene() -> None:
+def test_unknown_frame_kind_closes_the_connection() -> None:
+    async def main() -> None:
         node = Node("n1")
         async with running(node), channel_to(node.address, "n1") as channel:
             channel.write(7, b"")
             with pytest.raises((EOFError, ConnectionResetError)):
                 await channel.read()
 
-    run_real(scene())
+    run_real(main())
 
 
 def test_tampered_message_is_not_delivered() -> None:
     def alter(data: bytes) -> bytes:
         return data.replace(b"pay 10", b"pay 99")
 
-    async def scene() -> None:
+    async def main() -> None:
         node = Node("n1")
         async with (
             running(node),
@@ -258,18 +258,18 @@ def test_tampered_message_is_not_delivered() -> None:
                 await channel.read()
         assert node.received == [("n0", b"as it is")]
 
-    run_real(scene())
+    run_real(main())
 
 
 def test_replayed_frame_is_not_delivered() -> None:
-    def twice(data: bytes) -> bytes:
+    def duplicate(data: bytes) -> bytes:
         return data * 2 if b"once" in data else data
 
-    async def scene() -> None:
+    async def main() -> None:
         node = Node("n1")
         async with (
             running(node),
-            relay(node.address, twice) as address,
+            relay(node.address, duplicate) as address,
             channel_to(address, "n1") as channel,
         ):
             channel.write(Kind.MESSAGE, b"once")
@@ -277,13 +277,13 @@ def test_replayed_frame_is_not_delivered() -> None:
                 await channel.read()
         assert node.received == [("n0", b"once")]
 
-    run_real(scene())
+    run_real(main())
 
 
-def test_peer_that_never_reads_uses_bounded_memory() -> None:
+def test_queue_for_a_stalled_peer_is_bounded() -> None:
     """Messages beyond the socket buffers are queued up to a limit; other peers are unaffected."""
 
-    async def scene() -> None:
+    async def main() -> None:
         node, other = Node("n1"), Node("n2")
         async with running(node, other), channel_to(node.address, "n1"):
             node.peers.tell({"n0": node.address, "n2": other.address})
@@ -296,35 +296,35 @@ def test_peer_that_never_reads_uses_bounded_memory() -> None:
             assert node.peers.dropped("n0") >= 20
             assert node.peers.dropped("n2") == 0
 
-    run_real(scene())
+    run_real(main())
 
 
-def test_tcp_connection_of_a_silent_peer_is_closed() -> None:
-    async def scene() -> None:
+def test_silent_peer_is_disconnected() -> None:
+    async def main() -> None:
         settings = PeerSettings(beat_interval_s=0.01, silence_s_max=0.05)
         node = Node("n1", settings=settings)
         async with running(node), channel_to(node.address, "n1") as channel:
             assert await channel.read() == (Kind.BEAT, b"")
             await read_to_the_end(channel)
 
-    run_real(scene())
+    run_real(main())
 
 
-def test_tcp_connection_without_a_handshake_is_closed() -> None:
-    async def scene() -> None:
+def test_connection_is_closed_after_the_handshake_timeout() -> None:
+    async def main() -> None:
         node = Node("n1", settings=PeerSettings(handshake_s=0.05))
         async with running(node), connected_to(node.address) as (reader, _):
             assert await reader.read() == b""
 
-    run_real(scene())
+    run_real(main())
 
 
-def test_idle_unauthenticated_connections_do_not_block_nodes() -> None:
-    async def scene() -> None:
+def test_idle_unauthenticated_connections_do_not_block_peers() -> None:
+    async def main() -> None:
         first, second = Node("n0"), Node("n1", settings=PeerSettings(handshake_s=3600))
-        async with running(first, second), AsyncExitStack() as strangers:
+        async with running(first, second), AsyncExitStack() as idle_connections:
             for _ in range(HANDSHAKES_MAX):
-                newest = await strangers.enter_async_context(connected_to(second.address))
+                newest = await idle_connections.enter_async_context(connected_to(second.address))
             await until(lambda: second.peers.guests == HANDSHAKES_MAX)
             async with channel_to(second.address, "n1", name="n00"):
                 pass
@@ -333,9 +333,9 @@ def test_idle_unauthenticated_connections_do_not_block_nodes() -> None:
             await until(lambda: second.peers.connected() == ["n0"])
             assert not newest[0].at_eof()
 
-    run_real(scene())
+    run_real(main())
 
 
-def test_tcp_secret_that_is_too_short_is_refused() -> None:
+def test_short_secret_is_rejected() -> None:
     with pytest.raises(InvalidRequest, match="openssl rand"):
         TcpPeers("n0", cluster=CLUSTER, secret=SECRET[: SECRET_BYTES_MIN - 1], rng=SystemRandom())

@@ -1,4 +1,4 @@
-"""Nodes that join, leave, move and restart."""
+"""The TCP peer transport when nodes join, leave, move and restart."""
 
 import asyncio
 
@@ -10,114 +10,114 @@ from tidings.kafka.cluster.peers import PeerAddress
 from tidings.kafka.cluster.peers.channel import Kind
 
 
-async def come_again(name: str, left: str) -> None:
-    """Restart a node, exchanging messages with the other node before and after."""
-    node, former = Node(left), Node(name)
+async def restart_peer(name: str, survivor: str) -> None:
+    """Restart node `name`; check that it can reach `survivor` before and after."""
+    node, peer = Node(survivor), Node(name)
     async with running(node):
-        async with running(former):
-            introduce(node, former)
+        async with running(peer):
+            introduce(node, peer)
             node.peers.send(name, b"first life")
-            await until(lambda: former.received)
+            await until(lambda: peer.received)
         await until(lambda: node.peers.connected() == [])
-        again = Node(name, port=former.address.port)
-        async with running(again):
-            introduce(node, again)
-            again.peers.send(left, b"I am back")
+        restarted = Node(name, port=peer.address.port)
+        async with running(restarted):
+            introduce(node, restarted)
+            restarted.peers.send(survivor, b"I am back")
             await until(lambda: node.received)
             node.peers.send(name, b"second life")
-            await until(lambda: again.received)
-    assert former.received == [(left, b"first life")]
-    assert again.received == [(left, b"second life")]
+            await until(lambda: restarted.received)
+    assert peer.received == [(survivor, b"first life")]
+    assert restarted.received == [(survivor, b"second life")]
     assert node.received == [(name, b"I am back")]
 
 
-@pytest.mark.parametrize(("name", "left"), [("n0", "n1"), ("n1", "n0")])
-def test_restarted_node_is_reconnected(name: str, left: str) -> None:
-    run_real(come_again(name, left))
+@pytest.mark.parametrize(("name", "survivor"), [("n0", "n1"), ("n1", "n0")])
+def test_restarted_node_is_reconnected(name: str, survivor: str) -> None:
+    run_real(restart_peer(name, survivor))
 
 
-async def end_by_and_by(name: str, left: str) -> list[list[str]]:
-    """Close a node's connection, then stop the node.
+async def disconnect_then_stop(name: str, survivor: str) -> list[list[str]]:
+    """Close the connection of node `name`, then stop that node.
 
-    Return the nodes that the other node considers dead after each step.
+    Return the nodes that `survivor` has reported dead after each of the two steps.
     """
-    node, former = Node(left), Node(name)
+    node, peer = Node(survivor), Node(name)
     ended: list[str] = []
     node.peers.end_observers.append(ended.append)
-    seen = []
+    snapshots = []
     async with running(node):
-        async with running(former):
-            introduce(node, former)
+        async with running(peer):
+            introduce(node, peer)
             # One side finishes the handshake slightly before the other.
-            await until(lambda: node.peers.connected() and former.peers.connected())
+            await until(lambda: node.peers.connected() and peer.peers.connected())
             link = node.peers._links[name]
-            former.peers._links[left].close()
+            peer.peers._links[survivor].close()
             await until(lambda: node.peers._links.get(name, link) is not link)
-            seen.append(list(ended))
+            snapshots.append(list(ended))
         await until(lambda: ended)
-        seen.append(list(ended))
-    return seen
+        snapshots.append(list(ended))
+    return snapshots
 
 
-@pytest.mark.parametrize(("name", "left"), [("n0", "n1"), ("n1", "n0")])
-def test_node_is_dead_once_its_address_refuses_connections(name: str, left: str) -> None:
-    async def scene() -> None:
-        before, after = await end_by_and_by(name, left)
+@pytest.mark.parametrize(("name", "survivor"), [("n0", "n1"), ("n1", "n0")])
+def test_node_is_reported_dead_once_its_port_refuses_connections(name: str, survivor: str) -> None:
+    async def main() -> None:
+        before, after = await disconnect_then_stop(name, survivor)
         assert not before
-        # If the nodes had reconnected, two connections may have broken.
+        # The node is reported twice if it had reconnected before it stopped.
         assert set(after) == {name}
 
-    run_real(scene())
+    run_real(main())
 
 
-def test_node_that_was_never_connected_is_not_reported_dead() -> None:
-    async def scene() -> None:
+def test_never_connected_node_is_not_reported_dead() -> None:
+    async def main() -> None:
         node, other = Node("n0"), Node("n2")
         ended: list[str] = []
         node.peers.end_observers.append(ended.append)
         async with running(node, other):
             node.peers.tell({"n1": PeerAddress("127.0.0.1", 1), "n2": other.address})
             await until(node.peers.connected)
-            # The connection to n1 has been refused by now, because n2 was tried after it.
+            # n1 was dialed before n2, so that attempt has failed by now.
             other.peers.tell({"n0": node.address})
             other.peers.send("n0", b"later")
             await until(lambda: node.received)
             assert ended == []
 
-    run_real(scene())
+    run_real(main())
 
 
-def test_tcp_node_can_be_removed_while_its_connection_breaks(
+def test_node_can_be_removed_while_its_connection_fails(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    async def scene() -> None:
-        node, former = Node("n1"), Node("n0")
+    async def main() -> None:
+        node, peer = Node("n1"), Node("n0")
         is_lost = node.peers._is_lost
 
-        def forget_what_is_lost(name: str) -> bool:
-            found = is_lost(name)
-            if found:
-                # Runs before any task that starts now.
+        def remove_if_lost(name: str) -> bool:
+            result = is_lost(name)
+            if result:
+                # This callback runs before any task that is created from now on.
                 asyncio.get_running_loop().call_soon(node.peers.tell, {})
-            return found
+            return result
 
         async with running(node):
-            async with running(former):
-                introduce(node, former)
+            async with running(peer):
+                introduce(node, peer)
                 await until(node.peers.connected)
-                monkeypatch.setattr(node.peers, "_is_lost", forget_what_is_lost)
+                monkeypatch.setattr(node.peers, "_is_lost", remove_if_lost)
             await until(lambda: node.peers.node_ids == ["n1"])
-            again = Node("n0")
-            async with running(again):
-                introduce(node, again)
-                again.peers.send("n1", b"still there")
+            restarted = Node("n0")
+            async with running(restarted):
+                introduce(node, restarted)
+                restarted.peers.send("n1", b"still there")
                 await until(lambda: node.received)
 
-    run_real(scene())
+    run_real(main())
 
 
-def test_second_connection_of_a_node_replaces_the_first() -> None:
-    async def scene() -> None:
+def test_new_connection_from_a_peer_replaces_the_old_one() -> None:
+    async def main() -> None:
         node = Node("n1")
         async with running(node), channel_to(node.address, "n1"):
             node.peers.tell({"n0": node.address})
@@ -128,11 +128,11 @@ def test_second_connection_of_a_node_replaces_the_first() -> None:
                 node.peers.send("n0", b"to the second")
                 assert await second.read() == (Kind.MESSAGE, b"to the second")
 
-    run_real(scene())
+    run_real(main())
 
 
 def test_queued_message_is_sent_on_the_next_connection() -> None:
-    async def scene() -> None:
+    async def main() -> None:
         node = Node("n1")
         async with running(node):
             node.peers.tell({"n0": node.address})
@@ -144,11 +144,11 @@ def test_queued_message_is_sent_on_the_next_connection() -> None:
             async with channel_to(node.address, "n1") as second:
                 assert await second.read() == (Kind.MESSAGE, b"not lost")
 
-    run_real(scene())
+    run_real(main())
 
 
-def test_tcp_node_that_is_added_later_gets_messages() -> None:
-    async def scene() -> None:
+def test_node_added_at_runtime_receives_messages() -> None:
+    async def main() -> None:
         first, second = Node("n0"), Node("n1")
         async with running(first, second):
             assert second.peers.node_ids == ["n1"]
@@ -162,11 +162,11 @@ def test_tcp_node_that_is_added_later_gets_messages() -> None:
             await until(lambda: first.received)
         assert first.received == [("n1", b"to n0")]
 
-    run_real(scene())
+    run_real(main())
 
 
-def test_tcp_node_that_is_gone_is_disconnected_and_may_come_back() -> None:
-    async def scene() -> None:
+def test_removed_node_is_disconnected_and_can_rejoin() -> None:
+    async def main() -> None:
         first, second = Node("n0"), Node("n1")
         async with running(first, second):
             introduce(first, second)
@@ -178,11 +178,11 @@ def test_tcp_node_that_is_gone_is_disconnected_and_may_come_back() -> None:
             second.peers.send("n0", b"again")
             await until(lambda: first.received)
 
-    run_real(scene())
+    run_real(main())
 
 
-def test_tcp_node_that_moved_is_found_at_its_new_address() -> None:
-    async def scene() -> None:
+def test_queued_message_follows_a_node_to_its_new_address() -> None:
+    async def main() -> None:
         first, second = Node("n0"), Node("n1")
         async with running(first, second):
             first.peers.tell({"n1": PeerAddress("127.0.0.1", 1)})
@@ -190,11 +190,11 @@ def test_tcp_node_that_moved_is_found_at_its_new_address() -> None:
             first.peers.tell({"n1": second.address})
             await until(lambda: second.received)
 
-    run_real(scene())
+    run_real(main())
 
 
-def test_tcp_invalid_address_is_tried_again_without_affecting_others() -> None:
-    async def scene() -> None:
+def test_invalid_peer_addresses_do_not_affect_other_peers() -> None:
+    async def main() -> None:
         first, second = Node("n0"), Node("n1")
         async with running(first, second):
             first.peers.tell(
@@ -208,4 +208,4 @@ def test_tcp_invalid_address_is_tried_again_without_affecting_others() -> None:
             first.peers.send("n1", b"all is well")
             await until(lambda: second.received)
 
-    run_real(scene())
+    run_real(main())
