@@ -533,6 +533,8 @@ async def test_leave_returns_during_a_store_outage() -> None:
     async with cluster(store, 1) as (broker,):
         store.is_down = True
         await broker.presence.leave()
+        store.is_down = False
+        assert len(decode_brokers(await store.read_cell(CELL))) == 1, "the removal must have failed"
 
 
 # Cluster identity -------------------------------------------------------------------------------

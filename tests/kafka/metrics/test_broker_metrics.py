@@ -32,7 +32,6 @@ pytestmark = pytest.mark.real
 
 DOCS = ROOT / "docs"
 WAIT_TIMEOUT_S = 60.0
-SUFFIXES = ("_bucket", "_sum", "_count")
 
 
 class BrokerProcess(NamedTuple):

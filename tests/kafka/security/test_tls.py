@@ -62,6 +62,7 @@ def test_failed_broker_closes_its_listeners(run: Run, authority: Authority) -> N
     async def main() -> None:
         with pytest.raises(ExceptionGroup):
             await run_and_fail()
+        assert len(addresses) == 2
         for host, port in addresses:
             with pytest.raises(ConnectionRefusedError):
                 await asyncio.open_connection(host, port)
