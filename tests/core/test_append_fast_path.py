@@ -35,11 +35,11 @@ from tidings.types import Offset, Slot, TopicPartition
 
 PAGES = PageFormat(4, 60, 10**6, has_segments=True)
 B = TopicPartition("a", 1)
-NOWHERE = [TopicPartition("a", 9), TopicPartition("gone", 0)]
-EDGE = 2**63 - 1
+UNKNOWN_PARTITIONS = [TopicPartition("a", 9), TopicPartition("gone", 0)]
+INT64_MAX = 2**63 - 1
 TRANSACTION = InTransaction("t", 0, 0, joins=True)
 
-is_compiled = pytest.mark.skipif(fold_usual is None, reason="there was no C compiler")
+needs_compiled_code = pytest.mark.skipif(fold_usual is None, reason="the C extension is not built")
 
 
 def test_compiled_code_is_used_when_available() -> None:
@@ -48,83 +48,83 @@ def test_compiled_code_is_used_when_available() -> None:
     assert State().fold_usual is fold_usual
 
 
-@is_compiled
+@needs_compiled_code
 def test_consecutive_batches_take_the_fast_path() -> None:
     state = State()
     fold(state, create("a"))
-    usual: list[int] = []
+    fast_counts: list[int] = []
 
-    def watched(*arguments: Any) -> tuple[int, int]:
+    def counting_fold(*arguments: Any) -> tuple[int, int]:
         assert fold_usual is not None
-        found = fold_usual(*arguments)
-        usual.append(found[0])
-        return found
+        result = fold_usual(*arguments)
+        fast_counts.append(result[0])
+        return result
 
-    state.fold_usual = watched
+    state.fold_usual = counting_fold
     batches = [Append(A, 2, Inline(b"x"), ProducerStamp(7, 0, 2 * number)) for number in range(9)]
     results = fold(state, *batches, batches[8], batches[8], Append(A, 1, Inline(b"y")))
     assert results[:9] == [Placed(Offset(2 * number)) for number in range(9)]
     assert results[9:] == [*[Placed(Offset(16), duplicate=True)] * 2, Placed(Offset(18))]
-    # Python folds the first batches, the duplicates, and those that directly follow them.
-    assert usual == [0, 8, 0]
+    # Python folds the first two batches, the duplicates, and the batch after them.
+    assert fast_counts == [0, 8, 0]
 
 
-class Producers:
-    """Generates mostly consecutive batches, and some with each possible error."""
+class OperationGenerator:
+    """Generates mostly valid, consecutive batches, and occasionally each kind of invalid one."""
 
     def __init__(self, rng: Random) -> None:
         self._rng = rng
-        # The next sequence by partition, producer id and epoch. They start close to wrapping.
+        # Next sequence by (partition, producer id, epoch). Sequences start just before wraparound.
         self._next: dict[tuple[TopicPartition, int, int], int] = {}
 
     def operation(self) -> Operation:
         rng = self._rng
-        others: list[Operation] = [
+        other_operations: list[Operation] = [
             MarkPagesDurable(rng.randrange(3)),
             DeleteRecords(A, Offset(2), 2, topic_id_of("a")),
             RegisterProducer("t", 1000),
             EndTransaction("t", 0, 0, is_commit=rng.random() < 0.5, marker=Inline(b"m")),
         ]
         if rng.random() < 0.05:
-            return rng.choice(others)
-        name = self._mostly([A, B], NOWHERE)
-        count = self._mostly([1, 3], [0, 2**31 - 1, EDGE])
+            return rng.choice(other_operations)
+        name = self._pick([A, B], UNKNOWN_PARTITIONS)
+        count = self._pick([1, 3], [0, 2**31 - 1, INT64_MAX])
         return Append(
             name,
             count,
             Inline(rng.choice([b"", b"x", b"x" * 300])),
             self._stamp(name, count) if rng.random() < 0.7 else None,
-            self._mostly([-1, 5, 7], [0, 2**40, EDGE]),
-            self._mostly([topic_id_of("a"), ANY_TOPIC], [b"other"]),
-            self._mostly([None], [TRANSACTION]),
-            self._mostly([ANY_OFFSET], [0, 1, EDGE]),
+            self._pick([-1, 5, 7], [0, 2**40, INT64_MAX]),
+            self._pick([topic_id_of("a"), ANY_TOPIC], [b"other"]),
+            self._pick([None], [TRANSACTION]),
+            self._pick([ANY_OFFSET], [0, 1, INT64_MAX]),
         )
 
-    def _mostly(self, usual: list[Any], others: list[Any]) -> Any:
-        return self._rng.choice(usual if self._rng.random() < 0.97 else others)
+    def _pick(self, usual: list[Any], rare: list[Any]) -> Any:
+        return self._rng.choice(usual if self._rng.random() < 0.97 else rare)
 
     def _stamp(self, name: TopicPartition, count: int) -> ProducerStamp:
-        producer_id, epoch = self._rng.randrange(2), self._mostly([0], [1])
+        producer_id, epoch = self._rng.randrange(2), self._pick([0], [1])
         key = (name, producer_id, epoch)
-        sequence = self._next.get(key, SEQUENCE_MODULUS - 20) + self._mostly([0], [1, -1, -3])
+        sequence = self._next.get(key, SEQUENCE_MODULUS - 20) + self._pick([0], [1, -1, -3])
         self._next[key] = (sequence + count) % SEQUENCE_MODULUS
         return ProducerStamp(producer_id, epoch, sequence % SEQUENCE_MODULUS)
 
 
-def in_memory(state: State) -> tuple[object, ...]:
-    """Return the state that checkpoints do not include."""
+def transient_state(state: State) -> tuple[object, ...]:
+    """Return the parts of the state that checkpoints omit."""
     entries = {name: partition.entries for name, partition in state.partitions.items()}
     return entries, state.index_size, state.open_stored_bytes
 
 
-@is_compiled
+@needs_compiled_code
 @pytest.mark.parametrize("level", [1, STREAMS_LEVEL, NEWEST_LEVEL])
-def test_compiled_and_plain_fold_agree(level: int) -> None:
+def test_compiled_and_python_folds_agree(level: int) -> None:
     for seed in range(60):
         rng = Random(f"{level} {seed}")
-        producers = Producers(rng)
-        plain, compiled = states = State(PAGES), State(PAGES)
-        plain.fold_usual = None
+        producers = OperationGenerator(rng)
+        python, compiled = states = State(PAGES), State(PAGES)
+        python.fold_usual = None
         for state in states:
             fold(state, create("a", 2))
         for number in range(1, 12):
@@ -132,9 +132,9 @@ def test_compiled_and_plain_fold_agree(level: int) -> None:
             submission = Submission("n1/1", number, Slot(1000), operations)
             entry = Entry("n1/1", rng.choice([0, 6, 2**50]), [submission], level)
             entry = decode_entry(encode_entry(entry))
-            expected = plain.apply(plain.next_slot, entry)
+            expected = python.apply(python.next_slot, entry)
             assert compiled.apply(compiled.next_slot, entry) == expected, f"seed {seed}"
-            assert in_memory(compiled) == in_memory(plain), f"seed {seed}"
-            if plain.is_at_page_boundary:
-                stored = [encode_checkpoint(take_checkpoint(state)) for state in states]
-                assert stored[0] == stored[1], f"seed {seed}"
+            assert transient_state(compiled) == transient_state(python), f"seed {seed}"
+            if python.is_at_page_boundary:
+                checkpoints = [encode_checkpoint(take_checkpoint(state)) for state in states]
+                assert checkpoints[0] == checkpoints[1], f"seed {seed}"

@@ -1,4 +1,4 @@
-"""Blob names identify a history, and stored documents are checked against their names."""
+"""Blob names depend on the journal's history, and each blob is verified against its name."""
 
 import pytest
 
@@ -38,7 +38,7 @@ def apply(
     return results
 
 
-def with_one_page(first_publisher: str = "n1/1", level: int = VERIFIED_LEVEL) -> State:
+def state_with_one_page(first_publisher: str = "n1/1", level: int = VERIFIED_LEVEL) -> State:
     """Return a state whose sealed page has two inline batches and one in a data blob."""
     state = State(PAGES)
     reserve = ReserveBlobs(BlobRange("n1/1", 1, 2))
@@ -48,8 +48,8 @@ def with_one_page(first_publisher: str = "n1/1", level: int = VERIFIED_LEVEL) ->
     return state
 
 
-def test_s3_journals_that_differ_in_an_early_entry_share_no_later_name() -> None:
-    def names(state: State) -> set[object]:
+def test_s3_diverged_journals_share_no_blob_names() -> None:
+    def blob_names(state: State) -> set[object]:
         for _ in range(PAGES.slots_max):
             apply(state)
         collection = state.collection
@@ -60,19 +60,19 @@ def test_s3_journals_that_differ_in_an_early_entry_share_no_later_name() -> None
         ]
         return {*pages, *(name.blob for name in collection.checkpoint_names())}
 
-    assert len(names(with_one_page())) == 6
-    assert names(with_one_page()) == names(with_one_page())
-    assert not names(with_one_page()) & names(with_one_page("n2/1"))
+    assert len(blob_names(state_with_one_page())) == 6
+    assert blob_names(state_with_one_page()) == blob_names(state_with_one_page())
+    assert not blob_names(state_with_one_page()) & blob_names(state_with_one_page("n2/1"))
 
 
 def test_batches_keep_their_checksums_in_a_stored_page() -> None:
-    (part,) = with_one_page().page_as_stored(0).sections
+    (part,) = state_with_one_page().page_as_stored(0).sections
     checksums = [entry.where.checksum for entry in part.section.entries]
     assert checksums == [crc32c(b"first"), crc32c(b"second"), crc32c(b"third")]
 
 
-def test_z3_level_8_has_neither_histories_nor_checksums() -> None:
-    state = with_one_page(level=AMENDED_LEVEL)
+def test_z3_level_8_omits_history_names_and_batch_checksums() -> None:
+    state = state_with_one_page(level=AMENDED_LEVEL)
     (part,) = state.page_as_stored(0).sections
     assert [entry.where for entry in part.section.entries] == [
         InBlob("segment/0", 0, 5, NO_CHECKSUM),
@@ -83,15 +83,15 @@ def test_z3_level_8_has_neither_histories_nor_checksums() -> None:
     assert state.collection.checkpoint_names()[0].cell == b"3"
 
 
-def test_page_of_another_history_does_not_become_durable() -> None:
-    state, other = with_one_page(), with_one_page("n2/1")
+def test_marking_a_page_durable_with_another_history_is_refused() -> None:
+    state, other = state_with_one_page(), state_with_one_page("n2/1")
     history = state.history
     assert apply(state, MarkPagesDurable(0, other.history)) == [Refused(Reason.INVALID)]
     assert apply(state, MarkPagesDurable(0, history)) == [Done()]
 
 
-def test_intact_document_under_another_name_is_corrupt() -> None:
-    state, other = with_one_page(), with_one_page("n2/1")
+def test_valid_blob_under_the_wrong_name_raises_corrupt() -> None:
+    state, other = state_with_one_page(), state_with_one_page("n2/1")
     for decode in (decode_page, split_page):
         with pytest.raises(Corrupt, match="holds another page"):
             decode(encode_page(other.page_as_stored(0)), page_blob(0, state.history))

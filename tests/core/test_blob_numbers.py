@@ -1,4 +1,4 @@
-"""Data blob numbers: invariants X1 and X2, and their checkpointing."""
+"""Reserving, using and dooming data blob numbers (invariants X1 and X2)."""
 
 import pytest
 from hypothesis import given
@@ -41,74 +41,80 @@ INVALID = Refused(Reason.INVALID)
 UNCHANGED = Done(changed=False)
 
 
-def numbers(first: int, end: int, origin: str = ORIGIN) -> BlobRange:
+def blob_range(first: int, end: int, origin: str = ORIGIN) -> BlobRange:
     return BlobRange(origin, first, end)
 
 
-def state_with(first: int, end: int) -> State:
+def state_with_reservation(first: int, end: int) -> State:
     """Return a state with the topic `a` and reserved blob numbers."""
     state = State(FORMAT)
-    fold(state, create("a"), ReserveBlobs(numbers(first, end)), ms=5)
+    fold(state, create("a"), ReserveBlobs(blob_range(first, end)), ms=5)
     return state
 
 
-def naming(number: int, *more: Append, submission_number: int = 1) -> Submission:
-    """Return a submission with one batch in the given blob, followed by other operations."""
+def submission_in_blob(
+    number: int, *other_appends: Append, submission_number: int = 1
+) -> Submission:
+    """Return a submission with one batch in blob `number`, followed by `other_appends`."""
     append = Append(A, 1, InBlob(data_blob(ORIGIN, number), 0, 1))
-    return Submission(ORIGIN, submission_number, Slot(1000), [append, *more], number)
+    return Submission(ORIGIN, submission_number, Slot(1000), [append, *other_appends], number)
 
 
-def name(state: State, number: int, *more: Append, submission_number: int) -> list[Result] | None:
+def append_in_blob(
+    state: State, number: int, *other_appends: Append, submission_number: int
+) -> list[Result] | None:
     (results,) = apply(
-        state, naming(number, *more, submission_number=submission_number), ms=state.next_slot
+        state,
+        submission_in_blob(number, *other_appends, submission_number=submission_number),
+        ms=state.next_slot,
     )
     return results
 
 
-def test_x1_blob_of_a_reserved_number_is_named_once() -> None:
-    state = state_with(1, 3)
-    assert name(state, 1, submission_number=1) == [Placed(Offset(0))]
+def test_x1_reserved_blob_number_can_be_used_only_once() -> None:
+    state = state_with_reservation(1, 3)
+    assert append_in_blob(state, 1, submission_number=1) == [Placed(Offset(0))]
     assert state.blob_numbers.reserved == {ORIGIN: Reservation(2, 3, 5)}
-    assert name(state, 1, submission_number=2) == [DOOMED]
-    assert name(state, 2, submission_number=3) == [Placed(Offset(1))]
+    assert append_in_blob(state, 1, submission_number=2) == [DOOMED]
+    assert append_in_blob(state, 2, submission_number=3) == [Placed(Offset(1))]
     assert state.blob_numbers == BlobNumbers()
 
 
 @pytest.mark.parametrize("number", [-1, 3, 4, 10])
 def test_x1_unreserved_blob_number_rejects_the_whole_submission(number: int) -> None:
-    state = state_with(4, 10)
-    fold(state, DoomBlobs([numbers(4, 5)]))
-    before = state.blob_numbers
+    state = state_with_reservation(4, 10)
+    fold(state, DoomBlobs([blob_range(4, 5)]))
+    numbers_before = state.blob_numbers
     small = Append(A, 1, Inline(b"x"))
-    assert name(state, number, small, submission_number=1) == [DOOMED, DOOMED]
+    assert append_in_blob(state, number, small, submission_number=1) == [DOOMED, DOOMED]
     assert state.end_offset(A) == 0
-    assert state.blob_numbers == before
+    assert state.blob_numbers == numbers_before
     fold_until(state, 10)
     assert state.unwritten[0].blobs == []
 
 
 def test_x1_rejected_submission_is_not_applied_on_retry() -> None:
-    state = state_with(1, 3)
-    fold(state, DoomBlobs([numbers(1, 2)]))
-    assert name(state, 1, submission_number=1) == [DOOMED]
-    assert name(state, 2, submission_number=1) is None
-    assert name(state, 2, submission_number=2) == [Placed(Offset(0))]
+    state = state_with_reservation(1, 3)
+    fold(state, DoomBlobs([blob_range(1, 2)]))
+    assert append_in_blob(state, 1, submission_number=1) == [DOOMED]
+    assert append_in_blob(state, 2, submission_number=1) is None
+    assert append_in_blob(state, 2, submission_number=2) == [Placed(Offset(0))]
 
 
 def test_x1_repeated_submission_consumes_no_number() -> None:
-    state = state_with(1, 3)
-    twice = naming(1)
-    assert apply(state, twice, twice) == [[Placed(Offset(0))], None]
-    late = Submission(ORIGIN, 7, Slot(0), twice.operations, 2)
+    state = state_with_reservation(1, 3)
+    repeated = submission_in_blob(1)
+    assert apply(state, repeated, repeated) == [[Placed(Offset(0))], None]
+    late = Submission(ORIGIN, 7, Slot(0), repeated.operations, 2)
     assert apply(state, late) == [None]
     assert state.blob_numbers.reserved == {ORIGIN: Reservation(2, 3, 5)}
 
 
-def test_x1_operation_that_names_another_blob_than_its_submission_is_refused() -> None:
-    state = state_with(1, 3)
+def test_x1_append_must_refer_to_the_blob_of_its_submission() -> None:
+    state = state_with_reservation(1, 3)
     other = Append(A, 1, InBlob(data_blob(ORIGIN, 2), 0, 1))
     same = Append(A, 1, InBlob(data_blob(ORIGIN, 1), 1, 1))
-    assert name(state, 1, other, same, submission_number=1) == [
+    assert append_in_blob(state, 1, other, same, submission_number=1) == [
         Placed(Offset(0)),
         INVALID,
         Placed(Offset(1)),
@@ -118,77 +124,77 @@ def test_x1_operation_that_names_another_blob_than_its_submission_is_refused() -
     assert state.unwritten[0].blobs == [data_blob(ORIGIN, 1)]
 
 
-def test_x2_naming_a_number_dooms_those_before_it() -> None:
-    state = state_with(1, 9)
-    name(state, 4, submission_number=1)
+def test_x2_using_a_blob_number_dooms_the_skipped_numbers() -> None:
+    state = state_with_reservation(1, 9)
+    append_in_blob(state, 4, submission_number=1)
     assert state.blob_numbers.reserved == {ORIGIN: Reservation(5, 9, 5)}
-    assert state.blob_numbers.doomed == [Doomed(numbers(1, 4), 1)]
+    assert state.blob_numbers.doomed == [Doomed(blob_range(1, 4), 1)]
 
 
 def test_x2_new_reservation_dooms_the_unused_numbers() -> None:
-    state = state_with(1, 9)
-    assert fold(state, ReserveBlobs(numbers(9, 12)), ms=7) == [Done()]
+    state = state_with_reservation(1, 9)
+    assert fold(state, ReserveBlobs(blob_range(9, 12)), ms=7) == [Done()]
     assert state.blob_numbers.reserved == {ORIGIN: Reservation(9, 12, 7)}
-    assert state.blob_numbers.doomed == [Doomed(numbers(1, 9), 7)]
+    assert state.blob_numbers.doomed == [Doomed(blob_range(1, 9), 7)]
 
 
-def test_repeated_reservation_is_rejected() -> None:
-    state = state_with(5, 9)
-    for wanted in (numbers(5, 9), numbers(8, 20), numbers(1, 3)):
-        assert fold(state, ReserveBlobs(wanted)) == [INVALID]
+def test_reservation_below_the_previous_end_is_rejected() -> None:
+    state = state_with_reservation(5, 9)
+    for requested in (blob_range(5, 9), blob_range(8, 20), blob_range(1, 3)):
+        assert fold(state, ReserveBlobs(requested)) == [INVALID]
     assert state.blob_numbers == BlobNumbers({ORIGIN: Reservation(5, 9, 5)})
 
 
-def test_only_what_is_still_reserved_is_doomed() -> None:
-    state = state_with(1, 9)
-    name(state, 1, submission_number=1)
-    assert fold(state, DoomBlobs([numbers(1, 4)]), DoomBlobs([numbers(1, 4)]), ms=7) == [
+def test_doom_affects_only_reserved_numbers() -> None:
+    state = state_with_reservation(1, 9)
+    append_in_blob(state, 1, submission_number=1)
+    assert fold(state, DoomBlobs([blob_range(1, 4)]), DoomBlobs([blob_range(1, 4)]), ms=7) == [
         Done(),
         UNCHANGED,
     ]
-    assert fold(state, DoomBlobs([numbers(1, 9, "n9/1"), numbers(1, 99)]), ms=8) == [Done()]
+    assert fold(state, DoomBlobs([blob_range(1, 9, "n9/1"), blob_range(1, 99)]), ms=8) == [Done()]
     assert state.blob_numbers.reserved == {}
-    assert state.blob_numbers.doomed == [Doomed(numbers(2, 4), 7), Doomed(numbers(4, 9), 8)]
+    assert state.blob_numbers.doomed == [Doomed(blob_range(2, 4), 7), Doomed(blob_range(4, 9), 8)]
 
 
 def test_x2_doomed_numbers_stay_until_they_are_forgotten() -> None:
-    state = state_with(1, 9)
-    fold(state, DoomBlobs([numbers(1, 4)]), DoomBlobs([numbers(4, 9)]))
-    assert fold(state, ForgetBlobs([numbers(1, 9)])) == [UNCHANGED]
-    assert fold(state, ForgetBlobs([numbers(4, 9), numbers(5, 6)])) == [Done()]
-    assert [each.numbers for each in state.blob_numbers.doomed] == [numbers(1, 4)]
-    assert fold(state, ForgetBlobs([numbers(1, 4)]), ForgetBlobs([numbers(1, 4)])) == [
+    state = state_with_reservation(1, 9)
+    fold(state, DoomBlobs([blob_range(1, 4)]), DoomBlobs([blob_range(4, 9)]))
+    assert fold(state, ForgetBlobs([blob_range(1, 9)])) == [UNCHANGED]
+    assert fold(state, ForgetBlobs([blob_range(4, 9), blob_range(5, 6)])) == [Done()]
+    assert [doomed.numbers for doomed in state.blob_numbers.doomed] == [blob_range(1, 4)]
+    assert fold(state, ForgetBlobs([blob_range(1, 4)]), ForgetBlobs([blob_range(1, 4)])) == [
         Done(),
         UNCHANGED,
     ]
 
 
 def test_reservation_is_rejected_while_the_deletion_backlog_is_full() -> None:
-    state = state_with(1, 2)
-    state.blob_numbers.doomed = [Doomed(numbers(1, 2, "n9/1"), 0)] * (BLOB_RANGES_MAX - 1)
-    assert fold(state, ReserveBlobs(numbers(2, 3))) == [Refused(Reason.TOO_MANY_BLOBS)]
+    state = state_with_reservation(1, 2)
+    state.blob_numbers.doomed = [Doomed(blob_range(1, 2, "n9/1"), 0)] * (BLOB_RANGES_MAX - 1)
+    assert fold(state, ReserveBlobs(blob_range(2, 3))) == [Refused(Reason.TOO_MANY_BLOBS)]
     del state.blob_numbers.doomed[0]
-    assert fold(state, ReserveBlobs(numbers(2, 3))) == [Done()]
+    assert fold(state, ReserveBlobs(blob_range(2, 3))) == [Done()]
 
 
-def test_nothing_is_reserved_in_a_store_without_deletion() -> None:
+def test_reservation_is_invalid_in_a_store_without_deletion() -> None:
     state = State(IN_PLACE)
     fold(state, create("a"))
-    assert fold(state, ReserveBlobs(numbers(1, 3))) == [INVALID]
+    assert fold(state, ReserveBlobs(blob_range(1, 3))) == [INVALID]
     blob = InBlob(data_blob(ORIGIN, 1), 0, 1)
     assert fold(state, Append(A, 1, blob)) == [Placed(Offset(0))]
     assert state.blob_numbers == BlobNumbers()
 
 
-def test_restored_state_knows_the_numbers() -> None:
-    state = state_with(1, 9)
-    name(state, 3, submission_number=1)
+def test_blob_numbers_survive_a_checkpoint() -> None:
+    state = state_with_reservation(1, 9)
+    append_in_blob(state, 3, submission_number=1)
     fold_until(state, 10)
     restored = restore_checkpoint(decode_checkpoint(encode_checkpoint(take_checkpoint(state))))
     assert restored.blob_numbers == state.blob_numbers != BlobNumbers()
-    for each in (state, restored):
-        assert name(each, 1, submission_number=2) == [DOOMED]
-        assert name(each, 4, submission_number=3) == [Placed(Offset(1))]
+    for replica in (state, restored):
+        assert append_in_blob(replica, 1, submission_number=2) == [DOOMED]
+        assert append_in_blob(replica, 4, submission_number=3) == [Placed(Offset(1))]
 
 
 def test_checkpoint_slots_are_tracked_until_they_are_forgotten() -> None:
@@ -202,35 +208,46 @@ def test_checkpoint_slots_are_tracked_until_they_are_forgotten() -> None:
     assert state.collection.checkpoints == [30, 40]
 
 
-steps = st.lists(st.tuples(st.sampled_from("rndf"), st.integers(1, 12), st.integers(1, 12)))
+steps = st.lists(
+    st.tuples(
+        st.sampled_from(["reserve", "use", "doom", "forget"]),
+        st.integers(1, 12),
+        st.integers(1, 12),
+    )
+)
 
 
 @given(steps)
-def test_x2_every_number_is_reserved_named_doomed_or_deleted(
+def test_x2_no_reserved_blob_number_is_lost_or_duplicated(
     steps: list[tuple[str, int, int]],
 ) -> None:
-    held = BlobNumbers()
-    ever: dict[int, None] = {}
-    done: dict[int, None] = {}
+    blob_numbers = BlobNumbers()
+    all_reserved: dict[int, None] = {}
+    finished: dict[int, None] = {}
     for kind, first, count in steps:
-        wanted = numbers(first, first + count)
-        if kind == "r":
+        requested = blob_range(first, first + count)
+        if kind == "reserve":
             # A lane never reuses a number.
-            wanted = numbers(max(ever, default=0) + 1, max(ever, default=0) + 1 + count)
-            held.reserve(wanted, 0)
-            ever |= dict.fromkeys(range(wanted.first_number, wanted.end_number))
-        elif kind == "n" and held.take(ORIGIN, first, 0):
-            assert first not in done
-            done[first] = None
-        elif kind == "d":
-            held.doom(DoomBlobs([wanted]), 0)
-        elif kind == "f" and held.doomed:
-            gone = held.doomed[first % len(held.doomed)].numbers
-            held.forget(ForgetBlobs([gone]))
-            done |= dict.fromkeys(range(gone.first_number, gone.end_number))
-    left = [each.numbers for each in held.doomed]
-    left += [
-        BlobRange(ORIGIN, each.next_number, each.end_number) for each in held.reserved.values()
+            requested = blob_range(
+                max(all_reserved, default=0) + 1, max(all_reserved, default=0) + 1 + count
+            )
+            blob_numbers.reserve(requested, 0)
+            all_reserved |= dict.fromkeys(range(requested.first_number, requested.end_number))
+        elif kind == "use" and blob_numbers.take(ORIGIN, first, 0):
+            assert first not in finished
+            finished[first] = None
+        elif kind == "doom":
+            blob_numbers.doom(DoomBlobs([requested]), 0)
+        elif kind == "forget" and blob_numbers.doomed:
+            forgotten = blob_numbers.doomed[first % len(blob_numbers.doomed)].numbers
+            blob_numbers.forget(ForgetBlobs([forgotten]))
+            finished |= dict.fromkeys(range(forgotten.first_number, forgotten.end_number))
+    remaining = [item.numbers for item in blob_numbers.doomed]
+    remaining += [
+        BlobRange(ORIGIN, item.next_number, item.end_number)
+        for item in blob_numbers.reserved.values()
     ]
-    known = [number for each in left for number in range(each.first_number, each.end_number)]
-    assert sorted([*known, *done]) == list(ever)
+    remaining_numbers = [
+        number for item in remaining for number in range(item.first_number, item.end_number)
+    ]
+    assert sorted([*remaining_numbers, *finished]) == list(all_reserved)

@@ -1,4 +1,4 @@
-"""Checkpoints: invariant C1, and that a restored state behaves like the original."""
+"""Taking checkpoints (invariant C1) and restoring a state from them."""
 
 import pytest
 
@@ -41,16 +41,16 @@ from tidings.errors import Corrupt
 from tidings.types import Offset, TopicPartition
 
 
-def stored(state: State) -> bytes:
+def checkpoint_bytes(state: State) -> bytes:
     return encode_checkpoint(take_checkpoint(state))
 
 
-def restored(state: State) -> State:
-    return restore_checkpoint(decode_checkpoint(stored(state)))
+def round_trip(state: State) -> State:
+    return restore_checkpoint(decode_checkpoint(checkpoint_bytes(state)))
 
 
 def busy_state() -> State:
-    """Return a state with three pages, the first durable, and records in every kind of location."""
+    """Return a state with three sealed pages, of which only the first is durable."""
     state = state_with_topics("a", "b")
     fold(state, batch(A, 2), batch(B))
     fold_until(state, PAGE_SLOTS)
@@ -63,14 +63,14 @@ def busy_state() -> State:
     return state
 
 
-def test_c1_checkpoint_off_a_page_boundary_is_a_bug() -> None:
+def test_c1_checkpoint_requires_a_page_boundary() -> None:
     state = State()
     fold_until(state, PAGE_SLOTS + 1)
     with pytest.raises(AssertionError, match="C1"):
         take_checkpoint(state)
 
 
-def test_c1_checkpoint_at_a_page_boundary_holds_every_entry_that_no_durable_page_holds() -> None:
+def test_c1_checkpoint_contains_all_non_durable_pages() -> None:
     state = busy_state()
     checkpoint = take_checkpoint(state)
     assert [page.number for page in checkpoint.unwritten] == [1, 2]
@@ -79,57 +79,60 @@ def test_c1_checkpoint_at_a_page_boundary_holds_every_entry_that_no_durable_page
 
 def test_restored_state_equals_the_original() -> None:
     state = busy_state()
-    again = restored(state)
-    assert again.next_slot == state.next_slot
-    assert again.topics == state.topics
-    assert again.groups == state.groups
-    assert again.origins == state.origins == {"n1/1": (9, 4 * PAGE_SLOTS)}
-    assert again.unwritten == state.unwritten
-    assert again.durable_pages == state.durable_pages == 1
-    assert list(again.partitions) == list(state.partitions)
+    restored_state = round_trip(state)
+    assert restored_state.next_slot == state.next_slot
+    assert restored_state.topics == state.topics
+    assert restored_state.groups == state.groups
+    assert restored_state.origins == state.origins == {"n1/1": (9, 4 * PAGE_SLOTS)}
+    assert restored_state.unwritten == state.unwritten
+    assert restored_state.durable_pages == state.durable_pages == 1
+    assert list(restored_state.partitions) == list(state.partitions)
     for name, partition in state.partitions.items():
-        assert again.partitions[name].end_offset == partition.end_offset
-        assert again.partitions[name].spine == partition.spine
-        assert again.partitions[name].producers.known == partition.producers.known
-    assert stored(again) == stored(state)
+        assert restored_state.partitions[name].end_offset == partition.end_offset
+        assert restored_state.partitions[name].spine == partition.spine
+        assert restored_state.partitions[name].producers.known == partition.producers.known
+    assert checkpoint_bytes(restored_state) == checkpoint_bytes(state)
 
 
-def test_restored_state_holds_the_index_of_pages_that_are_not_durable() -> None:
+def test_restored_state_indexes_non_durable_pages() -> None:
     state = busy_state()
-    again = restored(state)
-    assert (again.partitions[A].start_offset, again.partitions[B].start_offset) == (2, 1)
-    assert again.index_size == 4
+    restored_state = round_trip(state)
+    assert (
+        restored_state.partitions[A].start_offset,
+        restored_state.partitions[B].start_offset,
+    ) == (2, 1)
+    assert restored_state.index_size == 4
     for name in (A, B):
-        start = again.partitions[name].start_offset
-        found = again.partitions[name].locate(covers(start), 10)
-        assert found == state.partitions[name].locate(covers(start), 10)
+        start = restored_state.partitions[name].start_offset
+        entries = restored_state.partitions[name].locate(covers(start), 10)
+        assert entries == state.partitions[name].locate(covers(start), 10)
 
 
 def test_restored_state_folds_like_the_original() -> None:
     state = busy_state()
-    again = restored(state)
-    for each in (state, again):
-        assert fold(each, batch(A), MarkPagesDurable(1)) == [Placed(Offset(7)), Done()]
-        fold_until(each, 4 * PAGE_SLOTS)
-        each.prune(0)
-        assert each.index_size == 3
-    assert stored(again) == stored(state)
+    restored_state = round_trip(state)
+    for replica in (state, restored_state):
+        assert fold(replica, batch(A), MarkPagesDurable(1)) == [Placed(Offset(7)), Done()]
+        fold_until(replica, 4 * PAGE_SLOTS)
+        replica.prune(0)
+        assert replica.index_size == 3
+    assert checkpoint_bytes(restored_state) == checkpoint_bytes(state)
 
 
-def test_checkpoint_does_not_depend_on_what_was_pruned() -> None:
-    state, other = busy_state(), busy_state()
-    assert other.prune(0) == 2
-    assert stored(other) == stored(state)
+def test_pruning_does_not_change_the_checkpoint() -> None:
+    state, pruned = busy_state(), busy_state()
+    assert pruned.prune(0) == 2
+    assert checkpoint_bytes(pruned) == checkpoint_bytes(state)
 
 
 def test_checkpoint_is_unaffected_by_later_state_changes() -> None:
     state = busy_state()
-    data = stored(state)
-    again = restore_checkpoint(decode_checkpoint(data))
-    for each in (state, again):
-        fold(each, batch(A), CommitOffsets("g", [(A, Offset(5))]))
-    fold_until(again, 4 * PAGE_SLOTS)
-    assert stored(busy_state()) == data
+    data = checkpoint_bytes(state)
+    restored_state = restore_checkpoint(decode_checkpoint(data))
+    for replica in (state, restored_state):
+        fold(replica, batch(A), CommitOffsets("g", [(A, Offset(5))]))
+    fold_until(restored_state, 4 * PAGE_SLOTS)
+    assert checkpoint_bytes(busy_state()) == data
 
 
 @pytest.mark.parametrize("count", [0, 1, 15, 16, 65_535, 65_536])
@@ -138,13 +141,13 @@ def test_incremental_checkpoint_captures_the_state_at_its_start(count: int) -> N
     for number in range(count):
         state.group_table.save(SaveGroup(f"g{number}", 1, b""))
     fold_until(state, PAGE_SLOTS)
-    expected = stored(state)
+    expected = checkpoint_bytes(state)
     checkpoint = checkpoint_of(state)
     next(checkpoint.steps, None)
     last = f"g{count - 1}"
     fold(state, CommitOffsets(last, [(A, Offset(0))]), CommitOffsets("new", [(A, Offset(0))]))
     assert bytes(checkpoint) == expected
-    assert stored_groups(expected) == count
+    assert group_count(expected) == count
 
 
 ROWS = 20_000
@@ -168,7 +171,7 @@ def test_checkpoint_of_a_large_table_is_written_in_small_steps(table: str) -> No
     state = State(PageFormat(1, 1, 1, has_segments=False))
     state.apply(state.next_slot, Entry("n0/1", 0, [], NEWEST_LEVEL))
     fold(state, *LARGE_TABLES[table]())
-    expected = stored(state)
+    expected = checkpoint_bytes(state)
     checkpoint = checkpoint_of(state)
     fold(state, RegisterProducer("t1", 5), DeleteGroup("g1"), SaveDocuments({"user/1": None}))
     fold(state, CommitOffsets("g", [(TopicPartition("wide", 0), Offset(9))]), create("later"))
@@ -176,14 +179,14 @@ def test_checkpoint_of_a_large_table_is_written_in_small_steps(table: str) -> No
     assert bytes(checkpoint) == expected
 
 
-def stored_groups(data: bytes) -> int:
+def group_count(data: bytes) -> int:
     return len(decode_checkpoint(data).groups)
 
 
 def test_checkpoint_of_an_empty_journal_restores() -> None:
-    assert stored(restored(State())) == stored(State())
+    assert checkpoint_bytes(round_trip(State())) == checkpoint_bytes(State())
 
 
 def test_invalid_checkpoint_raises_corrupt() -> None:
     with pytest.raises(Corrupt):
-        decode_checkpoint(b"P" + stored(State())[1:])
+        decode_checkpoint(b"P" + checkpoint_bytes(State())[1:])

@@ -1,4 +1,4 @@
-"""Garbage collection: invariants E1 and E2, dead pages, deleted topics, and checkpointing."""
+"""Garbage collection of pages and deleted topics (invariants E1 and E2)."""
 
 import pytest
 
@@ -34,8 +34,8 @@ def release(
     )
 
 
-def three_pages() -> State:
-    """Pages 0 and 1 with two batches of `a`, page 0 with one of `b`, and page 2 with none."""
+def state_with_three_pages() -> State:
+    """Return a state with `a` (2 batches) and `b` in page 0, `a` in page 1, and an empty page 2."""
     state = State(FORMAT)
     fold(state, create("a"), create("b"))
     fold(state, batch(A), batch(A), batch(B))
@@ -49,13 +49,13 @@ def delete_records(state: State, before: int) -> None:
     fold(state, DeleteRecords(A, Offset(before), before, topic_id_of("a")))
 
 
-def test_sections_are_counted_and_an_empty_page_is_dead_at_once() -> None:
-    state = three_pages()
+def test_sealing_counts_live_sections_and_marks_empty_pages_dead() -> None:
+    state = state_with_three_pages()
     assert state.collection.live_sections == {0: 2, 1: 1}
     assert state.collection.dead_pages == [2]
 
 
-def test_nothing_is_counted_in_a_store_without_deletion() -> None:
+def test_store_without_deletion_tracks_no_garbage() -> None:
     state = State(IN_PLACE)
     fold(state, create("a"), batch(A))
     fold_until(state, 256)
@@ -64,7 +64,7 @@ def test_nothing_is_counted_in_a_store_without_deletion() -> None:
 
 
 def test_page_is_dead_once_all_its_sections_are_released() -> None:
-    state = three_pages()
+    state = state_with_three_pages()
     delete_records(state, 4)
     assert fold(state, release(0, 4, 0, 1)) == [Done()]
     assert state.collection.live_sections == {0: 1}
@@ -74,7 +74,7 @@ def test_page_is_dead_once_all_its_sections_are_released() -> None:
 
 
 def test_e1_repeated_release_changes_nothing() -> None:
-    state = three_pages()
+    state = state_with_three_pages()
     delete_records(state, 4)
     assert fold(state, release(0, 2, 0), release(0, 2, 0)) == [Done(), UNCHANGED]
     assert fold(state, release(0, 4, 0, 1), release(2, 4, 1)) == [UNCHANGED, Done()]
@@ -94,33 +94,33 @@ def test_e1_repeated_release_changes_nothing() -> None:
     ids=repr,
 )
 def test_e2_release_of_live_records_is_rejected(operation: ReleaseSections) -> None:
-    state = three_pages()
+    state = state_with_three_pages()
     delete_records(state, 2)
     assert fold(state, operation) == [INVALID]
     assert state.collection.live_sections == {0: 2, 1: 1}
 
 
 def test_e2_records_of_the_open_page_are_never_released() -> None:
-    state = three_pages()
+    state = state_with_three_pages()
     fold(state, batch(A))
     delete_records(state, 5)
     assert state.partitions[A].dead_offset == 4
     assert fold(state, release(0, 5, 0, 1)) == [INVALID]
 
 
-def test_release_for_a_topic_that_was_created_again_changes_nothing() -> None:
-    state = three_pages()
+def test_release_for_a_deleted_topic_changes_nothing() -> None:
+    state = state_with_three_pages()
     fold(state, DeleteTopic("a"))
-    other = ReleaseSections(A, topic_id_of("a"), -1, Offset(0), Offset(2), [0])
+    stale_release = ReleaseSections(A, topic_id_of("a"), -1, Offset(0), Offset(2), [0])
     fold(state, create("b"))
-    assert fold(state, other) == [UNCHANGED]
+    assert fold(state, stale_release) == [UNCHANGED]
 
 
-def test_sections_of_a_deleted_topic_are_released_part_by_part() -> None:
-    state = three_pages()
+def test_deleted_topic_is_released_incrementally() -> None:
+    state = state_with_three_pages()
     delete_records(state, 1)
     fold(state, DeleteTopic("a"), DeleteTopic("b"))
-    assert [gone.name for gone in state.collection.condemned.values()] == [A, B]
+    assert [partition.name for partition in state.collection.condemned.values()] == [A, B]
     assert fold(state, release(0, 2, 0, condemned=0)) == [Done()]
     assert state.collection.condemned[0].collected_offset == 2
     assert fold(state, release(2, 5, 1, condemned=0)) == [INVALID]
@@ -131,32 +131,32 @@ def test_sections_of_a_deleted_topic_are_released_part_by_part() -> None:
     assert fold(state, release(0, 2, 0, condemned=0)) == [UNCHANGED]
 
 
-def test_deleted_topic_whose_sections_were_all_released_is_not_condemned() -> None:
-    state = three_pages()
+def test_fully_released_topic_leaves_no_garbage_when_deleted() -> None:
+    state = state_with_three_pages()
     delete_records(state, 4)
     fold(state, release(0, 4, 0, 1), DeleteTopic("a"))
     assert state.collection.condemned == {}
 
 
-def test_forgotten_pages_are_gone() -> None:
-    state = three_pages()
+def test_forget_pages_removes_only_dead_pages() -> None:
+    state = state_with_three_pages()
     assert fold(state, ForgetPages([0, 2, 9]), ForgetPages([2])) == [Done(), UNCHANGED]
     assert state.collection.dead_pages == []
     assert state.collection.live_sections == {0: 2, 1: 1}
 
 
-def test_restored_state_continues_collecting() -> None:
-    state = three_pages()
+def test_garbage_collection_continues_after_a_restore() -> None:
+    state = state_with_three_pages()
     delete_records(state, 2)
     fold(state, release(0, 2, 0), MarkPagesDurable(2), DeleteTopic("b"))
     fold_until(state, 40)
     stored = encode_checkpoint(take_checkpoint(state))
     restored = restore_checkpoint(decode_checkpoint(stored))
     assert restored.collection == state.collection
-    for each in (state, restored):
-        delete_records(each, 4)
-        assert fold(each, release(2, 4, 1), release(0, 1, 0, name=B, condemned=0)) == [
+    for replica in (state, restored):
+        delete_records(replica, 4)
+        assert fold(replica, release(2, 4, 1), release(0, 1, 0, name=B, condemned=0)) == [
             Done(),
             Done(),
         ]
-        assert sorted(each.collection.dead_pages) == [0, 1, 2, 3]
+        assert sorted(replica.collection.dead_pages) == [0, 1, 2, 3]

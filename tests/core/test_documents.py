@@ -1,4 +1,4 @@
-"""The document frame: round trips, and rejection of all other bytes."""
+"""The document envelope (kind, version, checksum): round trips and corrupt input."""
 
 import zlib
 
@@ -16,7 +16,7 @@ class Body(msgspec.Struct, frozen=True, array_like=True):
     numbers: list[int]
 
 
-class LaterBody(msgspec.Struct, frozen=True, array_like=True):
+class NewerBody(msgspec.Struct, frozen=True, array_like=True):
     name: str
     numbers: list[int]
     added: int = 7
@@ -34,8 +34,8 @@ def frame(packed: bytes) -> bytes:
     return b"P" + VERSION.to_bytes() + zlib.crc32(packed).to_bytes(4, "big") + packed
 
 
-def test_layout_of_a_document_is_as_documented() -> None:
-    # A literal, because stored data outlives this version of the code.
+def test_encoding_matches_the_documented_layout() -> None:
+    # A literal, so that an accidental change of the stored format fails the test.
     assert encode(Kind.PAGE, Body("a", [1, 2])) == bytes.fromhex("50 01 26330c58 92 a161 92 01 02")
 
 
@@ -45,7 +45,7 @@ def test_document_survives_a_round_trip(kind: Kind, body: Body) -> None:
 
 
 @given(kinds, bodies)
-def test_decode_after_any_single_bit_flip_raises_corrupt(kind: Kind, body: Body) -> None:
+def test_any_single_bit_flip_raises_corrupt(kind: Kind, body: Body) -> None:
     for version in range(1, kind.newest_version + 1):
         data = encode(kind, body, version)
         for bit in range(8 * len(data)):
@@ -56,7 +56,7 @@ def test_decode_after_any_single_bit_flip_raises_corrupt(kind: Kind, body: Body)
 
 
 @given(kinds, bodies)
-def test_decode_of_any_prefix_raises_corrupt(kind: Kind, body: Body) -> None:
+def test_truncated_document_raises_corrupt(kind: Kind, body: Body) -> None:
     data = encode(kind, body)
     for length in range(len(data)):
         with pytest.raises(Corrupt):
@@ -64,25 +64,25 @@ def test_decode_of_any_prefix_raises_corrupt(kind: Kind, body: Body) -> None:
 
 
 @given(bodies, st.binary(min_size=1, max_size=5))
-def test_decode_with_bytes_after_the_document_raises_corrupt(body: Body, extra: bytes) -> None:
+def test_trailing_bytes_fail_the_checksum(body: Body, extra: bytes) -> None:
     with pytest.raises(Corrupt, match="checksum"):
         decode(Kind.PAGE, encode(Kind.PAGE, body) + extra, decoder)
 
 
-def test_decode_with_bytes_after_the_body_raises_corrupt() -> None:
+def test_trailing_bytes_with_a_valid_checksum_raise_corrupt() -> None:
     packed = encode(Kind.PAGE, Body("a", []))[HEADER_BYTES:]
     with pytest.raises(Corrupt, match="is malformed"):
         decode(Kind.PAGE, frame(packed + b"\x00"), decoder)
 
 
 @given(kinds, kinds, bodies)
-def test_decode_of_another_kind_raises_corrupt(kind: Kind, asked: Kind, body: Body) -> None:
-    if kind is not asked:
+def test_wrong_document_kind_raises_corrupt(kind: Kind, expected_kind: Kind, body: Body) -> None:
+    if kind is not expected_kind:
         with pytest.raises(Corrupt, match="expected a document of kind"):
-            decode(asked, encode(kind, body), decoder)
+            decode(expected_kind, encode(kind, body), decoder)
 
 
-def test_decode_of_an_unknown_version_says_which_one_to_run() -> None:
+def test_unknown_version_error_tells_which_version_to_run() -> None:
     data = bytearray(encode(Kind.PAGE, Body("a", [])))
     data[1] = VERSION + 1
     with pytest.raises(Corrupt, match=r"page has layout 02.* reads 1: run the version"):
@@ -90,13 +90,13 @@ def test_decode_of_an_unknown_version_says_which_one_to_run() -> None:
 
 
 @given(st.binary(max_size=40))
-def test_decode_of_hostile_bytes_raises_only_corrupt(data: bytes) -> None:
+def test_arbitrary_bytes_raise_corrupt(data: bytes) -> None:
     with pytest.raises(Corrupt):
         decode(Kind.PAGE, data, decoder)
 
 
 @given(st.binary(max_size=40))
-def test_decode_of_a_hostile_body_returns_a_body_or_raises_corrupt(packed: bytes) -> None:
+def test_arbitrary_body_decodes_or_raises_corrupt(packed: bytes) -> None:
     try:
         body = decode(Kind.PAGE, frame(packed), decoder)
     except Corrupt:
@@ -118,28 +118,28 @@ def test_decode_of_a_hostile_body_returns_a_body_or_raises_corrupt(packed: bytes
         b"\x93\xa1a\x90" + b"\x91" * 100_000,
     ],
     ids=[
-        "nothing",
+        "empty",
         "nil",
         "too few fields",
-        "integer for text",
-        "boolean for integer",
+        "integer instead of string",
+        "boolean instead of integer",
         "not UTF-8",
-        "text without end",
-        "array without end",
-        "nested without end",
+        "truncated string",
+        "truncated array",
+        "deeply nested",
     ],
 )
-def test_decode_of_a_body_of_another_shape_raises_corrupt(packed: bytes) -> None:
+def test_malformed_body_raises_corrupt(packed: bytes) -> None:
     with pytest.raises(Corrupt, match="page is malformed"):
         decode(Kind.PAGE, frame(packed), decoder)
 
 
 def test_decode_ignores_fields_of_later_versions() -> None:
-    data = encode(Kind.PAGE, LaterBody("a", [1], added=3))
+    data = encode(Kind.PAGE, NewerBody("a", [1], added=3))
     assert decode(Kind.PAGE, data, decoder) == Body("a", [1])
 
 
 def test_decode_uses_defaults_for_missing_fields() -> None:
     data = encode(Kind.PAGE, Body("a", [1]))
-    later = msgspec.msgpack.Decoder(LaterBody)
-    assert decode(Kind.PAGE, data, later) == LaterBody("a", [1], added=7)
+    newer_decoder = msgspec.msgpack.Decoder(NewerBody)
+    assert decode(Kind.PAGE, data, newer_decoder) == NewerBody("a", [1], added=7)

@@ -1,4 +1,4 @@
-"""The encoding of entries, and their size estimates."""
+"""Entry encoding and operation size estimates."""
 
 from typing import get_args
 
@@ -159,11 +159,11 @@ entries = st.builds(
 
 
 def test_examples_cover_every_operation() -> None:
-    assert {type(each) for each in EVERY_OPERATION} == set(get_args(Operation))
+    assert {type(operation) for operation in EVERY_OPERATION} == set(get_args(Operation))
 
 
-def test_layout_of_an_entry_is_as_documented() -> None:
-    # A literal, because any change to it is a change of the stored format.
+def test_encoding_matches_the_documented_layout() -> None:
+    # A literal, so that an accidental change of the stored format fails the test.
     entry = Entry("n0/1", 7, [Submission("n0/1", 1, Slot(9), EVERY_OPERATION, 5)], 2, b"before")
     a, b, claim = ["a", 0], ["b", 0], ["tä", 2**63, 2**15, True, -1]
     ids = {"a": topic_id_of("a"), "b": topic_id_of("b")}
@@ -242,25 +242,25 @@ def test_entry_survives_a_round_trip(entry: Entry) -> None:
 
 
 @given(entries, st.integers(0))
-def test_decode_of_a_damaged_entry_raises_corrupt(entry: Entry, place: int) -> None:
+def test_any_single_bit_flip_raises_corrupt(entry: Entry, bit: int) -> None:
     data = bytearray(encode_entry(entry))
-    data[place // 8 % len(data)] ^= 1 << place % 8
+    data[bit // 8 % len(data)] ^= 1 << bit % 8
     with pytest.raises(Corrupt):
         decode_entry(bytes(data))
 
 
-def test_decode_of_an_unknown_operation_raises_corrupt() -> None:
+def test_unknown_operation_raises_corrupt() -> None:
     class Unknown(msgspec.Struct, array_like=True, tag=99):
         name: str
 
-    class Later(msgspec.Struct, array_like=True):
+    class NewerEntry(msgspec.Struct, array_like=True):
         publisher: str
         published_ms: int
         submissions: list[tuple[str, int, int, list[Unknown]]]
 
-    later = Later("n0/1", 0, [("n0/1", 1, 9, [Unknown("a")])])
+    newer = NewerEntry("n0/1", 0, [("n0/1", 1, 9, [Unknown("a")])])
     with pytest.raises(Corrupt, match="Invalid value 99"):
-        decode_entry(documents.encode(documents.Kind.ENTRY, later))
+        decode_entry(documents.encode(documents.Kind.ENTRY, newer))
 
 
 def test_operation_size_counts_variable_length_fields() -> None:
@@ -304,18 +304,18 @@ def test_operation_size_counts_variable_length_fields() -> None:
     ]
 
 
-@pytest.mark.parametrize("operation", EVERY_OPERATION, ids=lambda each: type(each).__name__)
+@pytest.mark.parametrize("operation", EVERY_OPERATION, ids=lambda value: type(value).__name__)
 def test_operation_size_is_an_upper_bound_of_its_encoding(operation: Operation) -> None:
     assert len(msgspec.msgpack.encode(operation)) <= operation_size(operation)
 
 
-def test_size_of_a_large_commit_is_close_to_its_stored_form() -> None:
-    """10,000 partitions fit in an entry, and maximal values stay within the estimate."""
+def test_size_estimate_of_a_large_offset_commit_is_tight() -> None:
+    """The estimate is within a factor of two, so a commit of 10,000 partitions fits an entry."""
     names = [TopicPartition("clicks-of-the-european-shop", number) for number in range(10_000)]
     for offset, epoch, metadata in ((2**63 - 1, 2**31 - 1, "x" * 300), (0, -1, "")):
         offsets = [(name, Offset(offset)) for name in names]
         details = [(epoch, metadata)] * len(names)
         commit = CommitOffsets("g", offsets, details=details, topic_ids={names[0].topic: bytes(16)})
-        stored = len(msgspec.msgpack.encode(commit))
-        assert stored <= operation_size(commit) <= 2 * stored
+        encoded_size = len(msgspec.msgpack.encode(commit))
+        assert encoded_size <= operation_size(commit) <= 2 * encoded_size
     assert operation_size(commit) < 1_000_000

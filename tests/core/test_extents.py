@@ -1,4 +1,4 @@
-"""Extents: replacement, and the fold of a compacted partition."""
+"""Extents of compacted partitions, and the CompactRecords operation."""
 
 from itertools import pairwise
 
@@ -52,66 +52,71 @@ def extent(name: str, end: int, size: int = 10) -> Extent:
         max_size=12,
     )
 )
-def test_extents_always_cover_the_start_without_gaps(steps) -> None:
+def test_extents_stay_contiguous_under_random_replacements(steps) -> None:
     extents: tuple[Extent, ...] = ()
     for number, (first, count, end, size) in enumerate(steps):
-        begins = [0, *(each.last_offset + 1 for each in extents)]
-        from_offset = begins[min(first, len(extents))]
-        former = [each.document.name for each in extents[first : first + count]]
+        start_offsets = [0, *(part.last_offset + 1 for part in extents)]
+        from_offset = start_offsets[min(first, len(extents))]
+        former = [part.document.name for part in extents[first : first + count]]
         new = extent(str(number), from_offset + end, size)
-        found = put_extent(extents, new, Offset(from_offset), former)
-        if found is None:
+        updated = put_extent(extents, new, Offset(from_offset), former)
+        if updated is None:
             continue
-        assert [each.document.name for each in found].count(str(number)) == 1
-        assert end_of(found) >= end_of(extents)
-        assert all(one.last_offset < other.last_offset for one, other in pairwise(found))
-        for one, other in pairwise(found):
-            assert other.end_bytes - other.size_bytes == one.end_bytes
-        extents = found
+        assert [part.document.name for part in updated].count(str(number)) == 1
+        assert end_of(updated) >= end_of(extents)
+        assert all(
+            previous.last_offset < following.last_offset
+            for previous, following in pairwise(updated)
+        )
+        for previous, following in pairwise(updated):
+            assert following.end_bytes - following.size_bytes == previous.end_bytes
+        extents = updated
 
 
 def test_extent_replaces_exactly_its_sources() -> None:
     one, two, three = extent("1", 10), extent("2", 20), extent("3", 30)
     extents = (one, two, three)
 
-    def names(new: Extent, start: int, *former: str) -> list[str] | None:
-        found = put_extent(extents, new, Offset(start), former)
-        return found and [each.document.name for each in found]
+    def names_after_put(new: Extent, start: int, *former: str) -> list[str] | None:
+        updated = put_extent(extents, new, Offset(start), former)
+        return updated and [part.document.name for part in updated]
 
-    assert names(extent("x", 20), 10, "2") == ["1", "x", "3"]
-    assert names(extent("x", 20), 0, "1", "2") == ["x", "3"]
-    assert names(extent("x", 40), 10, "2", "3") == ["1", "x"]
-    assert names(extent("x", 40), 30) == ["1", "2", "3", "x"]
-    assert names(extent("x", 20), 10, "1") is None, "another extent is there by now"
-    assert names(extent("x", 20), 5, "2") is None, "none begins there"
-    assert names(extent("x", 19), 10, "2") is None, "it would leave a gap"
-    assert names(extent("x", 25), 10, "2") is None, "it would overlap the next"
-    assert names(extent("x", 40), 10, "2", "3", "4") is None, "there are not so many"
-    assert names(extent("x", 30), 20) is None, "something is there that it was not made from"
+    assert names_after_put(extent("x", 20), 10, "2") == ["1", "x", "3"]
+    assert names_after_put(extent("x", 20), 0, "1", "2") == ["x", "3"]
+    assert names_after_put(extent("x", 40), 10, "2", "3") == ["1", "x"]
+    assert names_after_put(extent("x", 40), 30) == ["1", "2", "3", "x"]
+    assert names_after_put(extent("x", 20), 10, "1") is None, "the source is not at that offset"
+    assert names_after_put(extent("x", 20), 5, "2") is None, "no extent starts at that offset"
+    assert names_after_put(extent("x", 19), 10, "2") is None, "gap before the next extent"
+    assert names_after_put(extent("x", 25), 10, "2") is None, "overlap with the next extent"
+    assert names_after_put(extent("x", 40), 10, "2", "3", "4") is None, "more sources than extents"
+    assert names_after_put(extent("x", 30), 20) is None, (
+        "overlap with an extent that is not a source"
+    )
 
 
-def compacted(state: State, number: int, end: int, *former: int, **changes) -> object:
-    """Fold a compaction of `a` from its beginning, into a blob of 40 bytes; return its result."""
+def compact(state: State, number: int, end: int, *former: int, **changes) -> object:
+    """Compact `a` from offset 0 to `end` into a 40-byte blob, and return the result."""
     fold(state, ReserveBlobs(BlobRange(ORIGIN, number, number + 1)))
     operation = CompactRecords(
         A,
         topic_id_of("a"),
         Offset(0),
         Offset(end),
-        [data_blob(ORIGIN, each) for each in former],
+        [data_blob(ORIGIN, source) for source in former],
         InBlob(data_blob(ORIGIN, number), 0, 40),
         document_position=4,
         highest_ms=0,
         end_bytes=end,
     )
     operations: list[Operation] = [replace(operation, **changes)]
-    lone = submission(*operations, origin=ORIGIN, number=number, last_slot=state.next_slot)
-    (results,) = apply(state, replace(lone, blob_number=number))
+    single = submission(*operations, origin=ORIGIN, number=number, last_slot=state.next_slot)
+    (results,) = apply(state, replace(single, blob_number=number))
     assert results is not None
     return results[0]
 
 
-def state_with(record_count: int, level: int = NEWEST_LEVEL) -> State:
+def state_with_records(record_count: int, level: int = NEWEST_LEVEL) -> State:
     state = State(FORMAT)
     state.apply(state.next_slot, Entry("n0/1", 0, [], level))
     fold(state, create("a"), *[batch(A)] * record_count)
@@ -119,15 +124,15 @@ def state_with(record_count: int, level: int = NEWEST_LEVEL) -> State:
 
 
 def test_compacted_partition_accepts_appends_and_survives_a_checkpoint() -> None:
-    state = state_with(10)
-    assert compacted(state, 1, 8) == Done()
+    state = state_with_records(10)
+    assert compact(state, 1, 8) == Done()
     partition = state.partitions[A]
     assert (partition.compacted_offset, partition.start_offset, partition.end_offset) == (8, 8, 10)
     assert partition.size_bytes == 4 + 2
     assert state.index_size == 2
-    assert compacted(state, 2, 10, 1) == Done()
+    assert compact(state, 2, 10, 1) == Done()
     assert state.blob_numbers.unneeded == [number_of(data_blob(ORIGIN, 1))]
-    # The page has no section for this partition, because all its records have moved.
+    # The page has no section for this partition, because all its records are in the extent.
     fold_until(state, 30)
     assert state.unwritten[0].sections == []
     fold(state, batch(A))
@@ -140,44 +145,44 @@ def test_compacted_partition_accepts_appends_and_survives_a_checkpoint() -> None
 
 
 def test_mismatched_compaction_changes_nothing() -> None:
-    state = state_with(10)
+    state = state_with_records(10)
     unchanged = Done(changed=False)
-    assert compacted(state, 1, 11) == unchanged
-    assert compacted(state, 2, 5, topic_id=topic_id_of("b")) == unchanged
-    assert compacted(state, 3, 5, former=[data_blob(ORIGIN, 1)]) == unchanged
-    assert compacted(state, 4, 5, blob=InBlob(data_blob(ORIGIN, 1), 0, 40)) == INVALID
-    assert compacted(state, 5, 5, document_position=40) == INVALID
+    assert compact(state, 1, 11) == unchanged
+    assert compact(state, 2, 5, topic_id=topic_id_of("b")) == unchanged
+    assert compact(state, 3, 5, former=[data_blob(ORIGIN, 1)]) == unchanged
+    assert compact(state, 4, 5, blob=InBlob(data_blob(ORIGIN, 1), 0, 40)) == INVALID
+    assert compact(state, 5, 5, document_position=40) == INVALID
     assert state.partitions[A].extents == ()
-    # Their blobs are deleted with the page.
+    # The blobs of the rejected compactions are deleted with the page.
     fold_until(state, 30)
     assert len(state.unwritten[0].blobs) == 5
 
 
-def test_nothing_is_compacted_below_its_format_level() -> None:
-    state = state_with(10, SHARED_LEVEL - 1)
-    assert compacted(state, 1, 5) == INVALID
+def test_compaction_is_invalid_below_its_format_level() -> None:
+    state = state_with_records(10, SHARED_LEVEL - 1)
+    assert compact(state, 1, 5) == INVALID
     assert state.partitions[A].extents == ()
 
 
-def test_extents_are_deleted_with_their_records_and_their_topic() -> None:
-    state = state_with(10)
-    compacted(state, 1, 4)
-    compacted(state, 2, 8, from_offset=Offset(4))
+def test_deleting_records_or_the_topic_frees_extents() -> None:
+    state = state_with_records(10)
+    compact(state, 1, 4)
+    compact(state, 2, 8, from_offset=Offset(4))
     first, second = state.partitions[A].extents
-    deleting = DeleteRecords(A, Offset(5), 5, topic_id_of("a"))
-    assert fold(state, deleting) == [RecordsDeleted(Offset(5))]
+    deletion = DeleteRecords(A, Offset(5), 5, topic_id_of("a"))
+    assert fold(state, deletion) == [RecordsDeleted(Offset(5))]
     assert state.partitions[A].extents == (second,)
     assert state.blob_numbers.unneeded == [number_of(first.document.name)]
     fold(state, DeleteTopic("a"))
     assert state.blob_numbers.unneeded == [
-        number_of(each.document.name) for each in (first, second)
+        number_of(part.document.name) for part in (first, second)
     ]
 
 
-def test_large_page_ends_when_its_records_are_compacted() -> None:
-    state = state_with(1)
-    compacted(state, 1, 1)
+def test_compaction_seals_the_open_page_only_if_it_is_large() -> None:
+    state = state_with_records(1)
+    compact(state, 1, 1)
     assert state.open_page == 0
     fold(state, batch(A, data=bytes(COMPACTED_PAGE_BYTES)))
-    compacted(state, 2, 2, 1, end_bytes=COMPACTED_PAGE_BYTES + 1)
+    compact(state, 2, 2, 1, end_bytes=COMPACTED_PAGE_BYTES + 1)
     assert state.open_page == 1

@@ -1,4 +1,4 @@
-"""Format level 2 makes stale and premature operations harmless (F5)."""
+"""From format level 2, operations are fenced by topic id and first sequence (F5)."""
 
 import pytest
 
@@ -27,11 +27,11 @@ from tidings.core.results import Placed, Reason, Refused
 from tidings.core.state import State
 from tidings.types import Offset
 
-FORMER = b"former".ljust(16, b".")
+OLD_TOPIC_ID = b"former".ljust(16, b".")
 UNKNOWN = Refused(Reason.UNKNOWN_TOPIC_OR_PARTITION)
 
 
-def late_operations(topic_id: bytes) -> list[Operation]:
+def topic_operations(topic_id: bytes) -> list[Operation]:
     ids = {"a": topic_id}
     return [
         Append(A, 1, Inline(b"x"), topic_id=topic_id),
@@ -43,23 +43,23 @@ def late_operations(topic_id: bytes) -> list[Operation]:
     ]
 
 
-def kind_of(operation: Operation) -> str:
+def type_name(operation: Operation) -> str:
     return type(operation).__name__
 
 
-@pytest.mark.parametrize("operation", late_operations(FORMER), ids=kind_of)
-def test_f5_operation_on_a_former_topic_is_refused(operation: Operation) -> None:
+@pytest.mark.parametrize("operation", topic_operations(OLD_TOPIC_ID), ids=type_name)
+def test_f5_operation_with_a_stale_topic_id_is_refused(operation: Operation) -> None:
     state = state_of_newest_level()
     fold(state, create("a"))
     assert fold(state, operation) == [UNKNOWN]
     assert state.topics["a"].topic_id == topic_id_of("a")
 
 
-@pytest.mark.parametrize("topic_id", [topic_id_of("a"), b""], ids=["its id", "no id"])
+@pytest.mark.parametrize("topic_id", [topic_id_of("a"), b""], ids=["current id", "no id"])
 def test_operations_with_the_current_topic_id_take_effect(topic_id: bytes) -> None:
     state = state_of_newest_level()
     fold(state, create("a"))
-    assert UNKNOWN not in fold(state, *late_operations(topic_id))
+    assert UNKNOWN not in fold(state, *topic_operations(topic_id))
 
 
 def test_empty_partition_requires_sequence_zero_only_at_levels_2_to_6() -> None:
@@ -75,4 +75,4 @@ def test_empty_partition_requires_sequence_zero_only_at_levels_2_to_6() -> None:
 def test_z3_first_level_ignores_topic_ids() -> None:
     state = State()
     fold(state, create("a"))
-    assert UNKNOWN not in fold(state, *late_operations(FORMER))
+    assert UNKNOWN not in fold(state, *topic_operations(OLD_TOPIC_ID))

@@ -1,4 +1,4 @@
-"""Random journals compared with `NaiveLog`, and determinism across processes."""
+"""The fold matches `NaiveLog` on random journals, and is deterministic across processes."""
 
 import os
 import subprocess
@@ -67,25 +67,25 @@ operations: st.SearchStrategy[Operation] = st.one_of(
 
 
 class FoldMachine(RuleBasedStateMachine):
-    """Nodes that fold the same entries: one from slot 0, and others from checkpoints.
+    """Replicas fold the same entries, one from slot 0 and the others from checkpoints.
 
-    Each node prunes at arbitrary times. All must agree with the naive log, and be byte-identical to
-    each other.
+    Each replica prunes at arbitrary times. All must agree with `NaiveLog` and produce identical
+    pages and checkpoints.
     """
 
     def __init__(self) -> None:
         super().__init__()
         self.naive = NaiveLog()
         self.replicas = [State()]
-        # One node has no compiled code.
+        # The first replica uses the pure Python fold.
         self.replicas[0].fold_usual = None
-        # Every sealed page, as in a blob store.
+        # Stands in for the blob store.
         self.pages: dict[int, Page] = {}
-        # The previous page's unfinished checkpoints, and their expected encoding.
+        # Incremental checkpoints started at the previous page boundary, and their expected bytes.
         self.checkpoints: list[CheckpointInSteps] = []
         self.stored: list[bytes] = []
         # All submissions by origin. Any of them can be published at any time.
-        self.made: dict[str, list[Submission]] = {origin: [] for origin in ORIGINS}
+        self.submissions: dict[str, list[Submission]] = {origin: [] for origin in ORIGINS}
         # Batches of an idempotent producer, whose sequence is about to wrap.
         self.produced = [Append(NAMES[0], 1, Inline(b""), ProducerStamp(7, 0, 2**31 - 3))]
 
@@ -98,17 +98,17 @@ class FoldMachine(RuleBasedStateMachine):
             self.cross_page_boundary()
 
     def cross_page_boundary(self) -> None:
-        """Store the page, compare all nodes, and start another node from this checkpoint."""
+        """Store the page, compare the replicas, and restore a new replica from the checkpoint."""
         number = self.naive.slot // PAGE_SLOTS - 1
         stored = [encode_checkpoint(take_checkpoint(state)) for state in self.replicas]
         pages = [encode_page(state.unwritten[number]) for state in self.replicas]
         assert stored == stored[:1] * len(stored), "C1: checkpoints differ"
-        assert [bytes(each) for each in self.checkpoints] == self.stored, (
-            "it changed with the state"
+        assert [bytes(checkpoint) for checkpoint in self.checkpoints] == self.stored, (
+            "later entries changed an incremental checkpoint"
         )
         self.checkpoints = [checkpoint_of(state) for state in self.replicas]
         self.stored = stored
-        assert pages == pages[:1] * len(pages), "nodes sealed different pages"
+        assert pages == pages[:1] * len(pages), "replicas sealed different pages"
         self.pages[number] = decode_page(pages[0])
         restored = restore_checkpoint(decode_checkpoint(stored[0]))
         self.replicas = [*self.replicas, restored][-REPLICAS_MAX:]
@@ -127,19 +127,19 @@ class FoldMachine(RuleBasedStateMachine):
             ),
             max_size=2,
         ),
-        again=st.lists(st.tuples(st.sampled_from(ORIGINS), st.integers(0)), max_size=2),
+        earlier=st.lists(st.tuples(st.sampled_from(ORIGINS), st.integers(0)), max_size=2),
     )
     def publish(
-        self, new: list[tuple[str, int, list[Operation]]], again: list[tuple[str, int]]
+        self, new: list[tuple[str, int, list[Operation]]], earlier: list[tuple[str, int]]
     ) -> None:
-        """Fill a slot with earlier submissions and new ones."""
-        chosen = [
-            self.made[origin][i % len(self.made[origin])]
-            for origin, i in again
-            if self.made[origin]
+        """Fold an entry with a mix of earlier and new submissions."""
+        submissions = [
+            self.submissions[origin][i % len(self.submissions[origin])]
+            for origin, i in earlier
+            if self.submissions[origin]
         ]
-        chosen += [self.make(*each) for each in new]
-        entry = Entry("n0/1", 5, chosen)
+        submissions += [self.new_submission(*arguments) for arguments in new]
+        entry = Entry("n0/1", 5, submissions)
         assert decode_entry(encode_entry(entry)) == entry
         self.fold(entry)
 
@@ -148,16 +148,20 @@ class FoldMachine(RuleBasedStateMachine):
         window=st.integers(0, 2 * PAGE_SLOTS),
         operations=st.lists(operations, max_size=4),
     )
-    def make_only(self, origin: str, window: int, operations: list[Operation]) -> None:
-        """Make a submission that is published later, if ever."""
-        self.make(origin, window, operations)
+    def create_unpublished_submission(
+        self, origin: str, window: int, operations: list[Operation]
+    ) -> None:
+        """Create a submission that `publish` may pick up later."""
+        self.new_submission(origin, window, operations)
 
-    def make(self, origin: str, window: int, operations: list[Operation]) -> Submission:
-        """Number a submission as a node does: numbers increase, and last slots never decrease."""
-        made = self.made[origin]
-        last_slot = max([self.naive.slot + window, *(each.last_slot for each in made)])
-        made.append(Submission(origin, len(made) + 1, Slot(last_slot), operations))
-        return made[-1]
+    def new_submission(self, origin: str, window: int, operations: list[Operation]) -> Submission:
+        """Create a submission as a lane does: numbers increase and last slots never decrease."""
+        submissions = self.submissions[origin]
+        last_slot = max(
+            [self.naive.slot + window, *(previous.last_slot for previous in submissions)]
+        )
+        submissions.append(Submission(origin, len(submissions) + 1, Slot(last_slot), operations))
+        return submissions[-1]
 
     @rule(
         name=st.sampled_from(NAMES[:2]),
@@ -176,16 +180,16 @@ class FoldMachine(RuleBasedStateMachine):
         self.produced.append(Append(name, count, Inline(b""), stamp))
         self.submit(self.produced[-1])
 
-    @rule(back=st.integers(1, 8))
-    def produce_again(self, back: int) -> None:
-        self.submit(self.produced[-min(back, len(self.produced))])
+    @rule(age=st.integers(1, 8))
+    def resend_batch(self, age: int) -> None:
+        self.submit(self.produced[-min(age, len(self.produced))])
 
     def submit(self, operation: Operation) -> None:
-        self.fold(Entry("n0/1", 5, [self.make("n0/1", 0, [operation])]))
+        self.fold(Entry("n0/1", 5, [self.new_submission("n0/1", 0, [operation])]))
 
-    @rule(short=st.integers(0, 2))
-    def pass_to_page_boundary(self, short: int) -> None:
-        while (self.naive.slot + short) % PAGE_SLOTS:
+    @rule(slots_before=st.integers(0, 2))
+    def advance_to_page_boundary(self, slots_before: int) -> None:
+        while (self.naive.slot + slots_before) % PAGE_SLOTS:
             self.fold(EMPTY)
 
     @precondition(lambda self: self.replicas[0].unwritten)
@@ -205,16 +209,16 @@ class FoldMachine(RuleBasedStateMachine):
             pass
 
     @invariant()
-    def every_replica_reads_what_the_naive_log_holds(self) -> None:
+    def records_match_the_model(self) -> None:
         for state in self.replicas:
             for name in NAMES:
                 records = self.naive.records.get(name, [])
                 assert state.end_offset(name) == len(records)
                 assert state.log_start_offset(name) == self.naive.starts.get(name, 0)
-                assert unfold(read_index(state, self.pages, name)) == records
+                assert record_locations(read_index(state, self.pages, name)) == records
 
     @invariant()
-    def every_replica_holds_the_committed_offsets(self) -> None:
+    def committed_offsets_match_the_model(self) -> None:
         for state in self.replicas:
             for group in GROUPS:
                 for name in NAMES:
@@ -224,18 +228,20 @@ class FoldMachine(RuleBasedStateMachine):
     @invariant()
     def index_size_counts_the_entries_in_memory(self) -> None:
         for state in self.replicas:
-            held = [partition.entries for partition in state.partitions.values()]
-            assert state.index_size == sum(map(len, held))
+            indexes = [partition.entries for partition in state.partitions.values()]
+            assert state.index_size == sum(map(len, indexes))
 
 
-def unfold(entries: list[IndexEntry]) -> list[Where]:
+def record_locations(entries: list[IndexEntry]) -> list[Where]:
     """Return the location of every record, checking P1 and P2."""
     records: list[Where] = []
     for entry in entries:
         assert entry.base_offset == len(records), "P1"
-        place = entry.where
+        location = entry.where
         where = (
-            place if isinstance(place, InBlob) else (place.slot, place.submission, place.operation)
+            location
+            if isinstance(location, InBlob)
+            else (location.slot, location.submission, location.operation)
         )
         records += [where] * (entry.last_offset - entry.base_offset + 1)
     return records
@@ -263,7 +269,7 @@ print(zlib.crc32(encode_checkpoint(take_checkpoint(state))))
 """
 
 
-def test_fold_under_another_hash_seed_stores_the_same_bytes() -> None:
+def test_checkpoint_does_not_depend_on_the_hash_seed() -> None:
     stored = [
         subprocess.run(
             [sys.executable, "-c", FOLD_AND_STORE],

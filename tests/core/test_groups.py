@@ -1,4 +1,4 @@
-"""Groups in the fold: commit metadata, compare-and-swap of the document, and deletion."""
+"""Consumer groups in the fold: offset commits, versioned group documents and deletion."""
 
 from tests.support.core.builders import (
     A,
@@ -44,19 +44,19 @@ def committed(state: State) -> Committed:
     return state.groups["g"].committed[A]
 
 
-def test_commit_keeps_the_details_and_its_time() -> None:
+def test_commit_stores_leader_epoch_metadata_and_time() -> None:
     state = state_with_topics("a")
     fold(state, commit(3, 7, "text"), ms=50)
     assert committed(state) == Committed(Offset(3), 7, "text", 50)
 
 
-def test_commit_without_details_stores_none() -> None:
+def test_commit_without_metadata_stores_defaults() -> None:
     state = state_with_topics("a")
     fold(state, CommitOffsets("g", [(A, Offset(3))]), ms=50)
     assert committed(state) == Committed(Offset(3), -1, "", 50)
 
 
-def test_commit_of_the_same_offset_updates_details_and_time() -> None:
+def test_recommitting_an_offset_updates_metadata_and_time() -> None:
     state = state_with_topics("a")
     fold(state, commit(3), ms=50)
     assert fold(state, commit(3, 1), commit(3, 1, "text"), ms=51) == [Done(), Done()]
@@ -64,14 +64,14 @@ def test_commit_of_the_same_offset_updates_details_and_time() -> None:
     assert committed(state) == Committed(Offset(3), 1, "text", 52)
 
 
-def test_f3_ignored_backward_commit_keeps_the_old_details() -> None:
+def test_f3_ignored_backward_commit_keeps_the_old_metadata() -> None:
     state = state_with_topics("a")
     fold(state, commit(3, 1, "text"), ms=50)
     assert fold(state, commit(2, 2, "other"), ms=51) == [UNCHANGED]
     assert committed(state) == Committed(Offset(3), 1, "text", 50)
 
 
-def test_document_is_replaced_only_by_the_version_that_follows() -> None:
+def test_save_group_requires_the_next_version() -> None:
     state = State()
     assert fold(state, SaveGroup("g", 2, b"x"), SaveGroup("g", 0, b"x")) == [FENCED, FENCED]
     assert "g" not in state.groups
@@ -94,7 +94,7 @@ def test_delete_offsets_removes_only_the_named_partitions() -> None:
     assert fold(state, DeleteOffsets("other", [A])) == [UNCHANGED]
 
 
-def test_group_without_offsets_and_document_is_forgotten() -> None:
+def test_group_without_offsets_or_document_is_removed() -> None:
     state = state_with_topics("a")
     fold(state, commit(1))
     fold(state, DeleteOffsets("g", [A]))
@@ -112,7 +112,7 @@ def test_group_with_a_document_outlives_its_offsets() -> None:
     assert fold(state, SaveGroup("g", 2, b"y")) == [GroupSaved(2)]
 
 
-def test_f6_versions_of_a_deleted_group_are_not_used_again() -> None:
+def test_f6_versions_of_a_deleted_group_are_not_reused() -> None:
     state = state_of_newest_level()
     one, two = SaveGroup("g", 1, b"one"), SaveGroup("g", 2, b"two")
     assert fold(state, one, two, DeleteGroup("g")) == [GroupSaved(1), GroupSaved(2), Done()]
@@ -127,7 +127,7 @@ def test_f6_versions_of_a_deleted_group_are_not_used_again() -> None:
     ]
 
 
-def test_z3_deleted_groups_leave_no_versions_at_level_1() -> None:
+def test_z3_recreated_group_restarts_at_version_1_at_level_1() -> None:
     state = State()
     fold(state, SaveGroup("g", 1, b"one"), DeleteGroup("g"))
     assert state.deleted_group_version == 0
@@ -142,7 +142,7 @@ def test_deleted_group_can_be_recreated() -> None:
     assert fold(state, SaveGroup("g", 1, b"x"), commit(2)) == [GroupSaved(1), Done()]
 
 
-def test_groups_are_stored_in_checkpoints() -> None:
+def test_groups_survive_a_checkpoint() -> None:
     state = state_with_topics("a")
     fold(state, commit(5, 2, "text"), SaveGroup("g", 1, b"x"), ms=9)
     fold_until(state, PAGE_SLOTS)
@@ -150,23 +150,23 @@ def test_groups_are_stored_in_checkpoints() -> None:
     assert restore_checkpoint(decode_checkpoint(data)).groups == state.groups
 
 
-def test_operation_based_on_another_document_version_does_nothing() -> None:
+def test_operation_with_the_wrong_group_version_is_fenced() -> None:
     state = state_with_topics("a")
     fold(state, SaveGroup("g", 1, b"one"), commit(5), SaveGroup("g", 2, b"two"))
-    known = state.groups["g"].version
-    assert known == 2
+    current_version = state.groups["g"].version
+    assert current_version == 2
     for version in (0, 1, 3):
-        late: list[Operation] = [
+        stale_operations: list[Operation] = [
             CommitOffsets("g", [(A, Offset(3))], may_move_back=True, version=version),
             DeleteOffsets("g", [A], version),
             DeleteGroup("g", version),
         ]
-        assert fold(state, *late) == [FENCED] * 3
+        assert fold(state, *stale_operations) == [FENCED] * 3
     assert committed(state).offset == 5
     assert state.groups["g"].document == b"two"
 
 
-def test_operation_based_on_the_current_document_version_takes_effect() -> None:
+def test_operation_with_the_current_group_version_takes_effect() -> None:
     state = state_with_topics("a")
     first = CommitOffsets("g", [(A, Offset(3))], version=0)
     assert fold(state, first, SaveGroup("g", 1, b"")) == [Done(), GroupSaved(1)]
@@ -175,13 +175,13 @@ def test_operation_based_on_the_current_document_version_takes_effect() -> None:
     assert "g" not in state.groups
 
 
-def test_operation_based_on_a_deleted_groups_document_does_nothing() -> None:
+def test_versioned_commit_for_an_unknown_group_is_fenced() -> None:
     state = state_with_topics("a")
     assert fold(state, CommitOffsets("g", [(A, Offset(3))], version=7)) == [FENCED]
     assert state.groups == {}
 
 
-def test_commit_copies_the_offsets_of_a_group_only_after_a_checkpoint() -> None:
+def test_committed_offsets_are_copied_on_write_after_a_checkpoint() -> None:
     state = state_with_topics("a", "b")
     fold(state, CommitOffsets("g", [(A, Offset(1)), (B, Offset(1))]))
     offsets = state.groups["g"].committed
@@ -197,12 +197,12 @@ def test_commit_copies_the_offsets_of_a_group_only_after_a_checkpoint() -> None:
     assert state.committed_offset("g", B) is None
 
 
-def test_amendment_requires_its_level_and_the_preceding_version() -> None:
+def test_amendment_requires_its_format_level_and_the_next_version() -> None:
     first, amendment = SaveGroup("g", 1, b"a"), SaveGroup("g", 2, b"b", is_amendment=True)
     assert needed_level(amendment) == AMENDED_LEVEL
-    below, state = state_of_level(AMENDED_LEVEL - 1), state_of_level(AMENDED_LEVEL)
-    assert fold(below, first, amendment) == [GroupSaved(1), GroupSaved(2)]
-    assert below.groups["g"].document == b"b", "Z3: older nodes ignore the field"
+    older_level, state = state_of_level(AMENDED_LEVEL - 1), state_of_level(AMENDED_LEVEL)
+    assert fold(older_level, first, amendment) == [GroupSaved(1), GroupSaved(2)]
+    assert older_level.groups["g"].document == b"b", "Z3: older nodes ignore the field"
     assert fold(state, first, amendment, amendment) == [GroupSaved(1), GroupSaved(2), FENCED]
     assert state.groups["g"].document == b"ab"
 

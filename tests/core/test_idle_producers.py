@@ -1,4 +1,4 @@
-"""Idle producers expire at the same slot on every node."""
+"""Deterministic expiration of idle producers, and allocation of producer ids."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -33,11 +33,11 @@ def new_state(level: int = EXACT_LEVEL) -> State:
     return state
 
 
-def place(producer_id: int, name: TopicPartition = A) -> Append:
+def first_batch(producer_id: int, name: TopicPartition = A) -> Append:
     return Append(name, 1, Inline(b"x"), ProducerStamp(producer_id, 0, 0))
 
 
-def known(state: State) -> dict[TopicPartition, list[int]]:
+def producer_ids(state: State) -> dict[TopicPartition, list[int]]:
     return {
         name: list(partition.producers.known)
         for name, partition in state.partitions.items()
@@ -47,40 +47,40 @@ def known(state: State) -> dict[TopicPartition, list[int]]:
 
 def test_producers_expire_in_an_idle_partition() -> None:
     state = new_state()
-    fold(state, place(1), place(2, B), ms=HOUR_MS)
-    fold(state, place(3), ms=2 * HOUR_MS)
+    fold(state, first_batch(1), first_batch(2, B), ms=HOUR_MS)
+    fold(state, first_batch(3), ms=2 * HOUR_MS)
     before = checkpoint_of(state)
     fold(state, ms=PRODUCER_IDLE_MS_MAX + HOUR_MS)
     fold(state, ms=PRODUCER_IDLE_MS_MAX + HOUR_MS)
-    assert known(state) == {A: [1, 3], B: [2]}
+    assert producer_ids(state) == {A: [1, 3], B: [2]}
     fold(state, ms=PRODUCER_IDLE_MS_MAX + 2 * HOUR_MS)
     fold(state, ms=PRODUCER_IDLE_MS_MAX + 2 * HOUR_MS)
-    assert known(state) == {A: [3]}
+    assert producer_ids(state) == {A: [3]}
     assert len(checkpoint_of(state)) < len(before)
 
 
-def test_only_partitions_with_new_records_forget_producers_below_level_7() -> None:
+def test_idle_partition_keeps_its_producers_below_level_7() -> None:
     state = new_state(STREAMS_LEVEL)
-    fold(state, place(1), place(2, B), ms=HOUR_MS)
+    fold(state, first_batch(1), first_batch(2, B), ms=HOUR_MS)
     fold(state)
     for _ in range(2):
         fold(state, Append(A, 1, Inline(b"x")), ms=3 * PRODUCER_IDLE_MS_MAX)
-    assert known(state) == {B: [2]}
+    assert producer_ids(state) == {B: [2]}
     state.apply(state.next_slot, Entry("n0/1", 3 * PRODUCER_IDLE_MS_MAX, [], EXACT_LEVEL))
     fold(state, ms=3 * PRODUCER_IDLE_MS_MAX)
-    assert known(state) == {}
+    assert producer_ids(state) == {}
 
 
-def test_producers_expire_only_by_operation_from_level_9() -> None:
+def test_producers_expire_only_by_expire_producers_from_level_9() -> None:
     state = new_state(VERIFIED_LEVEL)
-    fold(state, place(1), place(2, B), ms=HOUR_MS)
+    fold(state, first_batch(1), first_batch(2, B), ms=HOUR_MS)
     now_ms = 3 * PRODUCER_IDLE_MS_MAX
     for _ in range(4):
         fold(state, ms=now_ms)
-    fold(state, place(3), ms=now_ms)
-    assert known(state) == {A: [1, 3], B: [2]}
+    fold(state, first_batch(3), ms=now_ms)
+    assert producer_ids(state) == {A: [1, 3], B: [2]}
     fold(state, ExpireProducers(1000), ms=now_ms + 1000)
-    assert known(state) == {A: [3]}
+    assert producer_ids(state) == {A: [3]}
     assert fold(new_state(), ExpireProducers(1000)) == [Refused(Reason.INVALID)]
 
 
@@ -90,22 +90,22 @@ steps = st.lists(
 
 
 @given(steps, st.integers(0, 30), st.sampled_from([EXACT_LEVEL, VERIFIED_LEVEL]))
-def test_node_restored_from_a_checkpoint_expires_the_same_producers(
+def test_restored_state_expires_the_same_producers(
     steps: list[tuple[int, int, int]], restarted_at: int, level: int
 ) -> None:
-    """This holds even if the publishers' clocks differ."""
-    state, other = new_state(level), new_state(level)
+    """Entry timestamps are not monotonic here, as with skewed publisher clocks."""
+    state, restarted = new_state(level), new_state(level)
     for number, (ms, partition, producer_id) in enumerate(steps):
-        operations = [place(producer_id, TopicPartition("b", partition))] if ms % 3 else []
+        operations = [first_batch(producer_id, TopicPartition("b", partition))] if ms % 3 else []
         operations += [] if ms % 5 else [ExpireProducers(HOUR_MS)]
         fold(state, *operations, ms=ms + number * HOUR_MS)
-        fold(other, *operations, ms=ms + number * HOUR_MS)
-        if number >= restarted_at and other.is_at_page_boundary:
-            other = restore_checkpoint(decode_checkpoint(checkpoint_of(other)))
-        assert known(other) == known(state)
+        fold(restarted, *operations, ms=ms + number * HOUR_MS)
+        if number >= restarted_at and restarted.is_at_page_boundary:
+            restarted = restore_checkpoint(decode_checkpoint(checkpoint_of(restarted)))
+        assert producer_ids(restarted) == producer_ids(state)
 
 
-def test_new_producer_ids_increase_and_are_at_least_the_current_time() -> None:
+def test_producer_ids_increase_and_follow_the_clock() -> None:
     state = state_of_level(EXACT_LEVEL)
     first = 1_700_000_000_000 * PRODUCER_IDS_PER_MS
     assert fold(state, AllocateProducerId(), AllocateProducerId(), ms=1_700_000_000_000) == [
@@ -113,7 +113,7 @@ def test_new_producer_ids_increase_and_are_at_least_the_current_time() -> None:
         ProducerIdAllocated(first + 1),
     ]
     assert fold(state, AllocateProducerId(), ms=1) == [ProducerIdAllocated(first + 2)]
-    # After a restore from a backup, other ids may already have been issued.
+    # Ids follow the clock so that a cluster restored from a backup does not reissue them.
     later = first + PRODUCER_IDS_PER_MS
     allocate = AllocateProducerId(follows_time=True)
     assert fold(state, allocate, ms=1_700_000_000_001) == [ProducerIdAllocated(later)]
@@ -121,5 +121,5 @@ def test_new_producer_ids_increase_and_are_at_least_the_current_time() -> None:
     later += PRODUCER_IDS_PER_MS
     assert fold(state, register, ms=1_700_000_000_002) == [ProducerRegistered(later, 0)]
     assert fold(state, allocate, ms=1) == [ProducerIdAllocated(later + 1)]
-    former = state_of_level(STREAMS_LEVEL)
-    assert fold(former, allocate, ms=1) == [ProducerIdAllocated(0)]
+    older_level = state_of_level(STREAMS_LEVEL)
+    assert fold(older_level, allocate, ms=1) == [ProducerIdAllocated(0)]

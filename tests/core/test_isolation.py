@@ -1,4 +1,4 @@
-"""The list of aborted transactions that a reader receives."""
+"""The aborted transactions that a read_committed fetch returns."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -13,28 +13,28 @@ STEPS = st.lists(st.tuples(st.integers(0, PRODUCERS - 1), st.sampled_from(["writ
 
 
 @given(STEPS, st.integers(0, 40), st.integers(0, 40), st.integers(0, 40))
-def test_aborted_transactions_are_those_with_records_in_the_range(
-    steps: list[tuple[int, str | bool]], forgotten: int, start: int, end: int
+def test_aborted_between_returns_transactions_overlapping_the_range(
+    steps: list[tuple[int, str | bool]], log_start: int, start: int, end: int
 ) -> None:
     isolation = Isolation()
-    every: list[AbortedTransaction] = []
-    begun: dict[int, Offset] = {}
-    for place, (producer_id, what) in enumerate(steps):
-        offset = Offset(place)
-        if isinstance(what, bool):
-            isolation.end(producer_id, offset, is_commit=what)
-            first = begun.pop(producer_id, None)
-            if first is not None and not what:
-                every.append(AbortedTransaction(producer_id, first, offset))
+    all_aborted: list[AbortedTransaction] = []
+    first_offsets: dict[int, Offset] = {}
+    for position, (producer_id, action) in enumerate(steps):
+        offset = Offset(position)
+        if isinstance(action, bool):
+            isolation.end(producer_id, offset, is_commit=action)
+            first = first_offsets.pop(producer_id, None)
+            if first is not None and not action:
+                all_aborted.append(AbortedTransaction(producer_id, first, offset))
         else:
             isolation.append(producer_id, offset)
-            begun.setdefault(producer_id, offset)
-    isolation.forget(Offset(forgotten))
+            first_offsets.setdefault(producer_id, offset)
+    isolation.forget(Offset(log_start))
     expected = [
-        each
-        for each in every
-        if each.marker_offset >= max(start, forgotten) and each.first_offset < end
+        aborted
+        for aborted in all_aborted
+        if aborted.marker_offset >= max(start, log_start) and aborted.first_offset < end
     ]
     restored = Isolation(isolation.open_since, list(isolation.aborted))
-    for one in (isolation, restored):
-        assert one.aborted_between(Offset(start), Offset(end)) == expected
+    for instance in (isolation, restored):
+        assert instance.aborted_between(Offset(start), Offset(end)) == expected

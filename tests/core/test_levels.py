@@ -35,11 +35,11 @@ from tidings.core.state import State
 from tidings.errors import Corrupt
 from tidings.types import Offset
 
-RAISING = Entry("n0/1", 0, [submission()], NEWEST_LEVEL)
+NEWEST_LEVEL_ENTRY = Entry("n0/1", 0, [submission()], NEWEST_LEVEL)
 
 
-@pytest.mark.parametrize("operation", EVERY_OPERATION, ids=lambda each: type(each).__name__)
-def test_operation_needs_the_level_of_its_kind_and_fields(operation: Operation) -> None:
+@pytest.mark.parametrize("operation", EVERY_OPERATION, ids=lambda target: type(target).__name__)
+def test_needed_level_of_each_operation(operation: Operation) -> None:
     match operation:
         case ExpireProducers():
             expected = 9
@@ -58,47 +58,47 @@ def test_operation_needs_the_level_of_its_kind_and_fields(operation: Operation) 
     assert needed_level(operation) == expected
 
 
-def test_claim_field_needs_its_level() -> None:
+def test_transaction_number_needs_level_7() -> None:
     claim = InTransaction("t", 0, 0, joins=True, number=1)
     assert needed_level(AddToTransaction(claim, [])) == EXACT_LEVEL
 
 
-def test_z1_level_is_the_highest_that_an_entry_named() -> None:
+def test_z1_level_never_decreases() -> None:
     state = State()
     apply(state)
     assert state.level == FIRST_LEVEL
-    state.apply(state.next_slot, RAISING)
+    state.apply(state.next_slot, NEWEST_LEVEL_ENTRY)
     apply(state)
     assert state.level == NEWEST_LEVEL
 
 
 def test_level_survives_a_checkpoint() -> None:
     state = State(PageFormat(1, 1, 1, has_segments=False))
-    state.apply(state.next_slot, RAISING)
+    state.apply(state.next_slot, NEWEST_LEVEL_ENTRY)
     data = encode_checkpoint(take_checkpoint(state))
     assert restore_checkpoint(decode_checkpoint(data)).level == NEWEST_LEVEL
     assert data[1] == NEWEST_LEVEL
     assert bytes(checkpoint_of(state)) == data
 
 
-def test_entry_level_is_stored_where_older_versions_read_the_layout() -> None:
+def test_entry_level_is_stored_in_the_version_byte() -> None:
     assert encode_entry(Entry("n0/1", 0, []))[:2] == b"E\x01"
-    data = encode_entry(RAISING)
+    data = encode_entry(NEWEST_LEVEL_ENTRY)
     assert data[:2] == b"E" + NEWEST_LEVEL.to_bytes()
-    assert decode_entry(data) == RAISING
-    later = b"E" + (NEWEST_LEVEL + 1).to_bytes() + data[2:]
+    assert decode_entry(data) == NEWEST_LEVEL_ENTRY
+    too_new = b"E" + (NEWEST_LEVEL + 1).to_bytes() + data[2:]
     with pytest.raises(Corrupt, match=f"reads {NEWEST_LEVEL}: run the version that wrote it"):
-        decode_entry(later)
+        decode_entry(too_new)
 
 
-def test_negative_committed_offset_is_accepted_only_from_its_level_on() -> None:
+def test_negative_committed_offset_is_accepted_from_level_7() -> None:
     """Clients such as KafkaJS use negative offsets as markers, not as read positions."""
-    below, state = State(), state_of_level(EXACT_LEVEL)
+    older_level, state = State(), state_of_level(EXACT_LEVEL)
     commit = CommitOffsets("g", [(A, Offset(-2))], may_move_back=True, version=0)
     assert needed_level(commit) == EXACT_LEVEL
-    for each in (below, state):
-        fold(each, create("a"))
-    assert fold(below, commit) == [Refused(Reason.INVALID)]
+    for target in (older_level, state):
+        fold(target, create("a"))
+    assert fold(older_level, commit) == [Refused(Reason.INVALID)]
     assert fold(state, commit) == [Done()]
     assert state.groups["g"].committed[A].offset == -2
     assert state.committed_offset("g", A) is None

@@ -1,4 +1,4 @@
-"""The boundary values of each operation limit."""
+"""Boundary values for the fields of each operation."""
 
 import pytest
 
@@ -34,7 +34,7 @@ from tidings.types import Offset, Slot
 INLINE = Inline(b"")
 
 
-def stamped(producer_id: int, epoch: int, base_sequence: int) -> Append:
+def idempotent_append(producer_id: int, epoch: int, base_sequence: int) -> Append:
     return Append(A, 1, INLINE, ProducerStamp(producer_id, epoch, base_sequence))
 
 
@@ -48,8 +48,8 @@ def commit(*offsets: int) -> CommitOffsets:
         Append(A, 1, INLINE),
         Append(A, 2**31 - 1, INLINE),
         Append(A, 1, InBlob("", 0, 0)),
-        stamped(0, 0, 0),
-        stamped(2**63 - 1, 2**15 - 1, 2**31 - 1),
+        idempotent_append(0, 0, 0),
+        idempotent_append(2**63 - 1, 2**15 - 1, 2**31 - 1),
         commit(),
         commit(0, 2**63 - 1),
         CommitOffsets("g", [(B, Offset(-(2**63)))], version=0),
@@ -93,12 +93,12 @@ def test_operation_within_its_limits_is_accepted(operation: Operation) -> None:
         Append(A, 2**31, INLINE),
         Append(A, 1, InBlob("", -1, 0)),
         Append(A, 1, InBlob("", 0, -1)),
-        stamped(-1, 0, 0),
-        stamped(2**63, 0, 0),
-        stamped(0, -1, 0),
-        stamped(0, 2**15, 0),
-        stamped(0, 0, -1),
-        stamped(0, 0, 2**31),
+        idempotent_append(-1, 0, 0),
+        idempotent_append(2**63, 0, 0),
+        idempotent_append(0, -1, 0),
+        idempotent_append(0, 2**15, 0),
+        idempotent_append(0, 0, -1),
+        idempotent_append(0, 0, 2**31),
         commit(0, -1),
         CommitOffsets("g", [(B, Offset(-(2**63) - 1))], version=0),
         commit(2**63, 0),

@@ -1,4 +1,4 @@
-"""Name patterns compared with Python's regular expressions, where the syntax is the same."""
+"""RE2-style name patterns, checked against Python's `re` where the syntax is the same."""
 
 import re
 
@@ -34,7 +34,7 @@ ATOMS = st.sampled_from(
 )
 
 
-def grown(inner: st.SearchStrategy[str]) -> st.SearchStrategy[str]:
+def compound_patterns(inner: st.SearchStrategy[str]) -> st.SearchStrategy[str]:
     groups = inner.map(lambda part: f"({part})")
     return st.one_of(
         st.lists(inner, min_size=2, max_size=3).map("".join),
@@ -45,12 +45,14 @@ def grown(inner: st.SearchStrategy[str]) -> st.SearchStrategy[str]:
     )
 
 
-@given(st.recursive(ATOMS, grown, max_leaves=8), st.lists(st.text("abc.-_1A", min_size=1)))
-def test_pattern_matches_the_same_names_as_python(pattern: str, names: list[str]) -> None:
-    found = compile_pattern(pattern)
+@given(
+    st.recursive(ATOMS, compound_patterns, max_leaves=8), st.lists(st.text("abc.-_1A", min_size=1))
+)
+def test_pattern_agrees_with_re_fullmatch(pattern: str, names: list[str]) -> None:
+    compiled = compile_pattern(pattern)
     for name in names:
-        # Without a newline in the name, $ and \Z are equivalent.
-        assert found.matches(name) == (re.fullmatch(pattern, name) is not None), (pattern, name)
+        # Names contain no newline, so $ means the same in Python and RE2.
+        assert compiled.matches(name) == (re.fullmatch(pattern, name) is not None), (pattern, name)
 
 
 @pytest.mark.parametrize(
@@ -70,7 +72,7 @@ def test_pattern_matches_the_same_names_as_python(pattern: str, names: list[str]
         ("a{,2}|b", "b", "aa"),
         ("(a|b|ab)*c", "ababc", "ababd"),
         ("(^orders-.*)|(^bills$)", "orders-1", "bills-1"),
-        # Transactional ids may have any characters.
+        # Transactional ids may contain any character.
         (r"my app\s[[:punct:]]\d", "my app /1", "my app a1"),
         ("[^a]pp.*", "äpp 😀", "app"),
         (r"[[:ascii:]]+", "a b/c", "ä"),
@@ -81,10 +83,10 @@ def test_pattern_matches_the_same_names_as_python(pattern: str, names: list[str]
         (r"[\p{^L}_]+", "1-_", "1a"),
     ],
 )
-def test_pattern_has_the_syntax_of_re2(pattern: str, matching: str, other: str) -> None:
-    found = compile_pattern(pattern)
-    assert found.matches(matching)
-    assert not found.matches(other)
+def test_pattern_supports_re2_syntax(pattern: str, matching: str, other: str) -> None:
+    compiled = compile_pattern(pattern)
+    assert compiled.matches(matching)
+    assert not compiled.matches(other)
 
 
 @pytest.mark.parametrize(
@@ -113,6 +115,6 @@ def test_pattern_has_the_syntax_of_re2(pattern: str, matching: str, other: str) 
         ("a" * (PATTERN_CHARACTERS_MAX + 1), "more than"),
     ],
 )
-def test_invalid_or_slow_pattern_is_refused_with_the_reason(pattern: str, reason: str) -> None:
+def test_invalid_or_too_complex_pattern_raises_with_a_reason(pattern: str, reason: str) -> None:
     with pytest.raises(InvalidPattern, match=reason):
         compile_pattern(pattern)

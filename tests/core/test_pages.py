@@ -1,4 +1,4 @@
-"""Index pages: the skew-binary spine (S1, S2) compared with a plain list of sections."""
+"""Index pages and their skew-binary spine (S1, S2), checked against a list of sections."""
 
 from dataclasses import dataclass, field
 from itertools import pairwise
@@ -36,7 +36,7 @@ from tidings.types import Offset, Slot
 
 @dataclass
 class Pages:
-    """A partition's sections, pushed one at a time with gaps in the page numbers."""
+    """The sections of one partition, with non-consecutive page numbers."""
 
     spine: Spine = ()
     sections: dict[int, Section] = field(default_factory=dict)
@@ -74,7 +74,7 @@ def test_page_slots_is_part_of_the_stored_format() -> None:
 
 
 @given(record_counts)
-def test_s1_every_offset_is_found_in_the_section_that_holds_it(counts: list[int]) -> None:
+def test_s1_search_finds_the_section_of_every_offset(counts: list[int]) -> None:
     pages = pages_of(counts)
     for offset in range(pages.end_offset):
         section, _ = pages.find(covers(Offset(offset)))
@@ -84,11 +84,11 @@ def test_s1_every_offset_is_found_in_the_section_that_holds_it(counts: list[int]
 @given(record_counts)
 def test_s1_trees_cover_the_sealed_offsets_without_gap_or_overlap(counts: list[int]) -> None:
     pages = pages_of(counts)
-    ends = [section.entries[-1].last_offset for section in pages.sections.values()]
+    last_offsets = [section.entries[-1].last_offset for section in pages.sections.values()]
     assert sum(tree.weight for tree in pages.spine) == len(counts)
     position = len(counts)
     for tree in pages.spine:
-        assert tree.last_offset == ends[position - 1]
+        assert tree.last_offset == last_offsets[position - 1]
         position -= tree.weight
     assert position == 0
 
@@ -125,25 +125,25 @@ def test_find_tree_beyond_the_end_returns_none() -> None:
 
 
 @given(record_counts, st.data())
-def test_search_by_any_measure_finds_the_first_matching_section(
+def test_search_by_offset_time_or_size_finds_the_first_match(
     counts: list[int], data: st.DataObject
 ) -> None:
     pages = pages_of(counts)
-    ends = [section.entries[-1] for section in pages.sections.values()]
+    last_entries = [section.entries[-1] for section in pages.sections.values()]
     measure = data.draw(st.sampled_from(["last_offset", "highest_ms", "end_bytes"]))
-    least = data.draw(st.integers(0, pages.end_offset + 1))
-    far_enough = [end for end in ends if getattr(end, measure) >= least]
-    if far_enough:
-        section, _ = pages.find(lambda part: getattr(part, measure) >= least)
-        assert section.entries[-1] == far_enough[0]
+    threshold = data.draw(st.integers(0, pages.end_offset + 1))
+    matching = [end for end in last_entries if getattr(end, measure) >= threshold]
+    if matching:
+        section, _ = pages.find(lambda part: getattr(part, measure) >= threshold)
+        assert section.entries[-1] == matching[0]
 
 
 def test_page_survives_a_round_trip() -> None:
     blob = IndexEntry(
         Offset(30), Offset(2**63 - 2), -5, InBlob("data/n0/1", 0, 2**40), -5, 2**63, 2**63 - 1
     )
-    place = InEntry(Slot(2**40), 1, 2, 3)
-    inline = IndexEntry(Offset(29), Offset(29), 2**63, place, 2**63, 2**63, 9)
+    location = InEntry(Slot(2**40), 1, 2, 3)
+    inline = IndexEntry(Offset(29), Offset(29), 2**63, location, 2**63, 2**63, 9)
     refs = [SectionRef(page, Offset(20), 2**63, 9, 3) for page in (4, 3)]
     page = Page(
         9,

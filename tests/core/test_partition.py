@@ -1,4 +1,4 @@
-"""One partition: P1, P2, P3."""
+"""The in-memory index of a partition (invariants P1 to P4)."""
 
 import pytest
 from hypothesis import given
@@ -10,13 +10,13 @@ from tidings.core.pages import IndexEntry, InEntry, Section, covers, find_tree
 from tidings.core.partition import START, Partition
 from tidings.types import Offset, Slot
 
-WHERE = InEntry(Slot(0), 0, 0, 1)
+LOCATION = InEntry(Slot(0), 0, 0, 1)
 
 
 def partition_with(*record_counts: int) -> Partition:
     partition = Partition()
     for count in record_counts:
-        partition.append(count, 0, WHERE)
+        partition.append(count, 0, LOCATION)
     return partition
 
 
@@ -25,11 +25,11 @@ def bounds(entries: list[IndexEntry]) -> list[tuple[int, int]]:
 
 
 @given(st.lists(st.integers(1, 2**31 - 1)))
-def test_p1_base_offset_of_each_batch_is_the_end_offset_before_it(counts: list[int]) -> None:
+def test_p1_batch_is_appended_at_the_end_offset(counts: list[int]) -> None:
     partition = Partition()
     for count in counts:
         before = partition.end_offset
-        assert partition.append(count, 0, WHERE) == before
+        assert partition.append(count, 0, LOCATION) == before
         assert partition.end_offset == before + count
 
 
@@ -40,27 +40,27 @@ def test_append_records_time_and_location() -> None:
     assert partition.entries == [IndexEntry(START, Offset(2), 77, blob, 77, 77, 10)]
 
 
-def test_locate_returns_from_the_batch_that_holds_the_offset() -> None:
+def test_locate_starts_at_the_batch_containing_the_offset() -> None:
     partition = partition_with(2, 3, 1)
-    everything = [(0, 1), (2, 4), (5, 5)]
+    all_bounds = [(0, 1), (2, 4), (5, 5)]
     starts = [0, 0, 1, 1, 1, 2]
     for offset, start in enumerate(starts):
-        assert bounds(partition.locate(covers(Offset(offset)), 10)) == everything[start:]
+        assert bounds(partition.locate(covers(Offset(offset)), 10)) == all_bounds[start:]
     assert partition.locate(covers(Offset(6)), 10) == []
 
 
-def test_append_adds_up_bytes_and_keeps_the_highest_timestamp() -> None:
+def test_append_tracks_total_bytes_and_highest_timestamp() -> None:
     partition = Partition()
-    partition.append(1, 50, WHERE, 70)
+    partition.append(1, 50, LOCATION, 70)
     partition.append(1, 51, InBlob("data/n0/1", 0, 10), 60)
-    partition.append(1, 52, WHERE)
+    partition.append(1, 52, LOCATION)
     assert [
         (entry.max_timestamp_ms, entry.highest_ms, entry.end_bytes) for entry in partition.entries
     ] == [(70, 70, 1), (60, 70, 11), (52, 70, 12)]
     assert (partition.highest_ms, partition.size_bytes) == (70, 12)
 
 
-def test_p4_log_start_offset_and_size_are_monotonic() -> None:
+def test_p4_log_start_offset_and_deleted_bytes_never_decrease() -> None:
     partition = partition_with(2, 3, 1)
     partition.delete_records(Offset(2), 1)
     assert (partition.log_start_offset, partition.size_bytes) == (2, 2)
@@ -85,14 +85,14 @@ def test_p2_entries_cover_start_to_end_without_a_gap() -> None:
     assert bounds(partition.entries) == [(2, 4), (5, 5)]
 
 
-def test_p2_entry_that_leaves_a_gap_is_a_bug() -> None:
+def test_p2_restoring_a_section_with_a_gap_fails_an_assertion() -> None:
     partition = partition_with(2)
     gap = index_entry(3)
     with pytest.raises(AssertionError, match="P2"):
         partition.restore(0, Section([gap], None, None))
 
 
-def test_p2_sealing_an_empty_section_is_a_bug() -> None:
+def test_p2_sealing_an_empty_section_fails_an_assertion() -> None:
     partition = partition_with(1)
     partition.seal(0)
     with pytest.raises(AssertionError, match="P2: page 1"):
@@ -102,7 +102,7 @@ def test_p2_sealing_an_empty_section_is_a_bug() -> None:
 def test_seal_takes_the_entries_since_the_previous_page() -> None:
     partition = partition_with(2, 3)
     assert bounds(partition.seal(0).entries) == [(0, 1), (2, 4)]
-    partition.append(1, 0, WHERE)
+    partition.append(1, 0, LOCATION)
     assert bounds(partition.seal(4).entries) == [(5, 5)]
     tree = find_tree(partition.spine, covers(Offset(5)))
     assert tree is not None
@@ -114,7 +114,7 @@ def test_p3_nothing_is_pruned_before_its_page_is_durable() -> None:
     assert partition.prune(partition.end_offset) == 0
     partition.seal(0)
     assert partition.prune(partition.end_offset) == 0
-    partition.append(1, 0, WHERE)
+    partition.append(1, 0, LOCATION)
     partition.mark_durable(0)
     assert partition.durable_offset == 2
     assert partition.prune(partition.end_offset) == 2
@@ -124,7 +124,7 @@ def test_p3_nothing_is_pruned_before_its_page_is_durable() -> None:
 def test_p3_durable_page_does_not_make_later_pages_prunable() -> None:
     partition = partition_with(1)
     partition.seal(1)
-    partition.append(1, 0, WHERE)
+    partition.append(1, 0, LOCATION)
     partition.seal(3)
     partition.mark_durable(0)
     assert partition.durable_offset == 0
@@ -134,7 +134,7 @@ def test_p3_durable_page_does_not_make_later_pages_prunable() -> None:
     assert partition.durable_offset == 2
 
 
-def test_prune_keeps_the_batch_that_holds_the_offset() -> None:
+def test_prune_keeps_the_batch_containing_the_offset() -> None:
     partition = partition_with(2, 3, 1)
     partition.seal(0)
     partition.mark_durable(0)
@@ -144,24 +144,24 @@ def test_prune_keeps_the_batch_that_holds_the_offset() -> None:
     assert partition.prune(Offset(5)) == 0
 
 
-def test_start_of_a_partition_without_entries_is_its_end() -> None:
+def test_empty_partition_starts_at_its_end_offset() -> None:
     partition = Partition(Offset(7))
     assert partition.start_offset == partition.durable_offset == 7
 
 
-def test_restore_reopens_sections_that_are_not_durable() -> None:
+def test_restore_reloads_non_durable_sections() -> None:
     original = partition_with(2)
     original.seal(0)
-    original.append(3, 0, WHERE)
-    later = [original.seal(1)]
-    original.append(1, 0, WHERE)
-    later.append(original.seal(2))
+    original.append(3, 0, LOCATION)
+    non_durable = [original.seal(1)]
+    original.append(1, 0, LOCATION)
+    non_durable.append(original.seal(2))
     restored = Partition(original.end_offset, original.spine)
-    for page, section in enumerate(later, 1):
+    for page, section in enumerate(non_durable, 1):
         restored.restore(page, section)
     assert (restored.start_offset, restored.end_offset) == (2, 6)
     assert restored.durable_offset == 2
     restored.mark_durable(1)
     assert restored.durable_offset == 5
-    restored.append(1, 0, WHERE)
+    restored.append(1, 0, LOCATION)
     assert bounds(restored.seal(3).entries) == [(6, 6)]

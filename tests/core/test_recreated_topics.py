@@ -1,4 +1,4 @@
-"""Producers continue in a topic that is recreated under the same name."""
+"""Producer state in a topic that is deleted and recreated under the same name."""
 
 from tests.support.core.builders import A, create, fold, state_of_newest_level
 from tidings.core.entry import (
@@ -23,7 +23,7 @@ def record(sequence: int) -> Append:
     return Append(A, 1, Inline(b"x"), ProducerStamp(0, 0, sequence), transaction=CLAIM)
 
 
-def test_marker_in_a_recreated_topic_does_not_reset_its_producer() -> None:
+def test_marker_in_a_recreated_topic_does_not_reset_the_sequence() -> None:
     state = state_of_newest_level()
     fold(state, create("a"), RegisterProducer("t", 60_000), ADD, record(0))
     fold(state, DeleteTopic("a"), create("a"), COMMIT, ADD)

@@ -1,4 +1,4 @@
-"""Entries with values of wrong types, as the first versions stored them."""
+"""Salvaging entries with wrongly typed fields, which early releases could write."""
 
 import msgspec
 import pytest
@@ -22,12 +22,12 @@ from tidings.errors import Corrupt, InvalidRequest
 from tidings.types import TopicPartition
 
 
-def stored(*operations: Operation) -> bytes:
-    """Return an entry as written by a version without type checks."""
+def unchecked_entry(*operations: Operation) -> bytes:
+    """Encode an entry without checking field types."""
     return documents.encode(documents.Kind.ENTRY, Entry("n0/1", 7, [submission(*operations)]))
 
 
-WRONG = [
+MISTYPED = [
     (CreateTopic("a", 3.0, topic_id_of("a")), CreateTopic("a", 3, topic_id_of("a"))),
     (CreatePartitions("a", 2.5), CreatePartitions("a", 3)),
     (Append(TopicPartition("a", 0.0), 1, Inline(b"x")), batch(A)),
@@ -39,27 +39,33 @@ WRONG = [
 ]
 
 
-@pytest.mark.parametrize(("wrong", "taken"), WRONG, ids=lambda each: type(each).__name__)
-def test_valid_operations_are_salvaged_and_keep_their_positions(
-    wrong: Operation, taken: Operation
+@pytest.mark.parametrize(
+    ("mistyped", "salvaged"), MISTYPED, ids=lambda operation: type(operation).__name__
+)
+def test_mistyped_operation_is_repaired_or_replaced_in_place(
+    mistyped: Operation, salvaged: Operation
 ) -> None:
-    data = stored(batch(), wrong, create("b"))
+    data = unchecked_entry(batch(), mistyped, create("b"))
     with pytest.raises(Corrupt):
         decode_entry(data)
-    expected = Entry("n0/1", 7, [submission(batch(), taken, create("b"))])
+    expected = Entry("n0/1", 7, [submission(batch(), salvaged, create("b"))])
     assert salvage_entry(data) == expected
 
 
-@pytest.mark.parametrize("wrong", [wrong for wrong, _ in WRONG], ids=lambda e: type(e).__name__)
-def test_unreadable_entry_is_neither_accepted_nor_encoded(wrong: Operation) -> None:
-    with pytest.raises(InvalidRequest, match=f"{type(wrong).__name__} cannot be stored"):
-        check_operation(wrong)
+@pytest.mark.parametrize(
+    "mistyped",
+    [mistyped for mistyped, _ in MISTYPED],
+    ids=lambda operation: type(operation).__name__,
+)
+def test_mistyped_operation_is_rejected_on_write(mistyped: Operation) -> None:
+    with pytest.raises(InvalidRequest, match=f"{type(mistyped).__name__} cannot be stored"):
+        check_operation(mistyped)
     with pytest.raises(Corrupt, match="is malformed"):
-        encode_entry(Entry("n0/1", 7, [submission(wrong)]))
+        encode_entry(Entry("n0/1", 7, [submission(mistyped)]))
 
 
 def test_damaged_entry_is_not_salvaged() -> None:
-    data = bytearray(stored(batch()))
+    data = bytearray(unchecked_entry(batch()))
     data[-1] ^= 1
     with pytest.raises(Corrupt, match="checksum"):
         salvage_entry(bytes(data))

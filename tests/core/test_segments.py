@@ -1,4 +1,4 @@
-"""Segments: invariant T1, and page boundaries."""
+"""Page boundaries, and moving inline batches to segments (invariant T1)."""
 
 import pytest
 from msgspec.structs import replace
@@ -24,6 +24,7 @@ from tidings.core.checkpoint import (
 )
 from tidings.core.entry import Append, BlobRange, InBlob, MarkPagesDurable, ReserveBlobs
 from tidings.core.pages import PageFormat
+from tidings.core.results import Done
 from tidings.core.segments import inline_places, move_to_segment
 from tidings.core.state import State
 from tidings.types import Slot
@@ -31,37 +32,37 @@ from tidings.types import Slot
 FORMAT = PageFormat(10, 1000, 1000, has_segments=True)
 
 
-def state_of(page_format: PageFormat) -> State:
+def new_state(page_format: PageFormat) -> State:
     state = State(page_format)
     fold(state, create("a"), create("b"))
     return state
 
 
-def test_page_ends_with_the_slot_that_fills_it() -> None:
-    state = state_of(PageFormat(5, 4, 10, has_segments=False))
+def test_page_is_sealed_at_its_batch_or_inline_byte_limit() -> None:
+    state = new_state(PageFormat(5, 4, 10, has_segments=False))
     ends = []
     for data in (b"x", b"x", b"x", b"x", b"", b"", b"", b"", b"1234567890", b"", b"x"):
         fold(state, batch(data=data))
         if state.is_at_page_boundary:
             ends.append(state.next_slot)
-    # Five slots (the first created the topics), four batches, ten bytes.
+    # The pages end after four batches (five slots), four batches, and ten bytes.
     assert ends == [5, 9, 10]
     assert [page.end_slot for page in state.unwritten.values()] == ends
     assert (state.open_page, state.open_slot) == (3, 10)
 
 
-def test_page_ends_with_the_slot_whose_blob_fills_it() -> None:
-    state = state_of(PageFormat(100, 100, 1000, has_segments=True, stored_bytes_max=5000))
+def test_page_is_sealed_at_its_stored_byte_limit() -> None:
+    state = new_state(PageFormat(100, 100, 1000, has_segments=True, stored_bytes_max=5000))
     for number in range(1, 8):
         fold(state, ReserveBlobs(BlobRange("n0/1", number, number + 1)))
         blob = InBlob(data_blob("n0/1", number), 0, 2000)
         apply(state, replace(submission(Append(A, 1, blob), number=number), blob_number=number))
-    # Three blobs are more than 5,000 bytes.
+    # The third 2,000-byte blob exceeds the limit of 5,000 bytes.
     assert [len(page.blobs) for page in state.unwritten.values()] == [3, 3]
 
 
 def test_segment_stores_the_inline_batches_of_a_partition_contiguously() -> None:
-    state = state_of(FORMAT)
+    state = new_state(FORMAT)
     blob = InBlob(data_blob("n0/1", 1), 5, 6)
     fold(state, ReserveBlobs(BlobRange("n0/1", 1, 2)))
     large = submission(batch(A, data=b"12"), batch(B, data=b"345"), Append(A, 1, blob))
@@ -75,7 +76,7 @@ def test_segment_stores_the_inline_batches_of_a_partition_contiguously() -> None
         [InBlob("segment/0", 0, 2), blob, InBlob("segment/0", 2, 4)],
         [InBlob("segment/0", 6, 3), InBlob("segment/0", 9, 1)],
     ]
-    assert [(place.slot, place.operation) for place in inline_places(page)] == [
+    assert [(location.slot, location.operation) for location in inline_places(page)] == [
         (2, 0),
         (3, 1),
         (2, 1),
@@ -85,31 +86,31 @@ def test_segment_stores_the_inline_batches_of_a_partition_contiguously() -> None
 
 
 def test_t1_index_points_to_the_segment_once_it_is_durable() -> None:
-    state = state_of(FORMAT)
+    state = new_state(FORMAT)
     fold(state, batch(A), batch(B), batch(A))
     fold_until(state, 10)
     fold(state, batch(A))
     before = read_index(state, {}, A)
     moved = move_to_segment(state.unwritten[0])
-    assert fold(state, MarkPagesDurable(0)) is not None
+    assert fold(state, MarkPagesDurable(0)) == [Done()]
     assert read_index(state, {}, A) == [*section_of(moved, A).entries, before[-1]]
     assert state.durable_slot == 10
 
 
 def test_t1_restored_state_relocates_batches_identically() -> None:
-    state = state_of(FORMAT)
+    state = new_state(FORMAT)
     fold(state, batch(A), batch(B), batch(A))
     fold_until(state, 10)
     restored = restore_checkpoint(decode_checkpoint(encode_checkpoint(take_checkpoint(state))))
-    for each in (state, restored):
-        fold(each, batch(A), MarkPagesDurable(0))
+    for replica in (state, restored):
+        fold(replica, batch(A), MarkPagesDurable(0))
     assert read_index(restored, {}, A) == read_index(state, {}, A)
     assert (restored.open_page, restored.open_slot) == (1, 10)
     assert restored.page_format == FORMAT
 
 
-def test_blobs_of_refused_batches_belong_to_the_page_too() -> None:
-    state = state_of(FORMAT)
+def test_page_tracks_the_blobs_of_refused_batches() -> None:
+    state = new_state(FORMAT)
     fold(state, ReserveBlobs(BlobRange("n0/1", 1, 2)))
     refused = Append(A._replace(partition=9), 1, InBlob(data_blob("n0/1", 1), 0, 1))
     apply(state, replace(submission(refused), blob_number=1))
@@ -119,14 +120,14 @@ def test_blobs_of_refused_batches_belong_to_the_page_too() -> None:
 
 
 @pytest.mark.parametrize("slot", [1, 9, 11])
-def test_c1_state_knows_whether_it_is_at_a_page_boundary(slot: int) -> None:
-    state = state_of(FORMAT)
+def test_c1_slot_inside_a_page_is_not_a_page_boundary(slot: int) -> None:
+    state = new_state(FORMAT)
     fold_until(state, slot)
     assert not state.is_at_page_boundary
     assert state.open_slot == slot // 10 * 10
 
 
-def test_durable_slot_of_a_state_without_durable_pages_is_zero() -> None:
-    state = state_of(FORMAT)
+def test_durable_slot_is_zero_without_durable_pages() -> None:
+    state = new_state(FORMAT)
     fold_until(state, 10)
     assert state.durable_slot == Slot(0)

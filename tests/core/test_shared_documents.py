@@ -1,4 +1,4 @@
-"""Documents that all nodes share, and appends at an expected offset."""
+"""Shared documents (users, ACLs and the like), and conditional appends."""
 
 from tests.support.core.builders import A, create, fold, state_of_newest_level
 from tidings.core.checkpoint import checkpoint_of, decode_checkpoint, restore_checkpoint
@@ -25,7 +25,7 @@ def contents(state: State) -> dict[str, bytes]:
     return {name: document.content for name, document in state.shared.by_name.items()}
 
 
-def test_documents_are_saved_replaced_and_removed_together() -> None:
+def test_documents_are_saved_replaced_and_removed_atomically() -> None:
     state = state_of_newest_level()
     assert fold(state, SaveDocuments({"a": b"1", "b": b"2"})) == [DocumentsSaved(2 * SAVES_MAX)]
     assert fold(state, SaveDocuments({"a": None, "b": b"3", "c": b""})) == [
@@ -34,14 +34,14 @@ def test_documents_are_saved_replaced_and_removed_together() -> None:
     assert contents(state) == {"b": b"3", "c": b""}
 
 
-def test_f7_outdated_version_of_one_document_changes_none() -> None:
+def test_f7_one_stale_version_rejects_the_whole_save() -> None:
     state = state_of_newest_level()
     (saved,) = fold(state, SaveDocuments({"a": b"1", "b": b"1"}))
-    known = saved.version
-    assert fold(state, SaveDocuments({"a": b"2"}, {"a": known})) == [
-        DocumentsSaved(known + SAVES_MAX)
+    version = saved.version
+    assert fold(state, SaveDocuments({"a": b"2"}, {"a": version})) == [
+        DocumentsSaved(version + SAVES_MAX)
     ]
-    both = SaveDocuments({"b": b"3", "c": b"3"}, {"b": known, "a": known})
+    both = SaveDocuments({"b": b"3", "c": b"3"}, {"b": version, "a": version})
     assert fold(state, both) == CHANGED
     assert contents(state) == {"a": b"2", "b": b"1"}
 
@@ -55,16 +55,16 @@ def test_f7_recreated_document_has_a_new_version() -> None:
     assert fold(state, SaveDocuments({"a": b"2"}, {"a": first.version})) == CHANGED
 
 
-def test_f7_document_saved_twice_in_one_entry_has_the_version_of_the_second_save() -> None:
+def test_f7_saves_within_one_entry_get_distinct_versions() -> None:
     state = state_of_newest_level()
     first, second = fold(state, SaveDocuments({"a": b"1"}), SaveDocuments({"a": b"2"}))
     assert fold(state, SaveDocuments({"a": b"3"}, {"a": first.version})) == CHANGED
     (third,) = fold(state, SaveDocuments({"a": b"3"}, {"a": second.version}))
-    # A node that restored the previous entry from a checkpoint computes the same version.
+    # The save counter restarts with each entry, so a restored node computes the same version.
     assert third.version % SAVES_MAX == 0
 
 
-def test_documents_version_changes_when_one_is_saved_or_removed() -> None:
+def test_overall_version_increases_on_save_and_removal() -> None:
     state = state_of_newest_level()
     versions = [state.shared.version]
     for documents in ({"a": b"1"}, {"b": b"1"}, {"a": None}):
@@ -82,17 +82,17 @@ def test_documents_survive_a_checkpoint() -> None:
     assert restored.shared.version == state.shared.version
 
 
-def test_documents_version_after_a_restore_shows_removals() -> None:
+def test_overall_version_reflects_removals_after_a_restore() -> None:
     state = State(PageFormat(1, 1, 1, has_segments=False))
     state.apply(state.next_slot, Entry("n0/1", 0, [], NEWEST_LEVEL))
     fold(state, SaveDocuments({"kept": b"1"}))
-    known = state.shared.version
+    version = state.shared.version
     fold(state, SaveDocuments({"removed": b"1"}))
     fold(state, SaveDocuments({"removed": None}))
-    assert restore_checkpoint(decode_checkpoint(checkpoint_of(state))).shared.version > known
+    assert restore_checkpoint(decode_checkpoint(checkpoint_of(state))).shared.version > version
 
 
-def test_document_limit_rejects_saves_until_some_are_removed() -> None:
+def test_size_limits_reject_saves_until_documents_are_removed() -> None:
     state = state_of_newest_level()
     assert fold(state, SaveDocuments({"": b""})) == INVALID
     assert fold(state, SaveDocuments({"a" * (DOCUMENT_NAME_MAX + 1): b""})) == INVALID
@@ -100,8 +100,8 @@ def test_document_limit_rejects_saves_until_some_are_removed() -> None:
     largest = b"x" * DOCUMENT_BYTES_MAX
     shared = SharedDocuments()
     names = [f"{number:04}" for number in range(SHARED_BYTES_MAX // (DOCUMENT_BYTES_MAX + 4))]
-    full = dict.fromkeys(names, largest)
-    assert shared.save(SaveDocuments(full), Slot(0)) == DocumentsSaved(SAVES_MAX)
+    contents_at_limit = dict.fromkeys(names, largest)
+    assert shared.save(SaveDocuments(contents_at_limit), Slot(0)) == DocumentsSaved(SAVES_MAX)
     more = SaveDocuments({"more": largest})
     assert shared.save(more, Slot(1)) == Refused(Reason.TOO_MANY_DOCUMENTS)
     assert shared.save(SaveDocuments({"0000": None, "more": largest}), Slot(1)) == DocumentsSaved(
@@ -109,7 +109,7 @@ def test_document_limit_rejects_saves_until_some_are_removed() -> None:
     )
 
 
-def test_z3_below_their_level_documents_and_expected_offsets_have_no_effect() -> None:
+def test_z3_documents_and_expected_offsets_have_no_effect_below_level_4() -> None:
     state = State()
     state.apply(state.next_slot, Entry("n0/1", 0, [], SHARED_LEVEL - 1))
     fold(state, create("a"))
@@ -123,25 +123,32 @@ def test_conditional_append_requires_the_expected_offset() -> None:
     state = state_of_newest_level()
     fold(state, create("a"))
 
-    def at(offset: int, sequence: int) -> Append:
+    def append_at(offset: int, sequence: int) -> Append:
         stamp = ProducerStamp(1, 0, sequence)
         return Append(A, 2, Inline(b"xy"), stamp, expected_offset=offset)
 
-    assert fold(state, at(1, 0)) == CHANGED
-    assert fold(state, at(0, 0), at(0, 2)) == [Placed(Offset(0)), *CHANGED]
+    assert fold(state, append_at(1, 0)) == CHANGED
+    assert fold(state, append_at(0, 0), append_at(0, 2)) == [Placed(Offset(0)), *CHANGED]
     assert state.end_offset(A) == 2
     # A duplicate batch keeps its original offset.
-    assert fold(state, at(0, 0)) == [Placed(Offset(0), duplicate=True)]
-    assert fold(state, at(2, 2)) == [Placed(Offset(2))]
+    assert fold(state, append_at(0, 0)) == [Placed(Offset(0), duplicate=True)]
+    assert fold(state, append_at(2, 2)) == [Placed(Offset(2))]
 
 
-def test_each_document_kind_has_its_own_version_and_size() -> None:
+def test_version_and_size_are_tracked_per_name_prefix() -> None:
     shared = SharedDocuments()
     shared.save(SaveDocuments({"user/a": b"1", "group/a": b"22"}), Slot(0))
-    users = shared.version_of("user/")
+    users_version = shared.version_of("user/")
     shared.save(SaveDocuments({"group/a": b"333", "group/b": b""}), Slot(1))
-    assert (shared.version_of("user/"), shared.version_of("group/") > users) == (users, True)
-    for known in (shared, SharedDocuments(shared.by_name, Slot(2))):
-        assert (known.size_of("user/"), known.size_of("group/"), known.size_of("x/")) == (7, 17, 0)
+    assert (shared.version_of("user/"), shared.version_of("group/") > users_version) == (
+        users_version,
+        True,
+    )
+    for documents in (shared, SharedDocuments(shared.by_name, Slot(2))):
+        assert (
+            documents.size_of("user/"),
+            documents.size_of("group/"),
+            documents.size_of("x/"),
+        ) == (7, 17, 0)
     shared.save(SaveDocuments({"group/a": None}), Slot(2))
     assert shared.size_of("group/") == 7

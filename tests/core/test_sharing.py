@@ -1,4 +1,4 @@
-"""A share partition compared with a naive model that tracks each record."""
+"""Share partitions (KIP-932), checked against a model that tracks each record."""
 
 from dataclasses import dataclass
 
@@ -21,23 +21,23 @@ from tidings.core.sharing import (
 from tidings.errors import Corrupt
 
 RULES = SharingRules(lock_ms=1_000, deliveries_max=4, records_max=30)
-SIZES = (1, 5, 3, 8, 1, 2, 13)
-"""The batch sizes of the log, which repeat."""
+BATCH_SIZES = (1, 5, 3, 8, 1, 2, 13)
+"""Record counts of the log's batches, repeated cyclically."""
 
 
 def batches_from(offset: int, end: int) -> list[tuple[int, int]]:
-    """Return the batches of the log that hold an offset or come later."""
-    found, first, number = [], 0, 0
+    """Return (first, last) offsets of the complete batches between `offset` and `end`."""
+    batches, first, number = [], 0, 0
     while first < end:
-        last = first + SIZES[number % len(SIZES)] - 1
+        last = first + BATCH_SIZES[number % len(BATCH_SIZES)] - 1
         if last >= offset and last < end:
-            found.append((first, last))
+            batches.append((first, last))
         first, number = last + 1, number + 1
-    return found
+    return batches
 
 
 @dataclass
-class Known:
+class ModelRecord:
     """The model's state of one record."""
 
     state: RecordState = RecordState.AVAILABLE
@@ -52,7 +52,7 @@ class SharingMachine(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.partition = SharePartition(SharePartitionDocument(0), RULES)
-        self.records: dict[int, Known] = {}
+        self.records: dict[int, ModelRecord] = {}
         self.now_ms = 0
         self.end = 40
         self.reads: dict[str, tuple[int, list[tuple[int, int]]]] = {}
@@ -71,7 +71,7 @@ class SharingMachine(RuleBasedStateMachine):
             return
         offset, batches = self.reads.pop(member)
         looked_to = batches[-1][1] if batches else -1
-        found = self.partition.acquire(
+        acquired = self.partition.acquire(
             member,
             batches,
             count,
@@ -82,51 +82,63 @@ class SharingMachine(RuleBasedStateMachine):
             is_strict=is_strict,
         )
         total = 0
-        for first, last, delivery_count in found:
+        for first, last, delivery_count in acquired:
             total += last - first + 1
             for number in range(first, last + 1):
-                record = self.records.setdefault(number, Known())
+                record = self.records.setdefault(number, ModelRecord())
                 assert record.state is RecordState.AVAILABLE, f"M10, M11: {number} is {record}"
                 assert delivery_count == record.count + 1 <= RULES.deliveries_max, f"M12: {number}"
-                self.records[number] = Known(
+                self.records[number] = ModelRecord(
                     RecordState.ACQUIRED, delivery_count, member, self.now_ms + RULES.lock_ms
                 )
         assert not is_strict or total <= count
-        last_tries = [each for each in found if each.delivery_count == RULES.deliveries_max]
-        assert not last_tries or (len(found) == total == 1)
-        is_free = any(
+        final_deliveries = [
+            span for span in acquired if span.delivery_count == RULES.deliveries_max
+        ]
+        assert not final_deliveries or (len(acquired) == total == 1)
+        is_available = any(
             record.state is RecordState.AVAILABLE and offset <= number <= looked_to
             for number, record in self.records.items()
         )
-        assert found or not is_free, "what is free is handed out"
+        assert acquired or not is_available, "available records were not acquired"
         self.read(member)
 
     @rule(member=st.sampled_from("abc"), verdict=st.sampled_from(Verdict), size=st.integers(1, 9))
     def acknowledge(self, member: str, verdict: Verdict, size: int) -> None:
-        own = [number for number, record in self.records.items() if record.owner == member]
-        if own:
-            self.say(member, Acknowledgement(own[0], own[0] + size - 1, [verdict]))
+        owned = [number for number, record in self.records.items() if record.owner == member]
+        if owned:
+            self.check_acknowledgement(
+                member, Acknowledgement(owned[0], owned[0] + size - 1, [verdict])
+            )
 
     @rule(member=st.sampled_from("abc"), verdicts=st.lists(st.sampled_from(Verdict), min_size=1))
     def acknowledge_one_by_one(self, member: str, verdicts: list[Verdict]) -> None:
-        own = [number for number, record in self.records.items() if record.owner == member]
-        if own:
-            self.say(member, Acknowledgement(own[-1], own[-1] + len(verdicts) - 1, verdicts))
+        owned = [number for number, record in self.records.items() if record.owner == member]
+        if owned:
+            self.check_acknowledgement(
+                member, Acknowledgement(owned[-1], owned[-1] + len(verdicts) - 1, verdicts)
+            )
 
-    def say(self, member: str, said: Acknowledgement) -> None:
-        numbers = range(said.first, said.last + 1)
+    def check_acknowledgement(self, member: str, acknowledgement: Acknowledgement) -> None:
+        numbers = range(acknowledgement.first, acknowledgement.last + 1)
         locked = [
             number < self.partition.start_offset
             or (
-                (record := self.records.get(number, Known())).owner == member
+                (record := self.records.get(number, ModelRecord())).owner == member
                 and record.until_ms > self.now_ms
             )
             for number in numbers
         ]
-        assert self.partition.acknowledge(member, [said], self.now_ms, RULES) == all(locked)
+        assert self.partition.acknowledge(member, [acknowledgement], self.now_ms, RULES) == all(
+            locked
+        )
         if not all(locked):
             return
-        verdicts = said.verdicts if len(said.verdicts) > 1 else list(said.verdicts) * len(numbers)
+        verdicts = (
+            acknowledgement.verdicts
+            if len(acknowledgement.verdicts) > 1
+            else list(acknowledgement.verdicts) * len(numbers)
+        )
         for number, verdict in zip(numbers, verdicts, strict=True):
             record = self.records[number]
             if record.owner != member:
@@ -138,22 +150,22 @@ class SharingMachine(RuleBasedStateMachine):
             else:
                 is_accepted = verdict is Verdict.ACCEPT
                 state = RecordState.ACKNOWLEDGED if is_accepted else RecordState.ARCHIVED
-                self.records[number] = Known(state, record.count)
+                self.records[number] = ModelRecord(state, record.count)
 
     @staticmethod
-    def free(record: Known) -> None:
-        is_over = record.count >= RULES.deliveries_max
-        record.state = RecordState.ARCHIVED if is_over else RecordState.AVAILABLE
+    def free(record: ModelRecord) -> None:
+        is_exhausted = record.count >= RULES.deliveries_max
+        record.state = RecordState.ARCHIVED if is_exhausted else RecordState.AVAILABLE
         record.owner, record.until_ms = "", 0
 
     @rule(duration_ms=st.sampled_from([1, 400, 1_000]))
     def wait(self, duration_ms: int) -> None:
         self.now_ms += duration_ms
-        due = [
-            each for each in self.records.values() if each.owner and each.until_ms <= self.now_ms
+        expired = [
+            span for span in self.records.values() if span.owner and span.until_ms <= self.now_ms
         ]
-        assert self.partition.expire(self.now_ms, RULES) == bool(due)
-        for record in due:
+        assert self.partition.expire(self.now_ms, RULES) == bool(expired)
+        for record in expired:
             self.free(record)
 
     @rule(member=st.sampled_from("abc"))
@@ -164,7 +176,7 @@ class SharingMachine(RuleBasedStateMachine):
                 self.free(record)
 
     @rule()
-    def take_up(self) -> None:
+    def reload(self) -> None:
         """Reload the stored state, which releases all locks."""
         self.reads.clear()
         stored = encode_share_partition(self.partition.document)
@@ -172,7 +184,7 @@ class SharingMachine(RuleBasedStateMachine):
         for record in self.records.values():
             if record.owner:
                 record.state, record.owner, record.until_ms = RecordState.AVAILABLE, "", 0
-        # The last holder never acknowledged the record.
+        # A record that reached the delivery limit while it was locked is archived.
         for record in self.records.values():
             if record.state is RecordState.AVAILABLE and record.count >= RULES.deliveries_max:
                 record.state = RecordState.ARCHIVED
@@ -188,14 +200,14 @@ class SharingMachine(RuleBasedStateMachine):
         if offset <= self.end:
             self.partition.drop_below(offset)
             for number in range(offset):
-                self.records[number] = Known(RecordState.ARCHIVED)
+                self.records[number] = ModelRecord(RecordState.ARCHIVED)
 
     @invariant()
-    def start_offset_is_the_first_that_is_not_done(self) -> None:
+    def start_offset_is_the_first_unfinished_record(self) -> None:
         start = self.partition.start_offset
         done = (RecordState.ACKNOWLEDGED, RecordState.ARCHIVED)
         assert all(self.records[number].state in done for number in range(start))
-        assert self.records.get(start, Known()).state not in done
+        assert self.records.get(start, ModelRecord()).state not in done
 
 
 TestSharingMachine = SharingMachine.TestCase
@@ -204,22 +216,22 @@ TestSharingMachine.settings = settings(max_examples=150, stateful_step_count=40)
 
 def test_poison_record_is_archived_without_its_neighbors() -> None:
     partition = SharePartition(SharePartitionDocument(0), RULES)
-    bad, now_ms, seen = 5, 0, 0
+    poison_offset, now_ms, deliveries = 5, 0, 0
     for _ in range(60):
-        found = partition.acquire("m", [(0, 9)], 100, now_ms, RULES, looked_from=0)
-        for first, last, _count in found:
-            if first <= bad <= last:
+        acquired = partition.acquire("m", [(0, 9)], 100, now_ms, RULES, looked_from=0)
+        for first, last, _count in acquired:
+            if first <= poison_offset <= last:
                 # The member crashes without acknowledging.
-                seen += 1
+                deliveries += 1
                 now_ms += RULES.lock_ms
                 partition.expire(now_ms, RULES)
             else:
-                said = Acknowledgement(first, last, [Verdict.ACCEPT])
-                assert partition.acknowledge("m", [said], now_ms, RULES)
-    assert (partition.start_offset, seen) == (10, RULES.deliveries_max)
+                acknowledgement = Acknowledgement(first, last, [Verdict.ACCEPT])
+                assert partition.acknowledge("m", [acknowledgement], now_ms, RULES)
+    assert (partition.start_offset, deliveries) == (10, RULES.deliveries_max)
 
 
-def test_record_that_was_released_during_a_read_of_later_ones_stays_available() -> None:
+def test_record_released_during_a_fetch_stays_available() -> None:
     partition = SharePartition(SharePartitionDocument(0), RULES)
     partition.acquire("m", [(0, 1)], 1, 0, RULES, looked_from=0)
     assert partition.first_available(RULES) == 2
@@ -228,28 +240,28 @@ def test_record_that_was_released_during_a_read_of_later_ones_stays_available() 
     assert partition.first_available(RULES) == 0
 
 
-def test_batches_shrink_after_the_same_delivery_count_as_in_kafka() -> None:
-    """Kafka's own integration test has these numbers: 100 records, released 5 times."""
+def test_redelivery_throttling_matches_kafka() -> None:
+    """The numbers are from Kafka's integration test: 100 records, released 5 times."""
     rules = RULES._replace(deliveries_max=5, records_max=200)
     partition = SharePartition(SharePartitionDocument(0), rules)
     sizes = []
     for _ in range(5):
-        found = partition.acquire("m", [(0, 99)], 100, 0, rules, looked_from=0)
-        sizes.append(sum(each.last - each.first + 1 for each in found))
+        acquired = partition.acquire("m", [(0, 99)], 100, 0, rules, looked_from=0)
+        sizes.append(sum(span.last - span.first + 1 for span in acquired))
         partition.release("m", rules)
     assert sizes == [100, 100, 100, 50, 1]
 
 
 def test_deleted_records_are_skipped() -> None:
     partition = SharePartition(SharePartitionDocument(0), RULES)
-    found = partition.acquire("m", [(3, 4), (9, 9)], 100, 0, RULES, looked_from=0)
-    assert found == [Acquired(3, 4, 1), Acquired(9, 9, 1)]
+    acquired = partition.acquire("m", [(3, 4), (9, 9)], 100, 0, RULES, looked_from=0)
+    assert acquired == [Acquired(3, 4, 1), Acquired(9, 9, 1)]
     assert partition.start_offset == 3
     assert partition.acknowledge("m", [Acknowledgement(3, 4, [Verdict.ACCEPT])], 0, RULES)
     assert partition.start_offset == 9
 
 
-def test_stored_share_partition_is_small_and_validated() -> None:
+def test_encoded_share_partition_is_compact_and_detects_truncation() -> None:
     partition = SharePartition(SharePartitionDocument(0), RULES)
     partition.acquire("m", [(0, 19)], 100, 0, RULES, looked_from=0)
     partition.acknowledge("m", [Acknowledgement(0, 9, [Verdict.ACCEPT])], 0, RULES)

@@ -1,4 +1,4 @@
-"""The fold: invariants F1 to F4, pages, pruning, and invalid entries."""
+"""The fold: submissions, appends, commits, pages and invalid entries (invariants F1 to F4)."""
 
 import pytest
 from hypothesis import given, settings
@@ -61,7 +61,7 @@ def commit(*offsets: tuple[TopicPartition, int], back: bool = False) -> CommitOf
 # Entries and submissions ------------------------------------------------------------------------
 
 
-def test_f1_entry_for_the_wrong_slot_is_a_bug() -> None:
+def test_f1_applying_the_wrong_slot_fails_an_assertion() -> None:
     state = State()
     state.apply(Slot(0), EMPTY)
     for slot in (0, 2):
@@ -69,7 +69,7 @@ def test_f1_entry_for_the_wrong_slot_is_a_bug() -> None:
             state.apply(Slot(slot), EMPTY)
 
 
-def test_results_come_in_the_order_of_operations_and_submissions() -> None:
+def test_results_follow_submission_and_operation_order() -> None:
     state = State()
     one = submission(create("a", 1), batch(count=2), origin="n0/1")
     other = submission(batch(B), batch(), origin="n1/1")
@@ -81,9 +81,9 @@ def test_results_come_in_the_order_of_operations_and_submissions() -> None:
 
 def test_f2_repeated_submission_is_dropped() -> None:
     state = state_with_topics("a")
-    again = submission(batch())
-    assert apply(state, again, again) == [[Placed(Offset(0))], None]
-    assert apply(state, again) == [None]
+    repeated = submission(batch())
+    assert apply(state, repeated, repeated) == [[Placed(Offset(0))], None]
+    assert apply(state, repeated) == [None]
     assert state.end_offset(A) == 1
 
 
@@ -94,7 +94,7 @@ def test_f2_submission_with_an_older_number_is_dropped() -> None:
     assert apply(state, submission(batch(), number=4)) == [[Placed(Offset(1))]]
 
 
-def test_f2_numbers_of_other_origins_do_not_matter() -> None:
+def test_f2_submission_numbers_are_per_origin() -> None:
     state = state_with_topics("a")
     apply(state, submission(batch(), number=3))
     other = submission(batch(), origin="n0/2", number=1)
@@ -109,14 +109,14 @@ def test_f2_submission_is_applied_up_to_its_last_slot() -> None:
     assert not state.is_settled("n0/1", 2)
 
 
-def test_f2_submission_is_not_applied_long_before_its_last_slot() -> None:
+def test_f2_submission_with_a_distant_last_slot_is_dropped() -> None:
     state = state_with_topics("a")
     last_slot = SUBMISSION_SLOTS_MAX + 2
     assert apply(state, submission(batch(), last_slot=last_slot)) == [None]
     assert apply(state, submission(batch(), last_slot=last_slot)) == [[Placed(Offset(0))]]
 
 
-def test_f2_submission_is_dropped_after_its_origin_was_forgotten() -> None:
+def test_f2_repeat_is_dropped_after_its_origin_expired() -> None:
     state = state_with_topics("a")
     early = submission(batch(), last_slot=5)
     apply(state, early)
@@ -125,7 +125,7 @@ def test_f2_submission_is_dropped_after_its_origin_was_forgotten() -> None:
     assert apply(state, early) == [None]
 
 
-def test_f2_origin_whose_last_slots_go_down_cannot_be_applied_twice() -> None:
+def test_f2_repeat_is_dropped_even_if_last_slots_decrease() -> None:
     state = state_with_topics("a")
     first = submission(batch(), number=1, last_slot=PAGE_SLOTS + 9)
     apply(state, first)
@@ -134,7 +134,7 @@ def test_f2_origin_whose_last_slots_go_down_cannot_be_applied_twice() -> None:
     assert apply(state, first) == [None]
 
 
-def test_submission_is_settled_once_it_or_a_later_one_is_applied() -> None:
+def test_applying_a_submission_settles_all_lower_numbers() -> None:
     state = State()
     assert not state.is_settled("n0/1", 1)
     apply(state, submission(number=2))
@@ -159,25 +159,25 @@ def test_only_recent_origins_stay_in_memory() -> None:
 def test_create_numbers_partitions_from_zero() -> None:
     state = State()
     assert fold(state, create("a", 2)) == [Done()]
-    found = [state.has_partition(TopicPartition("a", number)) for number in (-1, 0, 1, 2)]
-    assert found == [False, True, True, False]
+    exists = [state.has_partition(TopicPartition("a", number)) for number in (-1, 0, 1, 2)]
+    assert exists == [False, True, True, False]
     assert not state.has_partition(B)
 
 
-def test_create_of_a_topic_that_exists_changes_nothing() -> None:
+def test_creating_an_existing_topic_changes_nothing() -> None:
     state = State()
     assert fold(state, create("a", 2), create("a", 3)) == [Done(), Done(changed=False)]
     assert state.topics["a"].partition_count == 2
 
 
-def test_append_gives_dense_offsets_in_each_partition() -> None:
+def test_append_assigns_consecutive_offsets_per_partition() -> None:
     state = state_with_topics("a", "b")
-    placed = fold(state, batch(A, 3), batch(B), batch(A))
-    assert placed == [Placed(Offset(0)), Placed(Offset(0)), Placed(Offset(3))]
+    results = fold(state, batch(A, 3), batch(B), batch(A))
+    assert results == [Placed(Offset(0)), Placed(Offset(0)), Placed(Offset(3))]
     assert (state.end_offset(A), state.end_offset(B)) == (4, 1)
 
 
-def test_end_offset_of_a_partition_without_records_is_zero() -> None:
+def test_empty_partition_has_end_offset_zero() -> None:
     assert state_with_topics("a").end_offset(A) == 0
 
 
@@ -206,35 +206,35 @@ def test_f4_index_locates_each_batch_in_the_journal() -> None:
     assert state.index_size == 3
 
 
-def stamped(sequence: int, epoch: int = 0, name: TopicPartition = A) -> Append:
+def idempotent_append(sequence: int, epoch: int = 0, name: TopicPartition = A) -> Append:
     return Append(name, 2, Inline(b""), ProducerStamp(7, epoch, sequence))
 
 
 def test_r1_duplicate_batch_gets_its_original_offset() -> None:
     state = state_with_topics("a", "b")
-    fold(state, batch(), stamped(0))
-    assert fold(state, stamped(0)) == [Placed(Offset(1), duplicate=True)]
+    fold(state, batch(), idempotent_append(0))
+    assert fold(state, idempotent_append(0)) == [Placed(Offset(1), duplicate=True)]
     assert state.end_offset(A) == 3
     assert state.index_size == 2
-    assert fold(state, stamped(0, name=B)) == [Placed(Offset(0))]
+    assert fold(state, idempotent_append(0, name=B)) == [Placed(Offset(0))]
 
 
 def test_r2_r3_out_of_order_and_fenced_batches_are_rejected() -> None:
     state = state_with_topics("a")
-    fold(state, stamped(0, epoch=1))
-    assert fold(state, stamped(3, epoch=1)) == [Refused(Reason.OUT_OF_ORDER_SEQUENCE)]
-    assert fold(state, stamped(0, epoch=0)) == [Refused(Reason.FENCED)]
+    fold(state, idempotent_append(0, epoch=1))
+    assert fold(state, idempotent_append(3, epoch=1)) == [Refused(Reason.OUT_OF_ORDER_SEQUENCE)]
+    assert fold(state, idempotent_append(0, epoch=0)) == [Refused(Reason.FENCED)]
     assert state.end_offset(A) == 2
 
 
-def test_producer_idle_for_too_long_is_forgotten_when_a_page_is_sealed() -> None:
+def test_idle_producer_expires_when_a_page_is_sealed() -> None:
     state = state_with_topics("a")
-    fold(state, stamped(0), ms=1000)
+    fold(state, idempotent_append(0), ms=1000)
     fold_until(state, PAGE_SLOTS, ms=1000 + PRODUCER_IDLE_MS_MAX)
-    assert fold(state, stamped(0)) == [Placed(Offset(0), duplicate=True)]
+    assert fold(state, idempotent_append(0)) == [Placed(Offset(0), duplicate=True)]
     fold_until(state, 2 * PAGE_SLOTS - 1)
     fold(state, batch(), ms=1001 + PRODUCER_IDLE_MS_MAX)
-    assert fold(state, stamped(0)) == [Placed(Offset(3))]
+    assert fold(state, idempotent_append(0)) == [Placed(Offset(3))]
 
 
 # Committed offsets ------------------------------------------------------------------------------
@@ -248,7 +248,7 @@ def test_commit_sets_the_offsets_of_its_group() -> None:
     assert state.committed_offset("other", A) is None
 
 
-def test_f3_committed_offset_does_not_go_back() -> None:
+def test_f3_backward_commit_is_ignored_by_default() -> None:
     state = state_with_topics("a", "b")
     fold(state, commit((A, 3)))
     assert fold(state, commit((A, 2))) == [Done(changed=False)]
@@ -258,7 +258,7 @@ def test_f3_committed_offset_does_not_go_back() -> None:
     assert state.committed_offset("g", B) == 1
 
 
-def test_f3_committed_offset_goes_back_on_request() -> None:
+def test_f3_backward_commit_applies_with_may_move_back() -> None:
     state = state_with_topics("a")
     fold(state, commit((A, 3)))
     assert fold(state, commit((A, 1), back=True)) == [Done()]
@@ -266,7 +266,7 @@ def test_f3_committed_offset_goes_back_on_request() -> None:
     assert fold(state, commit((A, 1), back=True)) == [Done(changed=False)]
 
 
-def test_commit_with_a_repeated_partition_applies_both_in_order() -> None:
+def test_duplicate_partitions_in_a_commit_are_applied_in_order() -> None:
     state = state_with_topics("a")
     fold(state, commit((A, 5), (A, 3)))
     assert state.committed_offset("g", A) == 5
@@ -322,7 +322,7 @@ def test_page_without_records_has_no_sections() -> None:
         (PAGE_SLOTS, 2**60),
     ],
 )
-def test_mark_of_a_page_that_is_not_sealed_is_refused(slot: int, page: int) -> None:
+def test_marking_an_unsealed_page_durable_is_refused(slot: int, page: int) -> None:
     state = State()
     fold_until(state, slot)
     assert fold(state, MarkPagesDurable(page)) == [INVALID]
@@ -330,18 +330,18 @@ def test_mark_of_a_page_that_is_not_sealed_is_refused(slot: int, page: int) -> N
     assert list(state.unwritten) == [0, 1, 2]
 
 
-def test_mark_covers_all_pages_up_to_it_once() -> None:
+def test_marking_a_page_durable_includes_earlier_pages() -> None:
     state = State()
     fold_until(state, 3 * PAGE_SLOTS)
     assert fold(state, MarkPagesDurable(1)) == [Done()]
     assert list(state.unwritten) == [2]
     assert state.durable_pages == 2
-    again = fold(state, MarkPagesDurable(0), MarkPagesDurable(1), MarkPagesDurable(2))
-    assert again == [Done(changed=False), Done(changed=False), Done()]
+    results = fold(state, MarkPagesDurable(0), MarkPagesDurable(1), MarkPagesDurable(2))
+    assert results == [Done(changed=False), Done(changed=False), Done()]
 
 
 def state_with_sealed_batches() -> tuple[State, dict[int, Page]]:
-    """Ten batches in each of two partitions and another in `a`, not yet sealed."""
+    """Return a state with ten sealed batches each in `a` and `b`, and an unsealed one in `a`."""
     state = state_with_topics("a", "b")
     for _ in range(10):
         fold(state, batch(A), batch(B))
@@ -360,7 +360,7 @@ def test_p3_prune_drops_nothing_before_pages_are_durable() -> None:
 
 def test_prune_drops_entries_below_the_lowest_committed_offset() -> None:
     state, pages = state_with_sealed_batches()
-    whole = read_index(state, {}, A)
+    full_index = read_index(state, {}, A)
     other = CommitOffsets("other", [(A, Offset(3))])
     fold(state, commit((A, 5)), other, MarkPagesDurable(0))
     assert state.prune(100) == 3
@@ -368,19 +368,19 @@ def test_prune_drops_entries_below_the_lowest_committed_offset() -> None:
     assert state.index_size == 18
     assert state.partitions[A].start_offset == 3
     assert state.partitions[B].start_offset == 0
-    assert read_index(state, pages, A) == whole
+    assert read_index(state, pages, A) == full_index
 
 
 def test_prune_handles_a_committed_offset_beyond_the_end() -> None:
     state, pages = state_with_sealed_batches()
-    whole = read_index(state, {}, A)
+    full_index = read_index(state, {}, A)
     fold(state, commit((A, 1000)), MarkPagesDurable(0))
     assert state.prune(100) == 10
     assert state.partitions[A].start_offset == 10
-    assert read_index(state, pages, A) == whole
+    assert read_index(state, pages, A) == full_index
 
 
-def test_prune_under_pressure_drops_uncommitted_durable_entries() -> None:
+def test_prune_over_the_size_limit_drops_any_durable_entries() -> None:
     state, pages = state_with_sealed_batches()
     before = {name: read_index(state, {}, name) for name in (A, B)}
     fold(state, MarkPagesDurable(0))
@@ -393,50 +393,54 @@ def test_prune_under_pressure_drops_uncommitted_durable_entries() -> None:
 
 # Invalid entries --------------------------------------------------------------------------------
 
-hostile_int = st.sampled_from(
+extreme_ints = st.sampled_from(
     [-(2**63), -(2**31), -1, 0, 1, 2, 255, 256, 300, 2**31 - 1, 2**31, 2**63 - 1, 2**63, 2**64 - 1]
 )
-hostile_name = st.sampled_from([A, B]) | any_name
-hostile_operation: st.SearchStrategy[Operation] = st.one_of(
+extreme_partitions = st.sampled_from([A, B]) | any_name
+extreme_operations: st.SearchStrategy[Operation] = st.one_of(
     st.builds(
         Append,
-        hostile_name,
-        hostile_int,
-        st.just(Inline(b"")) | st.builds(InBlob, st.just(""), hostile_int, hostile_int),
-        st.none() | st.builds(ProducerStamp, st.just(7) | hostile_int, hostile_int, hostile_int),
+        extreme_partitions,
+        extreme_ints,
+        st.just(Inline(b"")) | st.builds(InBlob, st.just(""), extreme_ints, extreme_ints),
+        st.none() | st.builds(ProducerStamp, st.just(7) | extreme_ints, extreme_ints, extreme_ints),
     ),
     st.builds(
         CreateTopic,
         st.sampled_from(["", "a", "c"]),
-        hostile_int,
+        extreme_ints,
         st.sampled_from([b"", topic_id_of("a"), topic_id_of("c")]),
     ),
     st.builds(DeleteTopic, st.sampled_from(["", "a"])),
-    st.builds(CreatePartitions, st.sampled_from(["", "a"]), hostile_int),
+    st.builds(CreatePartitions, st.sampled_from(["", "a"]), extreme_ints),
     st.builds(
-        DeleteRecords, hostile_name, hostile_int.map(Offset), hostile_int, st.just(topic_id_of("a"))
+        DeleteRecords,
+        extreme_partitions,
+        extreme_ints.map(Offset),
+        extreme_ints,
+        st.just(topic_id_of("a")),
     ),
-    st.builds(SaveGroup, st.just("g"), hostile_int, st.just(b"x")),
+    st.builds(SaveGroup, st.just("g"), extreme_ints, st.just(b"x")),
     st.builds(
         CommitOffsets,
         st.sampled_from(["", "g"]),
-        st.lists(st.tuples(hostile_name, hostile_int.map(Offset)), max_size=3),
+        st.lists(st.tuples(extreme_partitions, extreme_ints.map(Offset)), max_size=3),
         st.booleans(),
     ),
-    st.builds(MarkPagesDurable, hostile_int),
+    st.builds(MarkPagesDurable, extreme_ints),
 )
-hostile_entry = st.builds(
+extreme_entries = st.builds(
     Entry,
     st.just("n0/1"),
     any_int,
     st.lists(
         st.builds(
             submission,
-            hostile_operation,
-            hostile_operation,
+            extreme_operations,
+            extreme_operations,
             origin=st.sampled_from(["", "n0/1"]),
-            number=hostile_int,
-            last_slot=hostile_int,
+            number=extreme_ints,
+            last_slot=extreme_ints,
         ),
         max_size=3,
     ),
@@ -446,11 +450,13 @@ hostile_entry = st.builds(
 @settings(max_examples=300)
 @given(
     st.sampled_from([2, PAGE_SLOTS - 1, PAGE_SLOTS, PAGE_SLOTS + 1, 2 * PAGE_SLOTS]),
-    st.lists(hostile_entry, min_size=1, max_size=4),
+    st.lists(extreme_entries, min_size=1, max_size=4),
 )
-def test_any_entry_that_decodes_can_be_folded_and_stored(slot: int, entries: list[Entry]) -> None:
+def test_any_decodable_entry_can_be_folded_and_checkpointed(
+    slot: int, entries: list[Entry]
+) -> None:
     state = state_with_topics("a", "b")
-    fold(state, batch(), stamped(0))
+    fold(state, batch(), idempotent_append(0))
     fold_until(state, slot)
     for entry in entries:
         state.apply(state.next_slot, decode_entry(encode_entry(entry)))
@@ -483,7 +489,7 @@ def test_invalid_operation_is_refused(operation: Operation) -> None:
 def test_append_beyond_the_largest_offset_is_refused() -> None:
     state = state_with_topics("a")
     fold(state, batch(count=5))
-    # As after four billion full batches.
+    # Reaching this offset through appends would take four billion maximal batches.
     state.partitions[A].end_offset = Offset(2**63 - 3)
     state.partitions[A].entries.clear()
     assert fold(state, batch(count=3)) == [INVALID]

@@ -1,4 +1,4 @@
-"""A table behaves like a dictionary, and its snapshots like copies."""
+"""`Table` behaves like a dict, and its snapshots like copies of that dict."""
 
 import random
 
@@ -12,15 +12,15 @@ def rows_of(snapshot):
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_snapshots_keep_the_rows_and_the_order_of_a_copied_dictionary(seed):
+def test_snapshots_match_dict_copies_in_content_and_order(seed):
     rng = random.Random(seed)
     expected = {str(number): 0 for number in range(rng.randrange(3 * CHUNK_ROWS_MAX))}
     table, snapshots = Table(dict(expected)), []
     for step in range(60):
         first = rng.randrange(3 * CHUNK_ROWS_MAX)
-        removes = rng.random() < 0.5
+        is_removal = rng.random() < 0.5
         for name in map(str, range(first, first + rng.randrange(2 * CHUNK_ROWS_MAX))):
-            if removes:
+            if is_removal:
                 table.remove(name)
                 expected.pop(name, None)
             else:

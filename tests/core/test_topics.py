@@ -1,4 +1,4 @@
-"""Creating, deleting, growing and altering topics."""
+"""Creating, altering and deleting topics, and deleting records."""
 
 import pytest
 
@@ -53,7 +53,7 @@ def delete_records(name: TopicPartition, before: int, before_bytes: int = 0) -> 
     return DeleteRecords(name, Offset(before), before_bytes, topic_id_of(name.topic))
 
 
-def test_topic_is_found_by_its_name_and_its_id() -> None:
+def test_create_topic_registers_name_id_and_configs() -> None:
     state = State()
     fold_until(state, PAGE_SLOTS + 3)
     fold(state, CreateTopic("a", 2, topic_id_of("a"), {"retention.ms": "7"}))
@@ -81,7 +81,7 @@ def test_create_partitions_extends_the_topic() -> None:
 
 
 @pytest.mark.parametrize("count", [-1, 0, 1, 2])
-def test_create_partitions_that_adds_none_is_refused(count: int) -> None:
+def test_create_partitions_without_an_increase_is_refused(count: int) -> None:
     state = State()
     fold(state, create("a", 2))
     assert fold(state, CreatePartitions("a", count)) == [INVALID]
@@ -100,7 +100,7 @@ def test_alter_sets_and_removes_configs() -> None:
     [DeleteTopic("b"), CreatePartitions("b", 2), AlterTopic("b", {}), delete_records(B, 0)],
     ids=repr,
 )
-def test_change_of_an_unknown_topic_is_refused(
+def test_operation_on_an_unknown_topic_is_refused(
     operation: DeleteTopic | CreatePartitions | AlterTopic | DeleteRecords,
 ) -> None:
     assert fold(state_with_topics("a"), operation) == [UNKNOWN]
@@ -124,14 +124,14 @@ def test_deleting_a_topic_removes_all_its_state() -> None:
 def test_recreated_topic_starts_empty_at_offset_zero() -> None:
     state = state_with_topics("a")
     stamp = ProducerStamp(7, 0, 0)
-    placed = Append(A, 5, InBlob("data/n0/1", 0, 9), stamp)
-    fold(state, placed)
+    append = Append(A, 5, InBlob("data/n0/1", 0, 9), stamp)
+    fold(state, append)
     fold(state, DeleteTopic("a"), create("a"))
-    assert fold(state, placed) == [Placed(Offset(0))]
+    assert fold(state, append) == [Placed(Offset(0))]
     assert state.partitions[A].size_bytes == 9
 
 
-def test_sealed_page_is_unaffected_by_later_changes() -> None:
+def test_sealed_page_omits_batches_of_deleted_topics() -> None:
     state = state_with_topics("a", "b")
     fold(state, batch(A, 5), batch(B))
     fold(state, DeleteTopic("a"), DeleteTopic("b"), create("a"))
@@ -141,7 +141,7 @@ def test_sealed_page_is_unaffected_by_later_changes() -> None:
     assert section_of(state.unwritten[0], A).entries == read_index(state, {}, A)
 
 
-def test_page_of_a_topic_that_was_deleted_meanwhile_becomes_durable() -> None:
+def test_page_with_deleted_topics_can_become_durable() -> None:
     state = state_with_topics("a", "b")
     fold(state, batch(A), batch(B))
     fold_until(state, PAGE_SLOTS)
@@ -153,24 +153,24 @@ def test_page_of_a_topic_that_was_deleted_meanwhile_becomes_durable() -> None:
     assert state.partitions[A].durable_offset == 0
 
 
-@pytest.mark.parametrize("created_again", ["never", "in the same page", "in the next page"])
-def test_checkpoint_with_pages_of_a_deleted_topic_restores_nothing_of_it(
-    created_again: str,
+@pytest.mark.parametrize("recreated", ["never", "in the same page", "in the next page"])
+def test_restore_omits_index_entries_of_a_deleted_topic(
+    recreated: str,
 ) -> None:
     state = state_with_topics("a")
     fold(state, batch(A, 5))
-    if created_again == "in the same page":
+    if recreated == "in the same page":
         fold(state, DeleteTopic("a"), create("a"))
         fold(state, batch(A))
     fold_until(state, PAGE_SLOTS)
-    if created_again == "never":
+    if recreated == "never":
         fold(state, DeleteTopic("a"))
-    if created_again == "in the next page":
+    if recreated == "in the next page":
         fold(state, DeleteTopic("a"), create("a"))
         fold(state, batch(A))
     fold_until(state, 2 * PAGE_SLOTS)
     restored = restore_checkpoint(take_checkpoint(state))
-    assert restored.index_size == state.index_size == (0 if created_again == "never" else 1)
+    assert restored.index_size == state.index_size == (0 if recreated == "never" else 1)
     assert read_index(restored, {}, A) == read_index(state, {}, A)
 
 
@@ -191,8 +191,8 @@ def test_delete_records_moves_the_log_start_offset_forward_only() -> None:
 def test_delete_records_beyond_the_end_is_refused() -> None:
     state = state_with_topics("a", "b")
     fold(state, batch(count=2))
-    beyond = Refused(Reason.OFFSET_OUT_OF_RANGE)
-    assert fold(state, delete_records(A, 3), delete_records(B, 1)) == [beyond, beyond]
+    out_of_range = Refused(Reason.OFFSET_OUT_OF_RANGE)
+    assert fold(state, delete_records(A, 3), delete_records(B, 1)) == [out_of_range, out_of_range]
     assert state.log_start_offset(A) == 0
 
 
@@ -203,7 +203,7 @@ def test_delete_records_of_an_empty_partition_changes_nothing() -> None:
     assert state.partitions == {}
 
 
-def test_delete_records_of_a_topic_that_was_created_again_is_refused() -> None:
+def test_delete_records_with_a_stale_topic_id_is_refused() -> None:
     state = state_with_topics("a")
     fold(state, DeleteTopic("a"), CreateTopic("a", 1, topic_id_of("other")), batch())
     assert fold(state, delete_records(A, 1)) == [UNKNOWN]
@@ -221,17 +221,17 @@ def test_prune_drops_durable_entries_below_the_log_start_offset() -> None:
     assert state.partitions[A].start_offset == 2
 
 
-def test_restored_state_knows_log_start_offsets_and_sizes() -> None:
+def test_log_start_offset_and_size_survive_a_checkpoint() -> None:
     state = state_with_topics("a")
     fold(state, batch(count=2, data=b"xx"), batch(count=2, data=b"yyy"), delete_records(A, 2, 2))
     fold(state, AllocateProducerId())
     fold_until(state, PAGE_SLOTS)
     restored = restore_checkpoint(decode_checkpoint(encode_checkpoint(take_checkpoint(state))))
-    for each in (state, restored):
-        assert each.log_start_offset(A) == 2
-        assert each.partitions[A].size_bytes == 3
-        assert each.partitions[A].highest_ms == 0
-        assert fold(each, AllocateProducerId()) == [ProducerIdAllocated(1)]
+    for replica in (state, restored):
+        assert replica.log_start_offset(A) == 2
+        assert replica.partitions[A].size_bytes == 3
+        assert replica.partitions[A].highest_ms == 0
+        assert fold(replica, AllocateProducerId()) == [ProducerIdAllocated(1)]
 
 
 # Producer ids -----------------------------------------------------------------------------------

@@ -1,4 +1,4 @@
-"""Transactions in the fold: one entry ends a transaction atomically, once, for its producer."""
+"""Transactions in the fold: atomic commit and abort, fencing, and transactional offsets."""
 
 from typing import Any
 
@@ -44,7 +44,7 @@ def new_state(page_format: PageFormat | None = None) -> State:
     return state
 
 
-def record(
+def transactional_append(
     name: TopicPartition = A,
     sequence: int = 0,
     *,
@@ -62,34 +62,39 @@ def record(
     )
 
 
-def offsets(offset: int, *, epoch: int = 0, group: str = "g", joins: bool = True) -> CommitOffsets:
+def transactional_commit(
+    offset: int, *, epoch: int = 0, group: str = "g", joins: bool = True
+) -> CommitOffsets:
     return CommitOffsets(
         group, [(A, Offset(offset))], transaction=InTransaction("t", 0, epoch, joins)
     )
 
 
-def end(
-    *, commit: bool = True, epoch: int = 0, raises: bool = True, number: int = -1
+def end_transaction(
+    *, commit: bool = True, epoch: int = 0, bumps_epoch: bool = True, number: int = -1
 ) -> EndTransaction:
-    return EndTransaction("t", 0, epoch, commit, MARKER, raises, number)
+    return EndTransaction("t", 0, epoch, commit, MARKER, bumps_epoch, number)
 
 
-def test_t3_last_stable_offset_waits_for_all_earlier_transactions() -> None:
+def test_t3_open_transaction_holds_back_the_last_stable_offset() -> None:
     state = new_state()
     fold(state, Append(A, 1, Inline(b"x")))
-    assert fold(state, record(), record(B)) == [Placed(Offset(1)), Placed(Offset(0))]
+    assert fold(state, transactional_append(), transactional_append(B)) == [
+        Placed(Offset(1)),
+        Placed(Offset(0)),
+    ]
     fold(state, Append(A, 3, Inline(b"xyz")))
     assert (state.stable_offset(A), state.end_offset(A)) == (1, 5)
-    assert fold(state, end()) == [TransactionEnded(0, 1, (A, B))]
+    assert fold(state, end_transaction()) == [TransactionEnded(0, 1, (A, B))]
     assert (state.stable_offset(A), state.end_offset(A)) == (6, 6)
     assert (state.stable_offset(B), state.end_offset(B)) == (2, 2)
 
 
-def test_aborted_transaction_is_listed_for_readers_of_its_records() -> None:
+def test_aborted_transaction_is_reported_only_for_overlapping_ranges() -> None:
     state = new_state()
-    fold(state, record(), record(sequence=1), record(B))
-    fold(state, end(commit=False))
-    fold(state, record(epoch=1), end(epoch=1))
+    fold(state, transactional_append(), transactional_append(sequence=1), transactional_append(B))
+    fold(state, end_transaction(commit=False))
+    fold(state, transactional_append(epoch=1), end_transaction(epoch=1))
     isolation = state.partitions[A].isolation
     aborted = AbortedTransaction(0, Offset(0), Offset(2))
     assert isolation.aborted_between(Offset(0), Offset(1)) == [aborted]
@@ -97,104 +102,116 @@ def test_aborted_transaction_is_listed_for_readers_of_its_records() -> None:
     assert isolation.aborted_between(Offset(3), Offset(9)) == []
 
 
-def test_transaction_that_only_added_a_partition_leaves_a_marker_and_no_aborted_records() -> None:
+def test_abort_without_records_writes_only_a_marker() -> None:
     state = new_state()
     assert fold(state, AddToTransaction(InTransaction("t", 0, 0, True), [A])) == [Done()]
     assert state.stable_offset(A) == 0
-    assert fold(state, end(commit=False)) == [TransactionEnded(0, 1, (A,))]
+    assert fold(state, end_transaction(commit=False)) == [TransactionEnded(0, 1, (A,))]
     assert state.end_offset(A) == 1
     assert state.partitions[A].isolation.aborted == []
 
 
-def test_record_for_a_partition_that_was_not_added_is_refused() -> None:
+def test_append_before_add_partitions_is_refused() -> None:
     state = new_state()
     refused = Refused(Reason.NO_TRANSACTION)
-    assert fold(state, record(joins=False)) == [refused]
+    assert fold(state, transactional_append(joins=False)) == [refused]
     fold(state, AddToTransaction(InTransaction("t", 0, 0, True), [A]))
-    assert fold(state, record(joins=False), record(B, joins=False)) == [Placed(Offset(0)), refused]
+    assert fold(state, transactional_append(joins=False), transactional_append(B, joins=False)) == [
+        Placed(Offset(0)),
+        refused,
+    ]
 
 
-def test_record_outside_the_transaction_of_its_producer_is_refused_while_that_is_open() -> None:
+def test_plain_append_is_refused_while_the_producer_has_an_open_transaction() -> None:
     state = new_state()
-    fold(state, record())
-    assert fold(state, record(sequence=1, transaction=None)) == [Refused(Reason.NO_TRANSACTION)]
+    fold(state, transactional_append())
+    assert fold(state, transactional_append(sequence=1, transaction=None)) == [
+        Refused(Reason.NO_TRANSACTION)
+    ]
 
 
-def test_offsets_of_a_group_move_when_the_transaction_commits() -> None:
+def test_transactional_offsets_take_effect_only_on_commit() -> None:
     state = new_state()
-    fold(state, offsets(5), record())
+    fold(state, transactional_commit(5), transactional_append())
     assert state.committed_offset("g", A) is None
-    fold(state, end())
+    fold(state, end_transaction())
     assert state.committed_offset("g", A) == 5
-    fold(state, offsets(9, epoch=1), end(commit=False, epoch=1))
+    fold(state, transactional_commit(9, epoch=1), end_transaction(commit=False, epoch=1))
     assert state.committed_offset("g", A) == 5
 
 
 def test_later_plain_commit_overrides_a_transactional_commit() -> None:
     state = new_state()
-    fold(state, offsets(5))
+    fold(state, transactional_commit(5))
     fold(state, CommitOffsets("g", [(A, Offset(7))]))
-    fold(state, end())
+    fold(state, end_transaction())
     assert state.committed_offset("g", A) == 7
 
 
 def test_later_offset_commit_wins_between_two_transactions() -> None:
-    """This holds whichever transaction ends first, even for commits in the same millisecond."""
+    """This holds whichever transaction ends first, even within one millisecond."""
     for later_ends_first in (True, False):
         state = new_state()
         fold(state, RegisterProducer("u", 60_000))
-        others = InTransaction("u", 1, 0, joins=True)
-        fold(state, offsets(5), CommitOffsets("g", [(A, Offset(7))], transaction=others))
-        ends = [end(), EndTransaction("u", 1, 0, True, MARKER, True)]
+        other_claim = InTransaction("u", 1, 0, joins=True)
+        fold(
+            state,
+            transactional_commit(5),
+            CommitOffsets("g", [(A, Offset(7))], transaction=other_claim),
+        )
+        ends = [end_transaction(), EndTransaction("u", 1, 0, True, MARKER, True)]
         fold(state, *(reversed(ends) if later_ends_first else ends))
         assert state.committed_offset("g", A) == 7
 
 
-def test_offsets_of_a_group_that_was_not_added_are_refused() -> None:
-    """The offsets may arrive after their transaction has ended."""
+def test_transactional_offsets_before_add_offsets_are_refused() -> None:
+    """A delayed commit must not become part of the producer's next transaction."""
     state = new_state()
     refused = [Refused(Reason.NO_TRANSACTION)]
     claim = InTransaction("t", 0, 0, joins=True)
-    assert fold(state, offsets(4, joins=False)) == refused
+    assert fold(state, transactional_commit(4, joins=False)) == refused
     fold(state, AddToTransaction(claim, [], ["g"]))
-    assert fold(state, offsets(5, joins=False)) == [Done()]
-    fold(state, end(raises=False))
-    assert fold(state, offsets(4, joins=False)) == refused
+    assert fold(state, transactional_commit(5, joins=False)) == [Done()]
+    fold(state, end_transaction(bumps_epoch=False))
+    assert fold(state, transactional_commit(4, joins=False)) == refused
     fold(state, AddToTransaction(claim, [A], ["other"]))
-    assert fold(state, offsets(4, joins=False)) == refused
-    fold(state, end(raises=False))
+    assert fold(state, transactional_commit(4, joins=False)) == refused
+    fold(state, end_transaction(bumps_epoch=False))
     assert state.committed_offset("g", A) == 5
 
 
-def test_transaction_that_is_open_while_the_level_rises_may_commit_offsets_of_any_group() -> None:
-    """It began at a level that did not record its groups."""
+def test_transaction_spanning_a_level_upgrade_may_commit_for_any_group() -> None:
+    """The older level did not record which groups were added to the transaction."""
     state = State()
     state.apply(state.next_slot, Entry("n0/1", 0, [], STRICT_LEVEL - 1))
     fold(state, create("a"), REGISTER)
     fold(state, AddToTransaction(InTransaction("t", 0, 0, joins=True), []))
     state.apply(state.next_slot, Entry("n0/1", 0, [], STRICT_LEVEL))
-    assert fold(state, offsets(5, joins=False)) == [Done()]
-    fold(state, end(raises=False))
+    assert fold(state, transactional_commit(5, joins=False)) == [Done()]
+    fold(state, end_transaction(bumps_epoch=False))
     assert state.committed_offset("g", A) == 5
-    assert fold(state, offsets(4, joins=False)) == [Refused(Reason.NO_TRANSACTION)]
+    assert fold(state, transactional_commit(4, joins=False)) == [Refused(Reason.NO_TRANSACTION)]
 
 
-def test_r4_transaction_that_resets_sequences_must_start_at_zero() -> None:
+def test_r4_implicitly_added_partition_requires_sequence_zero() -> None:
     state = new_state()
     fold(state, Append(A, 1, Inline(b"x")))
-    assert fold(state, record(sequence=1)) == [Refused(Reason.OUT_OF_ORDER_SEQUENCE)]
-    assert fold(state, record(), record(sequence=1)) == [Placed(Offset(1)), Placed(Offset(2))]
-    # An older client does not reset its sequence, and the partition may have expired its state.
+    assert fold(state, transactional_append(sequence=1)) == [Refused(Reason.OUT_OF_ORDER_SEQUENCE)]
+    assert fold(state, transactional_append(), transactional_append(sequence=1)) == [
+        Placed(Offset(1)),
+        Placed(Offset(2)),
+    ]
+    # Older clients keep their sequence across transactions, so any sequence is accepted.
     fold(state, AddToTransaction(InTransaction("t", 0, 0, joins=True), [B]))
     fold(state, Append(B, 1, Inline(b"x")))
-    assert fold(state, record(B, sequence=9, joins=False)) == [Placed(Offset(1))]
+    assert fold(state, transactional_append(B, sequence=9, joins=False)) == [Placed(Offset(1))]
 
 
-def test_group_that_only_an_aborted_transaction_named_is_gone() -> None:
+def test_abort_removes_a_group_that_has_only_pending_offsets() -> None:
     state = new_state()
-    fold(state, offsets(5))
+    fold(state, transactional_commit(5))
     assert "g" in state.groups
-    fold(state, end(commit=False))
+    fold(state, end_transaction(commit=False))
     assert "g" not in state.groups
 
 
@@ -202,22 +219,26 @@ def test_t5_fenced_producers_change_nothing() -> None:
     state = new_state()
     assert fold(state, REGISTER) == [ProducerRegistered(0, 1)]
     fenced = Refused(Reason.PRODUCER_FENCED)
-    assert fold(state, record(), offsets(5), end()) == [fenced, fenced, fenced]
+    assert fold(state, transactional_append(), transactional_commit(5), end_transaction()) == [
+        fenced,
+        fenced,
+        fenced,
+    ]
     assert fold(state, RegisterProducer("t", 1, 0, 0)) == [fenced]
-    assert fold(state, record(epoch=1)) == [Placed(Offset(0))]
+    assert fold(state, transactional_append(epoch=1)) == [Placed(Offset(0))]
 
 
-def test_producer_with_its_former_identity_can_repeat_its_registration() -> None:
+def test_producer_registration_retry_is_idempotent() -> None:
     state = new_state()
-    again = RegisterProducer("t", 60_000, 0, 0)
-    assert fold(state, again, again) == [ProducerRegistered(0, 1), ProducerRegistered(0, 1)]
+    retry = RegisterProducer("t", 60_000, 0, 0)
+    assert fold(state, retry, retry) == [ProducerRegistered(0, 1), ProducerRegistered(0, 1)]
 
 
-def test_registration_waits_for_the_end_of_an_open_transaction() -> None:
+def test_registration_is_refused_while_a_transaction_is_open() -> None:
     state = new_state()
-    fold(state, record())
+    fold(state, transactional_append())
     assert fold(state, REGISTER) == [Refused(Reason.TRANSACTION_OPEN)]
-    abort = end(commit=False, number=1)
+    abort = end_transaction(commit=False, number=1)
     assert fold(state, abort, REGISTER)[1] == ProducerRegistered(0, 2)
 
 
@@ -225,66 +246,82 @@ def test_t5_epoch_exhaustion_gives_a_new_producer_id() -> None:
     state = new_state()
     by_id = state.transactions.by_id
     by_id["t"] = replace(by_id["t"], epoch=EPOCH_MAX)
-    assert fold(state, record(epoch=EPOCH_MAX), end(epoch=EPOCH_MAX))[1] == TransactionEnded(
-        1, 0, (A,)
-    )
-    assert fold(state, end(epoch=EPOCH_MAX)) == [TransactionEnded(1, 0)]
+    assert fold(state, transactional_append(epoch=EPOCH_MAX), end_transaction(epoch=EPOCH_MAX))[
+        1
+    ] == TransactionEnded(1, 0, (A,))
+    assert fold(state, end_transaction(epoch=EPOCH_MAX)) == [TransactionEnded(1, 0)]
     assert state.partitions[A].producers.known[0].epoch == EPOCH_MAX + 1
 
 
-@pytest.mark.parametrize("raises", [True, False])
-def test_t6_repeated_end_gets_the_same_answer_and_the_opposite_is_refused(raises: bool) -> None:
+@pytest.mark.parametrize("bumps_epoch", [True, False])
+def test_t6_end_transaction_retry_is_idempotent_but_cannot_change_the_outcome(
+    bumps_epoch: bool,
+) -> None:
     state = new_state()
-    fold(state, record())
-    (first,) = fold(state, end(raises=raises))
-    (again,) = fold(state, end(raises=raises))
+    fold(state, transactional_append())
+    (first,) = fold(state, end_transaction(bumps_epoch=bumps_epoch))
+    (retry,) = fold(state, end_transaction(bumps_epoch=bumps_epoch))
     assert isinstance(first, TransactionEnded)
-    assert again == TransactionEnded(first.producer_id, first.epoch)
-    assert fold(state, end(commit=False, raises=raises)) == [Refused(Reason.NO_TRANSACTION)]
+    assert retry == TransactionEnded(first.producer_id, first.epoch)
+    assert fold(state, end_transaction(commit=False, bumps_epoch=bumps_epoch)) == [
+        Refused(Reason.NO_TRANSACTION)
+    ]
     assert state.end_offset(A) == 2
 
 
 def test_aborted_transaction_cannot_be_committed() -> None:
     state = new_state()
-    fold(state, record())
-    fold(state, end(commit=False, number=1))
-    assert fold(state, end()) == [Refused(Reason.NO_TRANSACTION)]
-    assert fold(state, end(commit=False)) == [TransactionEnded(0, 1)]
+    fold(state, transactional_append())
+    fold(state, end_transaction(commit=False, number=1))
+    assert fold(state, end_transaction()) == [Refused(Reason.NO_TRANSACTION)]
+    assert fold(state, end_transaction(commit=False)) == [TransactionEnded(0, 1)]
 
 
-def test_abort_before_anything_was_sent_gives_the_next_epoch() -> None:
+def test_abort_of_an_empty_transaction_bumps_the_epoch() -> None:
     state = new_state()
-    assert fold(state, end(), end(commit=False)) == [
+    assert fold(state, end_transaction(), end_transaction(commit=False)) == [
         Refused(Reason.NO_TRANSACTION),
         TransactionEnded(0, 1),
     ]
-    assert fold(state, end(commit=False, epoch=1, raises=False)) == [TransactionEnded(0, 1)]
+    assert fold(state, end_transaction(commit=False, epoch=1, bumps_epoch=False)) == [
+        TransactionEnded(0, 1)
+    ]
 
 
-def test_t7_end_of_an_earlier_transaction_leaves_the_open_one_alone() -> None:
+def test_t7_stale_end_transaction_does_not_affect_the_open_one() -> None:
     state = new_state()
-    fold(state, record(), end(raises=False, number=1))
-    fold(state, record(sequence=1))
-    other = Refused(Reason.OTHER_TRANSACTION)
-    assert fold(state, end(commit=False, number=1), end(number=1, raises=False)) == [other, other]
+    fold(state, transactional_append(), end_transaction(bumps_epoch=False, number=1))
+    fold(state, transactional_append(sequence=1))
+    other_transaction = Refused(Reason.OTHER_TRANSACTION)
+    assert fold(
+        state, end_transaction(commit=False, number=1), end_transaction(number=1, bumps_epoch=False)
+    ) == [other_transaction, other_transaction]
     assert state.transactions.by_id["t"].status is Status.OPEN
 
 
-def test_t7_late_operation_of_an_older_client_leaves_later_transactions_alone() -> None:
+def test_t7_delayed_operations_do_not_affect_later_transactions() -> None:
     state = new_state()
     first, second = (InTransaction("t", 0, 0, joins=True, number=number) for number in (1, 2))
-    fold(state, AddToTransaction(first, [A]), record(joins=False), end(raises=False))
-    other = Refused(Reason.OTHER_TRANSACTION)
-    late_offsets = replace(offsets(3), transaction=replace(first, joins=False))
-    assert fold(state, AddToTransaction(first, [A])) == [other]
+    fold(
+        state,
+        AddToTransaction(first, [A]),
+        transactional_append(joins=False),
+        end_transaction(bumps_epoch=False),
+    )
+    other_transaction = Refused(Reason.OTHER_TRANSACTION)
+    late_offsets = replace(transactional_commit(3), transaction=replace(first, joins=False))
+    assert fold(state, AddToTransaction(first, [A])) == [other_transaction]
     assert state.transactions.by_id["t"].status is Status.COMMITTED
     assert fold(state, late_offsets) == [Refused(Reason.NO_TRANSACTION)]
     fold(state, AddToTransaction(second, [A], ["g"]))
-    assert fold(state, AddToTransaction(first, [B]), late_offsets) == [other, other]
-    assert fold(state, end(raises=False)) == [TransactionEnded(0, 0, (A,))]
+    assert fold(state, AddToTransaction(first, [B]), late_offsets) == [
+        other_transaction,
+        other_transaction,
+    ]
+    assert fold(state, end_transaction(bumps_epoch=False)) == [TransactionEnded(0, 0, (A,))]
 
 
-def test_z3_numbers_in_claims_have_no_effect_below_level_7() -> None:
+def test_z3_transaction_numbers_are_ignored_below_level_7() -> None:
     state = State()
     state.apply(state.next_slot, Entry("n0/1", 0, [], STREAMS_LEVEL))
     claim = InTransaction("t", 0, 0, joins=True, number=9)
@@ -293,97 +330,116 @@ def test_z3_numbers_in_claims_have_no_effect_below_level_7() -> None:
 
 def test_t7_timeout_abort_without_an_open_transaction_does_nothing() -> None:
     state = new_state()
-    fold(state, record(), end(raises=False, number=1))
-    assert fold(state, end(commit=False, number=1)) == [Refused(Reason.OTHER_TRANSACTION)]
-    assert fold(state, record(sequence=1)) == [Placed(Offset(2))]
+    fold(state, transactional_append(), end_transaction(bumps_epoch=False, number=1))
+    assert fold(state, end_transaction(commit=False, number=1)) == [
+        Refused(Reason.OTHER_TRANSACTION)
+    ]
+    assert fold(state, transactional_append(sequence=1)) == [Placed(Offset(2))]
 
 
 def test_marker_resets_sequences_only_with_a_newer_epoch() -> None:
     state = new_state()
-    fold(state, record(), end(raises=False))
-    assert fold(state, record(sequence=1)) == [Placed(Offset(2))]
-    fold(state, end())
-    assert fold(state, record(epoch=1, sequence=2)) == [Refused(Reason.OUT_OF_ORDER_SEQUENCE)]
-    assert fold(state, record(epoch=1)) == [Placed(Offset(4))]
+    fold(state, transactional_append(), end_transaction(bumps_epoch=False))
+    assert fold(state, transactional_append(sequence=1)) == [Placed(Offset(2))]
+    fold(state, end_transaction())
+    assert fold(state, transactional_append(epoch=1, sequence=2)) == [
+        Refused(Reason.OUT_OF_ORDER_SEQUENCE)
+    ]
+    assert fold(state, transactional_append(epoch=1)) == [Placed(Offset(4))]
 
 
 def test_late_batch_after_the_abort_opens_no_transaction() -> None:
     state = new_state()
-    fold(state, record())
-    fold(state, end(commit=False, number=1))
-    assert fold(state, record(sequence=1)) == [Refused(Reason.FENCED)]
+    fold(state, transactional_append())
+    fold(state, end_transaction(commit=False, number=1))
+    assert fold(state, transactional_append(sequence=1)) == [Refused(Reason.FENCED)]
     assert state.stable_offset(A) == state.end_offset(A)
 
 
 def test_transaction_continues_in_a_recreated_topic() -> None:
     state = new_state()
     claim = InTransaction("t", 0, 0, joins=True)
-    fold(state, AddToTransaction(claim, [A, B]), record(joins=False), offsets(5))
+    fold(
+        state,
+        AddToTransaction(claim, [A, B]),
+        transactional_append(joins=False),
+        transactional_commit(5),
+    )
     fold(state, DeleteTopic("a"), create("a"))
-    assert fold(state, record(sequence=1, joins=False)) == [Placed(Offset(0))]
+    assert fold(state, transactional_append(sequence=1, joins=False)) == [Placed(Offset(0))]
     assert state.stable_offset(A) == 0
-    assert fold(state, end(raises=False)) == [TransactionEnded(0, 0, (A, B))]
+    assert fold(state, end_transaction(bumps_epoch=False)) == [TransactionEnded(0, 0, (A, B))]
     assert (state.stable_offset(A), state.committed_offset("g", A)) == (2, None)
     fold(state, AddToTransaction(claim, [A]))
-    assert fold(state, record(sequence=2, joins=False)) == [Placed(Offset(2))]
+    assert fold(state, transactional_append(sequence=2, joins=False)) == [Placed(Offset(2))]
 
 
 def test_transaction_ends_after_its_topic_is_deleted() -> None:
     state = new_state()
-    fold(state, record(), record(B), DeleteTopic("a"))
-    assert fold(state, end()) == [TransactionEnded(0, 1, (B,))]
+    fold(state, transactional_append(), transactional_append(B), DeleteTopic("a"))
+    assert fold(state, end_transaction()) == [TransactionEnded(0, 1, (B,))]
     assert A not in state.partitions
 
 
-def test_transaction_leaves_a_deleted_topic_below_level_7() -> None:
+def test_deleted_topic_is_dropped_from_the_transaction_below_level_7() -> None:
     state = State()
     state.apply(state.next_slot, Entry("n0/1", 0, [], STREAMS_LEVEL))
-    fold(state, create("a"), create("b"), REGISTER, record(), record(B))
+    fold(state, create("a"), create("b"), REGISTER, transactional_append(), transactional_append(B))
     fold(state, DeleteTopic("a"), create("a"))
-    assert fold(state, end()) == [TransactionEnded(0, 1, (B,))]
+    assert fold(state, end_transaction()) == [TransactionEnded(0, 1, (B,))]
     assert state.end_offset(A) == 0
 
 
 def test_t4_aborted_transaction_is_forgotten_with_its_last_record() -> None:
     state = new_state(PageFormat(1, 2**31, 2**31, has_segments=True))
-    fold(state, record(), record(sequence=1), end(commit=False))
+    fold(
+        state,
+        transactional_append(),
+        transactional_append(sequence=1),
+        end_transaction(commit=False),
+    )
     topic_id = state.topics["a"].topic_id
-    for before, known in ((2, 1), (3, 0)):
+    for before, aborted_count in ((2, 1), (3, 0)):
         fold(state, DeleteRecords(A, Offset(before), 0, topic_id), Append(A, 1, Inline(b"x")))
-        assert len(state.partitions[A].isolation.aborted) == known
+        assert len(state.partitions[A].isolation.aborted) == aborted_count
 
 
 def test_producer_with_an_open_transaction_does_not_expire() -> None:
     state = new_state(PageFormat(1, 2**31, 2**31, has_segments=True))
-    fold(state, record())
+    fold(state, transactional_append())
     fold(state, ExpireProducers(1), ms=2 * PRODUCER_IDLE_MS_MAX)
     assert 0 in state.partitions[A].producers.known
-    fold(state, end())
+    fold(state, end_transaction())
     fold(state, ExpireProducers(1), ms=4 * PRODUCER_IDLE_MS_MAX)
     assert 0 not in state.partitions[A].producers.known
 
 
-def test_transactional_id_expires_only_if_unchanged_and_without_a_transaction() -> None:
+def test_transactional_id_expires_only_if_idle_and_epoch_matches() -> None:
     state = new_state()
-    fold(state, record())
+    fold(state, transactional_append())
     assert fold(state, ForgetTransactionalIds([("t", 0, 0)])) == [Done(changed=False)]
-    fold(state, end())
+    fold(state, end_transaction())
     assert fold(state, ForgetTransactionalIds([("t", 0, 0)])) == [Done(changed=False)]
     assert fold(state, ForgetTransactionalIds([("t", 0, 1)])) == [Done()]
-    assert fold(state, end(epoch=1)) == [Refused(Reason.UNKNOWN_PRODUCER)]
+    assert fold(state, end_transaction(epoch=1)) == [Refused(Reason.UNKNOWN_PRODUCER)]
     assert fold(state, REGISTER) == [ProducerRegistered(1, 0)]
 
 
 def test_open_transaction_survives_a_checkpoint() -> None:
     state = new_state(PageFormat(1, 2**31, 2**31, has_segments=True))
-    fold(state, record(), offsets(5), end(commit=False))
-    fold(state, record(epoch=1), record(B, epoch=1), offsets(6, epoch=1))
+    fold(state, transactional_append(), transactional_commit(5), end_transaction(commit=False))
+    fold(
+        state,
+        transactional_append(epoch=1),
+        transactional_append(B, epoch=1),
+        transactional_commit(6, epoch=1),
+    )
     restored = restore_checkpoint(decode_checkpoint(checkpoint_of(state)))
-    for each in (state, restored):
-        assert each.stable_offset(A) == 2
-        assert len(each.partitions[A].isolation.aborted) == 1
-        assert fold(each, end(epoch=1)) == [TransactionEnded(0, 2, (A, B))]
-        assert each.committed_offset("g", A) == 6
+    for replica in (state, restored):
+        assert replica.stable_offset(A) == 2
+        assert len(replica.partitions[A].isolation.aborted) == 1
+        assert fold(replica, end_transaction(epoch=1)) == [TransactionEnded(0, 2, (A, B))]
+        assert replica.committed_offset("g", A) == 6
     assert bytes(checkpoint_of(restored)) == bytes(checkpoint_of(state))
 
 
@@ -393,32 +449,32 @@ def test_z3_transactions_have_no_effect_below_their_level() -> None:
         state.next_slot, Entry("n0/1", 0, [submission(create("a"))], TRANSACTIONS_LEVEL - 1)
     )
     invalid = Refused(Reason.INVALID)
-    assert fold(state, REGISTER, offsets(1), record()) == [invalid] * 3
+    assert fold(state, REGISTER, transactional_commit(1), transactional_append()) == [invalid] * 3
     assert not state.transactions.by_id
     assert state.end_offset(A) == 0
 
 
 def test_ended_transaction_is_not_listed_as_open():
     state = new_state()
-    fold(state, record())
+    fold(state, transactional_append())
     assert [name for name, _ in state.transactions.open] == ["t"]
-    fold(state, end())
+    fold(state, end_transaction())
     assert state.transactions.open == []
 
 
 @pytest.mark.parametrize("deletion", [DeleteOffsets("g", [A, B]), DeleteTopic("a")])
 def test_deleted_pending_offset_is_not_committed(deletion):
     state = new_state()
-    fold(state, CommitOffsets("g", [(B, Offset(1))]), offsets(5))
+    fold(state, CommitOffsets("g", [(B, Offset(1))]), transactional_commit(5))
     assert A in state.groups["g"].pending[0]
     fold(state, deletion)
-    assert isinstance(fold(state, end())[0], TransactionEnded)
+    assert isinstance(fold(state, end_transaction())[0], TransactionEnded)
     assert all(A not in group.committed for group in state.groups.values())
 
 
-def test_transaction_ends_with_an_added_group_that_it_did_not_commit_for():
+def test_commit_without_offsets_leaves_an_added_group_unchanged():
     state = new_state()
     fold(state, CommitOffsets("g", [(A, Offset(1))]))
     fold(state, AddToTransaction(InTransaction("t", 0, 0, True), [], ["g"]))
-    assert fold(state, end()) == [TransactionEnded(0, 1, ())]
+    assert fold(state, end_transaction()) == [TransactionEnded(0, 1, ())]
     assert state.groups["g"].committed[A].offset == 1

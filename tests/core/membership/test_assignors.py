@@ -1,4 +1,4 @@
-"""The assignors are balanced, complete and sticky."""
+"""The uniform and range assignors produce complete, balanced and sticky assignments."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -16,7 +16,7 @@ TOPICS = {b"a": 7, b"b": 3, b"c": 1}
 
 
 def members(*topics: str, before: list[Assignment] | None = None) -> list[Subscriber]:
-    """Return members. Each string lists the topics of one member's subscription."""
+    """Return one member per string. Each letter is a topic that the member subscribes to."""
     return [
         Subscriber(
             f"m{number}",
@@ -32,38 +32,44 @@ SUBSCRIPTIONS = st.lists(st.sampled_from(["a", "b", "ab", "abc", "bc"]), min_siz
 
 
 @given(SUBSCRIPTIONS, SUBSCRIPTIONS, st.sampled_from(sorted(ASSIGNORS)))
-def test_each_partition_has_one_subscriber_for_any_previous_assignment(
-    former: list[str], now: list[str], name: str
+def test_each_partition_is_assigned_to_exactly_one_subscriber(
+    old_subscriptions: list[str], new_subscriptions: list[str], name: str
 ) -> None:
-    before = (ASSIGNORS[name](members(*former)) + [{}] * 6)[: len(now)]
-    subscribers = members(*now, before=before)
-    found = ASSIGNORS[name](subscribers)
-    given_out = [partition for held in found for partition in held]
-    wanted = {topic for names in now for topic in names}
-    assert sorted(given_out) == sorted(
-        (topic.encode(), number) for topic in wanted for number in range(TOPICS[topic.encode()])
+    before = (ASSIGNORS[name](members(*old_subscriptions)) + [{}] * 6)[: len(new_subscriptions)]
+    subscribers = members(*new_subscriptions, before=before)
+    assignments = ASSIGNORS[name](subscribers)
+    assigned = [partition for assignment in assignments for partition in assignment]
+    subscribed = {topic for names in new_subscriptions for topic in names}
+    assert sorted(assigned) == sorted(
+        (topic.encode(), number) for topic in subscribed for number in range(TOPICS[topic.encode()])
     )
-    for subscriber, held in zip(subscribers, found, strict=True):
-        assert all(topic in subscriber.topics for topic, _ in held)
-    assert ASSIGNORS[name](subscribers) == found
+    for subscriber, assignment in zip(subscribers, assignments, strict=True):
+        assert all(topic in subscriber.topics for topic, _ in assignment)
+    assert ASSIGNORS[name](subscribers) == assignments
 
 
 @given(st.integers(1, 6), st.integers(1, 6))
-def test_uniform_moves_as_few_partitions_as_possible(former: int, now: int) -> None:
-    before = uniform(members(*["ab"] * former))
-    found = uniform(members(*["ab"] * now, before=(before + [{}] * 6)[:now]))
-    sizes = [len(held) for held in found]
+def test_uniform_moves_as_few_partitions_as_possible(old_count: int, new_count: int) -> None:
+    before = uniform(members(*["ab"] * old_count))
+    assignments = uniform(members(*["ab"] * new_count, before=(before + [{}] * 6)[:new_count]))
+    sizes = [len(assignment) for assignment in assignments]
     assert max(sizes) - min(sizes) <= 1
-    kept = sum(name in held for held, old in zip(found, before, strict=False) for name in old)
-    assert kept == sum(min(len(old), len(held)) for old, held in zip(before, found, strict=False))
+    retained_count = sum(
+        name in assignment
+        for assignment, old in zip(assignments, before, strict=False)
+        for name in old
+    )
+    assert retained_count == sum(
+        min(len(old), len(assignment)) for old, assignment in zip(before, assignments, strict=False)
+    )
 
 
 def test_uniform_balances_members_with_different_subscriptions() -> None:
-    found = uniform(members("a", "ab", "ab"))
-    assert [len(held) for held in found] == [4, 3, 3]
-    # A new member gets a share of its subscribed topics.
-    found = uniform(members("a", "ab", "ab", "b", before=[*found, {}]))
-    assert sorted(len(held) for held in found) == [2, 2, 3, 3]
+    assignments = uniform(members("a", "ab", "ab"))
+    assert [len(assignment) for assignment in assignments] == [4, 3, 3]
+    # A new member receives partitions only from the topics that it subscribes to.
+    assignments = uniform(members("a", "ab", "ab", "b", before=[*assignments, {}]))
+    assert sorted(len(assignment) for assignment in assignments) == [2, 2, 3, 3]
 
 
 def test_range_keeps_topics_copartitioned() -> None:
@@ -71,12 +77,16 @@ def test_range_keeps_topics_copartitioned() -> None:
         Subscriber(name, instance, {b"a": 4, b"b": 4}, ())
         for name, instance in (("x", None), ("z", "i2"), ("y", "i1"))
     ]
-    found = range_(subscribers)
-    numbers = [[number for topic, number in held if topic == b"a"] for held in found]
+    assignments = range_(subscribers)
+    numbers = [
+        [number for topic, number in assignment if topic == b"a"] for assignment in assignments
+    ]
     assert numbers == [[3], [2], [0, 1]]
-    assert numbers == [[number for topic, number in held if topic == b"b"] for held in found]
+    assert numbers == [
+        [number for topic, number in assignment if topic == b"b"] for assignment in assignments
+    ]
 
 
-def test_assignor_is_chosen_by_majority_or_defaults() -> None:
+def test_assignor_is_chosen_by_majority_with_uniform_as_default() -> None:
     assert choose_assignor([None, None]) == "uniform"
     assert choose_assignor([None, "range", "uniform", "range"]) == "range"

@@ -15,7 +15,7 @@ from tidings.core.membership.messages import Claim, GroupError, Save, SyncReques
 # Assignments -------------------------------------------------------------------------------------
 
 
-def test_assignments_reach_waiting_and_later_members() -> None:
+def test_sync_returns_the_assignment_before_and_after_the_leader_syncs() -> None:
     driver = Driver()
     driver.form("a", "b")
     driver.join(join_request("a"))
@@ -25,9 +25,9 @@ def test_assignments_reach_waiting_and_later_members() -> None:
     leader = driver.assign("a", 3, a=b"1", b=b"2", gone=b"3")
     assert driver.synced(leader).assignment == b"1"
     assert driver.synced(early).assignment == b"2"
-    again = driver.fetch_assignment("b", 3)
-    assert driver.synced(again).assignment == b"2"
-    assert (driver.synced(again).protocol_type, driver.synced(again).protocol) == (
+    retry = driver.fetch_assignment("b", 3)
+    assert driver.synced(retry).assignment == b"2"
+    assert (driver.synced(retry).protocol_type, driver.synced(retry).protocol) == (
         "consumer",
         "range",
     )
@@ -42,8 +42,8 @@ def test_member_omitted_by_the_leader_gets_an_empty_assignment() -> None:
 def test_m3_second_assignment_of_a_generation_is_ignored() -> None:
     driver = Driver()
     generation = driver.form("a")
-    again = driver.assign("a", generation, a=b"other")
-    assert driver.synced(again).assignment == b"a"
+    retry = driver.assign("a", generation, a=b"other")
+    assert driver.synced(retry).assignment == b"a"
 
 
 @pytest.mark.parametrize(
@@ -89,7 +89,7 @@ def test_waiting_members_rejoin_when_the_leader_leaves() -> None:
     assert driver.joined(driver.join(join_request("b"))).leader == "b"
 
 
-def test_leader_that_never_assigns_is_removed() -> None:
+def test_leader_is_removed_if_it_never_syncs() -> None:
     driver = Driver()
     driver.form("a", "b")
     driver.join(join_request("a"))
@@ -102,7 +102,7 @@ def test_leader_that_never_assigns_is_removed() -> None:
     assert driver.heartbeat("a", 3) is GroupError.UNKNOWN_MEMBER_ID
 
 
-def test_m1_second_sync_of_a_waiting_member_refuses_the_first() -> None:
+def test_m1_repeated_sync_fails_the_pending_one() -> None:
     driver = Driver()
     driver.form("a", "b")
     driver.join(join_request("a"))
@@ -116,7 +116,7 @@ def test_m1_second_sync_of_a_waiting_member_refuses_the_first() -> None:
 # Heartbeats and commits --------------------------------------------------------------------------
 
 
-def test_member_with_heartbeats_stays_and_a_silent_one_is_removed() -> None:
+def test_only_members_without_heartbeats_expire() -> None:
     driver = Driver()
     generation = driver.form("a", "b")
     for _ in range(3):
@@ -141,7 +141,7 @@ def test_heartbeat_before_the_assignment_is_accepted() -> None:
     assert driver.heartbeat("a", 1) is GroupError.NONE
 
 
-def test_waiting_member_does_not_expire() -> None:
+def test_member_with_a_pending_join_does_not_expire() -> None:
     driver = Driver()
     generation = driver.form("a", "b")
     waiting = driver.join(join_request("a"))
@@ -171,13 +171,13 @@ def test_commit_is_checked_against_the_generation(
     assert driver.commit(member_id, generation) is error
 
 
-def test_commit_without_a_generation_is_accepted_while_there_are_no_members() -> None:
+def test_commit_without_a_generation_is_accepted_in_an_empty_group() -> None:
     driver = Driver()
     assert driver.commit("", -1) is GroupError.NONE
     assert driver.commit("a", 0) is GroupError.UNKNOWN_MEMBER_ID
 
 
-def test_commit_in_a_rebalance_is_accepted_until_the_next_generation() -> None:
+def test_commit_during_a_rebalance_is_accepted_until_the_generation_changes() -> None:
     driver = Driver()
     driver.form("a", "b")
     driver.join(join_request("b", knows=protocols("range", metadata=b"")))
@@ -192,7 +192,7 @@ def test_commit_in_a_rebalance_is_accepted_until_the_next_generation() -> None:
 # Leaving -----------------------------------------------------------------------------------------
 
 
-def test_last_member_that_leaves_empties_the_group() -> None:
+def test_group_becomes_empty_when_the_last_member_leaves() -> None:
     driver = Driver()
     generation = driver.form("a")
     assert driver.leave(Claim("a"), Claim("x")) == [
@@ -218,12 +218,12 @@ def test_pending_member_can_leave_before_joining() -> None:
     driver = Driver()
     driver.form("a")
     driver.join(join_request(new="b", must_know_id=True))
-    again = driver.join(join_request("a"))
+    rejoin = driver.join(join_request("a"))
     assert driver.leave(Claim("b")) == [GroupError.NONE]
-    assert driver.joined(again).generation == 2
+    assert driver.joined(rejoin).generation == 2
 
 
-def test_member_that_leaves_while_it_waits_is_answered() -> None:
+def test_leave_fails_the_pending_join_of_the_member() -> None:
     driver = Driver()
     driver.form("a", "b")
     waiting = driver.join(join_request("a"))
@@ -249,7 +249,7 @@ def test_new_member_is_removed_after_the_join_timeout() -> None:
 # Durability --------------------------------------------------------------------------------------
 
 
-def test_m2_generation_is_saved_before_members_learn_of_it() -> None:
+def test_m2_generation_is_saved_before_the_join_response() -> None:
     driver = Driver()
     effects = driver.group.join(Ticket(1), join_request(new="a"), 0)
     assert isinstance(effects[0], Save)
@@ -257,7 +257,7 @@ def test_m2_generation_is_saved_before_members_learn_of_it() -> None:
     assert len(effects) == 2
 
 
-def test_m3_assignment_is_saved_before_members_learn_of_it() -> None:
+def test_m3_assignment_is_saved_before_the_sync_response() -> None:
     driver = Driver()
     driver.join(join_request(new="a"))
     sync = SyncRequest(claim=Claim("a"), generation=1, assignments=(("a", b"1"),))
@@ -278,7 +278,7 @@ def test_stable_group_continues_after_a_restart() -> None:
     assert driver.commit("b", generation - 1) is GroupError.ILLEGAL_GENERATION
 
 
-def test_members_that_do_not_return_after_a_restart_are_removed() -> None:
+def test_silent_members_expire_after_a_restart() -> None:
     driver = Driver()
     generation = driver.form("a", "b")
     driver.restart()
@@ -287,7 +287,7 @@ def test_members_that_do_not_return_after_a_restart_are_removed() -> None:
     assert driver.saved[-1].generation == generation + 1
 
 
-def test_generation_awaiting_its_assignment_continues_after_a_restart() -> None:
+def test_unfinished_sync_phase_continues_after_a_restart() -> None:
     driver = Driver()
     driver.form("a", "b")
     driver.join(join_request("a"))
@@ -298,7 +298,7 @@ def test_generation_awaiting_its_assignment_continues_after_a_restart() -> None:
     assert driver.synced(waiting).assignment == b"2"
 
 
-def test_leader_that_never_assigns_is_removed_after_a_restart_too() -> None:
+def test_leader_is_removed_if_it_never_syncs_after_a_restart() -> None:
     driver = Driver()
     driver.form("a", "b")
     driver.join(join_request("a"))
@@ -337,18 +337,18 @@ def test_closed_group_refuses_all_requests() -> None:
     generation = driver.form("a", "b")
     waiting = driver.join(join_request("a"))
     driver.do(driver.group.close())
-    gone = GroupError.COORDINATOR_NOT_AVAILABLE
-    assert driver.error(waiting) is gone
-    assert driver.error(driver.join(join_request(new="c"))) is gone
-    assert driver.error(driver.fetch_assignment("b", generation)) is gone
-    assert driver.heartbeat("b", generation) is gone
-    assert driver.commit("b", generation) is gone
+    unavailable = GroupError.COORDINATOR_NOT_AVAILABLE
+    assert driver.error(waiting) is unavailable
+    assert driver.error(driver.join(join_request(new="c"))) is unavailable
+    assert driver.error(driver.fetch_assignment("b", generation)) is unavailable
+    assert driver.heartbeat("b", generation) is unavailable
+    assert driver.commit("b", generation) is unavailable
     ticket = driver.ticket("b")
     driver.do(driver.group.leave(ticket, [Claim("b")], driver.now_ms))
-    assert driver.error(ticket) is gone
+    assert driver.error(ticket) is unavailable
 
 
-def test_closed_group_refuses_members_that_wait_for_an_assignment() -> None:
+def test_closing_a_group_fails_pending_syncs() -> None:
     driver = Driver()
     driver.form("a", "b")
     driver.join(join_request("a"))
@@ -362,14 +362,14 @@ def test_closed_group_refuses_members_that_wait_for_an_assignment() -> None:
 # Subscriptions -----------------------------------------------------------------------------------
 
 
-def test_group_knows_which_topics_its_members_read() -> None:
+def test_is_subscribed_reflects_member_subscriptions() -> None:
     driver = Driver()
     driver.form("a")
     assert driver.group.is_subscribed("t")
     assert not driver.group.is_subscribed("u")
 
 
-def test_group_with_unreadable_subscriptions_counts_as_reading_every_topic() -> None:
+def test_unparsable_subscription_counts_as_all_topics() -> None:
     driver = Driver()
     driver.join(join_request(new="a", knows=protocols("range", metadata=b"?")))
     assert driver.group.is_subscribed("t")

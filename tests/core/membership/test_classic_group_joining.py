@@ -19,17 +19,17 @@ from tidings.core.membership.messages import Claim, GroupError, JoinRequest
 
 def test_first_member_becomes_leader_immediately_without_a_delay() -> None:
     driver = Driver()
-    answer = driver.joined(driver.join(join_request(new="a")))
-    assert (answer.error, answer.generation, answer.leader) == (GroupError.NONE, 1, "a")
-    assert [member.member_id for member in answer.members] == ["a"]
-    assert answer.members[0].metadata == subscription("t")
-    assert (answer.protocol_type, answer.protocol) == ("consumer", "range")
+    response = driver.joined(driver.join(join_request(new="a")))
+    assert (response.error, response.generation, response.leader) == (GroupError.NONE, 1, "a")
+    assert [member.member_id for member in response.members] == ["a"]
+    assert response.members[0].metadata == subscription("t")
+    assert (response.protocol_type, response.protocol) == ("consumer", "range")
 
 
-def test_new_member_gets_its_id_first_and_joins_with_it() -> None:
+def test_new_member_gets_member_id_required_and_rejoins() -> None:
     driver = Driver()
-    told = driver.joined(driver.join(join_request(new="a", must_know_id=True)))
-    assert (told.error, told.member_id) == (GroupError.MEMBER_ID_REQUIRED, "a")
+    response = driver.joined(driver.join(join_request(new="a", must_know_id=True)))
+    assert (response.error, response.member_id) == (GroupError.MEMBER_ID_REQUIRED, "a")
     assert driver.group.state is GroupState.EMPTY
     assert driver.joined(driver.join(join_request("a", must_know_id=True))).generation == 1
 
@@ -56,7 +56,7 @@ def test_session_timeout_out_of_bounds_is_refused(session_ms: int) -> None:
         join_request(new="b", knows=()),
     ],
 )
-def test_join_that_shares_no_protocol_is_refused(request_: JoinRequest) -> None:
+def test_join_without_a_common_protocol_is_refused(request_: JoinRequest) -> None:
     driver = Driver()
     driver.form("a")
     assert driver.error(driver.join(request_)) is GroupError.INCONSISTENT_GROUP_PROTOCOL
@@ -69,7 +69,7 @@ def test_first_join_without_a_protocol_is_refused(request_: JoinRequest) -> None
     assert driver.error(driver.join(request_)) is GroupError.INCONSISTENT_GROUP_PROTOCOL
 
 
-def test_protocol_is_the_preferred_one_among_those_that_all_support() -> None:
+def test_protocol_is_chosen_by_vote_among_common_protocols() -> None:
     driver = Driver()
     driver.join(join_request(new="a", knows=protocols("x", "range", "sticky")))
     driver.join(join_request(new="b", knows=protocols("sticky", "range")))
@@ -78,7 +78,7 @@ def test_protocol_is_the_preferred_one_among_those_that_all_support() -> None:
     assert driver.joined(ticket).protocol == "sticky"
 
 
-def test_protocol_named_twice_counts_once() -> None:
+def test_duplicate_protocol_counts_once() -> None:
     driver = Driver()
     driver.join(join_request(new="a", knows=protocols("x", "x", "range")))
     driver.join(join_request(new="b", knows=protocols("range")))
@@ -88,30 +88,30 @@ def test_protocol_named_twice_counts_once() -> None:
 
 def test_new_member_starts_a_rebalance() -> None:
     driver = Driver()
-    first = driver.form("a")
+    generation = driver.form("a")
     waiting = driver.join(join_request(new="b"))
     assert waiting in driver.asked
-    assert driver.heartbeat("a", first) is GroupError.REBALANCE_IN_PROGRESS
-    again = driver.join(join_request("a"))
-    assert driver.joined(waiting).generation == driver.joined(again).generation == first + 1
+    assert driver.heartbeat("a", generation) is GroupError.REBALANCE_IN_PROGRESS
+    rejoin = driver.join(join_request("a"))
+    assert driver.joined(waiting).generation == driver.joined(rejoin).generation == generation + 1
     assert driver.joined(waiting).members == ()
-    assert [member.member_id for member in driver.joined(again).members] == ["a", "b"]
+    assert [member.member_id for member in driver.joined(rejoin).members] == ["a", "b"]
 
 
-def test_member_that_does_not_join_in_time_is_removed() -> None:
+def test_member_is_removed_after_the_rebalance_timeout() -> None:
     driver = Driver()
-    first = driver.form("a")
+    generation = driver.form("a")
     waiting = driver.join(join_request(new="b"))
     for _ in range(REBALANCE_MS // SESSION_MS * 2 - 1):
         driver.wait(SESSION_MS // 2)
-        assert driver.heartbeat("a", first) is GroupError.REBALANCE_IN_PROGRESS
+        assert driver.heartbeat("a", generation) is GroupError.REBALANCE_IN_PROGRESS
     assert waiting in driver.asked
     driver.wait(SESSION_MS // 2)
     assert driver.joined(waiting).leader == "b"
-    assert driver.heartbeat("a", first) is GroupError.UNKNOWN_MEMBER_ID
+    assert driver.heartbeat("a", generation) is GroupError.UNKNOWN_MEMBER_ID
 
 
-def test_leader_that_joins_again_starts_a_rebalance() -> None:
+def test_leader_rejoin_starts_a_rebalance() -> None:
     driver = Driver()
     driver.form("a", "b")
     assert driver.join(join_request("a")) in driver.asked
@@ -125,7 +125,7 @@ def test_unchanged_follower_rejoins_without_a_rebalance() -> None:
     assert driver.group.state is GroupState.STABLE
 
 
-def test_follower_with_another_subscription_starts_a_rebalance() -> None:
+def test_follower_rejoin_with_a_new_subscription_starts_a_rebalance() -> None:
     driver = Driver()
     driver.form("a", "b")
     changed = protocols("range", metadata=subscription("other"))
@@ -139,7 +139,7 @@ def test_repeated_join_before_sync_gets_the_same_response() -> None:
     assert driver.joined(driver.join(join_request("a"))) == first
 
 
-def test_m1_second_join_of_a_waiting_member_refuses_the_first() -> None:
+def test_m1_repeated_join_fails_the_pending_one() -> None:
     driver = Driver()
     driver.form("a", "b")
     first = driver.join(join_request("a"))
@@ -148,7 +148,7 @@ def test_m1_second_join_of_a_waiting_member_refuses_the_first() -> None:
     assert second in driver.asked
 
 
-# Waiting for the first generation ----------------------------------------------------------------
+# Initial rebalance delay ------------------------------------------------------------------------
 
 
 def test_initial_delay_waits_for_more_members() -> None:
@@ -162,7 +162,7 @@ def test_initial_delay_waits_for_more_members() -> None:
     assert driver.joined(first).generation == driver.joined(second).generation == 1
 
 
-def test_initial_delay_is_the_longest_that_any_member_needs() -> None:
+def test_initial_delay_honors_the_longest_member_minimum() -> None:
     driver = Driver()
     first = driver.join(replace(join_request(new="a"), initial_delay_ms_min=300))
     driver.wait(100)
@@ -173,7 +173,7 @@ def test_initial_delay_is_the_longest_that_any_member_needs() -> None:
     assert driver.joined(first).generation == driver.joined(second).generation == 1
 
 
-def test_initial_delay_is_limited_by_the_rebalance_timeout_of_the_first_member() -> None:
+def test_initial_delay_is_capped_by_the_rebalance_timeout() -> None:
     driver = Driver(GroupLimits(initial_rebalance_delay_ms=3_000))
     first = driver.join(join_request(new="a", rebalance_ms=4_000))
     driver.wait(2_000)
@@ -199,15 +199,15 @@ def test_first_generation_limits_the_wait_for_pending_members() -> None:
     assert driver.joined(first).generation == 1
 
 
-def test_later_generation_waits_for_pending_members_until_the_timeout() -> None:
+def test_rebalance_waits_for_pending_members_until_their_session_timeout() -> None:
     driver = Driver()
     driver.form("a")
     driver.join(join_request(new="b", must_know_id=True))
-    again = driver.join(join_request("a"))
+    rejoin = driver.join(join_request("a"))
     driver.wait(SESSION_MS - 1)
-    assert again in driver.asked
+    assert rejoin in driver.asked
     driver.wait(1)
-    assert driver.joined(again).generation == 2
+    assert driver.joined(rejoin).generation == 2
 
 
 # Bounds ------------------------------------------------------------------------------------------
@@ -221,7 +221,7 @@ def test_full_group_refuses_new_members() -> None:
     assert driver.group.state is GroupState.STABLE
 
 
-def test_member_that_joins_a_full_group_again_is_removed() -> None:
+def test_late_rejoin_is_refused_if_the_group_filled_up() -> None:
     driver = Driver(GroupLimits(size_max=2))
     driver.form("a", "b")
     driver.leave(Claim("b"))

@@ -23,7 +23,7 @@ REBALANCE_MAX_MS = 120_000
 WAIT_TIMEOUT_MS = 2 * NEW_MEMBER_JOIN_MS
 """The longest that a request can wait in an otherwise idle group."""
 
-KNOWN = [
+PROTOCOL_LISTS = [
     protocols("range", "sticky"),
     protocols("sticky"),
     protocols("range", metadata=subscription("t", "u")),
@@ -32,32 +32,32 @@ KNOWN = [
 ]
 
 
-class Watched(Driver):
+class CheckingDriver(Driver):
     """Checks each response against all earlier ones, across restarts."""
 
     def __init__(self, limits: GroupLimits) -> None:
         super().__init__(limits)
-        self.heard_generation = 0
+        self.latest_generation = 0
         self.assigned: dict[tuple[int, str], bytes] = {}
-        # The member of each generation that received the member list and may assign.
+        # The leader of each generation: the member that received the member list.
         self.leaders: dict[int, str] = {}
 
     def answered(self, body: Body) -> None:
         match body:
             case JoinAnswer(error=GroupError.NONE):
-                self.check_place(body)
+                self.check_join(body)
             case SyncAnswer(error=GroupError.NONE):
-                assert self.saved[-1].is_assigned, "M3: heard of before it was saved"
+                assert self.saved[-1].is_assigned, "M3: assignment sent before it was saved"
             case _:
                 pass
 
-    def check_place(self, place: JoinAnswer) -> None:
-        assert place.generation >= self.heard_generation, "M2: a generation went back"
-        assert self.saved[-1].generation == place.generation, "M2: heard of before it was saved"
-        self.heard_generation = place.generation
-        if place.members and not place.skip_assignment:
-            leader = self.leaders.setdefault(place.generation, place.member_id)
-            assert leader == place.member_id, "M3: two lead one generation"
+    def check_join(self, response: JoinAnswer) -> None:
+        assert response.generation >= self.latest_generation, "M2: generation decreased"
+        assert self.saved[-1].generation == response.generation, "M2: generation sent unsaved"
+        self.latest_generation = response.generation
+        if response.members and not response.skip_assignment:
+            leader = self.leaders.setdefault(response.generation, response.member_id)
+            assert leader == response.member_id, "M3: two leaders in one generation"
 
     def check_assignment(self, ticket: Ticket, request: SyncRequest) -> None:
         """Check an assignment once it arrives. Static members are identified by instance id."""
@@ -74,20 +74,20 @@ class GroupMachine(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.driver = Watched(GroupLimits())
+        self.driver = CheckingDriver(GroupLimits())
         # Every member id that was ever issued, with its instance id.
         self.claims: list[Claim] = [Claim("nobody")]
         self.syncs: list[tuple[Ticket, SyncRequest]] = []
         self.count = 0
 
     @initialize(delay_ms=st.sampled_from([0, 0, 3_000]), size_max=st.integers(1, 4))
-    def limit(self, delay_ms: int, size_max: int) -> None:
+    def set_limits(self, delay_ms: int, size_max: int) -> None:
         limits = GroupLimits(initial_rebalance_delay_ms=delay_ms, size_max=size_max)
-        self.driver = Watched(limits)
+        self.driver = CheckingDriver(limits)
 
     @rule(
         instance=st.sampled_from([None, None, "i1", "i2"]),
-        knows=st.sampled_from(KNOWN),
+        knows=st.sampled_from(PROTOCOL_LISTS),
         session_ms=st.sampled_from([6_000, SESSION_MAX_MS]),
         rebalance_ms=st.sampled_from([0, 6_000, REBALANCE_MAX_MS]),
         flags=st.tuples(st.booleans(), st.booleans()),
@@ -116,15 +116,15 @@ class GroupMachine(RuleBasedStateMachine):
         self.driver.join(request)
 
     @rule(
-        who=st.integers(0),
-        knows=st.sampled_from(KNOWN),
+        index=st.integers(0),
+        knows=st.sampled_from(PROTOCOL_LISTS),
         session_ms=st.sampled_from([6_000, SESSION_MAX_MS]),
         rebalance_ms=st.sampled_from([0, 6_000, REBALANCE_MAX_MS]),
     )
-    def join_again(
-        self, who: int, knows: tuple[MemberProtocol, ...], session_ms: int, rebalance_ms: int
+    def rejoin(
+        self, index: int, knows: tuple[MemberProtocol, ...], session_ms: int, rebalance_ms: int
     ) -> None:
-        claim = self.claims[-1 - who % len(self.claims)]
+        claim = self.claims[-1 - index % len(self.claims)]
         request = JoinRequest(
             member_id=claim.member_id,
             new_member_id="",
@@ -136,37 +136,37 @@ class GroupMachine(RuleBasedStateMachine):
         )
         self.driver.join(request)
 
-    @rule(who=st.integers(0), back=st.sampled_from([0, 0, 0, 1]))
-    def sync(self, who: int, back: int) -> None:
-        claim = self.claims[-1 - who % len(self.claims)]
-        generation = self.driver.heard_generation - back
+    @rule(index=st.integers(0), generations_back=st.sampled_from([0, 0, 0, 1]))
+    def sync(self, index: int, generations_back: int) -> None:
+        claim = self.claims[-1 - index % len(self.claims)]
+        generation = self.driver.latest_generation - generations_back
         assignments: tuple[tuple[str, bytes], ...] = ()
         if self.driver.leaders.get(generation) == claim.member_id:
-            # Each assignment is unique.
+            # Make each assignment unique, so that an overwritten one is detected.
             unique = f"{len(self.syncs)}".encode()
             members = self.driver.group.members.by_id
             assignments = tuple((name, name.encode() + unique) for name in members)
         request = SyncRequest(claim=claim, generation=generation, assignments=assignments)
         self.syncs.append((self.driver.sync(request), request))
 
-    @rule(who=st.integers(0))
-    def heartbeat(self, who: int) -> None:
-        claim = self.claims[-1 - who % len(self.claims)]
-        generation = self.driver.heard_generation
+    @rule(index=st.integers(0))
+    def heartbeat(self, index: int) -> None:
+        claim = self.claims[-1 - index % len(self.claims)]
+        generation = self.driver.latest_generation
         self.driver.heartbeat(claim.member_id, generation, claim.instance_id)
 
-    @rule(who=st.integers(0), back=st.integers(1, 3))
-    def commit_late(self, who: int, back: int) -> None:
+    @rule(index=st.integers(0), generations_back=st.integers(1, 3))
+    def commit_stale_generation(self, index: int, generations_back: int) -> None:
         """A commit with an old generation is rejected for any member."""
-        claim = self.claims[-1 - who % len(self.claims)]
-        generation = self.driver.group.document.generation - back
+        claim = self.claims[-1 - index % len(self.claims)]
+        generation = self.driver.group.document.generation - generations_back
         if generation >= 0:
             error = self.driver.commit(claim.member_id, generation, claim.instance_id)
             assert error is not GroupError.NONE
 
-    @rule(who=st.integers(0))
-    def leave(self, who: int) -> None:
-        self.driver.leave(self.claims[-1 - who % len(self.claims)])
+    @rule(index=st.integers(0))
+    def leave(self, index: int) -> None:
+        self.driver.leave(self.claims[-1 - index % len(self.claims)])
 
     @rule(duration_ms=st.sampled_from([1, 500, 3_000, 6_000, SESSION_MAX_MS, REBALANCE_MAX_MS]))
     def wait(self, duration_ms: int) -> None:
@@ -177,9 +177,9 @@ class GroupMachine(RuleBasedStateMachine):
         self.driver.restart()
 
     @rule()
-    def wait_until_nobody_waits(self) -> None:
+    def wait_for_all_responses(self) -> None:
         self.driver.wait(WAIT_TIMEOUT_MS)
-        assert not self.driver.asked, f"M5: {self.driver.asked} wait for ever"
+        assert not self.driver.asked, f"M5: {self.driver.asked} never got a response"
 
     @invariant()
     def assignments_agree(self) -> None:
@@ -187,15 +187,17 @@ class GroupMachine(RuleBasedStateMachine):
             self.driver.check_assignment(ticket, request)
 
     @invariant()
-    def everybody_who_asked_waits_or_was_answered(self) -> None:
+    def no_request_is_dropped(self) -> None:
         self.driver.check_waiting()
         members = self.driver.group.members.all()
-        tickets = [ticket for one in members for ticket in (one.join_ticket, one.sync_ticket)]
+        tickets = [
+            ticket for member in members for ticket in (member.join_ticket, member.sync_ticket)
+        ]
         waiting = [ticket for ticket in tickets if ticket is not None]
-        assert sorted(waiting) == sorted(self.driver.asked), "M1: somebody was forgotten"
+        assert sorted(waiting) == sorted(self.driver.asked), "M1: a request was dropped"
 
     @invariant()
-    def state_fits_the_members(self) -> None:
+    def state_is_consistent_with_members(self) -> None:
         group = self.driver.group
         assert len(group.members) <= 2 * self.driver.limits.size_max
         if group.state is GroupState.EMPTY:
@@ -205,11 +207,11 @@ class GroupMachine(RuleBasedStateMachine):
             assert group.members.candidates()
 
     @invariant()
-    def what_is_durable_is_what_was_heard_of(self) -> None:
+    def saved_document_matches_the_group(self) -> None:
         if self.driver.saved and self.driver.group.state is not GroupState.PREPARING_REBALANCE:
-            saved, now = self.driver.saved[-1], self.driver.group.document
-            assert saved.generation == now.generation
-            assert saved.is_assigned == now.is_assigned
+            saved, current = self.driver.saved[-1], self.driver.group.document
+            assert saved.generation == current.generation
+            assert saved.is_assigned == current.is_assigned
 
 
 TestGroupMachine = GroupMachine.TestCase

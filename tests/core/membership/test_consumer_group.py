@@ -1,4 +1,4 @@
-"""The heartbeat responses of KIP-848 consumer groups."""
+"""ConsumerGroupHeartbeat (KIP-848): assignment, reconciliation, fencing and commits."""
 
 import pytest
 
@@ -11,7 +11,7 @@ from tidings.types import TopicPartition
 A = topic_id("a")
 
 
-def numbers(client: Client) -> list[int]:
+def partition_numbers(client: Client) -> list[int]:
     return [number for _, number in client.reads]
 
 
@@ -25,11 +25,11 @@ def test_first_member_gets_all_partitions_with_its_first_heartbeat() -> None:
     broker = Broker(a=3)
     client = Client(broker, "m1", "a")
     client.beat()
-    assert (client.last.epoch, numbers(client)) == (1, [0, 1, 2])
+    assert (client.last.epoch, partition_numbers(client)) == (1, [0, 1, 2])
     assert broker.group.state is GroupState.STABLE
 
 
-def test_h1_new_member_is_saved_before_it_gets_its_response() -> None:
+def test_h1_new_member_is_saved_before_the_response() -> None:
     broker = Broker(a=3)
     effects, do = [], broker.do
     broker.do = lambda new: (effects.extend(new), do(new))
@@ -37,35 +37,35 @@ def test_h1_new_member_is_saved_before_it_gets_its_response() -> None:
     assert [type(effect) for effect in effects if type(effect) in (Save, Answer)] == [Save, Answer]
 
 
-def test_heartbeat_that_changes_nothing_saves_nothing_and_returns_no_assignment() -> None:
+def test_unchanged_heartbeat_saves_nothing_and_returns_no_assignment() -> None:
     broker = Broker(a=3)
     client = Client(broker, "m1", "a")
     settle(client)
-    saved = len(broker.saved)
+    save_count = len(broker.saved)
     client.beat()
-    assert (client.last.assignment, len(broker.saved)) == (None, saved)
+    assert (client.last.assignment, len(broker.saved)) == (None, save_count)
 
 
-def test_m7_partition_moves_only_after_its_owner_has_confirmed_that_it_stopped() -> None:
+def test_m7_partition_moves_only_after_revocation_is_acknowledged() -> None:
     broker = Broker(a=4)
     first, second = Client(broker, "m1", "a"), Client(broker, "m2", "a")
     settle(first)
     second.beat()
-    assert (numbers(second), second.last.is_waiting) == ([], True)
+    assert (partition_numbers(second), second.last.is_waiting) == ([], True)
     first.beat()
     assert list(first.stops) == [(A, 2), (A, 3)]
     for _ in range(3):
-        first.beat()  # it still owns them, and does not report its partitions
+        first.beat()  # Revocation is not acknowledged yet.
         second.beat()
-        assert numbers(second) == []
+        assert partition_numbers(second) == []
     first.finish_stopping()
     first.beat()
     second.beat()
-    assert (numbers(first), numbers(second)) == ([0, 1], [2, 3])
+    assert (partition_numbers(first), partition_numbers(second)) == ([0, 1], [2, 3])
     assert second.last.is_waiting is False
 
 
-def test_m9_member_that_does_not_revoke_partitions_in_time_is_removed() -> None:
+def test_m9_member_is_removed_after_the_revocation_timeout() -> None:
     broker = Broker(a=2)
     slow, other = Client(broker, "m1", "a"), Client(broker, "m2", "a")
     settle(slow)
@@ -77,10 +77,10 @@ def test_m9_member_that_does_not_revoke_partitions_in_time_is_removed() -> None:
     assert "m1" not in broker.group.members
     assert slow.beat() is GroupError.UNKNOWN_MEMBER_ID
     other.beat()
-    assert numbers(other) == [0, 1]
+    assert partition_numbers(other) == [0, 1]
 
 
-def test_m9_silent_member_is_removed_when_its_session_ends() -> None:
+def test_m9_member_is_removed_after_the_session_timeout() -> None:
     broker = Broker(a=2)
     settle(Client(broker, "m1", "a"))
     broker.wait(SESSION_MS - 1)
@@ -89,7 +89,7 @@ def test_m9_silent_member_is_removed_when_its_session_ends() -> None:
     assert broker.group.state is GroupState.EMPTY
 
 
-def test_member_whose_response_was_lost_gets_its_assignment_again() -> None:
+def test_assignment_is_resent_after_a_lost_response() -> None:
     broker = Broker(a=4)
     first, second = Client(broker, "m1", "a"), Client(broker, "m2", "a")
     settle(first)
@@ -97,7 +97,7 @@ def test_member_whose_response_was_lost_gets_its_assignment_again() -> None:
     settle(first)
     second.beat(is_lost=True)
     second.beat()
-    assert numbers(second) == [2, 3]
+    assert partition_numbers(second) == [2, 3]
     # The response with the new epoch is lost, so the member sends the previous epoch.
     settle(first, second)
     third = Client(broker, "m3", "a")
@@ -107,14 +107,14 @@ def test_member_whose_response_was_lost_gets_its_assignment_again() -> None:
     assert first.epoch == 3
 
 
-def test_member_with_an_impossible_epoch_is_fenced() -> None:
+def test_unexpected_member_epoch_is_fenced() -> None:
     broker = Broker(a=4)
     client = Client(broker, "m1", "a")
     settle(client)
     for epoch in (client.epoch + 1, client.epoch - 1):
-        answer = broker.beat(client.request(epoch))
+        response = broker.beat(client.request(epoch))
         expected = GroupError.NONE if epoch == 0 else GroupError.FENCED_MEMBER_EPOCH
-        assert answer.error is expected
+        assert response.error is expected
 
 
 def test_assignment_follows_topic_changes() -> None:
@@ -136,7 +136,7 @@ def test_assignment_follows_topic_changes() -> None:
     assert sorted(client.reads) == expected[2:]
 
 
-def test_changed_subscription_revokes_the_other_topics() -> None:
+def test_subscription_change_revokes_unsubscribed_partitions() -> None:
     broker = Broker(a=1, b=1)
     client = Client(broker, "m1", "a")
     settle(client)
@@ -146,17 +146,17 @@ def test_changed_subscription_revokes_the_other_topics() -> None:
 
 
 @pytest.mark.parametrize(
-    ("wish", "error", "text"),
+    ("attributes", "error", "text"),
     [
         ({"pattern": "("}, GroupError.INVALID_REGULAR_EXPRESSION, "missing"),
         ({"assignor": "fair"}, GroupError.UNSUPPORTED_ASSIGNOR, "choose uniform or range"),
     ],
 )
 def test_unsupported_subscription_is_refused_with_the_reason(
-    wish: dict[str, str], error: GroupError, text: str
+    attributes: dict[str, str], error: GroupError, text: str
 ) -> None:
     client = Client(Broker(a=1), "m1", "a")
-    for name, value in wish.items():
+    for name, value in attributes.items():
         setattr(client, name, value)
     assert client.beat() is error
     assert text in (client.last.reason or "")
@@ -169,7 +169,7 @@ def test_assignor_is_chosen_by_majority() -> None:
     for client in clients[:2]:
         client.assignor = "range"
     settle(*clients)
-    assert [numbers(client) for client in clients] == [[0, 0], [1, 1], [2, 2]]
+    assert [partition_numbers(client) for client in clients] == [[0, 0], [1, 1], [2, 2]]
 
 
 def test_full_consumer_group_refuses_new_members() -> None:
@@ -187,16 +187,16 @@ def test_static_member_regains_its_partitions_after_a_temporary_leave() -> None:
     first = Client(broker, "m1", "a", instance="i1")
     second = Client(broker, "m2", "a", instance="i2")
     settle(first, second)
-    epoch, before = first.epoch, list(first.reads)
+    epoch, old_partitions = first.epoch, list(first.reads)
     assert first.leave(LEAVES_FOR_NOW) is GroupError.NONE
     second.step()
-    assert (second.epoch, numbers(second)) == (epoch, [2, 3])
-    again = Client(broker, "m3", "a", instance="i1")
-    again.beat()
-    assert (again.epoch, list(again.reads)) == (epoch, before)
+    assert (second.epoch, partition_numbers(second)) == (epoch, [2, 3])
+    restarted = Client(broker, "m3", "a", instance="i1")
+    restarted.beat()
+    assert (restarted.epoch, list(restarted.reads)) == (epoch, old_partitions)
 
 
-def test_static_member_that_stays_away_is_removed() -> None:
+def test_static_member_expires_after_a_temporary_leave() -> None:
     broker = Broker(a=2)
     first, second = Client(broker, "m1", "a", instance="i1"), Client(broker, "m2", "a")
     settle(first, second)
@@ -204,7 +204,7 @@ def test_static_member_that_stays_away_is_removed() -> None:
     for _ in range(3):
         broker.wait(SESSION_MS // 2)
         second.step()
-    assert numbers(second) == [0, 1]
+    assert partition_numbers(second) == [0, 1]
 
 
 def test_m6_instance_id_in_use_is_rejected() -> None:
@@ -212,36 +212,36 @@ def test_m6_instance_id_in_use_is_rejected() -> None:
     first = Client(broker, "m1", "a", instance="i1")
     settle(first)
     assert Client(broker, "m2", "a", instance="i1").beat() is GroupError.UNRELEASED_INSTANCE_ID
-    stranger = Client(broker, "m3", "a", instance="i1")
-    assert broker.beat(stranger.request(1)).error is GroupError.FENCED_INSTANCE_ID
+    duplicate = Client(broker, "m3", "a", instance="i1")
+    assert broker.beat(duplicate.request(1)).error is GroupError.FENCED_INSTANCE_ID
 
 
 # Offsets ----------------------------------------------------------------------------------------
 
 
-def test_commit_with_an_older_epoch_is_valid_for_partitions_owned_in_that_epoch() -> None:
+def test_commit_with_an_old_epoch_is_valid_only_for_retained_partitions() -> None:
     broker = Broker(a=4)
     first, second = Client(broker, "m1", "a"), Client(broker, "m2", "a")
     settle(first)
-    before = first.epoch
+    old_epoch = first.epoch
     settle(second, first, second)
-    assert (numbers(first), first.epoch) == ([0, 1], before + 1)
+    assert (partition_numbers(first), first.epoch) == ([0, 1], old_epoch + 1)
 
     def commit(client: Client, epoch: int, *partitions: int) -> GroupError:
         names = [TopicPartition("a", number) for number in partitions]
         return broker.group.check_commit(Claim(client.name), epoch, 0, names)
 
     assert commit(first, first.epoch, 0, 1) is GroupError.NONE
-    assert commit(first, before, 0, 1) is GroupError.NONE
-    assert commit(first, before, 0, 2) is GroupError.STALE_MEMBER_EPOCH
+    assert commit(first, old_epoch, 0, 1) is GroupError.NONE
+    assert commit(first, old_epoch, 0, 2) is GroupError.STALE_MEMBER_EPOCH
     assert commit(first, first.epoch + 1, 0) is GroupError.STALE_MEMBER_EPOCH
-    assert commit(second, before, 2) is GroupError.STALE_MEMBER_EPOCH
+    assert commit(second, old_epoch, 2) is GroupError.STALE_MEMBER_EPOCH
     assert broker.group.check_commit(Claim("x"), 1, 0) is GroupError.UNKNOWN_MEMBER_ID
     assert broker.group.check_commit(Claim(""), -1, 0) is GroupError.UNKNOWN_MEMBER_ID
     assert broker.group.check_commit(Claim(""), -1, 0, is_in_transaction=True) is GroupError.NONE
 
 
-def test_large_group_combines_the_assignments_of_members_that_join_at_once() -> None:
+def test_large_group_batches_assignment_of_concurrent_joins() -> None:
     count = 2 * LARGE_GROUP_MEMBERS
     broker = Broker(a=count)
     broker.limits = GroupLimits(size_max=count)
@@ -253,4 +253,4 @@ def test_large_group_combines_the_assignments_of_members_that_join_at_once() -> 
     broker.wait(2 * count // ASSIGNED_PER_MS)
     settle(*clients)
     assert broker.group.document.target_epoch == LARGE_GROUP_MEMBERS
-    assert sorted(map(numbers, clients)) == [[number] for number in range(count)]
+    assert sorted(map(partition_numbers, clients)) == [[number] for number in range(count)]

@@ -26,12 +26,12 @@ class ConsumerGroupMachine(RuleBasedStateMachine):
         self.clients: list[Client | ClassicClient] = []
         self.count = 0
 
-    def pick(self, who: int) -> Client | ClassicClient:
-        return self.clients[who % len(self.clients)]
+    def pick(self, index: int) -> Client | ClassicClient:
+        return self.clients[index % len(self.clients)]
 
     @precondition(lambda self: len(self.clients) < self.broker.limits.size_max)
     @rule(topics=TOPICS, kind=st.sampled_from(["new", "new", "eager", "cooperative"]))
-    def come(self, topics: tuple[str, ...], kind: str) -> None:
+    def join(self, topics: tuple[str, ...], kind: str) -> None:
         self.count += 1
         name = f"m{self.count}"
         self.clients.append(
@@ -42,9 +42,9 @@ class ConsumerGroupMachine(RuleBasedStateMachine):
         self.clients[-1].step()
 
     @precondition(lambda self: self.clients)
-    @rule(who=st.integers(0), is_slow=st.booleans(), is_lost=st.booleans())
-    def go_on(self, who: int, is_slow: bool, is_lost: bool) -> None:
-        client = self.pick(who)
+    @rule(index=st.integers(0), is_slow=st.booleans(), is_lost=st.booleans())
+    def heartbeat(self, index: int, is_slow: bool, is_lost: bool) -> None:
+        client = self.pick(index)
         if isinstance(client, ClassicClient):
             client.step()
             return
@@ -53,9 +53,9 @@ class ConsumerGroupMachine(RuleBasedStateMachine):
             client.finish_stopping()
 
     @precondition(lambda self: self.clients)
-    @rule(who=st.integers(0))
-    def leave(self, who: int) -> None:
-        client = self.pick(who)
+    @rule(index=st.integers(0))
+    def leave(self, index: int) -> None:
+        client = self.pick(index)
         self.clients.remove(client)
         if isinstance(client, Client):
             client.leave()
@@ -72,34 +72,34 @@ class ConsumerGroupMachine(RuleBasedStateMachine):
                 client.drop_all()
 
     @rule(topic=st.sampled_from("ab"))
-    def grow(self, topic: str) -> None:
+    def add_partition(self, topic: str) -> None:
         self.broker.create(topic, min(6, self.broker.topics[topic].partition_count + 1))
 
     @rule()
     def settle(self) -> None:
         """The group converges to a balanced assignment that heartbeats no longer change."""
-        # Silent members expire, as do some that waited for them. A step that receives a response
-        # sends no heartbeat, so each session has several steps.
+        # Run long enough for departed members to expire. Some steps only receive a response, so
+        # clients need several steps per session timeout.
         for _ in range(60):
             self.broker.wait(SESSION_MS // 4)
             for client in self.clients:
                 client.step()
-        read = [name for client in self.clients for name in client.reads]
-        wanted = [
+        assigned = [name for client in self.clients for name in client.reads]
+        expected = [
             (topic.topic_id, number)
             for name, topic in self.broker.topics.items()
             if any(name in client.topics for client in self.clients)
             for number in range(topic.partition_count)
         ]
         assert self.broker.group.state is (GroupState.STABLE if self.clients else GroupState.EMPTY)
-        assert sorted(read) == sorted(wanted)
-        saved = len(self.broker.saved)
+        assert sorted(assigned) == sorted(expected)
+        save_count = len(self.broker.saved)
         for client in self.clients:
             client.step()
-        assert len(self.broker.saved) == saved, "M8: what changes nothing is saved"
+        assert len(self.broker.saved) == save_count, "M8: an unchanged group was saved"
 
     @invariant()
-    def nobody_reads_what_another_member_reads(self) -> None:
+    def no_partition_has_two_owners(self) -> None:
         check_owners(self.clients, self.broker.group)
 
 

@@ -1,4 +1,4 @@
-"""The stored forms of a large group: compressed, and as a chain of amendments."""
+"""Storage of large group documents: compression and incremental amendments."""
 
 import random
 import zlib
@@ -30,27 +30,27 @@ def group_of(size: int) -> GroupDocument:
     return GroupDocument(1, "consumer", "range", "a", is_assigned=False, members=[member])
 
 
-def test_group_is_packed_only_if_it_would_not_fit_an_entry() -> None:
+def test_group_is_compressed_only_if_it_exceeds_the_entry_size() -> None:
     for size, expected in ((900_000, False), (1_000_000, True)):
         data = encode_group(group_of(size))
         assert is_packed(data) == expected
         assert decode_group(data) == group_of(size)
 
 
-def test_group_that_is_larger_than_all_limits_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_group_over_the_document_size_limit_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "DOCUMENT_BYTES_MAX", 1_000_500)
     encode_group(group_of(1_000_000))
     with pytest.raises(InvalidRequest, match="is too large"):
         encode_group(group_of(1_001_000))
 
 
-@pytest.mark.parametrize("spoil", ["cut", "changed", "twice"])
-def test_damaged_packed_group_is_detected(spoil: str) -> None:
+@pytest.mark.parametrize("damage", ["truncated", "modified", "packed twice"])
+def test_damaged_compressed_group_raises_corrupt(damage: str) -> None:
     packed = zlib.compress(documents.encode(documents.Kind.GROUP, group_of(1)))
-    match spoil:
-        case "cut":
+    match damage:
+        case "truncated":
             packed = packed[:-1]
-        case "changed":
+        case "modified":
             packed = packed[:5] + b"?" + packed[6:]
         case _:
             packed = zlib.compress(encode_group(group_of(1_000_000)))
@@ -65,7 +65,7 @@ def consumer(number, epoch=1, topics=("a",)):
     )
 
 
-class Stored:
+class GroupStore:
     """Saves documents as a coordinator does."""
 
     def __init__(self):
@@ -85,55 +85,55 @@ class Stored:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_chain_decodes_to_the_last_document_and_at_most_doubles_in_size(seed):
-    rng, stored = random.Random(seed), Stored()
-    members, whole_bytes = {}, 0
+def test_amendment_chain_round_trips_and_at_most_doubles_in_size(seed):
+    rng, store = random.Random(seed), GroupStore()
+    members, base_bytes = {}, 0
     for epoch in range(300):
         for number in rng.choices(range(30), k=rng.randrange(4)):
-            # Leave, leave and rejoin, or change in place.
+            # The member leaves, leaves and rejoins, or is updated in place.
             if rng.random() < 0.5:
                 members.pop(number, None)
             if rng.random() < 0.7:
                 members[number] = consumer(number, epoch)
-        count = stored.amendment_count
-        document = stored.save(members.values(), epoch)
-        if stored.amendment_count == count:
-            whole_bytes = len(stored.data)
-        assert decode_group(stored.data) == document
-        assert len(stored.data) <= 2 * whole_bytes
-    assert stored.amendment_count > 100
+        count = store.amendment_count
+        document = store.save(members.values(), epoch)
+        if store.amendment_count == count:
+            base_bytes = len(store.data)
+        assert decode_group(store.data) == document
+        assert len(store.data) <= 2 * base_bytes
+    assert store.amendment_count > 100
 
 
 @pytest.mark.parametrize("member_count", [50, 500])
 def test_amendment_size_is_independent_of_the_group_size(member_count):
-    stored, members = Stored(), [consumer(number) for number in range(member_count)]
-    stored.save(members)
-    stored.written_bytes = 0
+    store, members = GroupStore(), [consumer(number) for number in range(member_count)]
+    store.save(members)
+    store.written_bytes = 0
     for number in range(member_count):
         members[number] = replace(members[number], epoch=2)
-        stored.save(members)
-    assert stored.written_bytes / member_count < 150
+        store.save(members)
+    assert store.written_bytes / member_count < 150
 
 
-def test_packed_group_takes_a_bounded_number_of_amendments():
-    stored, members = Stored(), [consumer(0, topics=["t" * 1_000_000]), consumer(1), consumer(2)]
-    stored.save(members)
+def test_amendments_to_a_compressed_group_are_bounded():
+    store, members = GroupStore(), [consumer(0, topics=["t" * 1_000_000]), consumer(1), consumer(2)]
+    store.save(members)
     for epoch in range(AMENDMENTS_MAX):
-        document = stored.save(members, epoch)
-    assert (stored.amendment_count, decode_group(stored.data)) == (AMENDMENTS_MAX, document)
-    stored.save(members)
-    assert stored.amendment_count == AMENDMENTS_MAX
+        document = store.save(members, epoch)
+    assert (store.amendment_count, decode_group(store.data)) == (AMENDMENTS_MAX, document)
+    store.save(members)
+    assert store.amendment_count == AMENDMENTS_MAX
 
 
 def test_damage_to_any_byte_of_a_chain_is_detected():
-    stored, members = Stored(), [consumer(number) for number in range(5)]
-    stored.save(members)
-    stored.save(members[1:])
-    assert stored.amendment_count == 1
-    for position in range(len(stored.data)):
-        damaged = bytearray(stored.data)
+    store, members = GroupStore(), [consumer(number) for number in range(5)]
+    store.save(members)
+    store.save(members[1:])
+    assert store.amendment_count == 1
+    for position in range(len(store.data)):
+        damaged = bytearray(store.data)
         damaged[position] ^= 1
         with pytest.raises(Corrupt):
             decode_group(bytes(damaged))
     with pytest.raises(Corrupt, match="truncated"):
-        decode_group(stored.data[:-1])
+        decode_group(store.data[:-1])

@@ -1,4 +1,4 @@
-"""Groups with members of both protocols, and protocol upgrades and downgrades."""
+"""Groups with both classic and consumer protocol members: online upgrade and downgrade."""
 
 from typing import Any
 
@@ -34,7 +34,7 @@ def settle(*clients: Client | ClassicClient, rounds: int = 8) -> None:
 
 
 @pytest.mark.parametrize("is_eager", [True, False])
-def test_group_changes_its_protocol_member_by_member_and_back(is_eager: bool) -> None:
+def test_rolling_upgrade_and_downgrade(is_eager: bool) -> None:
     broker = Broker(a=4)
     old = [ClassicClient(broker, f"old{number}", "a", is_eager=is_eager) for number in range(2)]
     settle(*old)
@@ -57,17 +57,17 @@ def test_group_changes_its_protocol_member_by_member_and_back(is_eager: bool) ->
     assert old[0].generation > generation + 1
 
 
-def test_rejected_client_does_not_make_classic_members_rejoin() -> None:
+def test_rejected_upgrade_does_not_trigger_a_rebalance() -> None:
     broker = Broker(a=6)
     old = [ClassicClient(broker, f"old{number}", "a") for number in range(broker.limits.size_max)]
     settle(*old)
-    generation, saved = old[0].generation, len(broker.saved)
+    generation, save_count = old[0].generation, len(broker.saved)
     assert Client(broker, "new", "a").beat() is GroupError.GROUP_MAX_SIZE_REACHED
     settle(*old)
-    assert ({client.generation for client in old}, len(broker.saved)) == ({generation}, saved)
+    assert ({client.generation for client in old}, len(broker.saved)) == ({generation}, save_count)
 
 
-def test_group_without_members_takes_the_protocol_of_the_next_one() -> None:
+def test_empty_group_adopts_the_protocol_of_the_next_member() -> None:
     broker = Broker(a=1)
     new, old = Client(broker, "new", "a"), ClassicClient(broker, "old", "a")
     settle(new)
@@ -81,7 +81,7 @@ def test_group_without_members_takes_the_protocol_of_the_next_one() -> None:
     assert isinstance(broker.group, MixedGroup)
 
 
-def test_classic_member_joins_again_when_its_partitions_are_free() -> None:
+def test_classic_member_rejoins_once_its_partitions_are_revoked() -> None:
     broker = Broker(a=2)
     new, old = Client(broker, "new", "a"), ClassicClient(broker, "old", "a")
     settle(new)
@@ -97,7 +97,7 @@ def test_classic_member_joins_again_when_its_partitions_are_free() -> None:
     assert list(old.reads) == [(A, 1)]
 
 
-def test_m9_classic_member_that_does_not_join_again_in_time_is_removed() -> None:
+def test_m9_classic_member_is_removed_after_the_rebalance_timeout() -> None:
     broker = Broker(a=2)
     new, old = Client(broker, "new", "a"), ClassicClient(broker, "old", "a")
     settle(new, old)
@@ -111,7 +111,7 @@ def test_m9_classic_member_that_does_not_join_again_in_time_is_removed() -> None
 
 def test_group_with_custom_assignor_data_stays_classic() -> None:
     broker = Broker(a=2)
-    for kind, metadata in (("connect", b""), ("consumer", b"what only they understand")):
+    for kind, metadata in (("connect", b""), ("consumer", b"custom assignor data")):
         broker.group = Group(broker.limits)
         broker.join(join_request(new="m", kind=kind))
         broker.group.members.by_id["m"].assignment = metadata
@@ -119,9 +119,9 @@ def test_group_with_custom_assignor_data_stays_classic() -> None:
 
 
 @pytest.mark.parametrize(
-    ("assignor", "is_upgraded"), [("cooperative-sticky", True), ("their own", False)]
+    ("assignor", "is_upgraded"), [("cooperative-sticky", True), ("custom", False)]
 )
-def test_group_whose_assignor_appends_the_previous_assignment_can_upgrade(
+def test_upgrade_tolerates_user_data_only_from_known_assignors(
     assignor: str, is_upgraded: bool
 ) -> None:
     broker = Broker(a=2)
@@ -131,11 +131,11 @@ def test_group_whose_assignor_appends_the_previous_assignment_can_upgrade(
     # librdkafka appends the previous assignment to the new one.
     assignment = write_assignment({"a": [0, 1]})[:-4] + b"\0\0\0\4data"
     broker.group.members.by_id["m"].assignment = assignment
-    refusal = Client(broker, "new", "a").beat()
-    assert refusal is (GroupError.NONE if is_upgraded else GroupError.GROUP_ID_NOT_FOUND)
+    error = Client(broker, "new", "a").beat()
+    assert error is (GroupError.NONE if is_upgraded else GroupError.GROUP_ID_NOT_FOUND)
 
 
-def test_classic_clients_that_share_no_protocol_are_refused() -> None:
+def test_classic_join_without_a_common_protocol_is_refused() -> None:
     broker = Broker(a=1)
     new = Client(broker, "new", "a")
     settle(new, ClassicClient(broker, "old", "a"))
@@ -144,14 +144,14 @@ def test_classic_clients_that_share_no_protocol_are_refused() -> None:
         assert broker.answers[ticket].error is GroupError.INCONSISTENT_GROUP_PROTOCOL
 
 
-def test_consumer_group_is_described_to_older_clients() -> None:
+def test_consumer_group_is_described_in_the_classic_format() -> None:
     broker = Broker(a=2)
     settle(Client(broker, "new", "a"))
     document = broker.saved[-1]
     assert isinstance(document, ConsumerGroupDocument)
-    seen = classic_document(document, broker.known())
-    assert (seen.protocol_type, seen.protocol) == ("consumer", "uniform")
-    (member,) = seen.members
+    description = classic_document(document, broker.known())
+    assert (description.protocol_type, description.protocol) == ("consumer", "uniform")
+    (member,) = description.members
     assert read_assignment(member.assignment) == [("a", 0), ("a", 1)]
     subscription = read_subscription(member.protocols[0].metadata)
     assert subscription is not None
@@ -161,7 +161,7 @@ def test_consumer_group_is_described_to_older_clients() -> None:
 def restart_as_classic(
     topics: str = "a", protocol: str = "range", *, can_skip_assignment: bool = True
 ) -> tuple[Broker, ClassicClient, Client, JoinAnswer]:
-    """Replace the last member of the new protocol by a classic one with its instance id."""
+    """Restart the last consumer protocol member, which is static, with the classic protocol."""
     broker = Broker(a=4, b=1)
     old, new = ClassicClient(broker, "old", "a"), Client(broker, "new", "a", instance="i")
     settle(old, new)
@@ -176,7 +176,7 @@ def restart_as_classic(
     return broker, old, new, response
 
 
-def test_downgrade_by_a_static_member_keeps_the_assignment_and_makes_it_the_leader() -> None:
+def test_static_member_downgrade_keeps_the_assignment() -> None:
     broker, old, new, joined = restart_as_classic()
     assert (joined.leader, joined.skip_assignment) == ("restarted", True)
     assert {member.member_id for member in joined.members} == {old.name, "restarted"}

@@ -1,4 +1,4 @@
-"""The heartbeat responses of streams groups."""
+"""StreamsGroupHeartbeat (KIP-1071): task assignment, standbys, statuses and commits."""
 
 import pytest
 
@@ -20,13 +20,13 @@ from tidings.core.membership.topology import StatusCode, Topology
 from tidings.types import TopicPartition
 
 
-def ready(**more: int) -> StreamsBroker:
-    """Return a broker with all topics, of two partitions."""
-    return StreamsBroker(lines=2, words=2, counts=2, **more)
+def broker_with_topics(**other_topics: int) -> StreamsBroker:
+    """Return a broker that has all topics of the topology, with two partitions each."""
+    return StreamsBroker(lines=2, words=2, counts=2, **other_topics)
 
 
 def test_first_member_gets_all_tasks_with_its_first_heartbeat() -> None:
-    broker = ready()
+    broker = broker_with_topics()
     thread = Thread(broker, "m1")
     thread.beat()
     assert thread.has() == ["0_0", "0_1", "1_0", "1_1"]
@@ -34,22 +34,22 @@ def test_first_member_gets_all_tasks_with_its_first_heartbeat() -> None:
 
 
 def test_unchanged_heartbeat_saves_nothing_and_returns_no_assignment() -> None:
-    broker = ready()
+    broker = broker_with_topics()
     thread = Thread(broker, "m1")
     settle(thread)
-    saved = len(broker.saved)
+    save_count = len(broker.saved)
     thread.beat()
-    assert (thread.last.tasks, len(broker.saved)) == (None, saved)
+    assert (thread.last.tasks, len(broker.saved)) == (None, save_count)
 
 
 def test_m7_task_moves_only_after_its_owner_has_closed_it() -> None:
-    broker = ready()
+    broker = broker_with_topics()
     first, second = Thread(broker, "m1"), Thread(broker, "m2")
     settle(first)
     second.beat()
     assert (second.has(), second.last.is_waiting) == ([], True)
     for _ in range(3):
-        first.beat()  # it is still closing them, and does not report its tasks
+        first.beat()  # Revocation is not acknowledged yet.
         second.beat()
         assert second.has() == []
     first.finish_closing()
@@ -58,8 +58,8 @@ def test_m7_task_moves_only_after_its_owner_has_closed_it() -> None:
     assert (first.has(), second.has()) == (["0_0", "1_0"], ["0_1", "1_1"])
 
 
-def test_m7_task_that_is_being_closed_is_not_free_after_a_restart() -> None:
-    broker = ready()
+def test_m7_task_pending_revocation_stays_owned_after_a_restart() -> None:
+    broker = broker_with_topics()
     first, second = Thread(broker, "m1"), Thread(broker, "m2")
     settle(first)
     second.beat()
@@ -72,22 +72,28 @@ def test_m7_task_that_is_being_closed_is_not_free_after_a_restart() -> None:
 def test_m7_task_becomes_active_only_after_the_local_standby_is_closed() -> None:
     task, standby = Task(Role.ACTIVE, "0", 0), Task(Role.STANDBY, "0", 0)
     members = StreamsMembers()
-    former = StreamsMember(member_id="m1", instance_id=None, process_id="p", assigned={standby: 1})
-    heir = StreamsMember(member_id="m2", instance_id=None, process_id="p", target={task: None})
-    elsewhere = StreamsMember(member_id="m3", instance_id=None, process_id="q", target={task: None})
-    for member in (former, heir, elsewhere):
+    standby_owner = StreamsMember(
+        member_id="m1", instance_id=None, process_id="p", assigned={standby: 1}
+    )
+    same_process = StreamsMember(
+        member_id="m2", instance_id=None, process_id="p", target={task: None}
+    )
+    other_process = StreamsMember(
+        member_id="m3", instance_id=None, process_id="q", target={task: None}
+    )
+    for member in (standby_owner, same_process, other_process):
         members.add(member)
-    members.reconcile(former, [standby], 2)
-    members.reconcile(heir, [], 2)
-    assert heir.assigned == {}
-    members.reconcile(former, [], 2)
-    members.reconcile(heir, [], 2)
-    members.reconcile(elsewhere, [], 2)
-    assert (heir.assigned, elsewhere.assigned) == ({task: 2}, {})
+    members.reconcile(standby_owner, [standby], 2)
+    members.reconcile(same_process, [], 2)
+    assert same_process.assigned == {}
+    members.reconcile(standby_owner, [], 2)
+    members.reconcile(same_process, [], 2)
+    members.reconcile(other_process, [], 2)
+    assert (same_process.assigned, other_process.assigned) == ({task: 2}, {})
 
 
 def test_m7_process_never_holds_a_task_twice() -> None:
-    broker = ready()
+    broker = broker_with_topics()
     broker.standby_count = 1
     first, second, other = (
         Thread(broker, "m1", "p"),
@@ -104,21 +110,21 @@ def test_m7_process_never_holds_a_task_twice() -> None:
 
 
 def test_standby_takes_over_when_the_owner_is_gone() -> None:
-    broker = ready()
+    broker = broker_with_topics()
     broker.standby_count = 1
     first, second = Thread(broker, "m1"), Thread(broker, "m2")
     settle(first, second)
-    (followed,) = second.has(Role.STANDBY)
-    assert followed in first.has()
+    (standby_task,) = second.has(Role.STANDBY)
+    assert standby_task in first.has()
     first.leave()
     second.beat()
-    assert followed not in second.has(), "it closes the standby first, for both use one folder"
+    assert standby_task not in second.has(), "the standby must release its state directory first"
     settle(second)
     assert (second.has(), second.has(Role.STANDBY)) == (["0_0", "0_1", "1_0", "1_1"], [])
 
 
-def test_m9_silent_member_is_removed_when_its_session_ends() -> None:
-    broker = ready()
+def test_m9_member_is_removed_after_the_session_timeout() -> None:
+    broker = broker_with_topics()
     settle(Thread(broker, "m1"))
     broker.wait(SESSION_MS - 1)
     assert broker.group.members
@@ -126,8 +132,8 @@ def test_m9_silent_member_is_removed_when_its_session_ends() -> None:
     assert broker.group.state is GroupState.EMPTY
 
 
-def test_m9_member_that_does_not_close_tasks_in_time_is_removed() -> None:
-    broker = ready()
+def test_m9_member_is_removed_after_the_revocation_timeout() -> None:
+    broker = broker_with_topics()
     slow, other = Thread(broker, "m1"), Thread(broker, "m2")
     settle(slow)
     other.beat()
@@ -140,8 +146,8 @@ def test_m9_member_that_does_not_close_tasks_in_time_is_removed() -> None:
     assert len(other.has()) == 4
 
 
-def test_assignment_is_repeated_after_a_lost_response() -> None:
-    broker = ready()
+def test_assignment_is_resent_after_a_lost_response() -> None:
+    broker = broker_with_topics()
     first, second = Thread(broker, "m1"), Thread(broker, "m2")
     settle(first)
     second.beat()
@@ -168,8 +174,8 @@ def test_group_is_not_ready_until_its_topics_exist() -> None:
     assert broker.group.state is GroupState.STABLE
 
 
-def test_members_give_up_all_tasks_when_a_topic_is_gone() -> None:
-    broker = ready()
+def test_deleting_a_source_topic_revokes_all_tasks() -> None:
+    broker = broker_with_topics()
     thread = Thread(broker, "m1")
     settle(thread)
     del broker.topics["lines"]
@@ -179,7 +185,7 @@ def test_members_give_up_all_tasks_when_a_topic_is_gone() -> None:
 
 
 def test_group_honors_the_initial_rebalance_delay() -> None:
-    broker = ready()
+    broker = broker_with_topics()
     broker.initial_delay_ms = 3_000
     first, second = Thread(broker, "m1"), Thread(broker, "m2")
     settle(first, second)
@@ -191,8 +197,8 @@ def test_group_honors_the_initial_rebalance_delay() -> None:
     assert (first.has(), second.has()) == (["0_0", "1_0"], ["0_1", "1_1"])
 
 
-def test_change_of_the_standby_count_gives_new_targets() -> None:
-    broker = ready()
+def test_changing_the_standby_count_reassigns_tasks() -> None:
+    broker = broker_with_topics()
     first, second = Thread(broker, "m1"), Thread(broker, "m2")
     settle(first, second)
     broker.standby_count = 1
@@ -202,7 +208,7 @@ def test_change_of_the_standby_count_gives_new_targets() -> None:
 
 @pytest.mark.parametrize("member_id", ["m1", "expired"])
 def test_shutdown_request_of_a_leaving_member_reaches_the_others(member_id: str) -> None:
-    broker = ready()
+    broker = broker_with_topics()
     first, second = Thread(broker, "m1"), Thread(broker, "m2")
     settle(first, second)
     leave = {"epoch": LEAVES, "topology": None, "owned": None, "must_shut_down": True}
@@ -212,7 +218,7 @@ def test_shutdown_request_of_a_leaving_member_reaches_the_others(member_id: str)
 
 
 def test_shutdown_request_is_sent_until_the_group_is_empty() -> None:
-    broker = ready()
+    broker = broker_with_topics()
     first, second = Thread(broker, "m1"), Thread(broker, "m2")
     settle(first, second)
     first.beat(must_shut_down=True)
@@ -226,56 +232,56 @@ def test_shutdown_request_is_sent_until_the_group_is_empty() -> None:
 
 
 @pytest.mark.parametrize(
-    ("more", "text"),
+    ("overrides", "text"),
     [
         ({"topology": Topology(0, [part("0", "other")])}, "another application.id"),
         ({"owned": (Task(Role.ACTIVE, "7", 0),)}, "no subtopology 7"),
     ],
 )
 def test_incompatible_heartbeat_is_rejected_and_changes_nothing(
-    more: dict[str, object], text: str
+    overrides: dict[str, object], text: str
 ) -> None:
-    broker = ready()
+    broker = broker_with_topics()
     settle(Thread(broker, "m1"))
-    saved = len(broker.saved)
-    stranger = Thread(broker, "m2")
-    assert stranger.beat(**more) is GroupError.INVALID_REQUEST
-    assert text in str(stranger.last.reason)
-    assert len(broker.saved) == saved
+    save_count = len(broker.saved)
+    newcomer = Thread(broker, "m2")
+    assert newcomer.beat(**overrides) is GroupError.INVALID_REQUEST
+    assert text in str(newcomer.last.reason)
+    assert len(broker.saved) == save_count
 
 
-def test_member_with_an_impossible_epoch_is_fenced() -> None:
-    broker = ready()
+def test_unexpected_member_epoch_is_fenced() -> None:
+    broker = broker_with_topics()
     thread = Thread(broker, "m1")
     settle(thread)
     for epoch in (thread.epoch + 1, thread.epoch - 1):
-        answer = broker.beat(thread.request(epoch=epoch))
-        assert answer.error is GroupError.FENCED_MEMBER_EPOCH
+        response = broker.beat(thread.request(epoch=epoch))
+        assert response.error is GroupError.FENCED_MEMBER_EPOCH
 
 
-def test_only_the_task_owner_can_commit_its_offsets() -> None:
-    broker = ready()
+def test_commit_with_an_old_epoch_is_valid_only_for_retained_tasks() -> None:
+    broker = broker_with_topics()
     first, second = Thread(broker, "m1"), Thread(broker, "m2")
     settle(first)
     before = first.epoch
 
-    def commits(name: str, epoch: int, topic: str, partition: int) -> GroupError:
-        places = [TopicPartition(topic, partition)]
-        return broker.group.check_commit(Claim(name), epoch, broker.now_ms, places)
+    def commit(name: str, epoch: int, topic: str, partition: int) -> GroupError:
+        partitions = [TopicPartition(topic, partition)]
+        return broker.group.check_commit(Claim(name), epoch, broker.now_ms, partitions)
 
     settle(first, second)
-    assert commits("m1", before, "lines", 0) is GroupError.NONE
-    assert commits("m1", before, "words", 0) is GroupError.NONE
-    assert commits("m1", before, "lines", 1) is GroupError.STALE_MEMBER_EPOCH
-    assert commits("m2", second.epoch, "lines", 1) is GroupError.NONE
-    assert commits("m2", second.epoch + 1, "lines", 1) is GroupError.STALE_MEMBER_EPOCH
-    assert commits("m3", 1, "lines", 1) is GroupError.UNKNOWN_MEMBER_ID
+    assert commit("m1", before, "lines", 0) is GroupError.NONE
+    assert commit("m1", before, "words", 0) is GroupError.NONE
+    assert commit("m1", before, "lines", 1) is GroupError.STALE_MEMBER_EPOCH
+    assert commit("m2", second.epoch, "lines", 1) is GroupError.NONE
+    assert commit("m2", second.epoch + 1, "lines", 1) is GroupError.STALE_MEMBER_EPOCH
+    assert commit("m3", 1, "lines", 1) is GroupError.UNKNOWN_MEMBER_ID
     assert broker.group.is_subscribed("words")
     assert not broker.group.is_subscribed("counts")
 
 
 def test_members_receive_the_endpoint_of_each_partition() -> None:
-    broker = ready()
+    broker = broker_with_topics()
     broker.standby_count = 1
     threads = [Thread(broker, "m1", "p"), Thread(broker, "m2", "p"), Thread(broker, "m3")]
     threads[0].endpoint = threads[1].endpoint = ("p", 1)
@@ -283,19 +289,19 @@ def test_members_receive_the_endpoint_of_each_partition() -> None:
     settle(*threads)
     first = threads[0].last
     assert first.partitions is not None
-    found = {place.endpoint: place for place in first.partitions}
-    work = [name for place in first.partitions for name in place.active]
-    assert sorted(work) == [(topic, at) for topic in ("lines", "words") for at in (0, 1)]
-    standby = [name for place in first.partitions for name in place.standby]
+    by_endpoint = {host.endpoint: host for host in first.partitions}
+    active = [name for host in first.partitions for name in host.active]
+    assert sorted(active) == [(topic, number) for topic in ("lines", "words") for number in (0, 1)]
+    standby = [name for host in first.partitions for name in host.standby]
     assert sorted(standby) == [("words", 0), ("words", 1)]
-    assert len(found) == 2, "members of a process have one place"
+    assert len(by_endpoint) == 2, "members of a process share an endpoint"
     broker.restart()
     threads[0].beat(partitions_epoch=first.partitions_epoch)
-    assert threads[0].last.partitions is None, "it knows them, after a restart too"
+    assert threads[0].last.partitions is None, "unchanged endpoints were resent"
 
 
-def test_old_tools_see_the_partitions_of_members() -> None:
-    broker = ready()
+def test_streams_group_is_described_in_the_classic_format() -> None:
+    broker = broker_with_topics()
     first, second = Thread(broker, "m1"), Thread(broker, "m2")
     settle(first, second)
     classic = as_classic(broker.group.document, broker.known())

@@ -1,4 +1,4 @@
-"""A streams group under random actions: lost responses, timeouts, restarts and growing topics."""
+"""A streams group under random actions: lost responses, timeouts, restarts and topic deletion."""
 
 from hypothesis import settings
 from hypothesis import strategies as st
@@ -24,28 +24,28 @@ class StreamsGroupMachine(RuleBasedStateMachine):
         self.threads: list[Thread] = []
         self.count = 0
 
-    def pick(self, who: int) -> Thread:
-        return self.threads[who % len(self.threads)]
+    def pick(self, index: int) -> Thread:
+        return self.threads[index % len(self.threads)]
 
     @precondition(lambda self: len(self.threads) < self.broker.limits.size_max)
     @rule(process=st.sampled_from("pqr"))
-    def come(self, process: str) -> None:
+    def join(self, process: str) -> None:
         self.count += 1
         self.threads.append(Thread(self.broker, f"m{self.count}", process))
         self.threads[-1].step()
 
     @precondition(lambda self: self.threads)
-    @rule(who=st.integers(0), is_slow=st.booleans(), is_lost=st.booleans())
-    def go_on(self, who: int, is_slow: bool, is_lost: bool) -> None:
-        thread = self.pick(who)
+    @rule(index=st.integers(0), is_slow=st.booleans(), is_lost=st.booleans())
+    def heartbeat(self, index: int, is_slow: bool, is_lost: bool) -> None:
+        thread = self.pick(index)
         thread.beat(is_lost=is_lost)
         if not is_slow:
             thread.finish_closing()
 
     @precondition(lambda self: self.threads)
-    @rule(who=st.integers(0), is_killed=st.booleans())
-    def leave(self, who: int, is_killed: bool) -> None:
-        thread = self.pick(who)
+    @rule(index=st.integers(0), is_killed=st.booleans())
+    def leave(self, index: int, is_killed: bool) -> None:
+        thread = self.pick(index)
         self.threads.remove(thread)
         if not is_killed:
             thread.leave()
@@ -59,11 +59,11 @@ class StreamsGroupMachine(RuleBasedStateMachine):
         self.broker.restart()
 
     @rule(standby_count=st.integers(0, 2))
-    def configure(self, standby_count: int) -> None:
+    def set_standby_count(self, standby_count: int) -> None:
         self.broker.standby_count = standby_count
 
     @rule()
-    def lose_and_find_a_topic(self) -> None:
+    def delete_or_recreate_topic(self) -> None:
         if self.broker.topics.pop("words", None) is None:
             self.broker.create("words", 3)
 
@@ -72,7 +72,7 @@ class StreamsGroupMachine(RuleBasedStateMachine):
         """The group converges to a balanced assignment that heartbeats no longer change."""
         if "words" not in self.broker.topics:
             self.broker.create("words", 3)
-        # Silent members expire, as do some that waited for them.
+        # Run long enough for killed members to expire.
         for _ in range(50):
             self.broker.wait(SESSION_MS // 2)
             for thread in self.threads:
@@ -80,19 +80,19 @@ class StreamsGroupMachine(RuleBasedStateMachine):
         assert self.broker.group.state is (GroupState.STABLE if self.threads else GroupState.EMPTY)
         if not self.threads:
             return
-        work = [name for thread in self.threads for name in thread.has()]
-        assert sorted(work) == [f"{part}_{at}" for part in (0, 1) for at in range(3)]
+        active = [name for thread in self.threads for name in thread.has()]
+        assert sorted(active) == [f"{part}_{number}" for part in (0, 1) for number in range(3)]
         processes = {thread.process: None for thread in self.threads}
         copies = min(self.broker.standby_count, len(processes) - 1)
-        followed = [name for thread in self.threads for name in thread.has(Role.STANDBY)]
-        assert len(followed) == 3 * copies
-        saved = len(self.broker.saved)
+        standbys = [name for thread in self.threads for name in thread.has(Role.STANDBY)]
+        assert len(standbys) == 3 * copies
+        save_count = len(self.broker.saved)
         for thread in self.threads:
             thread.step()
-        assert len(self.broker.saved) == saved, "M8: what changes nothing is saved"
+        assert len(self.broker.saved) == save_count, "M8: an unchanged group was saved"
 
     @invariant()
-    def no_task_is_had_twice(self) -> None:
+    def no_task_has_two_owners(self) -> None:
         check_owners(self.threads, self.broker.group)
 
 

@@ -1,4 +1,4 @@
-"""The topics and tasks that are derived from a Streams topology."""
+"""Deriving internal topics and tasks from a Kafka Streams topology."""
 
 import pytest
 
@@ -8,45 +8,45 @@ from tidings.core.topics import Topic
 from tidings.types import Slot
 
 
-def there(**counts: int) -> dict[str, Topic]:
+def existing_topics(**counts: int) -> dict[str, Topic]:
     return {name: Topic(name.encode(), count, {}, Slot(0), 0) for name, count in counts.items()}
 
 
 def test_internal_topics_inherit_the_partition_count_of_their_sources() -> None:
-    found = fit(WORDS, there(lines=3))
-    assert [(topic.name, topic.partition_count) for topic in found.missing] == [
+    result = fit(WORDS, existing_topics(lines=3))
+    assert [(topic.name, topic.partition_count) for topic in result.missing] == [
         ("words", 3),
         ("counts", 3),
     ]
-    assert found.status is not None
-    assert found.status.code is StatusCode.MISSING_INTERNAL_TOPICS
-    assert (found.is_ready, found.partition_counts["counts"]) == (False, 3)
+    assert result.status is not None
+    assert result.status.code is StatusCode.MISSING_INTERNAL_TOPICS
+    assert (result.is_ready, result.partition_counts["counts"]) == (False, 3)
 
 
-def test_subtopology_has_a_task_for_each_partition_that_it_reads() -> None:
-    found = fit(WORDS, there(lines=3, words=3, counts=3))
-    assert found.task_counts == {"0": 3, "1": 3}
-    assert (found.status, found.missing) == (None, ())
-    assert found.topics == {b"lines": 3, b"words": 3, b"counts": 3}
+def test_subtopology_has_one_task_per_source_partition() -> None:
+    result = fit(WORDS, existing_topics(lines=3, words=3, counts=3))
+    assert result.task_counts == {"0": 3, "1": 3}
+    assert (result.status, result.missing) == (None, ())
+    assert result.topics == {b"lines": 3, b"words": 3, b"counts": 3}
 
 
-def test_application_with_too_many_tasks_gets_none() -> None:
+def test_topology_with_too_many_tasks_is_not_ready() -> None:
     topology = Topology(0, [part(str(number), "a") for number in range(3)])
-    assert fit(topology, there(a=6_000)).is_ready
-    found = fit(topology, there(a=7_000))
-    assert not found.is_ready
-    assert found.status is not None
-    assert "21000 tasks" in found.status.detail
+    assert fit(topology, existing_topics(a=6_000)).is_ready
+    result = fit(topology, existing_topics(a=7_000))
+    assert not result.is_ready
+    assert result.status is not None
+    assert "21000 tasks" in result.status.detail
 
 
-def test_source_topics_that_are_missing_are_named() -> None:
+def test_status_lists_missing_source_topics() -> None:
     topology = Topology(0, [part("0", "b", "a"), part("1", "c")])
-    status = fit(topology, there(c=1)).status
+    status = fit(topology, existing_topics(c=1)).status
     assert status == (StatusCode.MISSING_SOURCE_TOPICS, "Source topics a, b are missing.")
 
 
 def test_chained_repartition_topic_inherits_the_partition_count() -> None:
-    # In this order, no partition count is known on the first pass.
+    # The subtopologies are in reverse dependency order, so one pass cannot resolve them.
     topology = Topology(
         0,
         [
@@ -55,12 +55,14 @@ def test_chained_repartition_topic_inherits_the_partition_count() -> None:
             part("2", "a", "b", sinks=("first",)),
         ],
     )
-    counts = fit(topology, there(a=2, b=5)).partition_counts
+    counts = fit(topology, existing_topics(a=2, b=5)).partition_counts
     assert counts == {"a": 2, "b": 5, "first": 5, "second": 5}
 
 
 @pytest.mark.parametrize(("orders", "customers"), [(2, 2), (2, 5), (5, 2)])
-def test_foreign_key_join_gets_the_partitions_of_its_tables(orders: int, customers: int) -> None:
+def test_foreign_key_join_topics_are_copartitioned_with_their_tables(
+    orders: int, customers: int
+) -> None:
     def side(name: str, table: str, reads: str, *writes: str) -> Subtopology:
         return part(
             name, table, repartitioned=(internal(reads),), sinks=writes, joined=(table, reads)
@@ -74,10 +76,10 @@ def test_foreign_key_join_gets_the_partitions_of_its_tables(orders: int, custome
             part("2", repartitioned=(internal("grouped"),)),
         ],
     )
-    missing = fit(topology, there(orders=orders, customers=customers)).missing
+    missing = fit(topology, existing_topics(orders=orders, customers=customers)).missing
     counts = {topic.name: topic.partition_count for topic in missing}
     assert counts == {"responses": orders, "subscriptions": customers, "grouped": orders}
-    ready = fit(topology, there(orders=orders, customers=customers, **counts))
+    ready = fit(topology, existing_topics(orders=orders, customers=customers, **counts))
     assert ready.task_counts == {"0": orders, "1": customers, "2": orders}
 
 
@@ -85,7 +87,7 @@ def test_explicit_partition_count_of_a_repartition_topic_is_kept() -> None:
     topology = Topology(
         0, [part("0", "a", sinks=("r",)), part("1", repartitioned=(internal("r", 7),))]
     )
-    (missing,) = fit(topology, there(a=2)).missing
+    (missing,) = fit(topology, existing_topics(a=2)).missing
     assert missing.partition_count == 7
 
 
@@ -114,32 +116,32 @@ def test_explicit_partition_count_of_a_repartition_topic_is_kept() -> None:
 def test_copartitioning_mismatch_is_reported(
     topology: Topology, counts: dict[str, int], text: str
 ) -> None:
-    found = fit(topology, there(**counts))
-    assert found.status is not None
-    assert found.status.code is StatusCode.INCORRECTLY_PARTITIONED_TOPICS
-    assert text in found.status.detail
-    assert (found.task_counts, found.missing) == (None, ())
+    result = fit(topology, existing_topics(**counts))
+    assert result.status is not None
+    assert result.status.code is StatusCode.INCORRECTLY_PARTITIONED_TOPICS
+    assert text in result.status.detail
+    assert (result.task_counts, result.missing) == (None, ())
 
 
 @pytest.mark.parametrize(("stated", "expected"), [(0, 4), (3, 3)])
 def test_joined_repartition_topics_have_equal_partition_counts(stated: int, expected: int) -> None:
     joined = part("2", repartitioned=(internal("r", stated), internal("s")), joined=("r", "s"))
     topology = Topology(0, [part("0", "a", sinks=("r",)), part("1", "b", sinks=("s",)), joined])
-    counts = fit(topology, there(a=2, b=4)).partition_counts
+    counts = fit(topology, existing_topics(a=2, b=4)).partition_counts
     assert (counts["r"], counts["s"]) == (expected, expected)
 
 
-def test_repartition_topic_that_is_joined_to_a_source_has_its_count() -> None:
+def test_repartition_topic_is_copartitioned_with_a_joined_source() -> None:
     joined = part("1", "b", repartitioned=(internal("r"),), joined=("b", "r"), changelogs=("log",))
     topology = Topology(0, [part("0", "a", sinks=("r",)), joined])
-    counts = fit(topology, there(a=9, b=4)).partition_counts
+    counts = fit(topology, existing_topics(a=9, b=4)).partition_counts
     assert (counts["r"], counts["log"]) == (4, 4)
 
 
-def test_source_that_is_its_own_changelog_is_not_created() -> None:
+def test_source_topic_reused_as_changelog_is_not_created() -> None:
     topology = Topology(0, [part("0", "a", "b", changelogs=("a",))])
-    assert fit(topology, there(a=2, b=3)).task_counts == {"0": 3}
+    assert fit(topology, existing_topics(a=2, b=3)).task_counts == {"0": 3}
 
 
-def test_every_topic_is_named_once() -> None:
+def test_names_of_lists_each_topic_once() -> None:
     assert names_of(WORDS) == ["lines", "words", "counts"]

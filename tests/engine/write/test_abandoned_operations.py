@@ -1,4 +1,4 @@
-"""An abandoned operation is not published when its node reaches the store again."""
+"""An operation whose caller timed out is not published after the node reconnects."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
@@ -16,22 +16,22 @@ from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.loop import run
 from tidings.types import Offset, Slot
 
-ANSWER_S = 5.0
-AWAY_S = 3000.0
+STORE_TIMEOUT_S = 5.0
+OUTAGE_S = 3000.0
 
 
-class CutOff(WatchedOrder):
-    """While `is_open` is clear, every call times out."""
+class PartitionedOrder(WatchedOrder):
+    """An order store whose calls time out while `is_open` is clear."""
 
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         if not self.is_open.is_set():
-            await asyncio.sleep(ANSWER_S)
+            await asyncio.sleep(STORE_TIMEOUT_S)
             return Unsettled("no answer")
         return await self.inner.append(slot, entry)
 
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
         if not self.is_open.is_set():
-            await asyncio.sleep(ANSWER_S)
+            await asyncio.sleep(STORE_TIMEOUT_S)
             raise Unavailable("no answer")
         return await self.inner.read(start, count_max)
 
@@ -39,23 +39,27 @@ class CutOff(WatchedOrder):
 Call = Callable[[Log], Coroutine[None, None, object]]
 
 
-async def give_up(call: Awaitable[object]) -> None:
+async def expect_timeout(call: Awaitable[object]) -> None:
     try:
         async with asyncio.timeout(30):
             await call
     except TimeoutError:
         return
-    raise AssertionError("it got an answer")
+    raise AssertionError("the call did not time out")
 
 
-def after_an_hour(
-    given_up: Call, meanwhile: Call, *, waits: Call | None = None
+def after_outage(
+    abandoned: Call, on_other_node: Call, *, still_waiting: Call | None = None
 ) -> Callable[[Callable[[Log], Awaitable[None]]], None]:
-    """Abandon an operation on a disconnected node, and check the other nodes an hour later."""
+    """Return a decorator that runs an outage scenario and then calls the decorated check.
+
+    `abandoned` times out on a disconnected node, and `on_other_node` succeeds on a second node.
+    The check receives the second node's log after the first has reconnected.
+    """
 
     async def main(check: Callable[[Log], Awaitable[None]]) -> None:
         inner, blobs = MemoryOrderStore(), MemoryBlobStore()
-        order = CutOff(inner)
+        order = PartitionedOrder(inner)
         first, second = (
             Log(store, blobs, peers=Mailbox(name, (name,)), clock=Midnight(), rng=Random(name))
             for name, store in (("n1", order), ("n2", inner))
@@ -64,12 +68,12 @@ def after_an_hour(
             await first.create_topic("a")
             await first.append(A, b"old")
             order.is_open.clear()
-            if waits is not None:
-                tasks.create_task(waits(first))
-            await give_up(given_up(first))
+            if still_waiting is not None:
+                tasks.create_task(still_waiting(first))
+            await expect_timeout(abandoned(first))
             await second.barrier()
-            await meanwhile(second)
-            await asyncio.sleep(AWAY_S)
+            await on_other_node(second)
+            await asyncio.sleep(OUTAGE_S)
             order.is_open.set()
             await asyncio.sleep(60)
             await second.barrier()
@@ -81,14 +85,14 @@ def after_an_hour(
 def test_store_timeout_is_logged_once_per_entry(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    @after_an_hour(lambda log: log.append(A, b"late"), lambda log: log.append(A, b"new"))
+    @after_outage(lambda log: log.append(A, b"late"), lambda log: log.append(A, b"new"))
     async def check(_log: Log) -> None:
         warning = "the order store did not confirm an entry, will retry: no answer"
         assert caplog.messages.count(warning) == 1
 
 
 def test_abandoned_record_is_not_appended_later() -> None:
-    @after_an_hour(lambda log: log.append(A, b"late"), lambda log: log.append(A, b"new"))
+    @after_outage(lambda log: log.append(A, b"late"), lambda log: log.append(A, b"new"))
     async def check(log: Log) -> None:
         assert await read_all(log) == [b"old", b"new"]
 
@@ -97,26 +101,26 @@ def test_abandoned_offset_is_not_committed_later() -> None:
     def commit(offset: int) -> Call:
         return lambda log: log.commit_offsets("g", {A: Offset(offset)}, may_move_back=True)
 
-    @after_an_hour(commit(10), commit(1000))
+    @after_outage(commit(10), commit(1000))
     async def check(log: Log) -> None:
         assert await log.committed_offsets("g", [A]) == {A: 1000}
 
 
 def test_abandoned_topic_is_not_created_later() -> None:
-    async def make_and_delete(log: Log) -> None:
+    async def create_and_delete(log: Log) -> None:
         await log.create_topic("b")
         await log.delete_topic("b")
 
-    @after_an_hour(lambda log: log.create_topic("b"), make_and_delete)
+    @after_outage(lambda log: log.create_topic("b"), create_and_delete)
     async def check(log: Log) -> None:
         assert list(log.state.topics) == ["a"]
 
 
 def test_abandoning_one_operation_does_not_affect_another() -> None:
-    @after_an_hour(
+    @after_outage(
         lambda log: log.append(A, b"late"),
         lambda log: log.append(A, b"new"),
-        waits=lambda log: log.append(A, b"waits"),
+        still_waiting=lambda log: log.append(A, b"waits"),
     )
     async def check(log: Log) -> None:
         assert await read_all(log) == [b"old", b"new", b"waits"]
@@ -124,7 +128,7 @@ def test_abandoning_one_operation_does_not_affect_another() -> None:
 
 @pytest.mark.parametrize("kind", [DeleteTopic, AlterTopic])
 @on_virtual_time
-async def test_operations_on_topics_name_their_ids(kind: type) -> None:
+async def test_topic_operations_include_the_topic_id(kind: type) -> None:
     order = WatchedOrder()
     log = Log(order, MemoryBlobStore(), peers=Mailbox(), clock=Midnight(), rng=Random(1))
     async with running(log):
@@ -132,14 +136,14 @@ async def test_operations_on_topics_name_their_ids(kind: type) -> None:
         topic_id = log.state.topics["a"].topic_id
         await log.alter_topic("a", {"k": "v"})
         await log.delete_topic("a")
-    found = [
+    topic_ids = [
         operation.topic_id
         for entry in order.entries()
         for submission in entry.submissions
         for operation in submission.operations
         if isinstance(operation, kind)
     ]
-    assert found == [topic_id] != [ANY_TOPIC]
+    assert topic_ids == [topic_id] != [ANY_TOPIC]
 
 
 @on_virtual_time

@@ -1,4 +1,4 @@
-"""R5 holds in every order of events. `make batch-orders` explores more faults."""
+"""Model-checks invariant R5 over all event orders. `make batch-orders` explores more faults."""
 
 import pytest
 

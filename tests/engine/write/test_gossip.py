@@ -27,15 +27,15 @@ from tidings.stores.memory import MemoryOrderStore
 from tidings.types import Slot
 
 NAMES = ("n0", "n1")
-FIRST = Preference("n0", NAMES, "journal", Settings()).preferred()
-SECOND = "n1" if FIRST == "n0" else "n0"
-"""The node that forwards its submissions to `FIRST`, the publisher."""
+PUBLISHER = Preference("n0", NAMES, "journal", Settings()).preferred()
+FORWARDER = "n1" if PUBLISHER == "n0" else "n0"
+"""The node that forwards its submissions to `PUBLISHER`."""
 
 PAST_TIMEOUT_S = 10.0
 """Long enough for a node to give up on its preferred publisher."""
 
 
-class Pair:
+class TwoNodes:
     """Two nodes on the same stores, whose messages the test delivers manually."""
 
     def __init__(self, settings: Settings | None = None) -> None:
@@ -51,79 +51,82 @@ class Pair:
         }
 
     @property
-    def first(self) -> Log:
-        return self.logs[FIRST]
+    def publisher(self) -> Log:
+        return self.logs[PUBLISHER]
 
     @property
-    def second(self) -> Log:
-        return self.logs[SECOND]
+    def forwarder(self) -> Log:
+        return self.logs[FORWARDER]
 
     def forwards(self) -> list[bytes]:
-        """Return the submissions that the second node has forwarded."""
-        return [data for _, data in self.mail[SECOND].sent if self._is(data, Forward)]
+        """Return the Forward messages that the forwarder has sent."""
+        return [data for _, data in self.mail[FORWARDER].sent if self._is_kind(data, Forward)]
 
-    def told(self) -> list[bytes]:
-        """Return the entries that the first has sent to the second."""
-        return [data for _, data in self.mail[FIRST].sent if self._is(data, Entries)]
+    def entry_messages(self) -> list[bytes]:
+        """Return the Entries messages that the publisher has sent."""
+        return [data for _, data in self.mail[PUBLISHER].sent if self._is_kind(data, Entries)]
 
-    def _is(self, data: bytes, kind: type) -> bool:
+    def _is_kind(self, data: bytes, kind: type) -> bool:
         return isinstance(msgspec.msgpack.decode(data, type=Forward | Entries), kind)
 
 
 @on_virtual_time
-async def test_operation_is_forwarded_and_its_entry_comes_back_at_once() -> None:
-    pair = Pair()
-    async with running(*pair.logs.values()), asyncio.TaskGroup() as tasks:
-        append = tasks.create_task(pair.second.append(A, b"x", create_topic=True))
+async def test_forwarded_operation_completes_without_delay() -> None:
+    nodes = TwoNodes()
+    async with running(*nodes.logs.values()), asyncio.TaskGroup() as tasks:
+        append = tasks.create_task(nodes.forwarder.append(A, b"x", create_topic=True))
         await asyncio.sleep(0)
         await asyncio.sleep(0)
-        (forward,) = pair.forwards()
-        pair.first.handle_message(SECOND, forward)
+        (forward,) = nodes.forwards()
+        nodes.publisher.handle_message(FORWARDER, forward)
         for _ in range(10):
             await asyncio.sleep(0)
-        (told,) = pair.told()
-        pair.second.handle_message(FIRST, told)
+        (entries_message,) = nodes.entry_messages()
+        nodes.forwarder.handle_message(PUBLISHER, entries_message)
         assert await append == 0
         assert asyncio.get_running_loop().time() == 0
-        assert "append 0" not in pair.orders[SECOND].calls
+        assert "append 0" not in nodes.orders[FORWARDER].calls
 
 
 @on_virtual_time
 async def test_forwarded_submission_is_published_unchanged_with_local_ones() -> None:
-    pair = Pair()
+    nodes = TwoNodes()
     create = msgspec.msgpack.decode(msgspec.msgpack.encode(CREATE_A))
-    later = ["n1/1.0", 1, 99, [create], 0, "a field of later versions"]
-    async with running(pair.first):
-        pair.first.handle_message(SECOND, msgspec.msgpack.encode([0, 0, later]))
-        assert await pair.first.append(A, b"x") == 0
-        (stored,) = pair.orders[FIRST].inner._slots.values()
-        assert msgspec.msgpack.encode(later) in stored
-        assert [len(each.operations) for each in pair.orders[FIRST].entries()[0].submissions] == [
+    newer_submission = ["n1/1.0", 1, 99, [create], 0, "a field of later versions"]
+    async with running(nodes.publisher):
+        nodes.publisher.handle_message(FORWARDER, msgspec.msgpack.encode([0, 0, newer_submission]))
+        assert await nodes.publisher.append(A, b"x") == 0
+        (stored,) = nodes.orders[PUBLISHER].inner._slots.values()
+        assert msgspec.msgpack.encode(newer_submission) in stored
+        assert [
+            len(submission.operations)
+            for submission in nodes.orders[PUBLISHER].entries()[0].submissions
+        ] == [
             1,
             1,
         ]
 
 
 @on_virtual_time
-async def test_records_are_sent_at_once_only_while_the_peer_has_waiting_readers() -> None:
-    pair = Pair(Settings(gossip_waiting_s=1.0))
+async def test_entries_are_pushed_immediately_only_to_peers_with_waiting_readers() -> None:
+    nodes = TwoNodes(Settings(gossip_waiting_s=1.0))
 
-    async def is_sent_at_once() -> bool:
+    async def is_sent_immediately() -> bool:
         await asyncio.sleep(0.5)
-        while pair.mail[SECOND].sent:
-            pair.first.handle_message(SECOND, pair.mail[SECOND].sent.pop()[1])
-        pair.mail[FIRST].sent.clear()
-        await pair.first.append(A, b"x", create_topic=True)
-        return bool(pair.told())
+        while nodes.mail[FORWARDER].sent:
+            nodes.publisher.handle_message(FORWARDER, nodes.mail[FORWARDER].sent.pop()[1])
+        nodes.mail[PUBLISHER].sent.clear()
+        await nodes.publisher.append(A, b"x", create_topic=True)
+        return bool(nodes.entry_messages())
 
-    async with running(*pair.logs.values()):
-        assert not await is_sent_at_once()
-        with pair.second.watch([A]):
-            assert all([await is_sent_at_once() for _ in range(10)])
-        assert not any([await is_sent_at_once() for _ in range(10)][-2:])
+    async with running(*nodes.logs.values()):
+        assert not await is_sent_immediately()
+        with nodes.forwarder.watch([A]):
+            assert all([await is_sent_immediately() for _ in range(10)])
+        assert not any([await is_sent_immediately() for _ in range(10)][-2:])
 
 
-def test_request_for_immediate_entries_is_harmless_to_older_nodes() -> None:
+def test_older_nodes_ignore_the_waiting_readers_field() -> None:
     class ReleasedEntries(msgspec.Struct, array_like=True, tag=1):
         start: int
         entries: list[bytes]
@@ -134,151 +137,151 @@ def test_request_for_immediate_entries_is_harmless_to_older_nodes() -> None:
 
 @on_virtual_time
 async def test_operation_forwarded_twice_is_applied_once() -> None:
-    pair = Pair()
-    async with running(*pair.logs.values()), asyncio.TaskGroup() as tasks:
-        append = tasks.create_task(pair.second.append(A, b"x", create_topic=True))
+    nodes = TwoNodes()
+    async with running(*nodes.logs.values()), asyncio.TaskGroup() as tasks:
+        append = tasks.create_task(nodes.forwarder.append(A, b"x", create_topic=True))
         await asyncio.sleep(0.01)
         for _ in range(3):
-            pair.first.handle_message(SECOND, pair.forwards()[0])
+            nodes.publisher.handle_message(FORWARDER, nodes.forwards()[0])
             await asyncio.sleep(0.02)
         assert await append == 0
-        pair.first.handle_message(SECOND, pair.forwards()[0])
-        assert await pair.first.append(A, b"y") == 1
-        assert await read_all(pair.first) == [b"x", b"y"]
+        nodes.publisher.handle_message(FORWARDER, nodes.forwards()[0])
+        assert await nodes.publisher.append(A, b"y") == 1
+        assert await read_all(nodes.publisher) == [b"x", b"y"]
 
 
 @on_virtual_time
-async def test_operation_that_reaches_the_journal_twice_is_applied_once() -> None:
-    """The second node times out and publishes itself, and the slow first node publishes too."""
-    pair = Pair()
-    async with running(*pair.logs.values()), asyncio.TaskGroup() as tasks:
-        append = tasks.create_task(pair.second.append(A, b"x", create_topic=True))
+async def test_operation_published_by_both_nodes_is_applied_once() -> None:
+    """The forwarder times out and publishes, and then the slow publisher does so too."""
+    nodes = TwoNodes()
+    async with running(*nodes.logs.values()), asyncio.TaskGroup() as tasks:
+        append = tasks.create_task(nodes.forwarder.append(A, b"x", create_topic=True))
         await asyncio.sleep(0.01)
-        pair.orders[FIRST].is_open.clear()
-        pair.first.handle_message(SECOND, pair.forwards()[0])
+        nodes.orders[PUBLISHER].is_open.clear()
+        nodes.publisher.handle_message(FORWARDER, nodes.forwards()[0])
         await asyncio.sleep(PAST_TIMEOUT_S)
         assert await append == 0
-        pair.orders[FIRST].is_open.set()
-        # It lost slot 0 to the second and may put the same submission into slot 1.
+        nodes.orders[PUBLISHER].is_open.set()
+        # The publisher lost slot 0, and may put the same submission into slot 1.
         await asyncio.sleep(PAST_TIMEOUT_S)
-        for log in pair.logs.values():
+        for log in nodes.logs.values():
             assert await log.end_offset(A) == 1
 
 
 @on_virtual_time
-async def test_late_copy_in_the_journal_changes_nothing() -> None:
-    pair = Pair()
-    async with running(*pair.logs.values()):
-        await pair.second.append(A, b"x", create_topic=True)
-        order = pair.orders[FIRST]
+async def test_duplicate_entry_in_the_journal_changes_nothing() -> None:
+    nodes = TwoNodes()
+    async with running(*nodes.logs.values()):
+        await nodes.forwarder.append(A, b"x", create_topic=True)
+        order = nodes.orders[PUBLISHER]
         order.fill(*order.entries())
-        for log in pair.logs.values():
+        for log in nodes.logs.values():
             assert await log.end_offset(A) == 1
             assert log.journal.state.next_slot == 2
-        assert await pair.second.append(A, b"y") == 1
+        assert await nodes.forwarder.append(A, b"y") == 1
 
 
 @on_virtual_time
-async def test_operation_survives_a_publisher_that_dies_between_forward_and_append() -> None:
-    pair = Pair()
-    async with running(pair.second), asyncio.TaskGroup() as tasks:
-        async with running(pair.first):
-            append = tasks.create_task(pair.second.append(A, b"x", create_topic=True))
+async def test_forwarded_operation_survives_a_publisher_crash() -> None:
+    nodes = TwoNodes()
+    async with running(nodes.forwarder), asyncio.TaskGroup() as tasks:
+        async with running(nodes.publisher):
+            append = tasks.create_task(nodes.forwarder.append(A, b"x", create_topic=True))
             await asyncio.sleep(0.01)
-            pair.orders[FIRST].is_open.clear()
-            pair.first.handle_message(SECOND, pair.forwards()[0])
+            nodes.orders[PUBLISHER].is_open.clear()
+            nodes.publisher.handle_message(FORWARDER, nodes.forwards()[0])
             await asyncio.sleep(0.01)
-            assert "append 0" in pair.orders[FIRST].calls
+            assert "append 0" in nodes.orders[PUBLISHER].calls
         assert await append == 0
-        assert await read_all(pair.second) == [b"x"]
+        assert await read_all(nodes.forwarder) == [b"x"]
 
 
 @on_virtual_time
-async def test_entries_are_batched_for_nodes_that_are_not_waiting() -> None:
-    pair = Pair()
-    async with running(*pair.logs.values()):
-        await pair.first.create_topic("a")
+async def test_entries_are_batched_for_idle_peers() -> None:
+    nodes = TwoNodes()
+    async with running(*nodes.logs.values()):
+        await nodes.publisher.create_topic("a")
         for number in range(5):
-            await pair.first.append(A, b"%d" % number)
-        assert pair.told() == []
+            await nodes.publisher.append(A, b"%d" % number)
+        assert nodes.entry_messages() == []
         await asyncio.sleep(0.5)
-        (told,) = pair.told()
-        pair.second.handle_message(FIRST, told)
-        assert pair.second.journal.state.next_slot == 6
-        assert await read_all(pair.second) == [b"0", b"1", b"2", b"3", b"4"]
+        (entries_message,) = nodes.entry_messages()
+        nodes.forwarder.handle_message(PUBLISHER, entries_message)
+        assert nodes.forwarder.journal.state.next_slot == 6
+        assert await read_all(nodes.forwarder) == [b"0", b"1", b"2", b"3", b"4"]
         await asyncio.sleep(10)
-        assert len(pair.told()) == 1
+        assert len(nodes.entry_messages()) == 1
 
 
 @on_virtual_time
-async def test_node_without_gossip_from_its_publisher_appends_directly() -> None:
-    pair = Pair()
-    async with running(*pair.logs.values()):
-        offsets = [await pair.second.append(A, b"x", create_topic=True) for _ in range(10)]
+async def test_forwarder_appends_directly_if_the_publisher_is_silent() -> None:
+    nodes = TwoNodes()
+    async with running(*nodes.logs.values()):
+        offsets = [await nodes.forwarder.append(A, b"x", create_topic=True) for _ in range(10)]
         assert offsets == list(range(10))
-        assert await pair.first.end_offset(A) == 10
+        assert await nodes.publisher.end_offset(A) == 10
 
 
 # Membership changes ----------------------------------------------------------------------------
 
 
 @on_virtual_time
-async def test_node_that_joins_later_gets_entries_and_submissions() -> None:
-    pair = Pair()
+async def test_gossip_starts_when_a_node_joins() -> None:
+    nodes = TwoNodes()
     for name in NAMES:
-        pair.mail[name].node_ids.remove(FIRST if name == SECOND else SECOND)
-    async with running(*pair.logs.values()), asyncio.TaskGroup() as tasks:
-        assert await pair.second.append(A, b"alone", create_topic=True) == 0
-        await pair.first.barrier()
-        assert await pair.first.append(A, b"alone") == 1
+        nodes.mail[name].node_ids.remove(PUBLISHER if name == FORWARDER else FORWARDER)
+    async with running(*nodes.logs.values()), asyncio.TaskGroup() as tasks:
+        assert await nodes.forwarder.append(A, b"alone", create_topic=True) == 0
+        await nodes.publisher.barrier()
+        assert await nodes.publisher.append(A, b"alone") == 1
         await asyncio.sleep(1)
-        assert not pair.mail[FIRST].sent
-        assert not pair.mail[SECOND].sent
+        assert not nodes.mail[PUBLISHER].sent
+        assert not nodes.mail[FORWARDER].sent
         for name in NAMES:
-            pair.mail[name].node_ids[:] = NAMES
-        await pair.second.barrier()
-        append = tasks.create_task(pair.second.append(A, b"together"))
+            nodes.mail[name].node_ids[:] = NAMES
+        await nodes.forwarder.barrier()
+        append = tasks.create_task(nodes.forwarder.append(A, b"together"))
         await asyncio.sleep(0.01)
-        pair.first.handle_message(SECOND, pair.forwards()[0])
+        nodes.publisher.handle_message(FORWARDER, nodes.forwards()[0])
         await asyncio.sleep(0.01)
-        pair.second.handle_message(FIRST, pair.told()[0])
+        nodes.forwarder.handle_message(PUBLISHER, nodes.entry_messages()[0])
         assert await append == 2
 
 
 @on_virtual_time
-async def test_departed_node_is_neither_sent_to_nor_waited_for() -> None:
-    pair = Pair()
-    async with running(*pair.logs.values()):
-        await pair.first.append(A, b"0", create_topic=True)
+async def test_gossip_stops_when_a_node_leaves() -> None:
+    nodes = TwoNodes()
+    async with running(*nodes.logs.values()):
+        await nodes.publisher.append(A, b"0", create_topic=True)
         await asyncio.sleep(1)
-        assert pair.told()
+        assert nodes.entry_messages()
         for name in NAMES:
-            pair.mail[name].node_ids[:] = [name]
-            pair.mail[name].sent.clear()
-        assert await pair.first.append(A, b"1") == 1
-        await pair.second.barrier()
-        assert await pair.second.append(A, b"2") == 2
+            nodes.mail[name].node_ids[:] = [name]
+            nodes.mail[name].sent.clear()
+        assert await nodes.publisher.append(A, b"1") == 1
+        await nodes.forwarder.barrier()
+        assert await nodes.forwarder.append(A, b"2") == 2
         await asyncio.sleep(1)
-        assert not pair.mail[FIRST].sent
-        assert not pair.mail[SECOND].sent
+        assert not nodes.mail[PUBLISHER].sent
+        assert not nodes.mail[FORWARDER].sent
 
 
 @on_virtual_time
-async def test_returning_node_is_treated_as_new() -> None:
-    """It may have restarted, and lost everything that was sent before."""
-    pair = Pair()
-    async with running(pair.first):
-        await pair.first.append(A, b"0", create_topic=True)
+async def test_returning_node_receives_entries_from_the_start() -> None:
+    """The node may have restarted and lost the entries that it received earlier."""
+    nodes = TwoNodes()
+    async with running(nodes.publisher):
+        await nodes.publisher.append(A, b"0", create_topic=True)
         await asyncio.sleep(1)
-        pair.mail[FIRST].node_ids.remove(SECOND)
-        await pair.first.append(A, b"1")
+        nodes.mail[PUBLISHER].node_ids.remove(FORWARDER)
+        await nodes.publisher.append(A, b"1")
         await asyncio.sleep(1)
-        pair.mail[FIRST].node_ids.append(SECOND)
-        pair.mail[FIRST].sent.clear()
-        await pair.first.append(A, b"2")
+        nodes.mail[PUBLISHER].node_ids.append(FORWARDER)
+        nodes.mail[PUBLISHER].sent.clear()
+        await nodes.publisher.append(A, b"2")
         await asyncio.sleep(1)
-        (told,) = pair.told()
-        assert msgspec.msgpack.decode(told, type=Entries).start == 0
+        (entries_message,) = nodes.entry_messages()
+        assert msgspec.msgpack.decode(entries_message, type=Entries).start == 0
 
 
 @pytest.mark.parametrize(
@@ -292,7 +295,7 @@ async def test_returning_node_is_treated_as_new() -> None:
         msgspec.msgpack.encode(Entries(Slot(0), [b"?"])),
         msgspec.msgpack.encode(Entries(Slot(0), [])),
         msgspec.msgpack.encode([1, 0, ["text"]]),
-        # Submissions that an entry must not have: no array, and an operation of an unknown kind.
+        # Invalid forwarded submissions: not an array, and an unknown operation.
         msgspec.msgpack.encode([0, 0, "text"]),
         msgspec.msgpack.encode([0, 0, ["n1/1.0", 1, 99, [[99]]]]),
         msgspec.msgpack.encode(Entries(Slot(-5), [encode_entry(entry_of(CREATE_A))] * 3)),
@@ -301,21 +304,21 @@ async def test_returning_node_is_treated_as_new() -> None:
 )
 @on_virtual_time
 async def test_malformed_gossip_is_ignored(message: bytes) -> None:
-    pair = Pair()
-    async with running(pair.first):
-        pair.first.handle_message(SECOND, message)
+    nodes = TwoNodes()
+    async with running(nodes.publisher):
+        nodes.publisher.handle_message(FORWARDER, message)
         await asyncio.sleep(PAST_TIMEOUT_S)
-        assert await pair.first.append(A, b"x", create_topic=True) == 0
+        assert await nodes.publisher.append(A, b"x", create_topic=True) == 0
 
 
 @on_virtual_time
 async def test_repeated_and_unordered_gossip_is_folded_once() -> None:
-    pair = Pair()
-    async with running(pair.first):
+    nodes = TwoNodes()
+    async with running(nodes.publisher):
         entries = [entry_of(CREATE_A, append_of(b"%d" % n), number=n) for n in range(1, 5)]
-        pair.orders[FIRST].fill(*entries)
+        nodes.orders[PUBLISHER].fill(*entries)
         for start in (3, 2, 3, 0, 1, 0):
             data = [encode_entry(entry) for entry in entries[start : start + 2]]
             message = msgspec.msgpack.encode(Entries(Slot(start), data))
-            pair.first.handle_message(SECOND, message)
-        assert await read_all(pair.first) == [b"1", b"2", b"3", b"4"]
+            nodes.publisher.handle_message(FORWARDER, message)
+        assert await read_all(nodes.publisher) == [b"1", b"2", b"3", b"4"]

@@ -1,4 +1,4 @@
-"""A store of both order and blobs fails over to a replica that lacks the newest blob."""
+"""A database that holds both entries and blobs fails over and loses its newest blobs."""
 
 import asyncio
 from collections.abc import Sequence
@@ -16,8 +16,8 @@ FORMAT = PageFormat(8, 8192, 2**24, has_segments=True)
 LARGE = bytes(2000)
 
 
-class JointOrder(MemoryOrderStore):
-    """Rejects entries that refer to missing blobs, and loses blobs with the given names."""
+class FailingOverOrder(MemoryOrderStore):
+    """Loses blobs with the given name prefixes, and rejects entries that refer to lost blobs."""
 
     def __init__(self, *lost: str, blobs: MemoryBlobStore, lost_answers: int = 0) -> None:
         super().__init__(inline_bytes_max=1000)
@@ -25,15 +25,15 @@ class JointOrder(MemoryOrderStore):
         self._stored = blobs
         self._lost_answers = lost_answers
 
-    def lose(self) -> None:
-        """Lose each blob once, right after its put, together with all later ones."""
-        for beginning in list(self.lost):
+    def lose_blobs(self) -> None:
+        """For each prefix, delete the first matching blob and all newer ones, once."""
+        for prefix in list(self.lost):
             names = list(self._stored._blobs)
-            places = [place for place, name in enumerate(names) if name.startswith(beginning)]
-            if places:
-                for name in names[places[0] :]:
+            positions = [position for position, name in enumerate(names) if name.startswith(prefix)]
+            if positions:
+                for name in names[positions[0] :]:
                     del self._stored._blobs[name]
-                self.lost.remove(beginning)
+                self.lost.remove(prefix)
 
     async def append_with_blobs(
         self, slot: Slot, entry: bytes, before: bytes, blobs: Sequence[str]
@@ -41,22 +41,22 @@ class JointOrder(MemoryOrderStore):
         if self._lost_answers:
             self._lost_answers -= 1
             return Unsettled()
-        self.lose()
-        lacking = [name for name in blobs if name not in self._stored._blobs]
-        return BlobsLost(lacking) if lacking else await self.append_after(slot, entry, before)
+        self.lose_blobs()
+        missing = [name for name in blobs if name not in self._stored._blobs]
+        return BlobsLost(missing) if missing else await self.append_after(slot, entry, before)
 
     async def read_cell(self, name: str) -> bytes | None:
-        self.lose()
+        self.lose_blobs()
         return await super().read_cell(name)
 
 
 @pytest.mark.parametrize("lost_answers", [0, 1])
 @on_virtual_time
-async def test_record_whose_blob_is_lost_before_its_entry_is_stored_again(
+async def test_data_blob_lost_before_its_entry_is_stored_again(
     lost_answers: int,
 ) -> None:
     blobs = MemoryBlobStore()
-    order = JointOrder("data/", blobs=blobs, lost_answers=lost_answers)
+    order = FailingOverOrder("data/", blobs=blobs, lost_answers=lost_answers)
     log = make_log(order, blobs, page_format=FORMAT)
     async with running(log):
         for value in (b"small", LARGE, b"last"):
@@ -70,16 +70,16 @@ async def test_record_whose_blob_is_lost_before_its_entry_is_stored_again(
 
 @pytest.mark.parametrize("lost", ["index/", "segment/", "checkpoint/"])
 @on_virtual_time
-async def test_lost_upkeep_blob_is_stored_again(lost: str) -> None:
+async def test_lost_index_segment_or_checkpoint_is_stored_again(lost: str) -> None:
     blobs = MemoryBlobStore()
-    order = JointOrder(lost, blobs=blobs)
+    order = FailingOverOrder(lost, blobs=blobs)
     values = [b"%d" % number for number in range(50)]
     async with running(log := make_log(order, blobs, page_format=FORMAT)):
         for value in values:
             await log.append(A, value, create_topic=True)
             await asyncio.sleep(10)
     assert not order.lost
-    assert order._trimmed, "upkeep goes on"
+    assert order._trimmed, "the journal was never trimmed"
     async with running(
         other := make_log(order, blobs, peers=Mailbox("n1", ("n1",)), page_format=FORMAT)
     ):

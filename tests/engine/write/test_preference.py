@@ -1,4 +1,4 @@
-"""The choice of the preferred publisher, and its timeout."""
+"""Choosing the preferred publisher, and the timeout for forwarded submissions."""
 
 from collections import Counter
 
@@ -21,7 +21,7 @@ def preference_of(node_id: str, journal: str = "j") -> Preference:
 
 def ranking() -> list[str]:
     """Return all nodes in order of preference, by suspecting each in turn."""
-    last = next(name for name in NODES if _rank_of_itself(name) == len(NODES) - 1)
+    last = next(name for name in NODES if rank_of(name) == len(NODES) - 1)
     preference = preference_of(last)
     ranked: list[str] = []
     while preference.preferred() != last:
@@ -30,8 +30,8 @@ def ranking() -> list[str]:
     return [*ranked, last]
 
 
-def _rank_of_itself(name: str) -> int:
-    """How many nodes a node has to suspect before it prefers itself."""
+def rank_of(name: str) -> int:
+    """Return how many nodes `name` must suspect before it prefers itself."""
     preference = preference_of(name)
     rank = 0
     while (preferred := preference.preferred()) != name:
@@ -40,24 +40,24 @@ def _rank_of_itself(name: str) -> int:
     return rank
 
 
-def test_preferred_is_the_same_for_every_node() -> None:
+def test_all_nodes_prefer_the_same_publisher() -> None:
     assert len({preference_of(name).preferred() for name in NODES}) == 1
 
 
-def test_preferred_does_not_depend_on_the_order_of_names() -> None:
+def test_preferred_publisher_is_independent_of_node_list_order() -> None:
     one = Preference("n0", NODES, "j", SETTINGS)
     other = Preference("n0", NODES[::-1], "j", SETTINGS)
     assert one.preferred() == other.preferred()
 
 
 @pytest.mark.parametrize("count", [2, 3, 5])
-def test_preferred_nodes_of_many_journals_are_spread_evenly(count: int) -> None:
+def test_preferred_publishers_are_spread_evenly_across_journals(count: int) -> None:
     names = NODES[:count]
-    chosen = Counter(
+    counts = Counter(
         Preference("n0", names, f"journal-{number}", SETTINGS).preferred() for number in range(1000)
     )
-    assert sum(chosen.values()) == 1000
-    assert all(0.8 < chosen[name] * count / 1000 < 1.2 for name in names)
+    assert sum(counts.values()) == 1000
+    assert all(0.8 < counts[name] * count / 1000 < 1.2 for name in names)
 
 
 def test_suspected_node_is_skipped_until_it_is_trusted() -> None:
@@ -89,7 +89,7 @@ def test_only_higher_ranked_nodes_are_pinged() -> None:
     assert preference.due_pings(5.0) == [first]
 
 
-def test_node_prefers_itself_when_all_above_it_are_suspected() -> None:
+def test_node_prefers_itself_if_all_higher_ranked_nodes_are_suspected() -> None:
     *others, last = ranking()
     preference = preference_of(last)
     for name in others:
@@ -97,7 +97,7 @@ def test_node_prefers_itself_when_all_above_it_are_suspected() -> None:
     assert preference.preferred() == last
 
 
-def test_node_never_skips_itself() -> None:
+def test_node_ignores_a_suspicion_of_itself() -> None:
     first = ranking()[0]
     preference = preference_of(first)
     preference.suspect(first, 0.0)
@@ -143,7 +143,7 @@ def test_rank_is_independent_of_join_order() -> None:
     assert preference.preferred() == first
 
 
-def test_node_that_leaves_is_neither_preferred_nor_pinged() -> None:
+def test_departed_node_is_neither_preferred_nor_pinged() -> None:
     first, second, *_, last = ranking()
     names = list(NODES)
     preference = Preference(last, names, "j", SETTINGS)

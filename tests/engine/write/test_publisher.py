@@ -29,7 +29,7 @@ from tidings.types import Slot
 
 
 @on_virtual_time
-async def test_append_is_acknowledged_only_once_its_entry_is_in_the_store() -> None:
+async def test_append_is_acknowledged_only_after_it_is_stored() -> None:
     order = WatchedOrder()
     log = make_log(order, WatchedBlobs(order))
     async with running(log), asyncio.TaskGroup() as tasks:
@@ -66,7 +66,7 @@ async def test_append_with_a_lost_response_is_not_duplicated(
 
 @pytest.mark.parametrize("tells_entry", [True, False])
 @on_virtual_time
-async def test_indeterminate_append_that_lost_its_slot_takes_the_next(
+async def test_append_moves_to_the_next_slot_if_a_rival_wins_during_a_retry(
     tells_entry: bool,
 ) -> None:
     order = WatchedOrder()
@@ -86,7 +86,7 @@ async def test_indeterminate_append_that_lost_its_slot_takes_the_next(
 
 
 @on_virtual_time
-async def test_append_that_never_reached_the_store_is_repeated_unchanged() -> None:
+async def test_lost_append_request_is_retried_in_the_same_slot() -> None:
     order = WatchedOrder()
     log = make_log(order, WatchedBlobs(order))
     async with running(log):
@@ -112,7 +112,7 @@ async def test_operations_are_batched_while_an_append_is_in_flight() -> None:
         assert len(order.entries()) == 2
 
 
-async def append_at_once(log: Log, count: int) -> None:
+async def append_concurrently(log: Log, count: int) -> None:
     async with asyncio.TaskGroup() as tasks:
         for _ in range(count):
             tasks.create_task(log.append(A, b"x"))
@@ -127,11 +127,14 @@ async def test_publisher_lingers_until_the_size_or_time_limit() -> None:
     async with running(log):
         await log.create_topic("a")
         assert loop.time() == 1
-        await append_at_once(log, 2)
+        await append_concurrently(log, 2)
         assert loop.time() == 2
-        await append_at_once(log, 3)
+        await append_concurrently(log, 3)
         assert loop.time() == 2
-        assert [sum(len(s.operations) for s in e.submissions) for e in order.entries()] == [1, 2, 3]
+        assert [
+            sum(len(submission.operations) for submission in entry.submissions)
+            for entry in order.entries()
+        ] == [1, 2, 3]
 
 
 @on_virtual_time
@@ -145,7 +148,7 @@ async def test_publisher_lingers_longer_on_a_slow_store() -> None:
         loop.call_later(1, order.is_open.set)
         await log.create_topic("a")
         assert loop.time() == 1
-        # The smoothed time of an append is a fifth of a second by now.
+        # The moving average of the append latency is now 0.2 s, so the linger time is 1 s.
         await log.append(A, b"x")
         assert loop.time() == pytest.approx(2)
 
@@ -154,8 +157,8 @@ async def test_publisher_lingers_longer_on_a_slow_store() -> None:
 async def test_publisher_skips_from_a_trimmed_slot_to_the_journal_end() -> None:
     order = WatchedOrder()
     blobs = WatchedBlobs(order)
-    sleeper, other = make_log(order, blobs), make_log(order, blobs, life=2)
-    async with running(sleeper):
+    lagging, other = make_log(order, blobs), make_log(order, blobs, life=2)
+    async with running(lagging):
         async with running(other):
             await other.create_topic("a")
             for _ in range(300 * 4):
@@ -163,9 +166,9 @@ async def test_publisher_skips_from_a_trimmed_slot_to_the_journal_end() -> None:
         cell = await order.read_cell("checkpoint")
         assert cell is not None
         await order.trim(int(cell))  # type: ignore[arg-type]
-        assert sleeper.journal.state.next_slot < int(cell)
-        assert await sleeper.append(A, b"x") == 0
-        assert sleeper.journal.state.next_slot > int(cell)
+        assert lagging.journal.state.next_slot < int(cell)
+        assert await lagging.append(A, b"x") == 0
+        assert lagging.journal.state.next_slot > int(cell)
 
 
 @on_virtual_time
@@ -183,7 +186,7 @@ async def test_u4_full_store_gives_a_definite_error_and_then_recovers() -> None:
 
 
 @on_virtual_time
-async def test_u4_append_with_an_indeterminate_first_try_is_not_rejected() -> None:
+async def test_u4_full_store_does_not_reject_an_append_with_an_unknown_outcome() -> None:
     order = WatchedOrder()
     order.tells_entry = False
     log = make_log(order, WatchedBlobs(order))
@@ -195,14 +198,14 @@ async def test_u4_append_with_an_indeterminate_first_try_is_not_rejected() -> No
 
 
 @on_virtual_time
-async def test_u4_forwarded_submission_is_not_rejected() -> None:
+async def test_u4_full_store_does_not_reject_a_forwarded_submission() -> None:
     order = WatchedOrder()
     peers = Mailbox("n0", ("n0", "n1", "n2", "n3"))
     log = make_log(order, WatchedBlobs(order), peers=peers)
     async with running(log):
         order.script = ["refused", "refused"]
         assert await log.append(A, b"x", create_topic=True) == 0
-        assert peers.sent, "this node was to be preferred by none: choose other names"
+        assert peers.sent, "n0 must not be the preferred publisher"
         assert not order.script
 
 
@@ -222,7 +225,7 @@ async def test_u4_rejection_does_not_spread_to_the_next_submission(
     second = Submission("n0", 2, Slot(9), [append_of(b"x")])
 
     def offer_second(_slot: Slot) -> None:
-        # The first submission's outcome arrived from another node during this attempt.
+        # The lane learned the first outcome through gossip and offers its next submission.
         publisher.offer(second, None if is_first_refusable else refused.append)
 
     publisher.offer(first, refused.append if is_first_refusable else None)

@@ -1,4 +1,4 @@
-"""R5: no batch is stored after an earlier batch of its producer and partition was refused."""
+"""Once a batch is refused, later batches of its producer and partition are held back (R5)."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -35,30 +35,30 @@ B = TopicPartition("b", 0)
 HELD_BACK = Refused(Reason.EARLIER_BATCH_REFUSED)
 GAP = Refused(Reason.OUT_OF_ORDER_SEQUENCE)
 LARGE = bytes(2000)
-"""Too large for an entry of `WatchedOrder`."""
+"""Exceeds the inline limit of `WatchedOrder`, so it is stored in a blob."""
 
 
-class Disk(WatchedOrder):
+class OrderOnDisk(WatchedOrder):
     free_bytes = 2**40
 
     async def room(self):
         room = Room(self.free_bytes, 2**40)
-        self.free_bytes = Disk.free_bytes
+        self.free_bytes = OrderOnDisk.free_bytes
         return room
 
 
 @dataclass
 class Node:
     log: Log
-    order: Disk
+    order: OrderOnDisk
     blobs: WatchedBlobs
 
     def send(self, sequence, data=None, *, name=A, producer_id=7, epoch=0, sender=None):
         batches = [batch(sequence, data, name, producer_id, epoch)]
         return self.log.append_soon(batches, senders=[sender])
 
-    async def occupy(self):
-        """Keep the lane busy with another request until the store is opened again."""
+    async def block_lane(self):
+        """Keep the lane busy with an unrelated request until `order.is_open` is set."""
         self.order.is_open.clear()
         _ = self.log.append_soon([NewBatch(B, b"other")])
         await asyncio.sleep(0.1)
@@ -75,7 +75,7 @@ def batch(sequence, data=None, name=A, producer_id=7, epoch=0):
 
 @asynccontextmanager
 async def one_node(clock=None, **settings) -> AsyncIterator[Node]:
-    order = Disk()
+    order = OrderOnDisk()
     blobs = WatchedBlobs(order)
     log = make_log(order, blobs, settings=Settings(**settings), clock=clock)
     async with running(log):
@@ -84,7 +84,7 @@ async def one_node(clock=None, **settings) -> AsyncIterator[Node]:
         yield Node(log, order, blobs)
 
 
-# Each of these has batch 0 refused, and returns the future of batch 1, which was in flight.
+# Each scenario causes batch 0 to be refused, and returns the future of batch 1.
 
 
 async def order_store_refuses(node):
@@ -127,7 +127,7 @@ async def disk_is_nearly_full(node):
 
 
 async def queue_is_full(node):
-    await node.occupy()
+    await node.block_lane()
     _ = node.log.append_soon([NewBatch(B, b"other")] * 3)
     with pytest.raises(Unavailable, match="too many"):
         _ = node.log.append_soon([batch(0), NewBatch(B, b"other")])
@@ -136,15 +136,15 @@ async def queue_is_full(node):
     return second
 
 
-async def caller_leaves_the_queue(node):
-    await node.occupy()
+async def caller_cancels_while_queued(node):
+    await node.block_lane()
     node.send(0).cancel()
     second = node.send(1)
     node.order.is_open.set()
     return second
 
 
-async def caller_leaves_during_a_slow_append(node):
+async def caller_cancels_during_a_slow_append(node):
     node.order.is_open.clear()
     first, second = node.send(0), node.send(1)
     await asyncio.sleep(2 * SLOW_APPEND_S)
@@ -165,7 +165,7 @@ async def topic_is_recreated_before_the_fold(node):
 
 
 async def topic_is_recreated_between_two_queued_batches(node):
-    await node.occupy()
+    await node.block_lane()
     _ = node.send(0)
     node.order.fill(entry_of(DeleteTopic("a"), create_of("a")))
     node.log.journal.learn(2, await node.order.inner.read(2, 1), is_stored=True)
@@ -175,7 +175,7 @@ async def topic_is_recreated_between_two_queued_batches(node):
 
 
 async def front_end_refuses_the_third_while_the_second_is_queued(node):
-    await node.occupy()
+    await node.block_lane()
     node.log.note_refused("a", 0, ProducerStamp(7, 0, 0))
     second = node.send(1)
     node.log.note_refused("a", 0, ProducerStamp(7, 0, 2))
@@ -210,8 +210,8 @@ async def front_end_refuses_by_topic_id(node):
         blob_store_refuses,
         disk_is_nearly_full,
         queue_is_full,
-        caller_leaves_the_queue,
-        caller_leaves_during_a_slow_append,
+        caller_cancels_while_queued,
+        caller_cancels_during_a_slow_append,
         topic_is_recreated_before_the_fold,
         topic_is_recreated_between_two_queued_batches,
         front_end_refuses_the_third_while_the_second_is_queued,
@@ -231,7 +231,7 @@ async def test_r5_second_batch_is_not_stored_after_the_first_was_refused(refusal
 
 
 @on_virtual_time
-async def test_r5_holds_back_only_that_producer_epoch_and_partition():
+async def test_r5_holdback_is_per_producer_epoch_and_partition():
     async with one_node() as node:
         await node.refuse(0)
         batches = [batch(1), batch(1, name=B), batch(2), batch(1, producer_id=8), batch(3)]
@@ -243,7 +243,7 @@ async def test_r5_holds_back_only_that_producer_epoch_and_partition():
 
 
 @on_virtual_time
-async def test_r5_results_keep_their_places_when_a_request_is_submitted_again():
+async def test_r5_results_keep_their_order_when_a_request_is_resubmitted():
     async with one_node() as node:
         await node.refuse(0)
         node.blobs.lost_puts = 1000
@@ -294,7 +294,7 @@ async def test_r5_producer_that_drops_an_invalid_batch_is_held_back_once():
 
 @pytest.mark.parametrize("connections", ["aaa", "abc"])
 @on_virtual_time
-async def test_r5_producer_that_gives_up_on_a_batch_continues(connections):
+async def test_r5_producer_can_skip_a_refused_batch(connections):
     async with one_node() as node:
         await node.refuse(0, sender=connections[0])
         assert await node.send(1, sender=connections[1]) == [HELD_BACK]
@@ -302,7 +302,7 @@ async def test_r5_producer_that_gives_up_on_a_batch_continues(connections):
 
 
 @on_virtual_time
-async def test_r5_late_request_of_a_former_connection_is_not_taken_for_a_resend():
+async def test_r5_delayed_request_on_an_old_connection_is_not_a_retry():
     async with one_node() as node:
         await node.refuse(0, sender="old")
         for _ in range(refused_batches.PRODUCER_REFUSALS_MAX):
@@ -312,7 +312,7 @@ async def test_r5_late_request_of_a_former_connection_is_not_taken_for_a_resend(
 
 
 @on_virtual_time
-async def test_r5_known_producer_is_left_to_the_fold_unless_it_may_be_forgotten():
+async def test_r5_known_producer_is_held_back_only_when_close_to_expiry():
     idle_s = [0.0]
     async with one_node(SimClock(lambda: idle_s[0])) as node:
         await node.send(0)
@@ -323,7 +323,7 @@ async def test_r5_known_producer_is_left_to_the_fold_unless_it_may_be_forgotten(
 
 
 @on_virtual_time
-async def test_refusals_take_bounded_memory(monkeypatch):
+async def test_remembered_refusals_are_bounded(monkeypatch):
     monkeypatch.setattr(refused_batches, "REFUSALS_MAX", 2)
     async with one_node() as node:
         for producer_id in range(3):

@@ -34,7 +34,7 @@ TOTAL_BYTES = 100_000_000
 
 
 class OrderOnDisk(WatchedOrder):
-    """An order store on a disk with the blobs."""
+    """An order store that reports `free_bytes` of free disk space."""
 
     free_bytes = TOTAL_BYTES
 
@@ -42,8 +42,8 @@ class OrderOnDisk(WatchedOrder):
         return Room(self.free_bytes, TOTAL_BYTES)
 
 
-TAKES_LASTING_SPACE = (Append, CreateTopic, CreatePartitions)
-TAKES_PASSING_SPACE = (
+USES_PERMANENT_SPACE = (Append, CreateTopic, CreatePartitions)
+USES_TEMPORARY_SPACE = (
     CommitOffsets,
     SaveGroup,
     SaveDocuments,
@@ -53,14 +53,14 @@ TAKES_PASSING_SPACE = (
 )
 
 
-REMOVES = SaveDocuments({"acl": None, "quota": None})
+DOCUMENT_REMOVAL = SaveDocuments({"acl": None, "quota": None})
 
 
 @pytest.mark.parametrize(
-    "operation", [*EVERY_OPERATION, REMOVES], ids=lambda each: type(each).__name__
+    "operation", [*EVERY_OPERATION, DOCUMENT_REMOVAL], ids=lambda value: type(value).__name__
 )
 @on_virtual_time
-async def test_nearly_full_disk_rejects_operations_that_take_space(operation: Operation) -> None:
+async def test_each_operation_is_rejected_at_its_free_space_threshold(operation: Operation) -> None:
     order = OrderOnDisk()
     reserve = Reserve(order)
 
@@ -70,13 +70,13 @@ async def test_nearly_full_disk_rejects_operations_that_take_space(operation: Op
         await reserve.look()
         return reserve.refusal_of([operation]) is not None
 
-    takes_lasting_space = isinstance(operation, TAKES_LASTING_SPACE)
-    takes_space = takes_lasting_space or isinstance(operation, TAKES_PASSING_SPACE)
-    if operation is REMOVES:
-        takes_space = False
+    uses_permanent_space = isinstance(operation, USES_PERMANENT_SPACE)
+    uses_space = uses_permanent_space or isinstance(operation, USES_TEMPORARY_SPACE)
+    if operation is DOCUMENT_REMOVAL:
+        uses_space = False
     assert not await is_refused(TOTAL_BYTES // 4)
-    assert await is_refused(TOTAL_BYTES // 4 - 1) == takes_lasting_space
-    assert await is_refused(TOTAL_BYTES // 8 - 1) == takes_space
+    assert await is_refused(TOTAL_BYTES // 4 - 1) == uses_permanent_space
+    assert await is_refused(TOTAL_BYTES // 8 - 1) == uses_space
 
 
 @on_virtual_time
@@ -89,7 +89,7 @@ async def test_auxiliary_blobs_do_not_use_the_reserve() -> None:
 
 
 @on_virtual_time
-async def test_nearly_full_disk_rejects_records_before_commits_and_allows_deletes() -> None:
+async def test_filling_disk_rejects_records_then_commits_but_never_deletes() -> None:
     order = OrderOnDisk()
     log = make_log(order, WatchedBlobs(order), settings=SETTINGS)
     async with running(log):
@@ -124,7 +124,7 @@ async def test_nearly_full_disk_and_its_recovery_are_logged_once(
     order = OrderOnDisk()
     log = make_log(order, WatchedBlobs(order), settings=SETTINGS, page_format=IN_SEGMENTS)
 
-    def logged() -> list[str]:
+    def take_log_lines() -> list[str]:
         lines = [record.getMessage() for record in caplog.records if "disk" in record.message]
         caplog.clear()
         return lines
@@ -138,31 +138,31 @@ async def test_nearly_full_disk_and_its_recovery_are_logged_once(
     async with running(log):
         await log.create_topic("a")
         await append_for(10)
-        assert not logged()
+        assert not take_log_lines()
         order.free_bytes = 20_000_000
         await append_for(100)
-        (line,) = logged()
+        (line,) = take_log_lines()
         assert "new records and topics are refused: 20000000 bytes are free" in line
         for free_bytes in (30_000_000, 20_000_000) * 20:
             order.free_bytes = free_bytes
             await append_for(3)
-        assert not logged()
+        assert not take_log_lines()
         order.free_bytes = 10_000_000
         await append_for(10)
-        (line,) = logged()
+        (line,) = take_log_lines()
         assert "all writes but deletions are refused: 10000000 bytes are free" in line
         order.free_bytes = 30_000_000
         await append_for(100)
-        (line,) = logged()
+        (line,) = take_log_lines()
         assert line == "the disk has space again, and all writes are accepted"
         order.free_bytes = 20_000_000
         await asyncio.sleep(10)
-        assert len(logged()) == 1, "nobody writes, but the operator should know"
+        assert len(take_log_lines()) == 1, "an idle broker must warn too"
 
 
 @on_virtual_time
 async def test_partial_page_is_sealed_when_the_disk_is_full() -> None:
-    """On a small disk the page might never fill, so its records could never be deleted."""
+    """On a small disk the page might never fill, and only sealed pages can be deleted."""
     order = OrderOnDisk(inline_bytes_max=1000)
     blobs = WatchedBlobs(order)
     page_format = PageFormat(PAGE_SLOTS, 10**6, 10**9, has_segments=True)

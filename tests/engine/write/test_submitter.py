@@ -1,4 +1,4 @@
-"""The submitter: ordering, limits, and the result that each caller gets."""
+"""Submitting operations: blobs, size and queue limits, cancellation and expiry."""
 
 import asyncio
 from contextlib import nullcontext, suppress
@@ -29,8 +29,8 @@ from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.types import Offset, TopicPartition
 
 
-class SlowlyLost(WatchedBlobs):
-    """An unavailable store whose calls fail only after a delay."""
+class SlowFailingBlobs(WatchedBlobs):
+    """A blob store whose puts fail after a delay."""
 
     pause_s = 0.5
 
@@ -40,7 +40,7 @@ class SlowlyLost(WatchedBlobs):
         await super().put(name, data)
 
 
-def rival(number: int) -> Entry:
+def rival_entry(number: int) -> Entry:
     return entry_of(create_of(f"t{number}"), number=number)
 
 
@@ -56,7 +56,7 @@ async def test_blob_is_durable_before_its_entry_is_appended() -> None:
 
 
 @on_virtual_time
-async def test_blob_that_cannot_be_stored_makes_a_definite_failure() -> None:
+async def test_failed_blob_put_raises_unavailable_and_appends_nothing() -> None:
     order = WatchedOrder(inline_bytes_max=3)
     blobs = WatchedBlobs(order)
     log = make_log(order, blobs)
@@ -71,7 +71,7 @@ async def test_blob_that_cannot_be_stored_makes_a_definite_failure() -> None:
 
 
 @on_virtual_time
-async def test_small_records_do_not_wait_for_large_ones_that_cannot_be_stored() -> None:
+async def test_small_records_are_appended_during_a_blob_store_outage() -> None:
     order = WatchedOrder(inline_bytes_max=3)
     blobs = WatchedBlobs(order)
     log = make_log(order, blobs)
@@ -80,31 +80,31 @@ async def test_small_records_do_not_wait_for_large_ones_that_cannot_be_stored() 
         await log.create_topic("a")
         blobs.lost_puts = 10**6
         results = [log.append_soon([NewBatch(A, data)]) for data in (b"1", b"large", b"2")]
-        began = loop.time()
-        assert [len(await each) for each in (results[0], results[2])] == [1, 1]
+        start_s = loop.time()
+        assert [len(await result) for result in (results[0], results[2])] == [1, 1]
         with pytest.raises(Unavailable, match="could not be stored: no answer"):
             await results[1]
         assert await log.append(A, b"3") == 2
-        assert loop.time() - began < Settings().blob_timeout_s
+        assert loop.time() - start_s < Settings().blob_timeout_s
         blobs.lost_puts = 0
         await asyncio.sleep(Settings().blob_timeout_s)
-        # The background retry has noticed that the store is back.
+        # The background probe has found the store available again.
         assert await log.append_all([NewBatch(A, b"large"), NewBatch(A, b"4")]) == [3, 4]
         assert await read_all(log) == [b"1", b"2", b"3", b"large", b"4"]
 
 
 @on_virtual_time
-async def test_small_record_does_not_wait_for_the_first_try_to_store_a_large_one() -> None:
+async def test_small_record_does_not_wait_for_a_slow_blob_put() -> None:
     order = WatchedOrder(inline_bytes_max=3)
-    log = make_log(order, SlowlyLost(order), settings=Settings(lanes=1))
+    log = make_log(order, SlowFailingBlobs(order), settings=Settings(lanes=1))
     loop = asyncio.get_running_loop()
     async with running(log):
         await log.create_topic("a")
         large = log.append_soon([NewBatch(A, b"large")])
-        await asyncio.sleep(SlowlyLost.pause_s / 2)
-        began = loop.time()
+        await asyncio.sleep(SlowFailingBlobs.pause_s / 2)
+        start_s = loop.time()
         assert await log.append(A, b"1") == 0
-        assert loop.time() - began < Settings().blob_timeout_s
+        assert loop.time() - start_s < Settings().blob_timeout_s
         with pytest.raises(Unavailable, match="could not be stored: no answer"):
             await large
 
@@ -115,35 +115,35 @@ async def test_request_too_large_for_an_entry_is_rejected_atomically() -> None:
     log = make_log(order, WatchedBlobs(order))
     async with running(log):
         await log.append(A, b"first", create_topic=True)
-        everything = {TopicPartition("a" * 50, number): Offset(1) for number in range(20)}
+        offsets = {TopicPartition("a" * 50, number): Offset(1) for number in range(20)}
         with pytest.raises(InvalidRequest, match="too large"):
-            await log.commit_offsets("group", everything)
+            await log.commit_offsets("group", offsets)
         assert len(order.entries()) == 1
 
 
 @on_virtual_time
-async def test_request_that_just_fits_an_entry_is_stored_or_refused() -> None:
+async def test_requests_near_the_entry_limit_are_stored_or_refused() -> None:
     order = WatchedOrder(MemoryOrderStore(entry_bytes_max=2000))
     peers = Mailbox("n2147483647", ("n2147483647",))
     log = make_log(order, WatchedBlobs(order), peers=peers)
-    stored = 0
+    version = 0
     async with running(log):
         for size in range(1500, 2000):
             with suppress(InvalidRequest):
-                stored = await log.save_group("g", stored + 1, bytes(size))
-    assert 100 < stored < 500
+                version = await log.save_group("g", version + 1, bytes(size))
+    assert 100 < version < 500
 
 
 @pytest.mark.parametrize("spill_bytes_max", [0, 8 * 1024 * 1024])
 @on_virtual_time
-async def test_operations_at_the_entry_limit_in_memory(spill_bytes_max: int) -> None:
+async def test_entry_size_limit_is_enforced_in_memory(spill_bytes_max: int) -> None:
     settings = Settings(spill_bytes_max=spill_bytes_max)
     log = make_log(MemoryOrderStore(), MemoryBlobStore(), settings=settings)
     async with running(log):
         await check_entry_limit(log)
 
 
-def test_operations_at_the_entry_limit_in_a_data_folder(tmp_path) -> None:
+def test_entry_size_limit_is_enforced_in_a_data_folder(tmp_path) -> None:
     async def main() -> None:
         async with open_folder(tmp_path / "data", Random(1)) as folder:
             log = make_log(folder.order, folder.blobs)
@@ -164,7 +164,7 @@ async def test_request_larger_than_the_queue_is_rejected_permanently() -> None:
 
 @on_virtual_time
 async def test_blob_name_is_not_reused_after_an_indeterminate_put() -> None:
-    """The first put could still arrive and take the name."""
+    """The first put might still complete and occupy the name."""
     order = WatchedOrder(inline_bytes_max=3)
     blobs = WatchedBlobs(order)
     log = make_log(order, blobs)
@@ -187,54 +187,60 @@ async def test_large_batches_of_a_submission_share_one_blob() -> None:
         tasks.create_task(log.append(A, b"0", create_topic=True))
         await asyncio.sleep(1)
         data = [b"large 1", b"in", b"large 2", b"large 3"]
-        for each in data:
-            tasks.create_task(log.append(A, each))
+        for value in data:
+            tasks.create_task(log.append(A, value))
         await asyncio.sleep(1)
         order.is_open.set()
     async with running(log):
         assert await read_all(log) == [b"0", *data]
     assert len(blobs.names()) == 1
     index = log.journal.state.partitions[A].entries
-    places = [entry.where for entry in index if isinstance(entry.where, InBlob)]
-    assert [(place.position, place.size_bytes) for place in places] == [(0, 7), (7, 7), (14, 7)]
-    assert [place.checksum for place in places] == [crc32c(data[index]) for index in (0, 2, 3)]
+    locations = [entry.where for entry in index if isinstance(entry.where, InBlob)]
+    assert [(location.position, location.size_bytes) for location in locations] == [
+        (0, 7),
+        (7, 7),
+        (14, 7),
+    ]
+    assert [location.checksum for location in locations] == [
+        crc32c(data[index]) for index in (0, 2, 3)
+    ]
 
 
-async def appended_together(log: Log, order: WatchedOrder, data: list[bytes]) -> None:
+async def append_while_blocked(log: Log, order: WatchedOrder, data: list[bytes]) -> None:
     """Append batches that queue up behind an in-flight submission."""
     async with asyncio.TaskGroup() as tasks:
         order.is_open.clear()
         tasks.create_task(log.append(A, b"0", create_topic=True))
         await asyncio.sleep(1)
-        for each in data:
-            tasks.create_task(log.append(A, each))
+        for value in data:
+            tasks.create_task(log.append(A, value))
         await asyncio.sleep(1)
         order.is_open.set()
 
 
 @on_virtual_time
-async def test_small_batches_that_are_too_many_for_an_entry_spill_into_one_blob() -> None:
+async def test_small_batches_spill_into_a_blob_when_the_entry_is_full() -> None:
     order = WatchedOrder()
     blobs = WatchedBlobs(order)
     spilling = Settings(submission_bytes_max=5000, spill_bytes_max=50_000)
     log = make_log(order, blobs, settings=spilling)
     data = [b"%d" % number * 900 for number in range(20)]
     async with running(log):
-        await appended_together(log, order, data)
+        await append_while_blocked(log, order, data)
         assert len(order.entries()) == 2
         assert len(blobs.names()) == 1
         assert await read_all(log) == [b"0", *data]
 
 
 @on_virtual_time
-async def test_small_batches_that_fit_an_entry_do_not_spill() -> None:
+async def test_small_batches_stay_inline_if_they_fit_the_entry() -> None:
     order = WatchedOrder()
     blobs = WatchedBlobs(order)
     log = make_log(
         order, blobs, settings=Settings(submission_bytes_max=5000, spill_bytes_max=50_000)
     )
     async with running(log):
-        await appended_together(log, order, [b"%d" % number * 900 for number in range(4)])
+        await append_while_blocked(log, order, [b"%d" % number * 900 for number in range(4)])
         assert len(order.entries()) == 2
         assert blobs.names() == []
 
@@ -247,13 +253,13 @@ async def test_batches_beyond_the_spill_limit_wait_for_the_next_submission() -> 
         order, blobs, settings=Settings(submission_bytes_max=5000, spill_bytes_max=10_000)
     )
     async with running(log):
-        await appended_together(log, order, [b"%d" % number * 900 for number in range(20)])
+        await append_while_blocked(log, order, [b"%d" % number * 900 for number in range(20)])
         assert len(order.entries()) == 3
         assert len(blobs.names()) == 2
 
 
 @on_virtual_time
-async def test_batches_wait_when_their_references_fill_the_entry() -> None:
+async def test_blob_references_count_toward_the_submission_size_limit() -> None:
     order = WatchedOrder()
     log = make_log(
         order,
@@ -261,7 +267,7 @@ async def test_batches_wait_when_their_references_fill_the_entry() -> None:
         settings=Settings(submission_bytes_max=2000, spill_bytes_max=10**6),
     )
     async with running(log):
-        await appended_together(log, order, [b"x" * 100] * 40)
+        await append_while_blocked(log, order, [b"x" * 100] * 40)
         assert len(order.entries()) > 4
         assert all(
             sum(map(operation_size, submission.operations)) <= 2000
@@ -272,7 +278,7 @@ async def test_batches_wait_when_their_references_fill_the_entry() -> None:
 
 @pytest.mark.parametrize("spill_bytes_max", [0, 10**6])
 @on_virtual_time
-async def test_request_of_small_batches_that_fits_no_entry_goes_into_a_blob(
+async def test_oversized_request_of_small_batches_is_stored_in_a_blob(
     spill_bytes_max: int,
 ) -> None:
     order = WatchedOrder(MemoryOrderStore(entry_bytes_max=5000, inline_bytes_max=1000))
@@ -354,9 +360,9 @@ async def test_cancelled_caller_removes_its_queued_operations() -> None:
         order.is_open.clear()
         first = tasks.create_task(log.append(A, b"first"))
         await asyncio.sleep(1)
-        leaver = tasks.create_task(log.append(A, b"leaver"))
+        cancelled = tasks.create_task(log.append(A, b"leaver"))
         await asyncio.sleep(1)
-        leaver.cancel()
+        cancelled.cancel()
         order.is_open.set()
         assert await first == 0
         assert [await log.append(A, b"next") for _ in range(3)] == [1, 2, 3]
@@ -364,15 +370,15 @@ async def test_cancelled_caller_removes_its_queued_operations() -> None:
 
 
 @on_virtual_time
-async def test_caller_cancelled_in_flight_does_not_disturb_others() -> None:
+async def test_cancelling_an_in_flight_append_does_not_affect_others() -> None:
     order = WatchedOrder()
     log = make_log(order, WatchedBlobs(order))
     async with running(log), asyncio.TaskGroup() as tasks:
         await log.create_topic("a")
         order.is_open.clear()
-        leaver = tasks.create_task(log.append(A, b"leaver"))
+        cancelled = tasks.create_task(log.append(A, b"leaver"))
         await asyncio.sleep(1)
-        leaver.cancel()
+        cancelled.cancel()
         other = tasks.create_task(log.append(A, b"other"))
         await asyncio.sleep(1)
         order.is_open.set()
@@ -380,8 +386,8 @@ async def test_caller_cancelled_in_flight_does_not_disturb_others() -> None:
 
 
 @on_virtual_time
-async def test_submission_that_expired_is_submitted_again_and_answered_once() -> None:
-    """The journal passes the last slot while the append is in flight to a slot that is taken."""
+async def test_expired_submission_is_resubmitted_and_applied_once() -> None:
+    """Other nodes fill the journal past the submission's last slot while it is in flight."""
     order = WatchedOrder()
     log = make_log(
         order, WatchedBlobs(order), settings=Settings(submission_window_slots=2, gossip=False)
@@ -391,7 +397,7 @@ async def test_submission_that_expired_is_submitted_again_and_answered_once() ->
         order.is_open.clear()
         append = tasks.create_task(log.append(A, b"x"))
         await asyncio.sleep(0.1)
-        order.fill(*(rival(number) for number in range(1, 9)))
+        order.fill(*(rival_entry(number) for number in range(1, 9)))
         order.is_open.set()
         assert await append == 0
         assert await read_all(log) == [b"x"]
@@ -401,4 +407,4 @@ async def test_submission_that_expired_is_submitted_again_and_answered_once() ->
             for submission in entry.submissions
             if submission.origin != "n9/1"
         ]
-        assert numbers[-1] > 2, "it was not submitted again"
+        assert numbers[-1] > 2, "the submission was not resubmitted"

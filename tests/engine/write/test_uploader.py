@@ -1,4 +1,4 @@
-"""Uploads run in parallel and outside the lane, and a slow one delays only what must follow it.
+"""Uploads run concurrently, and a slow one delays only the requests that are ordered after it.
 
 All times are virtual.
 """
@@ -50,13 +50,13 @@ class Node:
         return self.log.append_soon([batch], senders=[sender], timeout_s=timeout_s)
 
     async def latency_s(self, data, name=FIRST, **options):
-        begun_s = now_s()
+        start_s = now_s()
         (result,) = await self.send(data, name, **options)
         assert isinstance(result, Placed)
-        return now_s() - begun_s
+        return now_s() - start_s
 
     async def hang(self, **options):
-        """Begin an upload that hangs until `recover`."""
+        """Start an upload that hangs until `recover` is called."""
         self.blobs.hangs = lambda data: data.startswith(b"hung")
         results = self.send(HUNG, **options)
         await asyncio.sleep(PUT_S)
@@ -86,7 +86,7 @@ async def latencies_s(node, data, interval_s, count, name=FIRST):
 
 
 @on_virtual_time
-async def test_large_records_take_little_more_than_one_put_and_small_ones_none():
+async def test_large_records_wait_for_one_put_and_small_records_for_none():
     async with cluster_node() as node, asyncio.TaskGroup() as tasks:
         small = tasks.create_task(latencies_s(node, SMALL, 0.019, 100, SECOND))
         large = await latencies_s(node, LARGE, 0.02, 100)
@@ -95,14 +95,14 @@ async def test_large_records_take_little_more_than_one_put_and_small_ones_none()
 
 
 @on_virtual_time
-async def test_rate_of_puts_is_bounded():
+async def test_put_rate_is_bounded():
     async with cluster_node() as node:
         await latencies_s(node, LARGE, 0.002, 500)
         assert len(node.blobs.put_sizes) <= 1 / ENGINE.upload_interval_s + 1
 
 
 @on_virtual_time
-async def test_bulk_fills_a_fast_link_within_the_byte_limit():
+async def test_bulk_uploads_run_in_parallel_within_the_byte_limit():
     data = bytes(MIB)
     async with cluster_node(uploading_bytes_max=16 * MIB) as node:
         for results in [node.send(data) for _ in range(60)]:
@@ -113,7 +113,7 @@ async def test_bulk_fills_a_fast_link_within_the_byte_limit():
 
 
 @on_virtual_time
-async def test_hung_puts_delay_only_their_own_records_briefly():
+async def test_hung_puts_cause_only_a_short_delay_and_only_for_large_records():
     rng = Random(1)
     async with cluster_node() as node, asyncio.TaskGroup() as tasks:
         node.blobs.hangs = lambda _: rng.random() < 0.03
@@ -123,7 +123,7 @@ async def test_hung_puts_delay_only_their_own_records_briefly():
 
 
 @on_virtual_time
-async def test_other_clients_and_operations_pass_a_hung_upload():
+async def test_unrelated_requests_overtake_a_hung_upload():
     async with cluster_node() as node:
         hung = await node.hang(sender="a")
         assert await node.latency_s(SMALL, sender="b") < PUT_S / 10
@@ -154,7 +154,7 @@ async def test_b6_batch_waits_for_the_earlier_upload_of_its_producer(data, is_id
 
 
 @on_virtual_time
-async def test_r5_stored_upload_is_held_back_and_deleted_if_an_earlier_upload_fails():
+async def test_r5_upload_is_discarded_if_an_earlier_upload_of_its_producer_fails():
     async with cluster_node() as node:
         first = await node.hang(stamp=ProducerStamp(7, 0, 0))
         second = node.send(LARGE, stamp=ProducerStamp(7, 0, 1))
@@ -168,7 +168,7 @@ async def test_r5_stored_upload_is_held_back_and_deleted_if_an_earlier_upload_fa
 
 
 @on_virtual_time
-async def test_doomed_upload_is_stored_again_and_keeps_its_position():
+async def test_doomed_upload_is_repeated_without_reordering():
     async with cluster_node() as node:
         first = await node.hang()
         second = node.send(LARGE)
@@ -183,25 +183,25 @@ async def test_doomed_upload_is_stored_again_and_keeps_its_position():
 
 
 @on_virtual_time
-async def test_cancelled_request_does_not_make_the_others_upload_again():
+async def test_cancelling_one_request_does_not_repeat_a_shared_upload():
     async with cluster_node() as node:
-        cancelled, kept = node.send(HUNG), node.send(LARGE)
+        cancelled, other = node.send(HUNG), node.send(LARGE)
         await asyncio.sleep(PUT_S / 2)
         cancelled.cancel()
-        await kept
+        await other
         assert await read_all(node.log, FIRST) == [LARGE]
         assert node.blobs.put_sizes == [len(HUNG + LARGE)]
 
 
 @on_virtual_time
-async def test_hung_spill_delays_no_light_request():
+async def test_hung_spill_does_not_delay_small_requests():
     async with cluster_node() as node:
         node.blobs.hangs = lambda _: True
         bulk = [node.send(bytes(16 * KIB)) for _ in range(20)]
         assert await node.latency_s(SMALL, SECOND) < PUT_S / 10
         await asyncio.sleep(PUT_S)
         assert node.blobs.put_sizes == [20 * 16 * KIB]
-        # When the upload times out, its batches go into entries after all.
+        # After the upload times out, its batches are stored inline instead.
         assert [await results for results in bulk] == [[Placed(n)] for n in range(20)]
 
 
@@ -223,7 +223,7 @@ async def test_spilling_resumes_after_an_outage():
 
 
 @on_virtual_time
-async def test_backlog_of_uploads_does_not_lock_out_small_requests():
+async def test_upload_backlog_does_not_block_small_requests():
     async with cluster_node(bytes_per_s=MIB, queued_bytes_max=2 * MIB) as node:
         with pytest.raises(Unavailable, match="too many"):
             _ = [node.send(bytes(MIB - KIB)) for _ in range(3)]
@@ -233,8 +233,8 @@ async def test_backlog_of_uploads_does_not_lock_out_small_requests():
 @pytest.mark.parametrize("is_idempotent", [False, True])
 @pytest.mark.parametrize("was_fast", [False, True])
 @on_virtual_time
-async def test_slow_link_carries_few_bytes_that_are_not_acknowledged(is_idempotent, was_fast):
-    """More producers than the queue holds resend their batches after each timeout of 30 s."""
+async def test_retries_waste_little_bandwidth_on_a_slow_link(is_idempotent, was_fast):
+    """150 producers overflow the queue, and each resends its batch after a 30 s timeout."""
     data = bytes(900_000)
     acknowledged = []
 
@@ -254,17 +254,17 @@ async def test_slow_link_carries_few_bytes_that_are_not_acknowledged(is_idempote
         for _ in range(3 * was_fast):
             await latencies_s(node, data, 0, 10, SECOND)
         node.blobs.bytes_per_s, node.blobs.sent_bytes = 1e6, 0
-        begun_s = now_s()
+        start_s = now_s()
         async with asyncio.TaskGroup() as tasks:
             for producer_id in range(150):
                 tasks.create_task(produce(producer_id))
         assert 150 * len(data) / node.blobs.sent_bytes > 0.9
-        assert now_s() - begun_s < 200
+        assert now_s() - start_s < 200
         assert node.log.state.end_offset(FIRST) == 150
 
 
 @on_virtual_time
-async def test_batch_behind_a_refused_one_is_not_uploaded():
+async def test_batch_after_a_refused_one_is_not_uploaded():
     async with cluster_node() as node:
         await node.send(SMALL, stamp=ProducerStamp(7, 0, 0))
         node.log.note_refused("t", 0, ProducerStamp(7, 0, 1))
