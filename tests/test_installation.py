@@ -1,4 +1,4 @@
-"""Installing Tidings: missing wheels, missing extras, and the description of the package."""
+"""Installation: missing wheels, missing extras and the package description."""
 
 import json
 import re
@@ -29,7 +29,7 @@ main("serve --memory --port 0 --no-console --no-tables --log-format json".split(
 
 
 def install(without_wheel, *, needs_all=False):
-    """Return the packages that pip installs in the end, and those that it builds."""
+    """Return the packages of the final pip call, and those that it builds from source."""
     calls = []
 
     def pip(pins, from_source):
@@ -49,7 +49,7 @@ def install(without_wheel, *, needs_all=False):
         ("grpcio", {"grpcio", "grpcio-tools"}, "the 'etcd' extra, the 'registry' extra."),
     ],
 )
-def test_optional_package_without_a_wheel_is_left_out(capsys, package, left_out, unavailable):
+def test_optional_package_without_wheel_is_skipped(capsys, package, left_out, unavailable):
     installed, built = install(package)
     assert ({pin.name for pin in PINS} - installed, built) == (left_out, [])
     assert f"unavailable: {unavailable}" in capsys.readouterr().out
@@ -71,7 +71,7 @@ def test_required_package_without_a_wheel_is_built_with_a_notice(capsys, package
         ("pipx", ["pipx", "inject", "tidings"]),
     ],
 )
-def test_hint_for_an_extra_fits_the_installer(tmp_path, monkeypatch, tool, command):
+def test_install_hint_for_extra_matches_installer(tmp_path, monkeypatch, tool, command):
     (tmp_path / "tidings").mkdir()
     if tool == "pipx":
         (tmp_path / "tidings" / "pipx_metadata.json").touch()
@@ -99,12 +99,12 @@ def test_registry_port_explains_the_missing_extra(tmp_path):
     script = WITHOUT_REGISTRY.format(port=port)
     with subprocess.Popen(
         [sys.executable, "-c", script], cwd=tmp_path, stdout=subprocess.PIPE
-    ) as broker:
+    ) as process:
         try:
-            assert "schema_registry" not in json.loads(broker.stdout.readline())
+            assert "schema_registry" not in json.loads(process.stdout.readline())
             url = f"http://127.0.0.1:{port}"
             result = CliRunner().invoke(main, ["schemas", "list", "--schema-registry", url])
         finally:
-            broker.terminate()
+            process.terminate()
     assert result.exit_code == 1
     assert re.search("requires the 'registry' extra. Install it with: .*fastavro", result.stderr)

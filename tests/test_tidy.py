@@ -1,4 +1,4 @@
-"""Rules for the source that a linter cannot check. Each test lists all offenders."""
+"""Source rules that the linter cannot check. Each test lists all offenders."""
 
 import ast
 import dataclasses
@@ -16,13 +16,13 @@ SOURCE = ROOT / "src" / "tidings"
 MODULES = sorted(SOURCE.rglob("*.py"))
 PURE = [path for path in MODULES if path.relative_to(SOURCE).parts[0] in ("core", "engine")]
 
-AROUND_THE_STATE = ("engine", "kafka", "topics", "embedded", "services", "challenge", "simulator")
+STATE_READERS = ("engine", "kafka", "topics", "embedded", "services", "challenge", "simulator")
 """The packages whose coroutines read the log's state."""
 
 Definition = ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef
 
 INVARIANT = re.compile(r"^\s*(?:- )?([A-Z]\d+)  \S", re.MULTILINE)
-"""How an invariant is defined in a docstring: its number and two spaces."""
+"""Matches the definition of an invariant in a docstring: its number, then two spaces."""
 
 UNFINISHED = re.compile("TO" + "DO|FIX" + "ME|XX" + "X")
 
@@ -62,7 +62,7 @@ def test_modules_and_public_definitions_have_docstrings() -> None:
     assert offenders(MODULES, missing_docstrings) == []
 
 
-def test_missing_docstring_is_found() -> None:
+def test_docstring_check_detects_missing_docstrings() -> None:
     assert missing_docstrings(ast.parse("def _private(): ...\ndef public(): ...")) == [1, 2]
 
 
@@ -80,18 +80,18 @@ def is_set(node: ast.expr) -> bool:
 
 def set_iterations(tree: ast.Module) -> list[int]:
     """Return the lines that iterate over an expression that is evidently a set."""
-    found = []
+    lines = []
     for node in ast.walk(tree):
         match node:
             case ast.For(iter=source) | ast.AsyncFor(iter=source) | ast.comprehension(iter=source):
-                found += [source.lineno] if is_set(source) else []
+                lines += [source.lineno] if is_set(source) else []
             case ast.Call(
                 func=ast.Name(id="list" | "tuple" | "enumerate" | "iter"), args=[first, *_]
             ):
-                found += [first.lineno] if is_set(first) else []
+                lines += [first.lineno] if is_set(first) else []
             case _:
                 pass
-    return found
+    return lines
 
 
 def test_core_and_engine_do_not_iterate_over_sets() -> None:
@@ -102,23 +102,23 @@ def test_core_and_engine_do_not_iterate_over_sets() -> None:
     "source",
     ["for a in {1, 2}: b", "[a for a in set(b)]", "list({a for a in b})", "for a in c | set(b): d"],
 )
-def test_iteration_over_a_set_is_found(source: str) -> None:
+def test_set_check_detects_iteration_over_sets(source: str) -> None:
     assert set_iterations(ast.parse(source)) == [1]
 
 
-CHANGING = ("partitions", "condemned", "groups")
-"""Mappings of the state whose values the fold changes in place. All other values are immutable."""
+MUTABLE_MAPPINGS = ("partitions", "condemned", "groups")
+"""State mappings whose values the fold mutates in place. All other values are immutable."""
 
 
-def is_changing(value: ast.expr) -> bool:
+def is_mutable_state(value: ast.expr) -> bool:
     """Whether an expression is evidently the log's state or a mutable part of it."""
     match value:
         case ast.Attribute(attr="state"):
             return True
         case ast.Call(func=ast.Attribute(attr="get", value=ast.Attribute(attr=name))):
-            return name in CHANGING
+            return name in MUTABLE_MAPPINGS
         case ast.Subscript(value=ast.Attribute(attr=name)):
-            return name in CHANGING
+            return name in MUTABLE_MAPPINGS
         case _:
             return False
 
@@ -135,9 +135,9 @@ def assignments(function: ast.AsyncFunctionDef) -> Iterator[tuple[ast.expr, ast.
                 pass
 
 
-def kept_while_waiting(tree: ast.Module) -> list[int]:
+def stale_state_uses(tree: ast.Module) -> list[int]:
     """Return the lines at which a coroutine uses mutable state that it obtained before an await."""
-    found: dict[int, None] = {}
+    lines: dict[int, None] = {}
     for function in ast.walk(tree):
         if not isinstance(function, ast.AsyncFunctionDef):
             continue
@@ -149,23 +149,29 @@ def kept_while_waiting(tree: ast.Module) -> list[int]:
             for node in nodes
             if isinstance(node, ast.Compare) and isinstance(node.ops[0], ast.Is | ast.IsNot)
         ]
-        kept: dict[str, list[int]] = {}
+        bindings: dict[str, list[int]] = {}
         for target, value in assignments(function):
-            if isinstance(target, ast.Name) and is_changing(value):
-                kept.setdefault(target.id, []).append(target.lineno)
+            if isinstance(target, ast.Name) and is_mutable_state(value):
+                bindings.setdefault(target.id, []).append(target.lineno)
         for node in nodes:
-            if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Load) and node.id in kept:
+            if (
+                isinstance(node, ast.Name)
+                and isinstance(node.ctx, ast.Load)
+                and node.id in bindings
+            ):
                 if node in compared:
                     continue
-                taken = max((line for line in kept[node.id] if line <= node.lineno), default=0)
-                if taken and any(taken <= wait < node.lineno for wait in waits):
-                    found[node.lineno] = None
-    return list(found)
+                bound_line = max(
+                    (line for line in bindings[node.id] if line <= node.lineno), default=0
+                )
+                if bound_line and any(bound_line <= wait < node.lineno for wait in waits):
+                    lines[node.lineno] = None
+    return list(lines)
 
 
 def test_no_coroutine_keeps_mutable_state_across_an_await() -> None:
-    paths = [path for path in MODULES if path.relative_to(SOURCE).parts[0] in AROUND_THE_STATE]
-    assert offenders(paths, kept_while_waiting) == []
+    paths = [path for path in MODULES if path.relative_to(SOURCE).parts[0] in STATE_READERS]
+    assert offenders(paths, stale_state_uses) == []
 
 
 @pytest.mark.parametrize(
@@ -179,28 +185,28 @@ def test_no_coroutine_keeps_mutable_state_across_an_await() -> None:
         ("state = log.state\n await x\n state is log.state", []),
     ],
 )
-def test_state_kept_across_an_await_is_found(body: str, lines: list[int]) -> None:
-    assert kept_while_waiting(ast.parse(f"async def f():\n {body}")) == lines
+def test_await_check_detects_stale_state(body: str, lines: list[int]) -> None:
+    assert stale_state_uses(ast.parse(f"async def f():\n {body}")) == lines
 
 
 def test_every_engine_setting_is_used() -> None:
     used = "\n".join(path.read_text() for path in PURE if path.name != "settings.py")
     for setting in dataclasses.fields(Settings):
-        assert re.search(rf"ettings\.{setting.name}\b", used), f"nobody reads {setting.name}"
+        assert re.search(rf"ettings\.{setting.name}\b", used), f"{setting.name} is never read"
 
 
 @cache
 def defined_invariants() -> dict[str, str]:
     """Return the file that defines each invariant."""
-    found: dict[str, str] = {}
+    files: dict[str, str] = {}
     for path in MODULES:
         for number in INVARIANT.findall(ast.get_docstring(syntax_tree(path)) or ""):
-            assert number not in found, f"{number} is defined twice"
-            found[number] = str(path.relative_to(SOURCE))
-    return found
+            assert number not in files, f"{number} is defined twice"
+            files[number] = str(path.relative_to(SOURCE))
+    return files
 
 
-def test_architecture_lists_the_invariants_of_the_code() -> None:
+def test_architecture_doc_lists_all_invariants() -> None:
     section = (ROOT / "ARCHITECTURE.md").read_text().split("## Numbered invariants")[1]
     listed = {
         (letter, file)
@@ -210,7 +216,7 @@ def test_architecture_lists_the_invariants_of_the_code() -> None:
     assert listed == {(number[0], file) for number, file in defined_invariants().items()}
 
 
-def test_invariants_that_assertions_name_are_defined() -> None:
+def test_invariants_cited_in_assertions_are_defined() -> None:
     undefined = [
         f"{path.relative_to(ROOT)}: {number}"
         for path in MODULES
@@ -220,7 +226,7 @@ def test_invariants_that_assertions_name_are_defined() -> None:
     assert undefined == []
 
 
-def test_no_file_is_marked_as_unfinished() -> None:
+def test_no_file_has_unfinished_work_markers() -> None:
     paths = [*MODULES, *(ROOT / "tests").rglob("*.py"), *(ROOT / "benchmarks").rglob("*.py")]
     assert [path for path in paths if UNFINISHED.search(path.read_text())] == []
 

@@ -15,8 +15,8 @@ def test_store_urls_accept_several_hosts_and_ipv6_brackets() -> None:
 
 
 def test_location_is_printed_without_passwords() -> None:
-    both = ClusterPlace(order=POSTGRES, blobs=POSTGRES)
-    assert str(both) == "postgres://db/log"
+    location = ClusterPlace(order=POSTGRES, blobs=POSTGRES)
+    assert str(location) == "postgres://db/log"
     assert str(ClusterPlace(order=MANY_HOSTS, blobs="s3://bucket/path")) == (
         "etcd://a,b:1,[::1]:2,[::1]/logs and s3://bucket/path"
     )

@@ -1,4 +1,4 @@
-"""A blob store belongs to one cluster, and a clone of its order store deletes nothing."""
+"""A blob store belongs to one cluster, and a cloned order store cannot delete from it."""
 
 import asyncio
 import os
@@ -48,7 +48,7 @@ def new_stores(user: Owner = PRODUCTION) -> StorePair:
 
 
 async def write_as_level_8(stores: StorePair, count: int, value: bytes, life: int) -> None:
-    """Append as a version that knows no owners; every second page has a checkpoint."""
+    """Append as a version that predates ownership, with a checkpoint every second page."""
     log = make_log(
         stores.order,
         stores.blobs,
@@ -73,7 +73,7 @@ async def assert_refused(stores: StorePair, message: str) -> str:
 
 
 @on_virtual_time
-async def test_second_cluster_is_refused_with_both_names() -> None:
+async def test_second_cluster_is_refused_and_error_names_both_clusters() -> None:
     first = new_stores()
     await claim_store(first)
     second = new_stores(STAGING)._replace(blobs=first.blobs)
@@ -84,7 +84,7 @@ async def test_second_cluster_is_refused_with_both_names() -> None:
 
 
 @on_virtual_time
-async def test_empty_store_is_refused_until_it_is_adopted() -> None:
+async def test_empty_blob_store_is_refused_until_adopted() -> None:
     stores = new_stores()
     await claim_store(stores)
     typo = StorePair(stores.order, MemoryBlobStore(), owner("first", "postgres://db", "s3://b/lgo"))
@@ -95,7 +95,7 @@ async def test_empty_store_is_refused_until_it_is_adopted() -> None:
 
 
 @on_virtual_time
-async def test_order_store_from_before_the_claim_keeps_its_store() -> None:
+async def test_order_store_restored_from_before_claim_keeps_its_blob_store() -> None:
     stores = new_stores()
     restored = stores._replace(order=deepcopy(stores.order))
     assert await claim_store(stores) == await claim_store(restored) == PRODUCTION
@@ -111,7 +111,7 @@ HISTORIES = pytest.mark.parametrize(
 
 @HISTORIES
 @on_virtual_time
-async def test_existing_cluster_claims_only_its_own_contents(count: int, value: bytes) -> None:
+async def test_existing_cluster_can_claim_only_its_own_blobs(count: int, value: bytes) -> None:
     ours, theirs = new_stores(), new_stores(STAGING)
     await write_as_level_8(ours, count, value, life=1)
     await write_as_level_8(theirs, count, value, life=2)
@@ -123,7 +123,7 @@ async def test_existing_cluster_claims_only_its_own_contents(count: int, value: 
 
 @pytest.mark.parametrize("count", [0, 3])
 @on_virtual_time
-async def test_journal_without_blobs_claims_its_continuation_but_no_other(count: int) -> None:
+async def test_backup_without_blobs_can_claim_only_its_own_later_blobs(count: int) -> None:
     ours, theirs = new_stores(), new_stores(STAGING)
     log = make_log(ours.order, ours.blobs, page_format=PAGES, known_level=AMENDED_LEVEL)
     async with running(log):
@@ -147,7 +147,7 @@ async def test_journal_without_blobs_claims_its_continuation_but_no_other(count:
     ],
 )
 @on_virtual_time
-async def test_only_a_listed_order_store_deletes(order: str, may_delete: bool) -> None:
+async def test_only_registered_order_store_may_delete_blobs(order: str, may_delete: bool) -> None:
     original = new_stores(owner("first", "etcd://a:2379,b:2379/log"))
     await claim_store(original)
     await original.blobs.put("garbage", b"x")
@@ -164,7 +164,7 @@ async def test_only_a_listed_order_store_deletes(order: str, may_delete: bool) -
 
 
 @on_virtual_time
-async def test_cluster_that_lost_a_race_for_the_store_deletes_nothing() -> None:
+async def test_cluster_cannot_delete_blobs_after_losing_ownership_race() -> None:
     stores = new_stores()
     blobs = OwnedBlobStore(stores.blobs, stores.user, await claim_store(stores))
     await stores.blobs.delete(OWNER_BLOB)
@@ -179,7 +179,7 @@ async def open_and_close(folder: Path) -> None:
 
 
 @pytest.mark.real
-def test_folder_with_the_blobs_of_another_is_refused_everywhere(tmp_path: Path) -> None:
+def test_folder_with_foreign_blobs_is_refused_by_library_and_commands(tmp_path: Path) -> None:
     ours, theirs = tmp_path / "ours", tmp_path / "theirs"
     for folder in (ours, theirs):
         asyncio.run(open_and_close(folder))
@@ -195,7 +195,7 @@ def test_folder_with_the_blobs_of_another_is_refused_everywhere(tmp_path: Path) 
 
 
 @pytest.mark.real
-def test_damaged_record_in_a_folder_is_refused_and_logged_once(
+def test_corrupt_record_raises_and_is_logged_once(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def write() -> None:
@@ -217,7 +217,7 @@ def test_damaged_record_in_a_folder_is_refused_and_logged_once(
 
 
 @pytest.mark.real
-def test_folder_that_lost_its_blobs_opens_after_adopt(tmp_path: Path) -> None:
+def test_folder_without_blobs_opens_after_adopt(tmp_path: Path) -> None:
     asyncio.run(open_and_close(tmp_path))
     shutil.rmtree(tmp_path / "blobs")
     with pytest.raises(InvalidRequest, match="tidings adopt"):

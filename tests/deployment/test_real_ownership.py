@@ -1,4 +1,4 @@
-"""An operator's mistakes with brokers on PostgreSQL and S3, and the commands that repair them."""
+"""Brokers given the wrong PostgreSQL or S3 store, and the commands that detect and repair it."""
 
 import pytest
 
@@ -13,7 +13,7 @@ pytestmark = pytest.mark.real
 LARGE_BYTES = 200_000
 
 
-def test_wrong_stores_are_refused_and_damage_is_reported() -> None:
+def test_foreign_bucket_is_refused_and_clone_is_adopted_on_real_stores() -> None:
     with obtained(databases.postgres) as postgres, small_s3() as s3:
         bucket = f"s3://blobs/log?region=us-east-1&endpoint={s3.endpoint}"
         production = ["--order", new_database(postgres, "production"), "--blobs", bucket]

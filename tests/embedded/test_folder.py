@@ -21,33 +21,31 @@ pytestmark = pytest.mark.real
 WAIT_TIMEOUT_S = 60.0
 
 
-async def write(place: str | os.PathLike[str], *, count: int) -> list[Record]:
-    async with tidings.open(place) as log:
+async def write(location: str | os.PathLike[str], *, count: int) -> list[Record]:
+    async with tidings.open(location) as log:
         await log.create_topic("news")
         return [await log.append("news", b"%d" % number) for number in range(count)]
 
 
-async def read(place: str | os.PathLike[str]) -> list[Record]:
-    async with tidings.open(place) as log:
+async def read(location: str | os.PathLike[str]) -> list[Record]:
+    async with tidings.open(location) as log:
         return [record async for record in log.read("news")]
 
 
-def test_folder_returns_what_was_appended(tmp_path: Path) -> None:
+def test_records_persist_across_reopen(tmp_path: Path) -> None:
     written = asyncio.run(write(tmp_path, count=3))
     assert [record.offset for record in written] == [0, 1, 2]
     assert asyncio.run(read(tmp_path)) == written
     assert asyncio.run(write(tmp_path, count=1))[0].offset == 3
 
 
-@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no such modes")
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no POSIX file modes")
 def test_folder_is_closed_to_other_users(tmp_path: Path) -> None:
     asyncio.run(write(tmp_path / "new", count=1))
     assert (tmp_path / "new").stat().st_mode & 0o777 == 0o700
 
 
-def test_folder_path_is_expanded_as_in_a_shell(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_tilde_in_folder_path_is_expanded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))
     written = asyncio.run(write("~/log", count=1))
     assert asyncio.run(read((tmp_path / "log").as_uri())) == written
@@ -70,29 +68,29 @@ def test_folder_can_be_reopened_while_a_forked_child_lives(tmp_path: Path) -> No
         worker.join()
 
 
-def test_folder_is_named_by_a_path_or_a_url(tmp_path: Path) -> None:
+def test_folder_opens_by_path_or_file_url(tmp_path: Path) -> None:
     folder = tmp_path / "a folder"
     written = asyncio.run(write(str(folder), count=1))
     assert asyncio.run(read(folder.as_uri())) == written
 
 
-@pytest.mark.parametrize("place", ["s3://bucket", "postgresql://host/log", "memory://x"])
-def test_url_that_is_not_known_is_refused(place: str) -> None:
+@pytest.mark.parametrize("location", ["s3://bucket", "postgresql://host/log", "memory://x"])
+def test_unsupported_url_is_rejected(location: str) -> None:
     with pytest.raises(InvalidRequest, match="memory:"):
-        asyncio.run(read(place))
+        asyncio.run(read(location))
 
 
-def test_each_memory_log_is_separate() -> None:
+def test_memory_logs_are_independent() -> None:
     async def main() -> None:
-        async with tidings.open("memory:") as one, tidings.open("memory:") as another:
-            await one.create_topic("a")
-            assert list(await one.topics()) == ["a"]
-            assert await another.topics() == {}
+        async with tidings.open("memory:") as first, tidings.open("memory:") as second:
+            await first.create_topic("a")
+            assert list(await first.topics()) == ["a"]
+            assert await second.topics() == {}
 
     asyncio.run(main())
 
 
-def test_folder_that_is_open_cannot_be_opened_again(tmp_path: Path) -> None:
+def test_open_folder_cannot_be_opened_twice(tmp_path: Path) -> None:
     async def main() -> None:
         async with tidings.open(tmp_path):
             with pytest.raises(Unavailable, match=f"in use by process {os.getpid()}"):
@@ -101,7 +99,7 @@ def test_folder_that_is_open_cannot_be_opened_again(tmp_path: Path) -> None:
     asyncio.run(main())
 
 
-def test_folder_that_another_process_has_open_cannot_be_opened(tmp_path: Path) -> None:
+def test_folder_is_locked_against_other_processes(tmp_path: Path) -> None:
     program = (
         "import asyncio, tidings\n"
         "async def main():\n"
@@ -121,20 +119,20 @@ def test_folder_that_another_process_has_open_cannot_be_opened(tmp_path: Path) -
     asyncio.run(write(tmp_path, count=1))
 
 
-def test_folder_of_another_program_is_refused(tmp_path: Path) -> None:
+def test_folder_with_unrelated_files_is_refused(tmp_path: Path) -> None:
     (tmp_path / "letters").mkdir()
     with pytest.raises(InvalidRequest, match="letters"):
         asyncio.run(read(tmp_path))
 
 
-def test_damaged_folder_is_reported(tmp_path: Path) -> None:
+def test_missing_tidings_json_raises_corrupt(tmp_path: Path) -> None:
     asyncio.run(write(tmp_path, count=1))
     (tmp_path / "tidings.json").unlink()
     with pytest.raises(Corrupt):
         asyncio.run(read(tmp_path))
 
 
-def test_record_that_was_appended_survives_the_death_of_the_process(tmp_path: Path) -> None:
+def test_appended_record_survives_sigkill(tmp_path: Path) -> None:
     program = (
         "import asyncio, os, signal, tidings\n"
         "async def main():\n"
@@ -148,7 +146,7 @@ def test_record_that_was_appended_survives_the_death_of_the_process(tmp_path: Pa
     assert [record.value for record in asyncio.run(read(tmp_path))] == [b"kept"]
 
 
-BILLING = """
+BILLING_PROGRAM = """
 import asyncio, sys, tidings
 
 async def main():
@@ -161,7 +159,7 @@ asyncio.run(main())
 """
 
 
-def test_repeatedly_killed_program_creates_each_invoice_once(tmp_path: Path) -> None:
+def test_append_with_commit_is_exactly_once_across_kills(tmp_path: Path) -> None:
     orders = [b"%d" % number for number in range(120)]
 
     async def prepare() -> None:
@@ -171,13 +169,13 @@ def test_repeatedly_killed_program_creates_each_invoice_once(tmp_path: Path) -> 
             await log.append_many("orders", orders)
 
     asyncio.run(prepare())
-    command = [sys.executable, "-c", BILLING, str(tmp_path)]
+    command = [sys.executable, "-c", BILLING_PROGRAM, str(tmp_path)]
     is_done = False
     while not is_done:
         with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
             assert process.stdout
             is_done = len(list(islice(process.stdout, 30))) < 30
-            # Otherwise the kill can hit any point of the next invoice.
+            # If the program is still running, this kills it at an arbitrary point.
             process.kill()
 
     async def invoices() -> list[bytes | None]:
@@ -187,28 +185,28 @@ def test_repeatedly_killed_program_creates_each_invoice_once(tmp_path: Path) -> 
     assert asyncio.run(invoices()) == orders
 
 
-def test_import_of_tidings_imports_nothing_else() -> None:
+def test_importing_tidings_loads_no_other_modules() -> None:
     program = (
         "import sys; before = set(sys.modules); import tidings; "
         "print(sorted(set(sys.modules) - before))"
     )
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-c", program], capture_output=True, text=True, check=True
     )
-    assert done.stdout == "['tidings']\n"
+    assert result.stdout == "['tidings']\n"
 
 
 def test_compacted_topic_does_not_grow_across_short_program_runs(tmp_path: Path) -> None:
     configs = {"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0.1"}
 
-    async def live() -> int:
+    async def run_once() -> int:
         async with tidings.open(tmp_path) as log:
             await log.create_topic("state", configs=configs)
             for number in range(UPDATES):
                 await log.append("state", b"%d" % number, key=b"count")
             return len([record async for record in log.read("state")])
 
-    assert max(asyncio.run(live()) for _ in range(5)) <= 2 * UPDATES + 1
+    assert max(asyncio.run(run_once()) for _ in range(5)) <= 2 * UPDATES + 1
 
 
 UPDATES = 10

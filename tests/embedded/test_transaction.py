@@ -1,4 +1,4 @@
-"""Transactions of an embedded log, and its view of those of Kafka clients."""
+"""Transactions in the embedded log."""
 
 import pytest
 
@@ -12,34 +12,34 @@ async def values(log: EmbeddedLog, topic: str) -> list[bytes | None]:
     return [record.value async for record in log.read(topic)]
 
 
-def test_transaction_records_and_commits_share_one_entry() -> None:
-    async def act(log: EmbeddedLog) -> None:
+def test_transaction_writes_records_and_offsets_in_one_entry() -> None:
+    async def scenario(log: EmbeddedLog) -> None:
         await log.create_topic("orders")
         await log.create_topic("payments", 2)
         order = await log.append("orders", b"two apples")
-        slots = log._log.state.next_slot
+        next_slot = log._log.state.next_slot
         async with log.transaction() as transaction:
             transaction.append("payments", b"paid", key=b"k")
             transaction.append_many("orders", [b"a pear", NewRecord(b"a plum")])
             transaction.commit("billing", order)
             assert await values(log, "payments") == []
-        assert log._log.state.next_slot == slots + 1
+        assert log._log.state.next_slot == next_slot + 1
         assert await values(log, "payments") == [b"paid"]
         assert await log.committed("billing", "orders") == {0: 1}
-        places = [(record.topic, record.offset, record.value) for record in transaction.records]
-        assert places == [
+        appended = [(record.topic, record.offset, record.value) for record in transaction.records]
+        assert appended == [
             ("payments", 0, b"paid"),
             ("orders", 1, b"a pear"),
             ("orders", 2, b"a plum"),
         ]
 
-    with_log(act)
+    with_log(scenario)
 
 
-def test_records_that_are_added_one_by_one_share_batches_and_keep_their_order() -> None:
-    """Otherwise each would be a separate batch, and few would fit in one write."""
+def test_transaction_batches_single_appends_in_order() -> None:
+    """With one batch per record, few records would fit in a transaction."""
 
-    async def act(log: EmbeddedLog) -> None:
+    async def scenario(log: EmbeddedLog) -> None:
         await log.create_topic("a", 2)
         expected = [b"%d" % number for number in range(20_000)]
         async with log.transaction() as transaction:
@@ -54,35 +54,35 @@ def test_records_that_are_added_one_by_one_share_batches_and_keep_their_order() 
         batches = await log._log.fetch(TopicPartition("a", 1), Offset(0), 2**30)
         assert len(batches) == 3
 
-    with_log(act)
+    with_log(scenario)
 
 
-def test_transaction_whose_block_raises_does_nothing() -> None:
-    async def act(log: EmbeddedLog) -> None:
+def test_transaction_is_discarded_if_block_raises() -> None:
+    async def scenario(log: EmbeddedLog) -> None:
         await log.create_topic("a")
-        with pytest.raises(ZeroDivisionError):  # noqa: PT012 -- the block is what is tested
+        with pytest.raises(ZeroDivisionError):  # noqa: PT012 -- the whole block is under test
             async with log.transaction() as transaction:
                 transaction.append("a", b"x")
-                1 / 0  # noqa: B018 -- it raises
+                1 / 0  # noqa: B018 -- raises on purpose
         assert await values(log, "a") == []
 
-    with_log(act)
+    with_log(scenario)
 
 
-def test_transaction_with_an_invalid_record_appends_nothing() -> None:
-    async def act(log: EmbeddedLog) -> None:
+def test_transaction_with_unknown_topic_appends_nothing() -> None:
+    async def scenario(log: EmbeddedLog) -> None:
         await log.create_topic("a")
-        with pytest.raises(UnknownTopicOrPartition):  # noqa: PT012 -- as above
+        with pytest.raises(UnknownTopicOrPartition):  # noqa: PT012 -- the whole block is under test
             async with log.transaction() as transaction:
                 transaction.append("a", b"x")
                 transaction.append("nowhere", b"x")
         assert await values(log, "a") == []
 
-    with_log(act)
+    with_log(scenario)
 
 
 def test_transaction_refuses_records_outside_its_block() -> None:
-    async def act(log: EmbeddedLog) -> None:
+    async def scenario(log: EmbeddedLog) -> None:
         transaction = log.transaction()
         with pytest.raises(InvalidRequest, match="async with"):
             transaction.append("a", b"x")
@@ -92,4 +92,4 @@ def test_transaction_refuses_records_outside_its_block() -> None:
         with pytest.raises(InvalidRequest, match="async with"):
             transaction.commit("g")
 
-    with_log(act)
+    with_log(scenario)

@@ -43,8 +43,10 @@ async def write(folder: Path) -> list[Record]:
         await log.create_topic("news")
         written = [await log.append("news", None, key=b"gone", timestamp_ms=7)]
         for name in COMPRESSIONS:
-            new = [NewRecord(b"%s %d" % (name.encode(), n), b"k", HEADERS, 8) for n in range(3)]
-            written += await log.append_many("news", new, compression=name)  # type: ignore[arg-type] # it is one
+            new_records = [
+                NewRecord(b"%s %d" % (name.encode(), n), b"k", HEADERS, 8) for n in range(3)
+            ]
+            written += await log.append_many("news", new_records, compression=name)  # type: ignore[arg-type]  # the value is a valid codec
         await log.commit("readers", *written[:4])
         return written
 
@@ -78,7 +80,7 @@ def read_with_confluent(address: str, count: int) -> list[Record]:
     ]
 
 
-def go_on_with_kafka_python(address: str, count: int) -> list[Record]:
+def resume_with_kafka_python(address: str, count: int) -> list[Record]:
     """Consume from the group's committed offset, and commit."""
     consumer = kafka.KafkaConsumer(
         bootstrap_servers=address, group_id="readers", enable_auto_commit=False
@@ -86,15 +88,15 @@ def go_on_with_kafka_python(address: str, count: int) -> list[Record]:
     consumer.assign([kafka.TopicPartition("news", 0)])
     records = [
         Record(
-            one.topic,
-            one.partition,
-            one.offset,
-            one.timestamp,
-            one.key,
-            one.value,
-            tuple(one.headers),
+            message.topic,
+            message.partition,
+            message.offset,
+            message.timestamp,
+            message.key,
+            message.value,
+            tuple(message.headers),
         )
-        for one in (next(consumer) for _ in range(count))
+        for message in (next(consumer) for _ in range(count))
     ]
     consumer.commit()
     consumer.close()
@@ -112,19 +114,19 @@ def produce(address: str) -> list[bytes]:
         kafka_python = kafka.KafkaProducer(
             bootstrap_servers=address, compression_type=None if name == "none" else name
         )
-        sending = kafka_python.send("news", values[-1], b"k", headers=HEADERS, timestamp_ms=9)
-        sending.get(WAIT_TIMEOUT_S)
+        future = kafka_python.send("news", values[-1], b"k", headers=HEADERS, timestamp_ms=9)
+        future.get(WAIT_TIMEOUT_S)
         kafka_python.close()
     return values
 
 
-def test_clients_and_library_read_each_others_records(
+def test_kafka_clients_and_library_interoperate_on_one_folder(
     tmp_path: Path,
 ) -> None:
     written = asyncio.run(write(tmp_path))
     with serving(tmp_path) as address:
         assert read_with_confluent(address, len(written)) == written
-        assert go_on_with_kafka_python(address, len(written) - 4) == written[4:]
+        assert resume_with_kafka_python(address, len(written) - 4) == written[4:]
         values = produce(address)
     records, committed = asyncio.run(read(tmp_path))
     assert committed == {0: len(written)}

@@ -28,12 +28,11 @@ from tidings.types import Offset, Slot
 
 NEVER_S = 1e9
 
-DEAF = Settings(anti_entropy_s=NEVER_S, anti_entropy_idle_s=NEVER_S)
-"""Settings that disable polling of the store."""
+NO_POLLING = Settings(anti_entropy_s=NEVER_S, anti_entropy_idle_s=NEVER_S)
 
 
 def records(count: int) -> list[Entry]:
-    """Return entries of another node, with one record each, the first of which creates topic a."""
+    """Return one-record entries from another node. The first entry creates topic "a"."""
     return [
         entry_of(CREATE_A, append_of(b"%d" % number), number=number)
         for number in range(1, count + 1)
@@ -44,15 +43,15 @@ def encoded(entries: list[Entry]) -> list[bytes]:
     return [encode_entry(entry) for entry in entries]
 
 
-def reads(order: WatchedOrder) -> int:
+def read_count(order: WatchedOrder) -> int:
     return sum(call.startswith("read") for call in order.calls)
 
 
-# Learning ---------------------------------------------------------------------------------------
+# Receiving entries ------------------------------------------------------------------------------
 
 
 def test_reordered_and_duplicate_entries_are_folded_once_in_order() -> None:
-    journal = Journal(WatchedOrder(), MemoryBlobStore(), DEAF)
+    journal = Journal(WatchedOrder(), MemoryBlobStore(), NO_POLLING)
     folded: list[int] = []
     journal.observers.append(lambda slot, _entry, _applied: folded.append(slot))
     data = encoded(records(6))
@@ -66,20 +65,20 @@ def test_reordered_and_duplicate_entries_are_folded_once_in_order() -> None:
     assert journal.filled == 6
 
 
-def test_consecutive_entries_are_folded_despite_a_small_buffer() -> None:
+def test_in_order_entries_bypass_the_reorder_buffer_limit() -> None:
     journal = Journal(WatchedOrder(), MemoryBlobStore(), Settings(ahead_slots_max=2))
     journal.learn(Slot(0), encoded(records(20)))
     assert journal.state.next_slot == 20
 
 
-def test_entries_far_ahead_are_noted_but_not_buffered() -> None:
+def test_entries_beyond_reorder_buffer_only_advance_filled_count() -> None:
     journal = Journal(WatchedOrder(), MemoryBlobStore(), Settings(ahead_slots_max=2))
     journal.learn(Slot(1), encoded(records(20))[1:])
     assert [slot for slot in range(20) if Slot(slot) in journal._ahead] == [1]
     assert journal.filled == 20
 
 
-def test_buffer_of_entries_ahead_is_bounded_in_bytes() -> None:
+def test_reorder_buffer_respects_byte_limit() -> None:
     entries = encoded(records(20))
     bytes_max = len(entries[1]) + len(entries[2])
     journal = Journal(WatchedOrder(), MemoryBlobStore(), Settings(ahead_bytes_max=bytes_max))
@@ -90,8 +89,8 @@ def test_buffer_of_entries_ahead_is_bounded_in_bytes() -> None:
     assert (journal.state.next_slot, journal._ahead.size_bytes) == (3, 0)
 
 
-def test_entries_up_to_a_corrupt_one_are_folded() -> None:
-    journal = Journal(WatchedOrder(), MemoryBlobStore(), DEAF)
+def test_entries_before_a_corrupt_entry_are_folded() -> None:
+    journal = Journal(WatchedOrder(), MemoryBlobStore(), NO_POLLING)
     with pytest.raises(Corrupt):
         journal.learn(Slot(0), [*encoded(records(2)), b"?", *encoded(records(1))])
     assert journal.state.next_slot == 2
@@ -99,9 +98,9 @@ def test_entries_up_to_a_corrupt_one_are_folded() -> None:
 
 
 @on_virtual_time
-async def test_gap_is_closed_from_the_store() -> None:
+async def test_gap_is_filled_from_the_store() -> None:
     order = WatchedOrder()
-    log = make_log(order, WatchedBlobs(order), settings=DEAF)
+    log = make_log(order, WatchedBlobs(order), settings=NO_POLLING)
     async with running(log):
         order.fill(*records(5))
         log.journal.learn(Slot(4), encoded(records(5))[4:])
@@ -111,24 +110,24 @@ async def test_gap_is_closed_from_the_store() -> None:
 
 
 @on_virtual_time
-async def test_gap_that_gossip_closes_in_time_costs_no_read() -> None:
+async def test_gap_filled_by_gossip_needs_no_store_read() -> None:
     order = WatchedOrder()
-    log = make_log(order, WatchedBlobs(order), settings=DEAF)
+    log = make_log(order, WatchedBlobs(order), settings=NO_POLLING)
     async with running(log):
         order.calls.clear()
         data = encoded(records(2))
         log.journal.learn(Slot(1), data[1:])
-        await asyncio.sleep(DEAF.gap_timeout_s / 2)
+        await asyncio.sleep(NO_POLLING.gap_timeout_s / 2)
         log.journal.learn(Slot(0), data[:1])
         await asyncio.sleep(100)
         assert log.journal.state.next_slot == 2
-        assert reads(order) == 0
+        assert read_count(order) == 0
 
 
 @on_virtual_time
-async def test_look_ahead_continues_with_or_without_a_gap() -> None:
+async def test_look_ahead_reads_new_slots_with_or_without_a_gap() -> None:
     order = WatchedOrder()
-    log = make_log(order, WatchedBlobs(order), settings=DEAF)
+    log = make_log(order, WatchedBlobs(order), settings=NO_POLLING)
     async with running(log):
         order.fill(*records(4))
         log.journal.look_ahead()
@@ -142,7 +141,7 @@ async def test_look_ahead_continues_with_or_without_a_gap() -> None:
 
 
 @on_virtual_time
-async def test_wide_gap_is_read_in_one_go_after_one_timeout() -> None:
+async def test_wide_gap_is_filled_after_a_single_timeout() -> None:
     order = WatchedOrder()
     settings = Settings(gap_timeout_s=1.0, read_slots_max=1, anti_entropy_s=NEVER_S)
     log = make_log(order, WatchedBlobs(order), settings=settings)
@@ -156,7 +155,7 @@ async def test_wide_gap_is_read_in_one_go_after_one_timeout() -> None:
 
 
 @on_virtual_time
-async def test_node_polls_the_store_without_gossip() -> None:
+async def test_node_without_gossip_polls_the_store() -> None:
     order = WatchedOrder()
     log = make_log(order, WatchedBlobs(order), settings=Settings(gossip=False))
     async with running(log):
@@ -210,9 +209,9 @@ def test_corrupt_entry_in_the_store_stops_the_node() -> None:
 
 
 @on_virtual_time
-async def test_barrier_sees_all_that_was_settled_before_it() -> None:
+async def test_barrier_sees_all_previously_filled_slots() -> None:
     order = WatchedOrder()
-    log = make_log(order, WatchedBlobs(order), settings=DEAF)
+    log = make_log(order, WatchedBlobs(order), settings=NO_POLLING)
     async with running(log):
         order.fill(*records(100))
         assert await log.end_offset(A) == 100
@@ -221,27 +220,27 @@ async def test_barrier_sees_all_that_was_settled_before_it() -> None:
 @on_virtual_time
 async def test_barrier_is_shared_only_by_callers_that_arrived_before_it() -> None:
     order = WatchedOrder()
-    log = make_log(order, WatchedBlobs(order), settings=DEAF)
+    log = make_log(order, WatchedBlobs(order), settings=NO_POLLING)
     async with running(log), asyncio.TaskGroup() as tasks:
         order.calls.clear()
         order.is_open.clear()
         early = [tasks.create_task(log.end_offset(A)) for _ in range(10)]
         await asyncio.sleep(1)
-        assert reads(order) == 1
+        assert read_count(order) == 1
         order.fill(*records(1))
         late = [tasks.create_task(log.end_offset(A)) for _ in range(10)]
         await asyncio.sleep(1)
         order.is_open.set()
-        assert [await end for end in late] == [1] * 10
-        for end in early:
-            await end
-        assert reads(order) == 3, "one for the early, two for the late: an entry, then none"
+        assert [await task for task in late] == [1] * 10
+        for task in early:
+            await task
+        assert read_count(order) == 3, "expected one read for early callers and two for late ones"
 
 
 @on_virtual_time
 async def test_barrier_is_unavailable_during_an_outage_and_then_recovers() -> None:
     order = WatchedOrder()
-    log = make_log(order, WatchedBlobs(order), settings=DEAF)
+    log = make_log(order, WatchedBlobs(order), settings=NO_POLLING)
     async with running(log):
         order.script = ["unavailable"]
         with pytest.raises(Unavailable):
@@ -252,23 +251,23 @@ async def test_barrier_is_unavailable_during_an_outage_and_then_recovers() -> No
 @on_virtual_time
 async def test_cancelled_barrier_does_not_disturb_other_waiters() -> None:
     order = WatchedOrder()
-    log = make_log(order, WatchedBlobs(order), settings=DEAF)
+    log = make_log(order, WatchedBlobs(order), settings=NO_POLLING)
     async with running(log), asyncio.TaskGroup() as tasks:
         order.is_open.clear()
-        leaver, stayer = (tasks.create_task(log.end_offset(A)) for _ in range(2))
+        cancelled, waiting = (tasks.create_task(log.end_offset(A)) for _ in range(2))
         await asyncio.sleep(1)
-        leaver.cancel()
+        cancelled.cancel()
         await asyncio.sleep(1)
         order.is_open.set()
-        assert await stayer == 0
+        assert await waiting == 0
         assert await log.end_offset(A) == 0
 
 
 # Recovery ---------------------------------------------------------------------------------------
 
 
-async def checkpointed(order: WatchedOrder, blobs: WatchedBlobs, *, trims: bool) -> None:
-    """Bring the journal past a checkpoint."""
+async def write_checkpoint(order: WatchedOrder, blobs: WatchedBlobs, *, trims: bool) -> None:
+    """Advance the journal past its first checkpoint, and optionally trim up to it."""
     settings = Settings(checkpoint_pages=1, linger_s=0)
     log = make_log(order, blobs, settings=settings, life=2)
     async with running(log):
@@ -276,8 +275,8 @@ async def checkpointed(order: WatchedOrder, blobs: WatchedBlobs, *, trims: bool)
         for _ in range(PAGE_SLOTS):
             await log.commit_offsets("g", {A: Offset(1)})
         await asyncio.sleep(1)
-    named = await order.read_cell(CHECKPOINT_CELL)
-    assert named == b"%d" % PAGE_SLOTS
+    checkpoint_slot = await order.read_cell(CHECKPOINT_CELL)
+    assert checkpoint_slot == b"%d" % PAGE_SLOTS
     if trims:
         await order.trim(Slot(PAGE_SLOTS))
 
@@ -287,7 +286,7 @@ async def checkpointed(order: WatchedOrder, blobs: WatchedBlobs, *, trims: bool)
 async def test_node_recovers_from_the_newest_checkpoint(trims: bool) -> None:
     order = WatchedOrder()
     blobs = WatchedBlobs(order)
-    await checkpointed(order, blobs, trims=trims)
+    await write_checkpoint(order, blobs, trims=trims)
     order.calls.clear()
     log = make_log(order, blobs)
     async with running(log):
@@ -298,37 +297,37 @@ async def test_node_recovers_from_the_newest_checkpoint(trims: bool) -> None:
 
 
 @on_virtual_time
-async def test_node_that_missed_trimming_resumes_from_the_checkpoint() -> None:
+async def test_lagging_node_resumes_from_checkpoint_after_trim() -> None:
     order = WatchedOrder()
     blobs = WatchedBlobs(order)
-    sleeper = make_log(order, blobs, settings=DEAF)
-    async with running(sleeper):
-        await checkpointed(order, blobs, trims=True)
-        assert await sleeper.end_offset(A) == 1
-        assert await read_all(sleeper) == [b"x" * 2000]
+    lagging = make_log(order, blobs, settings=NO_POLLING)
+    async with running(lagging):
+        await write_checkpoint(order, blobs, trims=True)
+        assert await lagging.end_offset(A) == 1
+        assert await read_all(lagging) == [b"x" * 2000]
 
 
 @on_virtual_time
-async def test_append_that_was_skipped_over_is_indeterminate() -> None:
-    """The journal passed the submission's last slot, and those slots have been trimmed."""
+async def test_append_is_indeterminate_if_its_slots_were_trimmed() -> None:
+    """The slots that could hold the submission are gone, so its outcome is unknown."""
     order = WatchedOrder()
     blobs = WatchedBlobs(order)
     settings = Settings(
         anti_entropy_s=NEVER_S, anti_entropy_idle_s=NEVER_S, submission_window_slots=8
     )
-    sleeper = make_log(order, blobs, settings=settings)
+    lagging = make_log(order, blobs, settings=settings)
     other_order = WatchedOrder(order.inner)
-    async with running(sleeper), asyncio.TaskGroup() as tasks:
+    async with running(lagging), asyncio.TaskGroup() as tasks:
         order.is_open.clear()
-        append = tasks.create_task(_fate(sleeper))
+        append = tasks.create_task(_append_error_type(lagging))
         await asyncio.sleep(1)
-        await checkpointed(other_order, blobs, trims=True)
+        await write_checkpoint(other_order, blobs, trims=True)
         order.is_open.set()
         assert await append is Indeterminate
-        assert await sleeper.append(A, b"y") == 1
+        assert await lagging.append(A, b"y") == 1
 
 
-async def _fate(log: Log) -> type[Exception] | None:
+async def _append_error_type(log: Log) -> type[Exception] | None:
     try:
         await log.append(A, b"x", create_topic=True)
     except Indeterminate as error:
@@ -336,7 +335,7 @@ async def _fate(log: Log) -> type[Exception] | None:
     return None
 
 
-def test_slot_trimmed_without_a_checkpoint_stops_the_node() -> None:
+def test_trimmed_journal_without_checkpoint_stops_the_node() -> None:
     async def main() -> None:
         order = WatchedOrder()
         order.fill(*records(3))
@@ -358,7 +357,7 @@ async def test_barrier_on_an_exclusive_store_reads_no_new_slots() -> None:
         assert await log.end_offset(A) == 1
         assert order.calls == []
         await asyncio.sleep(100)
-        # It only checks that the store still has the newest entry.
+        # The only read checks that the store still has the newest entry.
         assert dict.fromkeys(order.calls) == {"read 0": None}
 
 
@@ -368,8 +367,8 @@ async def test_barrier_on_an_exclusive_store_waits_for_recovery() -> None:
     blobs = WatchedBlobs(order)
     async with running(log := make_log(order, blobs)):
         await log.append(A, b"x", create_topic=True)
-    late = make_log(order, blobs, life=2)
+    restarted = make_log(order, blobs, life=2)
     async with asyncio.TaskGroup() as tasks:
-        node = tasks.create_task(late.run())
-        assert await late.end_offset(A) == 1
+        node = tasks.create_task(restarted.run())
+        assert await restarted.end_offset(A) == 1
         node.cancel()

@@ -1,4 +1,4 @@
-"""The `Log` API besides append and fetch: topics, groups, time lookups and watching."""
+"""The `Log` API other than append and fetch: topics, groups, timestamp lookups and watches."""
 
 import asyncio
 from collections.abc import Awaitable
@@ -40,7 +40,7 @@ def new_log(settings: Settings | None = None) -> Log:
 
 
 @on_virtual_time
-async def test_topic_is_created_altered_grown_and_deleted() -> None:
+async def test_create_alter_expand_and_delete_topic() -> None:
     log = new_log()
     async with running(log):
         assert await log.create_topic("a", 2, configs={"x": "1"})
@@ -65,7 +65,7 @@ async def test_topic_is_created_altered_grown_and_deleted() -> None:
 
 
 @on_virtual_time
-async def test_recreated_topic_returns_no_pruned_records_of_the_old_one() -> None:
+async def test_recreated_topic_does_not_return_records_from_old_pages() -> None:
     log = new_log(BUSY)
     async with running(log):
         await fill_pages(log, 2)
@@ -79,7 +79,7 @@ async def test_recreated_topic_returns_no_pruned_records_of_the_old_one() -> Non
 
 
 @on_virtual_time
-async def test_append_all_returns_the_outcome_of_each_batch() -> None:
+async def test_append_all_returns_one_result_per_batch() -> None:
     order = WatchedOrder()
     log = make_log(order, WatchedBlobs(order))
     async with running(log):
@@ -96,21 +96,21 @@ async def test_append_all_returns_the_outcome_of_each_batch() -> None:
             ]
         )
         assert len(order.entries()) == before + 1
-        kinds = [type(each) if isinstance(each, TidingsError) else each for each in results]
+        kinds = [type(result) if isinstance(result, TidingsError) else result for result in results]
         assert kinds == [0, UnknownTopicOrPartition, Fenced, 0, 3]
         assert [batch.data for batch in await log.fetch(A, Offset(0), 100)] == [b"0", b"1"]
 
 
 @on_virtual_time
-async def test_append_soon_is_ordered_immediately_and_can_be_abandoned() -> None:
+async def test_append_soon_keeps_call_order_and_skips_cancelled_appends() -> None:
     log = new_log()
     async with running(log):
         await log.create_topic("a")
-        left, first, refused, second = (
+        cancelled, first, refused, second = (
             log.append_soon([NewBatch(name, data)])
             for name, data in [(A, b"left"), (A, b"1"), (UNKNOWN, b""), (A, b"2")]
         )
-        left.cancel()
+        cancelled.cancel()
         results = [*await second, *await refused, *await first]
         assert [outcome(results[0]), outcome(results[2])] == [1, 0]
         assert isinstance(outcome(results[1]), UnknownTopicOrPartition)
@@ -118,7 +118,7 @@ async def test_append_soon_is_ordered_immediately_and_can_be_abandoned() -> None
 
 
 @on_virtual_time
-async def test_oversized_append_soon_is_rejected_immediately() -> None:
+async def test_append_soon_raises_immediately_if_queue_limit_is_exceeded() -> None:
     log = new_log(Settings(queued_operations_max=1))
     async with running(log):
         await log.create_topic("a")
@@ -138,7 +138,7 @@ async def test_producer_ids_are_unique() -> None:
 
 
 @on_virtual_time
-async def test_group_keeps_details_and_its_document() -> None:
+async def test_group_stores_offsets_metadata_and_versioned_document() -> None:
     log = new_log()
     async with running(log):
         await log.create_topic("a", 2)
@@ -157,17 +157,17 @@ async def test_group_keeps_details_and_its_document() -> None:
         assert not await log.delete_group("g")
 
 
-# Times ------------------------------------------------------------------------------------------
+# Timestamp lookups ------------------------------------------------------------------------------
 
 
-async def time_of(log: Log, timestamp_ms: int) -> int | None:
-    found = await log.batch_for_time(A, timestamp_ms)
-    return None if found is None else found.base_offset
+async def offset_for_time(log: Log, timestamp_ms: int) -> int | None:
+    batch = await log.batch_for_time(A, timestamp_ms)
+    return None if batch is None else batch.base_offset
 
 
 @pytest.mark.parametrize("is_pruned", [False, True])
 @on_virtual_time
-async def test_time_lookup_returns_the_first_batch_at_or_after_the_time(is_pruned: bool) -> None:
+async def test_time_lookup_finds_first_batch_at_or_after_timestamp(is_pruned: bool) -> None:
     log = new_log(BUSY)
     async with running(log):
         await log.create_topic("a")
@@ -177,8 +177,8 @@ async def test_time_lookup_returns_the_first_batch_at_or_after_the_time(is_prune
             await log.create_topic("other")
             while log.state.partitions[A].start_offset < 5:
                 await log.create_topic("other")
-        found = [await time_of(log, at) for at in (0, 10, 11, 30, 31, 40, 41)]
-        assert found == [0, 0, 1, 1, 3, 3, None]
+        offsets = [await offset_for_time(log, time_ms) for time_ms in (0, 10, 11, 30, 31, 40, 41)]
+        assert offsets == [0, 0, 1, 1, 3, 3, None]
         newest = await log.newest_batch_by_time(A)
         assert newest is not None
         assert (newest.base_offset, newest.data) == (3, b"40")
@@ -196,14 +196,20 @@ async def test_time_lookup_ignores_deleted_records(is_pruned: bool) -> None:
             while log.state.durable_pages == 0:
                 await log.create_topic("other")
         await log.delete_records(A, Offset(1))
-        assert [await time_of(log, at) for at in (0, 11, 30, 31, 99)] == [1, 2, 2, None, None]
+        assert [await offset_for_time(log, time_ms) for time_ms in (0, 11, 30, 31, 99)] == [
+            1,
+            2,
+            2,
+            None,
+            None,
+        ]
         newest = await log.newest_batch_by_time(A)
         assert newest is not None
         assert newest.base_offset == 2
 
 
 @on_virtual_time
-async def test_batch_for_time_of_an_empty_partition_is_none() -> None:
+async def test_time_lookup_on_empty_partition_returns_none() -> None:
     log = new_log()
     async with running(log):
         await log.create_topic("a")
@@ -217,7 +223,7 @@ async def test_batch_for_time_of_an_empty_partition_is_none() -> None:
 
 
 @on_virtual_time
-async def test_watch_returns_when_one_of_its_partitions_gets_records() -> None:
+async def test_watch_wakes_only_for_watched_partitions() -> None:
     log = new_log()
     async with running(log), asyncio.TaskGroup() as tasks:
         await log.create_topic("a", 3)
@@ -239,7 +245,7 @@ async def test_watch_returns_when_one_of_its_partitions_gets_records() -> None:
 
 
 @on_virtual_time
-async def test_watch_notices_what_arrived_before_it_waits() -> None:
+async def test_watch_reports_records_appended_before_wait() -> None:
     log = new_log()
     async with running(log):
         await log.create_topic("a")
@@ -260,29 +266,29 @@ async def test_watch_returns_when_a_topic_is_deleted() -> None:
 
 
 @on_virtual_time
-async def test_z2_new_operation_waits_until_older_nodes_are_upgraded() -> None:
+async def test_z2_new_operations_are_refused_until_all_nodes_are_upgraded() -> None:
     order = WatchedOrder()
     blobs = WatchedBlobs(order)
     log = make_log(order, blobs, known_level=FENCED_LEVEL)
-    first = NewBatch(A, b"x", expected_offset=0)
+    conditional_batch = NewBatch(A, b"x", expected_offset=0)
     async with running(log):
         await log.create_topic("a")
         for change in (
             log.register_producer(RegisterProducer("t", 1000)),
             log.save_documents({"a": b"1"}),
-            log.append_all([first]),
+            log.append_all([conditional_batch]),
         ):
             with pytest.raises(Unavailable, match="older version"):
                 await change
     assert all(entry.level == FENCED_LEVEL for entry in order.entries())
-    submissions = [each for entry in order.entries() for each in entry.submissions]
-    operations = [each for submission in submissions for each in submission.operations]
-    assert [type(each) for each in operations] == [CreateTopic, *3 * [AllocateProducerId]]
+    submissions = [item for entry in order.entries() for item in entry.submissions]
+    operations = [item for submission in submissions for item in submission.operations]
+    assert [type(item) for item in operations] == [CreateTopic, *3 * [AllocateProducerId]]
     upgraded = make_log(order, blobs, life=2)
     async with running(upgraded):
         await upgraded.save_documents({"a": b"1"})
         assert upgraded.state.shared.by_name["a"].content == b"1"
-        assert await upgraded.append_all([first]) == [0]
+        assert await upgraded.append_all([conditional_batch]) == [0]
 
 
 @on_virtual_time
@@ -293,8 +299,8 @@ async def test_only_one_of_two_concurrent_document_changes_succeeds() -> None:
     async with running(first, second):
         version = await first.save_documents({"a": b"0"}, versions={"a": 0})
         await second.barrier()
-        known = {"a": version}
-        changes = [log.save_documents({"a": b"1"}, versions=known) for log in (first, second)]
+        versions = {"a": version}
+        changes = [log.save_documents({"a": b"1"}, versions=versions) for log in (first, second)]
         assert sorted([await _outcome_of(change) for change in changes]) == ["changed", "conflict"]
 
 

@@ -1,4 +1,4 @@
-"""Memory is bounded by what is not committed plus fixed caches, however long the log is."""
+"""Memory use is bounded by the uncommitted records plus fixed caches, whatever the log's length."""
 
 import asyncio
 from random import Random
@@ -12,10 +12,10 @@ from tidings.types import Offset, TopicPartition
 
 MESSAGES = 80_000
 PARTITIONS = 160
-ROUND = 50
-"""Messages submitted at once: they fill one slot, and their commit another."""
+MESSAGES_PER_WRITE = 50
+"""Each write fills one slot, and its offset commit fills another."""
 
-BURST = 250
+MESSAGES_PER_BURST = 250
 """The number of consecutive messages to one partition."""
 
 SETTINGS = Settings(
@@ -24,29 +24,29 @@ SETTINGS = Settings(
     page_cache_bytes=2048 * KIB,
     blob_cache_bytes=256 * KIB,
     index_entries_max=1000,
-    fetch_batches_max=BURST,
+    fetch_batches_max=MESSAGES_PER_BURST,
 )
 
-A_MOMENT_S = 0.001
-"""A small delay, because the loop reports progress without elapsed time as a livelock."""
+TICK_S = 0.001
+"""Keeps virtual time moving; otherwise the event loop reports a livelock."""
 
-INDEX_ENTRIES_BOUND = 3 * PAGE_SLOTS * ROUND
-"""The open page, one that is being written, and one until its operation is folded."""
+INDEX_ENTRIES_BOUND = 3 * PAGE_SLOTS * MESSAGES_PER_WRITE
+"""Three pages: one open, one being written, and one waiting to be marked durable."""
 
 
-def name_of(number: int) -> TopicPartition:
-    return TopicPartition("t", number // BURST % PARTITIONS)
+def partition_of(number: int) -> TopicPartition:
+    return TopicPartition("t", number // MESSAGES_PER_BURST % PARTITIONS)
 
 
 async def send_and_commit(log: Log) -> None:
-    for start in range(0, MESSAGES, ROUND):
-        numbers = range(start, start + ROUND)
+    for start in range(0, MESSAGES, MESSAGES_PER_WRITE):
+        numbers = range(start, start + MESSAGES_PER_WRITE)
         await asyncio.sleep(0.001)
-        await log._submitter.submit([append_of(b"%d" % n, name_of(n)) for n in numbers])
-        name = name_of(start)
+        await log._submitter.submit([append_of(b"%d" % n, partition_of(n)) for n in numbers])
+        name = partition_of(start)
         await log.commit_offsets("g", {name: log.journal.state.end_offset(name)})
         check_bounds(log)
-        await asyncio.sleep(A_MOMENT_S)
+        await asyncio.sleep(TICK_S)
 
 
 def check_bounds(log: Log) -> None:
@@ -62,29 +62,31 @@ def check_bounds(log: Log) -> None:
 
 def check_index_size(log: Log) -> None:
     state = log.journal.state
-    held = sum(len(partition.entries) for partition in state.partitions.values())
-    assert held == state.index_size
+    entry_count = sum(len(partition.entries) for partition in state.partitions.values())
+    assert entry_count == state.index_size
 
 
 async def read_everything(log: Log) -> None:
     """Assert that all messages are present and in order, reading in bursts."""
-    for burst_start in range(0, MESSAGES, BURST):
-        name = name_of(burst_start)
-        offset = Offset(burst_start // (PARTITIONS * BURST) * BURST)
+    for burst_start in range(0, MESSAGES, MESSAGES_PER_BURST):
+        name = partition_of(burst_start)
+        offset = Offset(burst_start // (PARTITIONS * MESSAGES_PER_BURST) * MESSAGES_PER_BURST)
         await asyncio.sleep(0.001)
         batches = await log.fetch(name, offset, 64 * KIB)
-        assert [batch.base_offset for batch in batches] == list(range(offset, offset + BURST))
-        numbers = range(burst_start, burst_start + BURST)
+        assert [batch.base_offset for batch in batches] == list(
+            range(offset, offset + MESSAGES_PER_BURST)
+        )
+        numbers = range(burst_start, burst_start + MESSAGES_PER_BURST)
         assert [batch.data for batch in batches] == [b"%d" % number for number in numbers]
         check_bounds(log)
-        await asyncio.sleep(A_MOMENT_S)
+        await asyncio.sleep(TICK_S)
     for partition in range(PARTITIONS):
         end = Offset(MESSAGES // PARTITIONS)
         assert await log.fetch(TopicPartition("t", partition), end, KIB) == []
 
 
 @on_virtual_time
-async def test_memory_stays_bounded_while_80_000_messages_are_sent_and_committed() -> None:
+async def test_memory_stays_bounded_over_80_000_messages() -> None:
     order = WatchedOrder()
     log = Log(
         order.inner,
@@ -101,6 +103,6 @@ async def test_memory_stays_bounded_while_80_000_messages_are_sent_and_committed
         await send_and_commit(log)
         check_index_size(log)
         slots = log.journal.state.next_slot
-        assert slots > 10 * PAGE_SLOTS, "nearly everything lies in pages"
+        assert slots > 10 * PAGE_SLOTS, "too few pages were sealed"
         await read_everything(log)
         node.cancel()

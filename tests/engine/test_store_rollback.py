@@ -1,4 +1,4 @@
-"""Nodes that have seen lost entries stop when the order store is rolled back."""
+"""A node stops if the order store is rolled back past entries that it has folded."""
 
 import asyncio
 from random import Random
@@ -18,19 +18,19 @@ from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.types import Offset, Slot
 
 
-def go_back(store: MemoryOrderStore, slots: int) -> None:
-    """Lose the newest slots, as a replica that lagged does."""
+def roll_back(store: MemoryOrderStore, slots: int) -> None:
+    """Drop the newest slots, as after a failover to a lagging replica."""
     for _ in range(slots):
         store._end = Slot(store._end - 1)
         del store._slots[store._end]
 
 
-def node(store: MemoryOrderStore, blobs: MemoryBlobStore, name: str) -> Log:
+def new_node(store: MemoryOrderStore, blobs: MemoryBlobStore, name: str) -> Log:
     return Log(store, blobs, peers=Mailbox(name, (name,)), clock=Midnight(), rng=Random(name))
 
 
-async def life(log: Log) -> str:
-    """Run a node until it stops; return the error."""
+async def run_until_corrupt(log: Log) -> str:
+    """Run a node until it fails with `Corrupt`, and return the error message."""
     try:
         await log.run()
     except BaseExceptionGroup as group:
@@ -39,32 +39,40 @@ async def life(log: Log) -> str:
             error = error.exceptions[0]
         assert isinstance(error, Corrupt)
         return str(error)
-    raise AssertionError("it ends only so")
+    raise AssertionError("the node stopped without an error")
 
 
 @pytest.mark.parametrize("is_exclusive", [False, True])
 @on_virtual_time
-async def test_idle_node_detects_the_rollback_and_gives_advice(is_exclusive: bool) -> None:
+async def test_idle_node_detects_rollback_and_advises_restart(is_exclusive: bool) -> None:
     store, blobs = MemoryOrderStore(is_exclusive=is_exclusive), MemoryBlobStore()
-    log = node(store, blobs, "n1")
+    log = new_node(store, blobs, "n1")
     async with asyncio.timeout(60), asyncio.TaskGroup() as tasks:
-        running = tasks.create_task(life(log))
+        run_task = tasks.create_task(run_until_corrupt(log))
         for value in (b"kept", b"lost"):
             await log.append(A, value, create_topic=True)
-        go_back(store, 1)
-        assert "Restart this node" in await running
-        again = node(store, blobs, "n2")
-        running = tasks.create_task(again.run())
-        await again.journal.recovered.wait()
-        assert await read_all(again) == [b"kept"]
-        running.cancel()
+        roll_back(store, 1)
+        assert "Restart this node" in await run_task
+        restarted = new_node(store, blobs, "n2")
+        run_task = tasks.create_task(restarted.run())
+        await restarted.journal.recovered.wait()
+        assert await read_all(restarted) == [b"kept"]
+        run_task.cancel()
 
 
 def extent_of(values: list[bytes], topic_id: bytes) -> CompactRecords:
-    """Return an operation that replaces the first records by these values of 4 bytes."""
+    """Return a compaction that replaces the first records with the given 4-byte values."""
     entries = [
-        IndexEntry(Offset(at), Offset(at), 0, place_in_extent(4 * at, value), 0, 0, 4 * at + 4)
-        for at, value in enumerate(values)
+        IndexEntry(
+            Offset(offset),
+            Offset(offset),
+            0,
+            place_in_extent(4 * offset, value),
+            0,
+            0,
+            4 * offset + 4,
+        )
+        for offset, value in enumerate(values)
     ]
     data = b"".join(values)
     blob = Inline(data + encode_extent(A, entries))
@@ -72,64 +80,64 @@ def extent_of(values: list[bytes], topic_id: bytes) -> CompactRecords:
 
 
 @on_virtual_time
-async def test_extent_of_lost_records_does_not_replace_their_successors() -> None:
+async def test_stale_compaction_cannot_overwrite_records_written_after_rollback() -> None:
     store, blobs, peers = MemoryOrderStore(), MemoryBlobStore(), Mailbox("n1", ("n1",))
     stale = make_log(store, blobs, peers=peers, page_format=IN_SEGMENTS)
     lane = stale._parts.compactor._lane
     async with asyncio.timeout(60), asyncio.TaskGroup() as tasks:
-        ending = tasks.create_task(life(stale))
+        stale_task = tasks.create_task(run_until_corrupt(stale))
         await stale.append(A, b"kept", create_topic=True)
-        # This has no effect, except that it reserves blob numbers before the rollback.
+        # A no-op that reserves blob numbers before the rollback.
         await lane.submit([extent_of([b"kept"], b"another topic")], ALL_IN_BLOB)
         await stale.append(A, b"lost")
-        go_back(store, 1)
+        roll_back(store, 1)
         async with lone_node.running(
-            new := make_log(store, blobs, life=2, page_format=IN_SEGMENTS)
+            restarted := make_log(store, blobs, life=2, page_format=IN_SEGMENTS)
         ):
-            await new.append(A, b"next")
+            await restarted.append(A, b"next")
             while stale.preferred_publisher == "n1":
                 peers.node_ids.append(f"peer {len(peers.node_ids)}")
-            peers.send = lambda _, message: new.handle_message("n1", message)
-            assert not ending.done(), "the stale node has already noticed the rollback"
+            peers.send = lambda _, message: restarted.handle_message("n1", message)
+            assert not stale_task.done(), "the stale node has already noticed the rollback"
             extent = extent_of([b"kept", b"lost"], stale.state.topics[A.topic].topic_id)
             compacting = tasks.create_task(lane.submit([extent], ALL_IN_BLOB))
-            await ending
+            await stale_task
             compacting.cancel()
-            assert await read_all(new) == [b"kept", b"next"]
+            assert await read_all(restarted) == [b"kept", b"next"]
 
 
-@pytest.mark.parametrize("grown", [1, 2, 3, 50])
+@pytest.mark.parametrize("append_count", [1, 2, 3, 50])
 @on_virtual_time
-async def test_node_detects_a_rollback_after_the_store_has_grown_again(grown: int) -> None:
+async def test_node_detects_rollback_after_slots_are_refilled(append_count: int) -> None:
     store, blobs = MemoryOrderStore(), MemoryBlobStore()
-    old = node(store, blobs, "n1")
+    old = new_node(store, blobs, "n1")
     async with asyncio.timeout(60), asyncio.TaskGroup() as tasks:
-        running = tasks.create_task(life(old))
+        old_task = tasks.create_task(run_until_corrupt(old))
         for value in (b"kept", b"lost", b"lost"):
             await old.append(A, value, create_topic=True)
-        go_back(store, 2)
-        new = node(store, blobs, "n2")
-        other = tasks.create_task(new.run())
+        roll_back(store, 2)
+        new = new_node(store, blobs, "n2")
+        new_task = tasks.create_task(new.run())
         await new.journal.recovered.wait()
-        for number in range(grown):
+        for number in range(append_count):
             await new.append(A, b"%d" % number)
-        late = tasks.create_task(old.append(A, b"late"))
-        await running
-        assert not late.done()
-        late.cancel()
+        stale_append = tasks.create_task(old.append(A, b"late"))
+        await old_task
+        assert not stale_append.done()
+        stale_append.cancel()
         await new.barrier()
-        assert await read_all(new) == [b"kept", *(b"%d" % number for number in range(grown))]
-        other.cancel()
+        assert await read_all(new) == [b"kept", *(b"%d" % number for number in range(append_count))]
+        new_task.cancel()
 
 
 @on_virtual_time
 async def test_barrier_detects_the_rollback() -> None:
     store = MemoryOrderStore()
-    log = node(store, MemoryBlobStore(), "n1")
+    log = new_node(store, MemoryBlobStore(), "n1")
     async with asyncio.timeout(0.5), asyncio.TaskGroup() as tasks:
-        running = tasks.create_task(life(log))
+        run_task = tasks.create_task(run_until_corrupt(log))
         await log.append(A, b"lost", create_topic=True)
-        go_back(store, 1)
-        asking = tasks.create_task(log.end_offset(A))
-        assert "rolled back" in await running
-        asking.cancel()
+        roll_back(store, 1)
+        query = tasks.create_task(log.end_offset(A))
+        assert "rolled back" in await run_task
+        query.cancel()

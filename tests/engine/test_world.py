@@ -1,4 +1,4 @@
-"""Simulates the engine under one kind of fault at a time, with many seeds.
+"""Simulations of the engine under individual and combined faults, with many seeds.
 
 Each run ends by checking that all nodes serve every acknowledged record within a time limit.
 """
@@ -25,9 +25,9 @@ TINY = Settings(
 )
 """Settings small enough that every limit is reached."""
 
-NEAR_A_PAGES_END = PAGE_SLOTS - 5
+ALMOST_FULL_PAGE = PAGE_SLOTS - 5
 
-BAD_WEATHER: dict[str, Any] = {
+UNRELIABLE_NETWORK: dict[str, Any] = {
     "latency": "exponential",
     "latency_s": 0.01,
     "chances": {
@@ -35,19 +35,19 @@ BAD_WEATHER: dict[str, Any] = {
         for name in CHANCES
     },
 }
-EVERY_TROUBLE = dict.fromkeys(TROUBLES, 3.0)
+ALL_FAULT_INTERVALS_S = dict.fromkeys(TROUBLES, 3.0)
 
 
 def run_seeds(count: int, expected: tuple[str, ...] = (), **conditions: Any) -> None:
     """Run many seeds, and assert that each expected kind of fault occurred."""
-    happened: Counter[str] = Counter()
+    counts: Counter[str] = Counter()
     defaults = {"on_services": False, "client_count": 6, "call_timeout_s": 0.5}
     for seed in range(count):
         plan = Plan(design="journal", seed=seed, **(defaults | conditions))
         outcome = simulate(plan)
         assert outcome.failure is None, f"{plan}\n{outcome.failure}"
-        happened += outcome.counts
-    assert not [trouble for trouble in (*expected, "send ok", "poll ok") if not happened[trouble]]
+        counts += outcome.counts
+    assert not [trouble for trouble in (*expected, "send ok", "poll ok") if not counts[trouble]]
 
 
 def test_world_without_faults_is_valid() -> None:
@@ -71,21 +71,21 @@ def test_world_with_mostly_indeterminate_appends_is_valid() -> None:
     run_seeds(12, tuple(chances), latency="exponential", latency_s=0.01, chances=chances)
 
 
-def test_world_with_partitions_is_valid() -> None:
+def test_world_with_network_partitions_is_valid() -> None:
     kinds = dict.fromkeys(("halves", "one-way", "bridge", "alone"), 2.0)
     run_seeds(12, (*kinds, "message-cut-off"), node_count=5, intervals_s=kinds)
 
 
-def test_world_whose_nodes_crash_is_valid() -> None:
+def test_world_with_node_crashes_is_valid() -> None:
     run_seeds(12, ("crash", "crash-all"), intervals_s={"crash": 1.0, "crash-all": 2.0})
 
 
-def test_world_whose_nodes_die_around_a_call_is_valid() -> None:
+def test_world_with_crashes_around_store_calls_is_valid() -> None:
     chances = {"crash-before-call": 0.02, "crash-after-call": 0.02}
     run_seeds(12, tuple(chances), chances=chances, inline_bytes_max=-1)
 
 
-def test_world_whose_nodes_pause_is_valid() -> None:
+def test_world_with_node_pauses_is_valid() -> None:
     run_seeds(12, ("pause",), intervals_s={"pause": 1.0}, trouble_s=3.0)
 
 
@@ -99,40 +99,46 @@ def test_world_without_gossip_is_valid() -> None:
 
 
 def test_world_with_all_faults_is_valid() -> None:
-    run_seeds(20, tuple(TROUBLES), intervals_s=EVERY_TROUBLE, **BAD_WEATHER)
+    run_seeds(20, tuple(TROUBLES), intervals_s=ALL_FAULT_INTERVALS_S, **UNRELIABLE_NETWORK)
 
 
 def test_world_with_all_faults_and_no_gossip_is_valid() -> None:
     settings = Settings(gossip=False)
-    run_seeds(12, tuple(TROUBLES), intervals_s=EVERY_TROUBLE, settings=settings, **BAD_WEATHER)
-
-
-def test_world_with_tiny_bounds_is_valid() -> None:
     run_seeds(
-        5, ("page durable",), settings=TINY, inline_bytes_max=2, filled_slots=NEAR_A_PAGES_END
+        12,
+        tuple(TROUBLES),
+        intervals_s=ALL_FAULT_INTERVALS_S,
+        settings=settings,
+        **UNRELIABLE_NETWORK,
     )
 
 
-def test_world_whose_journal_is_trimmed_is_valid() -> None:
+def test_world_with_tiny_limits_is_valid() -> None:
+    run_seeds(
+        5, ("page durable",), settings=TINY, inline_bytes_max=2, filled_slots=ALMOST_FULL_PAGE
+    )
+
+
+def test_world_with_journal_trimming_is_valid() -> None:
     run_seeds(
         8,
         ("trimmed", "jumped to a checkpoint", "pause", "crash-all"),
         intervals_s={"pause": 2.0, "crash-all": 3.0},
         settings=TINY,
         inline_bytes_max=-1,
-        filled_slots=NEAR_A_PAGES_END,
+        filled_slots=ALMOST_FULL_PAGE,
         trims=True,
-        **BAD_WEATHER,
+        **UNRELIABLE_NETWORK,
     )
 
 
-def test_world_with_tiny_bounds_and_all_faults_is_valid() -> None:
+def test_world_with_tiny_limits_and_all_faults_is_valid() -> None:
     run_seeds(
         12,
         tuple(TROUBLES),
-        intervals_s=EVERY_TROUBLE,
+        intervals_s=ALL_FAULT_INTERVALS_S,
         settings=TINY,
         inline_bytes_max=2,
-        filled_slots=NEAR_A_PAGES_END,
-        **BAD_WEATHER,
+        filled_slots=ALMOST_FULL_PAGE,
+        **UNRELIABLE_NETWORK,
     )

@@ -1,4 +1,4 @@
-"""The grammar and the shorthands of conditions. tests/cli compares the SQL subset with DuckDB."""
+"""Condition syntax and shorthands. tests/cli compares the SQL subset with DuckDB."""
 
 from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
@@ -68,7 +68,7 @@ def matches(text: str, zone=UTC) -> bool:
         "value.status != 5",
     ],
 )
-def test_condition_is_true(text: str) -> None:
+def test_condition_evaluates_to_true(text: str) -> None:
     assert matches(text)
     assert not matches(f"not ({text})")
 
@@ -86,7 +86,7 @@ def test_condition_is_true(text: str) -> None:
     ],
     ids=lambda text: text[:40],
 )
-def test_condition_is_false(text: str) -> None:
+def test_condition_evaluates_to_false(text: str) -> None:
     assert not matches(text)
     assert matches(f"not {text}")
 
@@ -101,12 +101,12 @@ def test_condition_is_false(text: str) -> None:
         "value.missing in (1, 2) or offset = 0",
     ],
 )
-def test_condition_is_unknown(text: str) -> None:
+def test_unknown_result_matches_neither_condition_nor_negation(text: str) -> None:
     assert not matches(text)
     assert not matches(f"not ({text})")
 
 
-def test_time_without_an_offset_is_in_the_given_zone() -> None:
+def test_naive_time_uses_given_time_zone() -> None:
     assert matches("time = '2023-11-14 23:13:20'", timezone(timedelta(hours=1)))
 
 
@@ -202,7 +202,7 @@ TOKENS = [
 
 @given(st.lists(st.sampled_from(TOKENS), max_size=7).map(" ".join) | st.text(max_size=20))
 @settings(max_examples=200, deadline=None)
-def test_any_text_is_evaluated_or_rejected(text: str) -> None:
+def test_arbitrary_text_is_evaluated_or_rejected(text: str) -> None:
     try:
         condition = read_condition(text, NOW_MS)
     except InvalidRequest:

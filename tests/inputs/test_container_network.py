@@ -1,4 +1,4 @@
-"""Recognizing clients that come through a container's published port."""
+"""Detection of clients that connect through a container's published port."""
 
 import pytest
 
@@ -28,7 +28,7 @@ eth1	000013AC	00000000	0001	0	0	0	0000FFFF	0	0	0
         ("unknown", False, False),
     ],
 )
-def test_only_clients_from_outside_are_forwarded(
+def test_only_external_clients_are_detected_as_forwarded(
     monkeypatch, tmp_path, client, behind_bridge, on_host_network
 ):
     monkeypatch.setattr(container_network, "_ROUTES", tmp_path / "route")
@@ -46,6 +46,6 @@ def test_only_clients_from_outside_are_forwarded(
     ("bound", "advertised", "expected"),
     [("0.0.0.0", None, "localhost"), ("0.0.0.0", "log", "log"), ("kafka", None, "172.18.0.2")],
 )
-def test_forwarded_client_is_sent_to_localhost_by_default(bound, advertised, expected):
+def test_forwarded_client_is_advertised_localhost_by_default(bound, advertised, expected):
     listener = ListenerSettings("", bound, 9092, advertised)
     assert listener.reached_at(Address("172.18.0.2", 9092), is_forwarded=True).host == expected

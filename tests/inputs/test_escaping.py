@@ -10,7 +10,7 @@ from tidings.inputs.escaping import visible, visible_json
 
 
 @pytest.mark.parametrize(
-    ("text", "shown"),
+    ("text", "escaped"),
     [
         ("orders-7 für Köln, 北京, 👩‍🚀", "orders-7 für Köln, 北京, 👩‍🚀"),
         ("\x1b]0;title\x07", r"\x1b]0;title\x07"),
@@ -21,9 +21,9 @@ from tidings.inputs.escaping import visible, visible_json
         ("\u2066\u200f\ud800", r"\u2066\u200f\ud800"),
     ],
 )
-def test_terminal_control_characters_become_visible(text: str, shown: str) -> None:
-    assert visible(text) == shown
-    assert visible(shown) == shown
+def test_terminal_control_characters_are_escaped(text: str, escaped: str) -> None:
+    assert visible(text) == escaped
+    assert visible(escaped) == escaped
     assert json.loads(visible_json(json.dumps(text, ensure_ascii=False))) == text
 
 
@@ -39,5 +39,5 @@ def test_all_control_and_bidi_characters_are_escaped() -> None:
             assert visible(character) != character != visible_json(character)
 
 
-def test_characters_are_kept_on_request() -> None:
+def test_keep_argument_exempts_characters_from_escaping() -> None:
     assert visible("a\n\tb\r", keep="\n\t") == "a\n\tb\\r"

@@ -9,7 +9,7 @@ import pytest
 
 from tidings.inputs.file_permissions import make_private, warn_of_readable
 
-pytestmark = pytest.mark.skipif(os.name == "nt", reason="its permissions are others")
+pytestmark = pytest.mark.skipif(os.name == "nt", reason="Windows has no POSIX file modes")
 
 
 def mode_of(path: Path) -> int:
@@ -17,7 +17,7 @@ def mode_of(path: Path) -> int:
 
 
 @pytest.mark.parametrize(("before", "after"), [(0o755, 0o700), (0o750, 0o750), (0o700, 0o700)])
-def test_data_folder_is_made_private_unless_already_restricted(
+def test_world_accessible_data_folder_is_made_private(
     tmp_path: Path, before: int, after: int
 ) -> None:
     tmp_path.chmod(before)
@@ -37,7 +37,7 @@ def test_failure_to_restrict_a_folder_is_logged(
     assert "is readable by all local users" in caplog.text
 
 
-def test_only_secrets_that_others_can_read_are_logged(
+def test_only_world_readable_secret_files_cause_a_warning(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     for name, mode in (("open", 0o644), ("closed", 0o640)):

@@ -29,7 +29,7 @@ from tidings.inputs.text import as_utf8, decode_text
         ("MiB", None),
     ],
 )
-def test_size_is_read(text: str, size: int | None) -> None:
+def test_read_size_parses_units(text: str, size: int | None) -> None:
     assert read_size(text) == size
 
 
@@ -53,7 +53,7 @@ def test_ambiguous_size_is_rejected(text: str) -> None:
         ("nan", None),
     ],
 )
-def test_duration_is_read(text: str, seconds: Fraction | None) -> None:
+def test_read_duration_parses_units(text: str, seconds: Fraction | None) -> None:
     assert read_duration(text) == seconds
 
 
@@ -68,27 +68,27 @@ def test_duration_is_read(text: str, seconds: Fraction | None) -> None:
         ("::1:9092", ("::1", 9092)),
     ],
 )
-def test_address_is_read(text: str, address: tuple[str, int]) -> None:
-    found = read_address(text)
-    assert found == address
-    assert read_address(write_address(*found)) == address
+def test_read_address_parses_host_and_port(text: str, address: tuple[str, int]) -> None:
+    parsed = read_address(text)
+    assert parsed == address
+    assert read_address(write_address(*parsed)) == address
 
 
-def test_addresses_are_read_from_a_list() -> None:
-    two = [Address("a", 1), Address("b", 2)]
+def test_read_addresses_accepts_commas_and_spaces() -> None:
+    expected = [Address("a", 1), Address("b", 2)]
     for text in ("a:1,b:2", "a:1, b:2", "a:1 b:2", "PLAINTEXT://a:1,PLAINTEXT://b:2,"):
-        assert read_addresses(text) == two
+        assert read_addresses(text) == expected
     with pytest.raises(InvalidRequest):
         read_addresses(" , ")
 
 
-def test_address_that_needs_encryption_is_refused_with_the_reason() -> None:
+def test_sasl_ssl_address_is_rejected_with_reason() -> None:
     with pytest.raises(InvalidRequest, match="specifies TLS or SASL"):
         read_address("SASL_SSL://a:9092")
 
 
 @given(st.text(max_size=20))
-def test_any_text_is_read_or_refused(text: str) -> None:
+def test_parsers_raise_only_invalid_request_on_arbitrary_text(text: str) -> None:
     for read in (read_address, read_addresses, read_place, read_size, read_duration):
         try:
             read(text)
@@ -96,9 +96,7 @@ def test_any_text_is_read_or_refused(text: str) -> None:
             continue
 
 
-def test_path_in_the_home_folder_is_expanded(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_read_path_expands_tilde(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.chdir(tmp_path)
     for text in ("~/log", "'~/log'", ' "~/log" ', Path("~/log")):
@@ -106,18 +104,18 @@ def test_path_in_the_home_folder_is_expanded(
     with pytest.raises(InvalidRequest, match="Use an absolute path"):
         read_path("~nobody-is-called-so/log")
     (tmp_path / "~").mkdir()
-    assert read_path("~") == Path("~"), "a folder that exists as written"
+    assert read_path("~") == Path("~"), "an existing folder named ~ must not be expanded"
 
 
 @pytest.mark.parametrize("text", ["", " ", "''", '""'])
-def test_empty_path_is_not_the_current_folder(text: str) -> None:
+def test_empty_path_is_rejected(text: str) -> None:
     for read in (read_path, read_place):
         with pytest.raises(InvalidRequest, match="is empty"):
             read(text)
 
 
 @pytest.mark.parametrize(
-    ("text", "place"),
+    ("text", "expected"),
     [
         ("memory:", None),
         (":memory:", None),
@@ -127,15 +125,15 @@ def test_empty_path_is_not_the_current_folder(text: str) -> None:
         ("./:memory:", Path(":memory:")),
     ],
 )
-def test_location_is_memory_or_a_folder(text: str, place: Path | None) -> None:
-    assert read_place(text) == place
+def test_read_place_parses_memory_and_file_locations(text: str, expected: Path | None) -> None:
+    assert read_place(text) == expected
 
 
 @pytest.mark.parametrize("url", ["postgres://u:secret@h/d", "file://host/srv", "s3://b"])
-def test_unsupported_location_is_rejected_without_its_password(url: str) -> None:
-    with pytest.raises(InvalidRequest, match="cannot be opened") as refused:
+def test_unsupported_location_error_omits_password(url: str) -> None:
+    with pytest.raises(InvalidRequest, match="cannot be opened") as raised:
         read_place(url)
-    assert "secret" not in str(refused.value)
+    assert "secret" not in str(raised.value)
 
 
 @given(
@@ -143,11 +141,13 @@ def test_unsupported_location_is_rejected_without_its_password(url: str) -> None
     encoding=st.sampled_from(["utf-8", "utf-8-sig", "utf-16", "utf-32"]),
     chunk_bytes=st.integers(1, 7),
 )
-def test_text_with_a_byte_order_mark_is_decoded(text: str, encoding: str, chunk_bytes: int) -> None:
-    class Slow(io.BytesIO):
+def test_text_is_decoded_according_to_byte_order_mark(
+    text: str, encoding: str, chunk_bytes: int
+) -> None:
+    class ShortReads(io.BytesIO):
         def read1(self, _size: int | None = -1, /) -> bytes:
             return super().read1(chunk_bytes)
 
     data = text.encode(encoding)
-    assert as_utf8(Slow(data)).read() == text.encode()
+    assert as_utf8(ShortReads(data)).read() == text.encode()
     assert decode_text(data) == text

@@ -17,7 +17,7 @@ DEEP = b'{"value":' + 100_000 * b"["
 pytestmark = pytest.mark.parametrize("data", [LATIN, DEEP], ids=["latin-1", "deep"])
 
 
-def test_record_is_shown_and_compared_as_its_bytes(data: bytes) -> None:
+def test_malformed_json_value_is_treated_as_raw_bytes(data: bytes) -> None:
     assert shown(data).kind == ("hex" if data == LATIN else "text")
     assert parse_value(data) == data.decode(errors="backslashreplace")
 

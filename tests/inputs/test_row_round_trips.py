@@ -1,4 +1,4 @@
-"""Files that other libraries wrote load with the same values, wherever a read happens to end."""
+"""Files written by other libraries load with unchanged values, for any read chunk size."""
 
 import csv
 import io
@@ -28,7 +28,7 @@ COLUMNS = {
 }
 
 
-def opened(data: bytes, row_format: str = "csv", **options: object) -> RowFile:
+def open_file(data: bytes, row_format: str = "csv", **options: object) -> RowFile:
     return open_rows(io.BytesIO(data), row_format, RowOptions(**options))
 
 
@@ -37,7 +37,7 @@ def values(file: RowFile) -> list:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_csv_cells_arrive_unchanged(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_csv_cells_round_trip(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     rng = Random(seed)
     monkeypatch.setattr(lines, "CHUNK_BYTES", rng.choice([1, 7, 100, 10_000]))
     rows = [[rng.choice(cells) for cells in COLUMNS.values()] for _ in range(100)]
@@ -50,7 +50,7 @@ def test_csv_cells_arrive_unchanged(seed: int, monkeypatch: pytest.MonkeyPatch) 
     for row in [list(COLUMNS), *rows]:
         starts.append(1 + len(text.getvalue().encode().splitlines()))
         writer.writerow(row)
-    file = opened(text.getvalue().encode(), keeps_empty_rows=True)
+    file = open_file(text.getvalue().encode(), keeps_empty_rows=True)
     parsers = [str, Decimal, str, lambda cell: cell == "true", str]
     assert values(file) == [
         {n: parse(c) if c else None for n, parse, c in zip(COLUMNS, parsers, row, strict=True)}
@@ -61,57 +61,62 @@ def test_csv_cells_arrive_unchanged(seed: int, monkeypatch: pytest.MonkeyPatch) 
 
 @pytest.mark.parametrize("data", [b"a,b\n1,2\n,\n\n3,4\n , \n", b'a\n1\n\n3\n""\n'])
 def test_skipped_rows_of_empty_cells_are_reported(data: bytes) -> None:
-    file = opened(data)
+    file = open_file(data)
     assert [row["a"] for row in values(file)] == [1, 3]
     assert "skipped: 2, the first on line 3. Use --keep-empty-rows" in file.notes[0]
-    assert [row["a"] for row in values(opened(data, keeps_empty_rows=True))] == [1, None, 3, None]
+    assert [row["a"] for row in values(open_file(data, keeps_empty_rows=True))] == [
+        1,
+        None,
+        3,
+        None,
+    ]
 
 
 @pytest.mark.parametrize("titles", [['"Giliap"', '"Weird" Tales'], ['"Open', "Plain"]])
 @pytest.mark.parametrize("plain_rows", [0, 300])
 def test_tsv_with_stray_quotes_is_read_without_quoting(titles: list, plain_rows: int) -> None:
     titles = ["Plain, simple"] * plain_rows + titles
-    file = opened("".join(["id\ttitle\n", *(f"1\t{title}\n" for title in titles)]).encode())
+    file = open_file("".join(["id\ttitle\n", *(f"1\t{title}\n" for title in titles)]).encode())
     assert [row["title"] for row in values(file)] == titles
     assert "so they are kept" in file.notes[0]
 
 
-def test_tsv_that_is_valid_with_and_without_quoting_names_the_option() -> None:
+def test_tsv_with_ambiguous_quoting_suggests_no_quoting_option() -> None:
     data = b'id\ttitle\n1\t"Giliap"\n'
-    assert values(opened(data)) == [{"id": 1, "title": "Giliap"}]
-    assert "--no-quoting" in opened(data).notes[0]
-    assert values(opened(data, is_quoted=False)) == [{"id": 1, "title": '"Giliap"'}]
+    assert values(open_file(data)) == [{"id": 1, "title": "Giliap"}]
+    assert "--no-quoting" in open_file(data).notes[0]
+    assert values(open_file(data, is_quoted=False)) == [{"id": 1, "title": '"Giliap"'}]
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_json_documents_arrive_unchanged(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_json_documents_round_trip(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     rng = Random(seed)
     monkeypatch.setattr(json_rows, "CHUNK_BYTES", rng.choice([1, 7, 100]))
     candidates = [random_value(rng, rng.randrange(2)) for _ in range(40)] + ["🙂" * 30, -1.5e-70]
-    # JSON files have neither.
+    # Drop infinities and lone surrogates, which JSON files cannot hold.
     rows = [v for v in candidates if not any(w in json.dumps(v) for w in ("Infinity", "ud800"))]
     text = json.dumps(rows, indent=rng.choice([None, 0, 2]), ensure_ascii=rng.random() < 0.5)
     text = text.replace("\n", rng.choice(["\n", "\r\n", "\r"]))
-    assert [json.loads(row.document) for row in opened(text.encode(), "json").rows()] == rows
+    assert [json.loads(row.document) for row in open_file(text.encode(), "json").rows()] == rows
     with pytest.raises(InvalidRequest, match=f"line {len(text.encode().splitlines())}: "):
-        values(opened(text.encode()[:-1] + b", nul]", "json"))
+        values(open_file(text.encode()[:-1] + b", nul]", "json"))
 
 
 def test_json_array_is_streamed() -> None:
     data = ('[{"note": "🙂"}' + ',{"note": "%s"}' % ("x" * 10_000) * 2000 + "]").encode()
     tracemalloc.start()
     try:
-        assert sum(1 for _ in opened(data, "json").rows()) == 2001
+        assert sum(1 for _ in open_file(data, "json").rows()) == 2001
         assert tracemalloc.get_traced_memory()[1] < len(data) / 5
     finally:
         tracemalloc.stop()
 
 
-def test_json_document_past_the_limit_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_oversized_json_document_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(json_rows, "DOCUMENT_BYTES_MAX", 1000)
     monkeypatch.setattr(json_rows, "CHUNK_BYTES", 100)
     with pytest.raises(InvalidRequest, match="line 2: the document is too large"):
-        values(opened(b'[1,\n"%b"]' % (b"x" * 2000), "json"))
+        values(open_file(b'[1,\n"%b"]' % (b"x" * 2000), "json"))
 
 
 @pytest.mark.parametrize("store_schema", [False, True])
@@ -127,9 +132,9 @@ def test_int96_timestamps_keep_their_year_and_nanoseconds(*, store_schema: bool)
     options = {"use_deprecated_int96_timestamps": True, "store_schema": store_schema}
     pq.write_table(pa.table(columns), file, **options)
     precise = ["1970-01-01T00:00:00.000000001", "1969-12-31T23:59:59.999999999", None]
-    assert values(opened(file.getvalue(), "parquet")) == [
-        {"id": number, "valid_to": text, "nested": {"at": [text, None]}, "precise": fine}
-        for number, text, fine in zip(
+    assert values(open_file(file.getvalue(), "parquet")) == [
+        {"id": number, "valid_to": text, "nested": {"at": [text, None]}, "precise": precise_text}
+        for number, text, precise_text in zip(
             [1, 2, 3], map(datetime.isoformat, times), precise, strict=True
         )
     ]

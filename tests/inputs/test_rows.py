@@ -1,4 +1,4 @@
-"""Data files as spreadsheets and export tools save them."""
+"""Loading of CSV, JSON and Parquet files as spreadsheets and export tools write them."""
 
 import io
 import json
@@ -14,7 +14,7 @@ from tidings.inputs.lines import LINE_BYTES_MAX, read_lines
 from tidings.inputs.rows.formats import detect_format, open_rows
 from tidings.inputs.rows.model import RowOptions, field_of
 
-CLEAN = """\
+CLEAN_CSV = """\
 id,zip,name,total,paid,account
 1,01067,Jörg,1234.5,true,12345678901234567890
 2,10115,"Brown, ""Bob""
@@ -29,62 +29,62 @@ EXPECTED = r"""
 
 
 def with_delimiter(delimiter: str) -> str:
-    return CLEAN.replace(",", delimiter).replace(f"Brown{delimiter}", "Brown,")
+    return CLEAN_CSV.replace(",", delimiter).replace(f"Brown{delimiter}", "Brown,")
 
 
-GERMAN = with_delimiter(";").replace("1234.5", "1.234,5").replace("7.25", "7,25")
+GERMAN_CSV = with_delimiter(";").replace("1234.5", "1.234,5").replace("7.25", "7,25")
 
 
-def opened(data, row_format="csv", **options):
+def open_file(data, row_format="csv", **options):
     data = data.encode() if isinstance(data, str) else data
     return open_rows(io.BytesIO(data), row_format, RowOptions(**options))
 
 
 def documents(data, row_format="csv", **options) -> list[str]:
-    return [row.document.decode() for row in opened(data, row_format, **options).rows()]
+    return [row.document.decode() for row in open_file(data, row_format, **options).rows()]
 
 
 VARIANTS = {
-    "clean": CLEAN,
-    "crlf": CLEAN.replace("\n", "\r\n"),
-    "cr": CLEAN.replace("\n", "\r"),
-    "bom": CLEAN.encode("utf-8-sig"),
+    "clean": CLEAN_CSV,
+    "crlf": CLEAN_CSV.replace("\n", "\r\n"),
+    "cr": CLEAN_CSV.replace("\n", "\r"),
+    "bom": CLEAN_CSV.encode("utf-8-sig"),
     "utf-16 with tabs": with_delimiter("\t").encode("utf-16"),
     "semicolons": with_delimiter(";"),
     "pipes": with_delimiter("|"),
     "spaces": with_delimiter(", "),
-    "decimal commas": GERMAN,
-    "thousands": CLEAN.replace("1234.5", '"1,234.5"'),
-    "sep line": "sep=;\n" + GERMAN,
-    "title": "Orders in May\n\n" + CLEAN,
-    "padded title": "Orders, May;;;;;\nExported;2026-06-01;;;;\n" + GERMAN,
-    "empty rows": CLEAN + ",,,,,\n  \n",
-    "no final newline": CLEAN.rstrip(),
+    "decimal commas": GERMAN_CSV,
+    "thousands": CLEAN_CSV.replace("1234.5", '"1,234.5"'),
+    "sep line": "sep=;\n" + GERMAN_CSV,
+    "title": "Orders in May\n\n" + CLEAN_CSV,
+    "padded title": "Orders, May;;;;;\nExported;2026-06-01;;;;\n" + GERMAN_CSV,
+    "empty rows": CLEAN_CSV + ",,,,,\n  \n",
+    "no final newline": CLEAN_CSV.rstrip(),
 }
 
 
 @pytest.mark.parametrize("name", VARIANTS)
-def test_csv_variant_gives_the_same_records(name: str) -> None:
+def test_csv_dialects_yield_identical_records(name: str) -> None:
     line_end = {"crlf": r"\r\n", "cr": r"\r"}.get(name, r"\n")
     assert documents(VARIANTS[name]) == [row.replace(r"\n", line_end) for row in EXPECTED]
 
 
 PROBLEMS = [
-    (CLEAN.encode("cp1252"), "line 2 is not UTF-8", {"encoding": "cp1252"}),
-    (CLEAN.encode("utf-16-le"), "--encoding utf-16-le", {"encoding": "utf-16-le"}),
-    (CLEAN + "Total,,,1227.25,,\n", "line 6 looks like a row of totals", {"skip_footer": 1}),
-    (CLEAN + "(3 rows)\n", "line 6 has the wrong number of cells", {"skip_footer": 1}),
+    (CLEAN_CSV.encode("cp1252"), "line 2 is not UTF-8", {"encoding": "cp1252"}),
+    (CLEAN_CSV.encode("utf-16-le"), "--encoding utf-16-le", {"encoding": "utf-16-le"}),
+    (CLEAN_CSV + "Total,,,1227.25,,\n", "line 6 looks like a row of totals", {"skip_footer": 1}),
+    (CLEAN_CSV + "(3 rows)\n", "line 6 has the wrong number of cells", {"skip_footer": 1}),
     (
-        CLEAN.partition("\n")[2],
+        CLEAN_CSV.partition("\n")[2],
         "line 1 does not look like a header",
-        {"columns": CLEAN.partition("\n")[0].split(",")},
+        {"columns": CLEAN_CSV.partition("\n")[0].split(",")},
     ),
-    ("Order,Place,Customer,Sum,State,Bank\n" + CLEAN, "line 2 looks like a", {"skip_lines": 1}),
+    ("Order,Place,Customer,Sum,State,Bank\n" + CLEAN_CSV, "line 2 looks like a", {"skip_lines": 1}),
 ]
 
 
 @pytest.mark.parametrize(("data", "message", "options"), PROBLEMS, ids=[p[1] for p in PROBLEMS])
-def test_csv_problem_is_named_and_an_option_solves_it(data, message, options) -> None:
+def test_csv_problem_is_reported_and_fixed_by_option(data, message, options) -> None:
     with pytest.raises(InvalidRequest, match=message):
         documents(data)
     assert documents(data, **options) == EXPECTED
@@ -126,13 +126,13 @@ def test_ambiguous_or_broken_csv_is_rejected(data: str, message: str) -> None:
         (["007", "+8"], {"types": {"b": "number"}}, [7, 8]),
     ],
 )
-def test_type_of_a_column_follows_from_all_its_cells(cells, options, values) -> None:
+def test_column_type_is_inferred_from_all_cells(cells, options, values) -> None:
     data = "a;b\n" + "".join(f"x;{cell}\n" for cell in cells)
     assert [json.loads(row)["b"] for row in documents(data, **options)] == values
 
 
-def test_late_cell_decides_the_type_and_is_reported() -> None:
-    file = opened("a,b\n" + "x,1\n" * 1000 + "x,n/a\n")
+def test_late_string_cell_makes_column_string_and_adds_note() -> None:
+    file = open_file("a,b\n" + "x,1\n" * 1000 + "x,n/a\n")
     assert next(file.rows()).document == b'{"a":"x","b":"1"}'
     assert file.notes == [
         "Column 'b' is sent as strings, because line 1002 has 'n/a'.",
@@ -140,8 +140,8 @@ def test_late_cell_decides_the_type_and_is_reported() -> None:
     ]
 
 
-def test_id_that_a_spreadsheet_rounded_is_reported() -> None:
-    assert "a spreadsheet has rounded it" in opened("a,id\nx,1.23457E+18\n").notes[0]
+def test_id_rounded_by_spreadsheet_is_reported() -> None:
+    assert "a spreadsheet has rounded it" in open_file("a,id\nx,1.23457E+18\n").notes[0]
 
 
 def test_unnamed_index_column_is_kept() -> None:
@@ -159,7 +159,7 @@ ROWS = ['{"id":123456789012345678901234567890,"total":1.10}', '{"id":2,"name":"a
         ("\ufeff" + "\r\n\r\n".join(ROWS), "jsonl"),
     ],
 )
-def test_json_rows_keep_their_digits(data, row_format) -> None:
+def test_json_numbers_keep_all_digits(data, row_format) -> None:
     assert documents(data, row_format) == ROWS
 
 
@@ -174,12 +174,12 @@ def test_json_rows_keep_their_digits(data, row_format) -> None:
         (b"PAR1 and no more", "parquet", "cannot read the Parquet file"),
     ],
 )
-def test_invalid_file_is_rejected_with_its_line(data, row_format, message) -> None:
+def test_invalid_file_error_gives_line_number(data, row_format, message) -> None:
     with pytest.raises(InvalidRequest, match=message):
         documents(data, row_format)
 
 
-def test_parquet_values_lose_nothing() -> None:
+def test_parquet_values_convert_to_json_losslessly() -> None:
     columns = {
         "id": pa.array([2**63 - 1, None]),
         "small": pa.array([0.1, float("nan")], pa.float32()),
@@ -206,21 +206,21 @@ def test_parquet_values_lose_nothing() -> None:
     )
 
 
-def test_text_that_starts_like_parquet_is_not_taken_for_it() -> None:
+def test_csv_starting_with_parquet_magic_is_detected_as_csv() -> None:
     assert detect_format("codes.csv", io.BytesIO(b"PAR1,PAR2\n")) == "csv"
 
 
-def test_workbook_is_recognized_whatever_its_name() -> None:
+def test_xlsx_file_is_rejected_despite_csv_extension() -> None:
     with pytest.raises(InvalidRequest, match="save the sheet as CSV"):
         detect_format("orders.csv", io.BytesIO(b"PK\x03\x04"))
 
 
-def test_field_is_found_by_its_exact_name_or_its_path() -> None:
+def test_field_of_tries_exact_name_before_dotted_path() -> None:
     assert field_of(b'{"a.b": 1, "a": {"b": 2}}', "a.b") == b"1"
     assert field_of(b'{"a": {"b": 2.50}}', "a.b") == b"2.50"
 
 
-class Trickle(io.RawIOBase):
+class OneByteReader(io.RawIOBase):
     """A pipe that delivers one byte at a time."""
 
     def __init__(self, data: bytes) -> None:
@@ -230,7 +230,7 @@ class Trickle(io.RawIOBase):
         return self._data.read(1)
 
 
-@pytest.mark.parametrize("stream", [io.BytesIO, Trickle])
+@pytest.mark.parametrize("stream", [io.BytesIO, OneByteReader])
 @pytest.mark.parametrize(
     ("content", "expected"),
     [
@@ -238,12 +238,12 @@ class Trickle(io.RawIOBase):
         (b"one\rtwo\r\rf\x0b\x85", [b"one", b"two", b"", b"f\x0b\x85"]),
     ],
 )
-def test_lone_cr_ends_a_line_only_without_lf(stream, content, expected):
+def test_bare_cr_ends_line_only_if_input_has_no_lf(stream, content, expected):
     chunks = read_lines(stream(content))
     assert [line for chunk in chunks for line in chunk] == list(enumerate(expected, 1))
 
 
-def test_input_with_only_cr_may_exceed_the_line_limit() -> None:
+def test_cr_delimited_input_can_be_larger_than_line_limit() -> None:
     line = b"x" * 9_999
     count = 2 * LINE_BYTES_MAX // len(line)
     chunks = read_lines(io.BytesIO((line + b"\r") * count))

@@ -1,15 +1,15 @@
-"""The resolution of a topic's config from its overrides and the defaults."""
+"""Resolution of topic configs from overrides and defaults."""
 
 from tidings.inputs.config_type import Treatment
 from tidings.inputs.topic_configs import KAFKA_DEFAULTS, TOPIC_CONFIGS, TopicDefaults, field_of
 
 
-def test_every_obeyed_config_has_a_field() -> None:
+def test_every_supported_config_has_a_field() -> None:
     obeyed = [config for config in TOPIC_CONFIGS.values() if config.treatment is Treatment.OBEYED]
     assert [config.name for config in obeyed if not hasattr(KAFKA_DEFAULTS, field_of(config))] == []
 
 
-def test_topic_overrides_cluster_which_overrides_static_defaults() -> None:
+def test_precedence_is_topic_then_cluster_then_static_default() -> None:
     defaults = TopicDefaults({"retention.ms": "1", "retention.bytes": "1", "segment.ms": "1"})
     overrides = {"segment.ms": "3", "table.interval": "2s"}
     assert defaults.resolve(overrides).retention_ms == 1
@@ -21,7 +21,7 @@ def test_topic_overrides_cluster_which_overrides_static_defaults() -> None:
     assert not defaults.resolve(overrides).compacts
 
 
-def test_malformed_stored_value_counts_as_not_set() -> None:
+def test_malformed_stored_value_falls_back_to_default() -> None:
     config = TopicDefaults({"retention.ms": "5"}).resolve(
         {"retention.ms": "x", "table.interval": "x"}
     )

@@ -6,7 +6,7 @@ from tidings.errors import InvalidRequest
 from tidings.inputs.type_hints import Hint, Inside, parse_hints
 
 
-def test_hints_name_fields_items_and_containers():
+def test_hints_parse_nested_fields_lists_and_maps():
     text = 'value.items[].price: Decimal(10, 2), key."a.""b":long,value.stock:map<list<date>>,'
     assert parse_hints(text) == [
         Hint(("value", "items", Inside.LIST, "price"), "decimal", 10, 2),
@@ -32,6 +32,6 @@ def test_hints_name_fields_items_and_containers():
         ("value" + ".a" * 40 + ":long", "nested more than 32"),
     ],
 )
-def test_invalid_hint_is_refused_with_the_reason(text, reason):
+def test_invalid_hint_is_rejected_with_reason(text, reason):
     with pytest.raises(InvalidRequest, match=reason):
         parse_hints(text)

@@ -16,11 +16,11 @@ from tidings.inputs.urls import check_password, without_password
         "etcd://tidings:Zx/81Kq@one:2379,two:2379",
     ],
 )
-def test_password_that_is_not_escaped_is_refused_without_showing_it(url: str) -> None:
-    with pytest.raises(InvalidRequest, match="the password in --store contains") as refused:
+def test_unescaped_password_is_rejected_and_not_echoed(url: str) -> None:
+    with pytest.raises(InvalidRequest, match="the password in --store contains") as raised:
         check_password(url, "--store")
-    assert "Zx" not in str(refused.value)
-    assert "81" not in str(refused.value)
+    assert "Zx" not in str(raised.value)
+    assert "81" not in str(raised.value)
 
 
 @pytest.mark.parametrize(
@@ -34,11 +34,11 @@ def test_password_that_is_not_escaped_is_refused_without_showing_it(url: str) ->
         "postgres://db.example",
     ],
 )
-def test_other_urls_are_unchanged(url: str) -> None:
+def test_valid_urls_pass_password_check(url: str) -> None:
     check_password(url, "--store")
 
 
-def test_messages_have_no_password() -> None:
+def test_without_password_redacts_credentials_in_messages() -> None:
     text = "no answer from 'http://admin:se/cr@et@log.example:9464/metrics': refused"
     assert without_password(text) == "no answer from 'http://…@log.example:9464/metrics': refused"
     assert without_password("http://log.example/a") == "http://log.example/a"

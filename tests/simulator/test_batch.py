@@ -1,4 +1,4 @@
-"""A batch of runs fails unless every expected event occurred."""
+"""Batches of simulation runs: event coverage, failure reports, shrinking and replay."""
 
 from functools import cache
 
@@ -34,7 +34,7 @@ def _quick_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(batch_module, "CHUNK_SEEDS", CHUNK_SEEDS)
 
 
-def test_batch_names_events_that_never_occurred() -> None:
+def test_batch_reports_expected_events_that_never_occurred() -> None:
     batch = Batch("journal", run_count=VACUOUS_RUNS_MIN)
     batch.counts.update(dict.fromkeys(EXPECTED["journal"], 1))
     assert batch.missing() == []
@@ -42,15 +42,15 @@ def test_batch_names_events_that_never_occurred() -> None:
     assert batch.missing() == ["pause"]
 
 
-def test_small_batch_may_miss_events() -> None:
+def test_small_batch_does_not_require_all_events() -> None:
     assert Batch("journal", run_count=VACUOUS_RUNS_MIN - 1).missing() == []
 
 
 def test_batch_result_is_independent_of_the_process_count() -> None:
-    alone = run_batch("naive", range(3), jobs=1)
-    shared = run_batch("naive", range(3), jobs=2)
-    assert alone.counts == shared.counts
-    assert alone.run_count == shared.run_count == 3
+    serial = run_batch("naive", range(3), jobs=1)
+    parallel = run_batch("naive", range(3), jobs=2)
+    assert serial.counts == parallel.counts
+    assert serial.run_count == parallel.run_count == 3
 
 
 def test_interrupted_batch_summarizes_finished_runs() -> None:
@@ -64,25 +64,25 @@ def test_interrupted_batch_summarizes_finished_runs() -> None:
 
 
 def test_batch_reports_a_failure_immediately_and_only_once() -> None:
-    told: list[str] = []
-    told_by_then: list[bool] = []
+    lines: list[str] = []
+    failure_seen: list[bool] = []
 
-    def note(_progress: str) -> None:
-        told_by_then.append(any("FAILED" in line for line in told))
+    def on_progress(_progress: str) -> None:
+        failure_seen.append(any("FAILED" in line for line in lines))
 
     seeds = range(failing_plan().seed, failing_plan().seed + 2 * CHUNK_SEEDS)
-    assert run_many("local-index", seeds, jobs=1, say=told.append, progress=note) == 1
-    assert told_by_then[0]
-    commands = [line for line in told if "--seed" in line]
+    assert run_many("local-index", seeds, jobs=1, say=lines.append, progress=on_progress) == 1
+    assert failure_seen[0]
+    commands = [line for line in lines if "--seed" in line]
     assert f"  tidings sim --design local-index --seed {seeds[0]}" in commands
     assert len(set(commands)) == len(commands)
 
 
-def test_every_correct_design_has_expected_events() -> None:
+def test_expected_events_are_defined_for_every_correct_design() -> None:
     assert sorted(EXPECTED) == sorted([*CORRECT_DESIGNS, CLUSTER, DELIVERY, GROUPS, MISTAKES])
 
 
-def test_swarm_draws_every_fault_in_some_runs_and_none_in_all() -> None:
+def test_each_fault_is_enabled_in_some_plans_but_not_all() -> None:
     plans = [draw_plan("journal", seed) for seed in range(200)]
     for fault in FAULTS:
         share = sum(fault in plan.chances or fault in plan.intervals_s for plan in plans) / 200
@@ -90,7 +90,7 @@ def test_swarm_draws_every_fault_in_some_runs_and_none_in_all() -> None:
     assert sorted((*CHANCES, *TROUBLES, *JOURNAL_TROUBLES)) == sorted(FAULTS)
 
 
-def test_swarm_of_clusters_draws_every_fault_in_some_runs_and_none_in_all() -> None:
+def test_each_cluster_fault_is_enabled_in_some_plans_but_not_all() -> None:
     plans = [draw_plan(CLUSTER, seed) for seed in range(200)]
     for fault in CLUSTER_FAULTS:
         share = sum(fault in plan.chances or fault in plan.intervals_s for plan in plans) / 200
@@ -99,7 +99,7 @@ def test_swarm_of_clusters_draws_every_fault_in_some_runs_and_none_in_all() -> N
 
 @cache
 def failing_plan() -> Plan:
-    """Return a plan for an incorrect design on several nodes, which fails quickly."""
+    """Return the first failing multi-node plan of a design that is known to be incorrect."""
     return next(
         plan
         for plan in (draw_plan("local-index", seed) for seed in range(100))
@@ -107,7 +107,7 @@ def failing_plan() -> Plan:
     )
 
 
-def test_shrink_finds_a_smaller_run_whose_command_repeats_it() -> None:
+def test_shrink_finds_smaller_reproducible_failure() -> None:
     plan = failing_plan()
     smallest = shrink(simulate(plan), tries_max=12, show=lambda _: None).plan
     assert simulate(smallest).failure is not None
@@ -128,7 +128,7 @@ def test_shrink_finds_a_smaller_run_whose_command_repeats_it() -> None:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_command_of_a_run_draws_the_same_plan(kind: str) -> None:
+def test_printed_command_reproduces_the_plan(kind: str) -> None:
     for plan in [draw_plan(kind, seed) for seed in range(10)]:
         _, _, _, design, _, seed = command_for(plan).split()
         assert draw_plan(design, int(seed)) == plan
@@ -143,9 +143,9 @@ def test_failure_in_a_task_group_reports_its_cause() -> None:
 
 
 @pytest.mark.parametrize("traces", [False, True])
-def test_replay_of_a_run_that_fails_says_how_to_repeat_it(*, traces: bool) -> None:
-    said: list[str] = []
+def test_failed_replay_prints_command_to_reproduce_it(*, traces: bool) -> None:
+    lines: list[str] = []
     plan = failing_plan()
-    assert replay(plan, shrinks=False, traces=traces, say=said.append) == 1
-    assert said[-1] == f"FAILED. To repeat it: {command_for(plan)}"
-    assert any("poll ok" in line and line.startswith("   ") for line in said)
+    assert replay(plan, shrinks=False, traces=traces, say=lines.append) == 1
+    assert lines[-1] == f"FAILED. To repeat it: {command_for(plan)}"
+    assert any("poll ok" in line and line.startswith("   ") for line in lines)

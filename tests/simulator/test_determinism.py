@@ -19,8 +19,8 @@ for design in sys.argv[3:]:
 """
 
 
-def digests_in_a_process(hash_seed: int) -> list[str]:
-    done = subprocess.run(
+def digests_in_subprocess(hash_seed: int) -> list[str]:
+    result = subprocess.run(
         [sys.executable, "-c", PROGRAM, str(SEEDS.start), str(SEEDS.stop), *DESIGNS],
         env={**os.environ, "PYTHONHASHSEED": str(hash_seed)},
         capture_output=True,
@@ -28,13 +28,13 @@ def digests_in_a_process(hash_seed: int) -> list[str]:
         check=True,
         timeout=60,
     )
-    return done.stdout.splitlines()
+    return result.stdout.splitlines()
 
 
 def test_trace_is_independent_of_the_hash_seed() -> None:
-    first = digests_in_a_process(1)
+    first = digests_in_subprocess(1)
     assert len(dict.fromkeys(first)) == len(SEEDS) * len(DESIGNS)
-    assert digests_in_a_process(2) == first
+    assert digests_in_subprocess(2) == first
 
 
 def test_tracing_does_not_change_the_run() -> None:

@@ -1,4 +1,4 @@
-"""A few seeds of each focused kind of run pass, and contain the situations that they are for."""
+"""Each kind of focused run passes on a few seeds and covers its target events."""
 
 import pytest
 

@@ -51,11 +51,11 @@ def test_y4_document_version_gap_is_reported(version: int) -> None:
         audit(FIRST, (save(version, 2), GroupSaved(version)))
 
 
-def test_y4_generation_that_goes_back_is_found() -> None:
+def test_y4_generation_decrease_is_reported() -> None:
     with pytest.raises(AssertionError, match="Y4: generation 1 of a group follows 2"):
         audit((save(1, 2), GroupSaved(1)), (save(2, 1), GroupSaved(2)))
 
 
-def test_y5_committed_offset_that_goes_back_is_found() -> None:
+def test_y5_committed_offset_decrease_is_reported() -> None:
     with pytest.raises(AssertionError, match=r"Y5: .* went back from 5 to 4"):
         audit(FIRST, (commit(1, 5), Done()), (save(2, 2), GroupSaved(2)), (commit(2, 4), Done()))

@@ -1,4 +1,4 @@
-"""The violations that the judge of simulated groups reports."""
+"""Violations that the consumer group and share group judges must detect."""
 
 import pytest
 
@@ -12,7 +12,7 @@ def judge() -> GroupJudge:
     return GroupJudge(Trace(is_kept=False))
 
 
-def test_y1_partition_with_two_owners_in_one_generation_is_found() -> None:
+def test_y1_two_owners_in_one_generation_are_detected() -> None:
     group = judge()
     group.owns("a", 1, [0, 1])
     group.owns("b", 1, [2])
@@ -21,7 +21,7 @@ def test_y1_partition_with_two_owners_in_one_generation_is_found() -> None:
         group.owns("c", 2, [0])
 
 
-def test_y2_commit_in_a_superseded_generation_is_found() -> None:
+def test_y2_commit_in_superseded_generation_is_detected() -> None:
     group = judge()
     group.owns("a", 1, [0])
     before = group.snapshot()
@@ -33,7 +33,7 @@ def test_y2_commit_in_a_superseded_generation_is_found() -> None:
         group.committed("a", 1, {0: 7}, group.snapshot())
 
 
-def test_y2_commit_of_a_reassigned_partition_is_found() -> None:
+def test_y2_commit_to_reassigned_partition_is_detected() -> None:
     group = GroupJudge(Trace(is_kept=False), is_assigned_by_broker=True)
     group.owns("a", 1, [0, 1])
     group.owns("b", 2, [1])
@@ -42,19 +42,19 @@ def test_y2_commit_of_a_reassigned_partition_is_found() -> None:
         group.committed("a", 1, {1: 7}, group.snapshot())
 
 
-def test_y3_committed_offset_that_goes_back_is_found() -> None:
+def test_y3_committed_offset_decrease_is_detected() -> None:
     group = judge()
     group.tries({0: 7})
     group.committed("a", 1, {0: 5}, group.snapshot())
     floor = dict(group.known)
     group.told("a", {0: 7}, floor)
-    # This request started before that response.
+    # A lower offset is valid here, because b's request started before a's response.
     group.told("b", {0: 5}, floor)
     with pytest.raises(AssertionError, match="Y3: b received 5 for partition 0; 7 was committed"):
         group.told("b", {0: 5}, dict(group.known))
 
 
-def test_y3_offset_that_was_never_committed_is_found() -> None:
+def test_y3_offset_never_committed_is_detected() -> None:
     group = judge()
     group.told("a", {0: 0}, {})
     group.tries({0: 3})
@@ -65,7 +65,7 @@ def test_y3_offset_that_was_never_committed_is_found() -> None:
 DELIVERIES_MAX = 5
 
 
-def handed(*ranges: tuple[int, int], count: int = 1) -> list[Acquired]:
+def acquired(*ranges: tuple[int, int], count: int = 1) -> list[Acquired]:
     return [Acquired(first, last, count) for first, last in ranges]
 
 
@@ -73,28 +73,28 @@ def new_queue() -> QueueJudge:
     return QueueJudge(Trace(is_kept=False), DELIVERIES_MAX)
 
 
-def test_y6_redelivery_of_an_accepted_record_is_found() -> None:
+def test_y6_redelivery_of_accepted_record_is_detected() -> None:
     queue = new_queue()
     before = queue.accepted_count
-    assert queue.handed("a", 0, handed((0, 1), (4, 4)), before) == [0, 1, 4]
+    assert queue.handed("a", 0, acquired((0, 1), (4, 4)), before) == [0, 1, 4]
     queue.accepted("a", 0, [0, 1])
-    # Valid: requested before the acceptance, or from another partition.
-    queue.handed("b", 0, handed((0, 0)), before)
-    queue.handed("b", 1, handed((0, 0)), queue.accepted_count)
+    # Both are valid: one was requested before the acceptance, and one is for another partition.
+    queue.handed("b", 0, acquired((0, 0)), before)
+    queue.handed("b", 1, acquired((0, 0)), queue.accepted_count)
     with pytest.raises(AssertionError, match="Y6: b got 1 of partition 0"):
-        queue.handed("b", 0, handed((1, 4)), queue.accepted_count)
+        queue.handed("b", 0, acquired((1, 4)), queue.accepted_count)
 
 
-def test_y7_duplicate_record_in_one_response_is_found() -> None:
+def test_y7_duplicate_record_in_one_response_is_detected() -> None:
     with pytest.raises(AssertionError, match="Y7"):
-        new_queue().handed("a", 0, handed((0, 1), (1, 2)), 0)
+        new_queue().handed("a", 0, acquired((0, 1), (1, 2)), 0)
 
 
-def test_y8_record_that_nobody_accepted_is_found() -> None:
+def test_y8_unaccepted_record_is_detected() -> None:
     queue = new_queue()
     queue.tries(0, [0, 1, 3])
     queue.accepted("a", 0, [0, 1])
-    # A request without a response may have accepted it, unless the broker rejected that request.
+    # An unanswered request may have accepted offset 2. A refused request cannot have.
     queue.tries(0, [2])
     queue.check_end({"0": 4})
     queue.refused(0, [2])
@@ -104,21 +104,21 @@ def test_y8_record_that_nobody_accepted_is_found() -> None:
 
 def test_y8_record_may_be_archived_at_the_delivery_limit() -> None:
     queue = new_queue()
-    queue.handed("a", 0, handed((0, 0), count=DELIVERIES_MAX - 1), 0)
+    queue.handed("a", 0, acquired((0, 0), count=DELIVERIES_MAX - 1), 0)
     with pytest.raises(AssertionError, match="Y8"):
         queue.check_end({"0": 1})
-    # The response with its last delivery was lost.
+    # The last allowed delivery may have been in a lost response.
     queue.lost_response([0])
     queue.check_end({"0": 1})
 
 
-def test_y9_acceptance_after_lock_expiry_is_found() -> None:
+def test_y9_acceptance_after_lock_expiry_is_detected() -> None:
     queue = new_queue()
-    queue.handed("a", 0, handed((0, 1)), 0)
-    queue.handed("b", 0, handed((1, 1), count=2), 0)
+    queue.handed("a", 0, acquired((0, 1)), 0)
+    queue.handed("b", 0, acquired((1, 1), count=2), 0)
     queue.tries(0, [1])
     queue.accepted("b", 0, [1])
-    # The record has already been accepted, and the member is told so.
+    # A late acceptance may succeed if another member has already accepted the record.
     queue.tries(0, [1])
     queue.accepted("a", 0, [1], is_late=True)
     queue.tries(0, [0])

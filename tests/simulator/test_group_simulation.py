@@ -1,4 +1,4 @@
-"""The groups of one broker under faults, in a few seeds."""
+"""Simulated consumer groups on one broker, under faults."""
 
 import pytest
 
@@ -9,7 +9,7 @@ SEEDS = 8
 
 
 @pytest.mark.parametrize("seed", range(SEEDS))
-def test_simulated_groups_lose_no_record_and_no_commit(seed: int) -> None:
+def test_groups_lose_no_records_or_commits(seed: int) -> None:
     outcome = simulate(draw_plan(GROUPS, seed))
     assert outcome.failure is None, outcome.failure
     assert outcome.counts["accepted"]

@@ -1,4 +1,4 @@
-"""Simulated runs in which an operator restores, mixes up and damages the stores."""
+"""Simulations of operator mistakes: restored, swapped and damaged stores."""
 
 from collections import Counter
 

@@ -1,4 +1,4 @@
-"""Planted bugs still apply to the source, and a few cheap ones are caught."""
+"""Every mutant still applies to the source, and the simulator catches a quick sample."""
 
 import pytest
 
@@ -17,7 +17,7 @@ SEEDS = 40
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=NAMES)
-def test_planted_bug_is_one_place_in_the_source(mutant: Mutant) -> None:
+def test_mutant_matches_exactly_one_place_in_source(mutant: Mutant) -> None:
     text = (SOURCE / "tidings" / mutant.file).read_text()
     assert text.count(mutant.old) == 1
     assert mutant.old != mutant.new
@@ -26,17 +26,17 @@ def test_planted_bug_is_one_place_in_the_source(mutant: Mutant) -> None:
         assert f"def {name}(" in (ROOT / file).read_text()
 
 
-@pytest.mark.parametrize("what", SAMPLE)
-def test_planted_bug_is_caught(what: str) -> None:
-    (mutant,) = [mutant for mutant in MUTANTS if mutant.what == what]
+@pytest.mark.parametrize("description", SAMPLE)
+def test_simulator_catches_mutant(description: str) -> None:
+    (mutant,) = [mutant for mutant in MUTANTS if mutant.what == description]
     assert catch(mutant, range(SEEDS))
 
 
-def test_change_without_effect_is_not_caught() -> None:
+def test_harmless_mutant_is_not_caught() -> None:
     line = "        self.level = level\n"
     assert catch(Mutant("harmless", "core/state.py", line, f"{line}\n"), range(1)) is None
 
 
-def test_planted_bugs_are_many_and_different() -> None:
+def test_there_are_at_least_20_uniquely_named_mutants() -> None:
     assert len(MUTANTS) >= 20
     assert len(dict.fromkeys(NAMES)) == len(MUTANTS)

@@ -8,7 +8,7 @@ from tidings.simulator.runs import draw_plan, simulate
 SEEDS = 30
 
 
-def test_nodes_that_saw_lost_entries_stop_and_nothing_else_is_lost() -> None:
+def test_rollback_stops_affected_nodes_and_loses_nothing_else() -> None:
     counts: Counter[str] = Counter()
     for seed in range(SEEDS):
         outcome = simulate(draw_plan(RESTORED, seed))

@@ -14,39 +14,41 @@ from tidings.simulator.batch import run_seeds
 from tidings.simulator.cluster_plan import CLUSTER
 from tidings.simulator.plan import CORRECT_DESIGNS
 
-SEEDS = Path(__file__).with_name("seeds.txt")
+REGRESSION_SEEDS_FILE = Path(__file__).with_name("seeds.txt")
 SOURCE = ROOT / "src" / "tidings"
-CORPUS_SEEDS = 12
-OTHER_SEEDS = 8
+FIXED_SEED_COUNT = 12
+DERIVED_SEED_COUNT = 8
 
 
 def assert_valid(design: str, seeds: list[int]) -> None:
     batch = run_seeds(design, seeds)
-    told = [
+    reports = [
         f"tidings sim --design {design} --seed {seed}\n{failure}"
         for seed, failure in batch.failures.items()
     ]
-    assert not told, "\n\n".join(told)
+    assert not reports, "\n\n".join(reports)
     assert batch.counts["send ok"]
     assert batch.counts["poll ok"]
 
 
 @pytest.mark.parametrize("design", [*CORRECT_DESIGNS, CLUSTER])
-def test_simulation_of_the_corpus_is_valid(design: str) -> None:
-    assert_valid(design, list(range(CORPUS_SEEDS)))
+def test_fixed_seeds_are_valid(design: str) -> None:
+    assert_valid(design, list(range(FIXED_SEED_COUNT)))
 
 
 @pytest.mark.parametrize("design", [*CORRECT_DESIGNS, CLUSTER])
 def test_seeds_derived_from_the_source_are_valid(design: str) -> None:
-    # The same on every machine that has this source.
+    # These seeds change with every source edit, yet are reproducible on any machine.
     source = hashlib.sha256()
     for file in sorted(SOURCE.rglob("*.py")):
         source.update(file.read_bytes())
     rng = random.Random(source.digest())
-    assert_valid(design, [rng.randrange(2**32) for _ in range(OTHER_SEEDS)])
+    assert_valid(design, [rng.randrange(2**32) for _ in range(DERIVED_SEED_COUNT)])
 
 
-@pytest.mark.parametrize("line", [x for x in SEEDS.read_text().splitlines() if x[0] != "#"])
+@pytest.mark.parametrize(
+    "line", [x for x in REGRESSION_SEEDS_FILE.read_text().splitlines() if x[0] != "#"]
+)
 def test_regression_seed_is_valid(line: str) -> None:
     design, seed, _reason = line.split(maxsplit=2)
     assert_valid(design, [int(seed)])

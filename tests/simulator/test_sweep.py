@@ -41,19 +41,19 @@ PLANS = {"on services": ON_SERVICES, "with upkeep": WITH_UPKEEP}
 
 
 ONCE_STEP = 2
-"""Every call fails once. Every second one takes effect, and only its answer is lost."""
+"""Every call is failed in some run: alternately before and after it takes effect."""
 
-FOR_GOOD_STEP = 5
+PERMANENT_STEP = 5
 """A permanent failure affects all later calls, so adjacent starting points give similar runs."""
 
 
-@pytest.mark.parametrize("is_for_good", [False, True], ids=["once", "for good"])
-@pytest.mark.parametrize("takes_effect", [False, True], ids=["not done", "done"])
+@pytest.mark.parametrize("is_for_good", [False, True], ids=["once", "permanent"])
+@pytest.mark.parametrize("takes_effect", [False, True], ids=["call lost", "response lost"])
 @pytest.mark.parametrize("plan", PLANS.values(), ids=PLANS)
-def test_sweep_in_which_calls_fail_is_valid(
+def test_failure_of_any_store_call_is_tolerated(
     plan: Plan, *, takes_effect: bool, is_for_good: bool
 ) -> None:
-    step = FOR_GOOD_STEP if is_for_good else ONCE_STEP
+    step = PERMANENT_STEP if is_for_good else ONCE_STEP
     first = 1 + takes_effect
     run_count = 0
     for outcome in sweep(

@@ -15,17 +15,17 @@ def test_transactions_are_atomic_and_applied_once() -> None:
         outcome = simulate(draw_plan(TRANSACTIONS, seed))
         assert outcome.failure is None, f"seed {seed}\n{outcome.failure}"
         counts += outcome.counts
-    for happened in (
+    for event in (
         "transaction committed",
         "transaction aborted",
         "zombie fenced",
         "steady transaction",
         "outage longer than a time-out",
     ):
-        assert counts[happened] > 5, counts
+        assert counts[event] > 5, counts
 
 
-def test_readers_of_a_compacted_topic_miss_nothing() -> None:
+def test_readers_of_compacted_topic_see_latest_values() -> None:
     counts: Counter[str] = Counter()
     for seed in range(SEEDS // 2):
         outcome = simulate(draw_plan(COMPACTION, seed))

@@ -1,4 +1,4 @@
-"""The Azure Blob Storage store, on an emulator."""
+"""The Azure blob store, tested against an emulator."""
 
 from collections.abc import Iterator
 
@@ -19,7 +19,7 @@ CHECKS = blob_store_checks()
 
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
-    """The URL of a server."""
+    """The URL of a container on the emulator."""
     with pytest.MonkeyPatch.context() as patch, obtained(databases.azure) as server:
         for name, value in databases.AZURE_ENVIRONMENT.items():
             patch.setenv(name, value)
@@ -27,7 +27,7 @@ def url() -> Iterator[str]:
 
 
 @pytest.mark.parametrize("name", CHECKS)
-def test_azure_blob_store_keeps_the_contract(name: str, url: str) -> None:
+def test_blob_store_passes_contract_check(name: str, url: str) -> None:
     run_real(CHECKS[name](s3_blobs(url)))
 
 

@@ -1,4 +1,4 @@
-"""Every store of this project against the shipped contract suites."""
+"""Run the contract suites against the memory, SQLite, file and Maelstrom stores."""
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
@@ -25,7 +25,7 @@ LATE_CHANCE = 0.05
 """The fraction of messages that arrive after their caller's timeout."""
 
 
-def races(names: dict[str, object]) -> list[str]:
+def linearizability_checks(names: dict[str, object]) -> list[str]:
     return [name for name in names if name.endswith("linearizable")]
 
 
@@ -41,51 +41,51 @@ async def memory_blobs(count: int) -> AsyncIterator[Sequence[BlobStore]]:
 
 @a_few_seeds
 @each_order_check
-def test_memory_order_store_keeps_the_contract(name: str, seed: int) -> None:
+def test_memory_order_store_passes_contract_check(name: str, seed: int) -> None:
     run(ORDER_CHECKS[name](memory_order, seed))
 
 
 @a_few_seeds
 @each_blob_check
-def test_memory_blob_store_keeps_the_contract(name: str, seed: int) -> None:
+def test_memory_blob_store_passes_contract_check(name: str, seed: int) -> None:
     run(BLOB_CHECKS[name](memory_blobs, seed))
 
 
 @each_order_check
-def test_sqlite_order_store_keeps_the_contract(name: str) -> None:
+def test_sqlite_order_store_passes_contract_check(name: str) -> None:
     run_real(ORDER_CHECKS[name](sqlite_order))
 
 
 @each_blob_check
 @pytest.mark.parametrize("make", [file_blobs, packed_blobs])
-def test_file_blob_store_keeps_the_contract(name: str, make: Make[BlobStore]) -> None:
+def test_file_blob_store_passes_contract_check(name: str, make: Make[BlobStore]) -> None:
     run_real(BLOB_CHECKS[name](make))
 
 
 @a_few_seeds
 @each_order_check
-def test_maelstrom_order_store_keeps_the_contract(name: str, seed: int) -> None:
+def test_maelstrom_order_store_passes_contract_check(name: str, seed: int) -> None:
     run(ORDER_CHECKS[name](order_stores(seed, late_chance=0), seed))
 
 
 @a_few_seeds
 @each_blob_check
-def test_maelstrom_blob_store_keeps_the_contract(name: str, seed: int) -> None:
+def test_maelstrom_blob_store_passes_contract_check(name: str, seed: int) -> None:
     run(BLOB_CHECKS[name](blob_stores(seed, late_chance=0), seed))
 
 
 @many_seeds
-@pytest.mark.parametrize("name", races({**ORDER_CHECKS}))
-def test_maelstrom_order_store_behind_late_replies_keeps_the_contract(name: str, seed: int) -> None:
+@pytest.mark.parametrize("name", linearizability_checks({**ORDER_CHECKS}))
+def test_maelstrom_order_store_is_linearizable_with_late_replies(name: str, seed: int) -> None:
     run(ORDER_CHECKS[name](order_stores(seed, LATE_CHANCE), seed))
 
 
 @many_seeds
-@pytest.mark.parametrize("name", races({**BLOB_CHECKS}))
-def test_maelstrom_blob_store_behind_late_replies_keeps_the_contract(name: str, seed: int) -> None:
+@pytest.mark.parametrize("name", linearizability_checks({**BLOB_CHECKS}))
+def test_maelstrom_blob_store_is_linearizable_with_late_replies(name: str, seed: int) -> None:
     run(BLOB_CHECKS[name](blob_stores(seed, LATE_CHANCE), seed))
 
 
-def test_contract_has_races_for_both_stores() -> None:
-    assert len(races({**ORDER_CHECKS})) == 3
-    assert len(races({**BLOB_CHECKS})) == 2
+def test_both_suites_include_linearizability_checks() -> None:
+    assert len(linearizability_checks({**ORDER_CHECKS})) == 3
+    assert len(linearizability_checks({**BLOB_CHECKS})) == 2

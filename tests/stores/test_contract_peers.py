@@ -1,4 +1,4 @@
-"""Every peer transport against the contract suite."""
+"""Run the contract suite against each peer transport."""
 
 import asyncio
 from base64 import b64decode
@@ -25,7 +25,7 @@ a_few_seeds = pytest.mark.parametrize("seed", range(3))
 
 
 def workbench_networks(seed: int, *, is_flaky: bool) -> Make[PeersNode]:
-    """Make the peers of the journal design, on the workbench's network."""
+    """Return a factory of Maelstrom journal peers on the workbench's network."""
 
     @asynccontextmanager
     async def make(count: int) -> AsyncIterator[Sequence[PeersNode]]:
@@ -59,27 +59,25 @@ def join(network: Network, name: str, names: list[str]) -> PeersNode:
 
 @a_few_seeds
 @pytest.mark.parametrize("name", LOSSLESS)
-def test_memory_network_keeps_the_contract(name: str, seed: int) -> None:
+def test_memory_network_passes_contract_check(name: str, seed: int) -> None:
     run(LOSSLESS[name](networks(partial(MemoryNetwork, seed, doubling=0.2)), seed))
 
 
 @a_few_seeds
 @pytest.mark.parametrize("name", LOSSY)
-def test_lossy_memory_network_keeps_the_contract(name: str, seed: int) -> None:
+def test_lossy_memory_network_passes_contract_check(name: str, seed: int) -> None:
     run(LOSSY[name](networks(partial(MemoryNetwork, seed, loss=0.3, doubling=0.2)), seed))
 
 
 @a_few_seeds
 @pytest.mark.parametrize("name", LOSSLESS)
-def test_peers_of_the_journal_design_keep_the_contract(name: str, seed: int) -> None:
+def test_maelstrom_peers_pass_contract_check(name: str, seed: int) -> None:
     run(LOSSLESS[name](workbench_networks(seed, is_flaky=False), seed))
 
 
 @a_few_seeds
 @pytest.mark.parametrize("name", LOSSY)
-def test_peers_of_the_journal_design_on_a_flaky_network_keep_the_contract(
-    name: str, seed: int
-) -> None:
+def test_maelstrom_peers_pass_contract_check_on_lossy_network(name: str, seed: int) -> None:
     run(LOSSY[name](workbench_networks(seed, is_flaky=True), seed))
 
 

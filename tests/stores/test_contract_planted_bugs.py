@@ -32,7 +32,7 @@ from tidings.testing.loop import run
 T = TypeVar("T")
 
 SEEDS = 10
-"""A race check must find its bug within this many runs."""
+"""Each check must catch its bug within this many seeds."""
 
 ORDER_CHECKS = order_store_checks()
 BLOB_CHECKS = blob_store_checks()
@@ -51,37 +51,35 @@ def cases(bugs: Sequence[tuple[str, str, object]]) -> list[Any]:
     return [pytest.param(check, subject, id=name) for check, name, subject in bugs]
 
 
-def breaches(check: Check[T], make_of: Callable[[int], Make[T]]) -> list[str]:
+def violations(check: Check[T], factory_for_seed: Callable[[int], Make[T]]) -> list[str]:
     """Return a check's violations for several seeds."""
-    found = []
+    errors = []
     for seed in range(SEEDS):
         try:
-            run(check(make_of(seed), seed))
+            run(check(factory_for_seed(seed), seed))
         except ContractError as error:
-            found.append(str(error))
-    return found
+            errors.append(str(error))
+    return errors
 
 
 @pytest.mark.parametrize(("check", "clients"), cases(planted_order_bugs.BUGS))
-def test_planted_bug_of_an_order_store_is_caught(
+def test_order_store_bug_is_caught(
     check: str, clients: Callable[[int, int], Sequence[OrderStore]]
 ) -> None:
-    found = breaches(ORDER_CHECKS[check], partial(stores, clients))
-    assert found
-    assert any(found[0].startswith(f'"{promise}" is broken: ') for promise in OrderPromise)
+    errors = violations(ORDER_CHECKS[check], partial(stores, clients))
+    assert errors
+    assert any(errors[0].startswith(f'"{promise}" is broken: ') for promise in OrderPromise)
 
 
 @pytest.mark.parametrize(("check", "clients"), cases(planted_blob_bugs.BUGS))
-def test_planted_bug_of_a_blob_store_is_caught(
+def test_blob_store_bug_is_caught(
     check: str, clients: Callable[[int, int], Sequence[BlobStore]]
 ) -> None:
-    assert breaches(BLOB_CHECKS[check], partial(stores, clients))
+    assert violations(BLOB_CHECKS[check], partial(stores, clients))
 
 
 @pytest.mark.parametrize(("check", "network"), cases(memory_network.BUGS))
-def test_planted_bug_of_a_network_is_caught(
-    check: str, network: type[memory_network.MemoryNetwork]
-) -> None:
+def test_network_bug_is_caught(check: str, network: type[memory_network.MemoryNetwork]) -> None:
     make = memory_network.networks(partial(network, 0))
     with pytest.raises(ContractError):
         run(PEERS_CHECKS[check](make))
@@ -96,7 +94,7 @@ def test_planted_bug_of_a_network_is_caught(
     ],
     ids=["order", "blob", "peers"],
 )
-def test_every_check_has_a_planted_bug_of_its_own(
+def test_every_check_has_a_planted_bug(
     checks: dict[str, object], bugs: Sequence[tuple[str, str, object]]
 ) -> None:
     assert {check for check, _, _ in bugs} == checks.keys()
@@ -125,7 +123,7 @@ def test_whole_suites_accept_correct_stores_and_reject_buggy_ones() -> None:
 
 
 @pytest.mark.parametrize("promises", [OrderPromise, BlobPromise, PeersPromise])
-def test_every_checked_promise_quotes_the_ports_module(promises: type[StrEnum]) -> None:
+def test_every_promise_is_documented_in_ports_and_checked(promises: type[StrEnum]) -> None:
     contract = " ".join(inspect.getsource(ports).split())
     package = Path(inspect.getfile(Check)).parent
     suites = "\n".join(path.read_text() for path in sorted(package.glob("*.py")))

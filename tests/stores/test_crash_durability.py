@@ -22,15 +22,15 @@ SCRIPT = ROOT / "tests/support/stores/store_until_killed.py"
 
 
 @dataclass
-class Promised:
+class Acknowledged:
     """The writes that the processes acknowledged."""
 
     appended: int = -1
-    """The last slot."""
+    """The last acknowledged slot."""
     trimmed: int = 0
     deleted: list[int] = field(default_factory=list)
 
-    def note(self, line: str) -> None:
+    def record(self, line: str) -> None:
         match line.split():
             case ["appended", slot]:
                 assert int(slot) in (self.appended + 1, self.appended + 2)
@@ -43,42 +43,42 @@ class Promised:
                 assert line == "open\n"
 
 
-def run_and_kill(folder: Path, line_count: int, promised: Promised) -> None:
+def run_and_kill(folder: Path, line_count: int, acked: Acknowledged) -> None:
     process = subprocess.Popen(
         [sys.executable, str(SCRIPT), str(folder)], stdout=subprocess.PIPE, text=True
     )
     with process:
         assert process.stdout is not None
         for _, line in zip(range(line_count), process.stdout, strict=False):
-            promised.note(line)
+            acked.record(line)
         process.kill()
         # Lines printed before the kill also count as acknowledged.
         for line in process.stdout:
             if line.endswith("\n"):
-                promised.note(line)
+                acked.record(line)
 
 
-async def check(path: Path, promised: Promised) -> None:
+async def check_recovered(path: Path, acked: Acknowledged) -> None:
     async with open_folder(path, Random(1)) as folder:
         end = await find_end(folder)
-        assert end in (promised.appended + 1, promised.appended + 2)
+        assert end in (acked.appended + 1, acked.appended + 2)
         first = 0
         while await folder.order.read(Slot(first), 1) == Trimmed():
             first += 1
-        assert first >= promised.trimmed
+        assert first >= acked.trimmed
         assert await folder.order.read(Slot(first), end) == list(map(entry_of, range(first, end)))
         for slot in range(first, end):
             assert await folder.blobs.get(name_of(slot)) == blob_of(slot)
-        for slot in promised.deleted:
+        for slot in acked.deleted:
             assert await folder.blobs.get(name_of(slot)) is None
     assert list((path / "blobs" / "new").iterdir()) == []
 
 
 @pytest.mark.real
-def test_stores_that_are_killed_keep_what_they_acknowledged(tmp_path: Path) -> None:
+def test_acknowledged_writes_survive_sigkill(tmp_path: Path) -> None:
     rng = Random("kills")
-    promised = Promised()
+    acked = Acknowledged()
     for _ in range(KILLS):
-        run_and_kill(tmp_path, rng.randrange(1, LINES_MAX), promised)
-        run_real(check(tmp_path, promised))
-    assert promised.trimmed > 0
+        run_and_kill(tmp_path, rng.randrange(1, LINES_MAX), acked)
+        run_real(check_recovered(tmp_path, acked))
+    assert acked.trimmed > 0

@@ -14,33 +14,32 @@ from tidings import crc
 from tidings.crc import crc32c
 
 
-def test_checksum_matches_the_standard() -> None:
-    # RFC 3720, B.4.
+def test_crc32c_matches_rfc_3720_vectors() -> None:
     assert crc32c(bytes(32)) == 0x8A9136AA
     assert crc32c(b"\xff" * 32) == 0x62A8AB43
 
 
 @given(st.binary(max_size=100))
-def test_checksum_matches_the_package(data: bytes) -> None:
+def test_crc32c_matches_crc32c_package(data: bytes) -> None:
     assert crc32c(data) == crc32c(memoryview(data)) == package.crc32c(data)
 
 
-def test_checksum_falls_back_to_the_package_if_its_c_module_moves(
+def test_falls_back_to_public_api_if_c_extension_is_not_found(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     find_spec = PathFinder.find_spec
 
-    def find_all_but_one(
+    def hide_extension(
         name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
         return None if name == "_crc32c" else find_spec(name, path, target)
 
-    monkeypatch.setattr(PathFinder, "find_spec", find_all_but_one)
+    monkeypatch.setattr(PathFinder, "find_spec", hide_extension)
     assert runpy.run_path(crc.__file__)["crc32c"] is package.crc32c
 
 
-def test_batches_are_read_without_the_imports_of_the_crc_package() -> None:
-    # As in `tidings serve`, which keeps out what only tests have.
+def test_record_batch_import_skips_crc32c_package_and_argparse() -> None:
+    # Block hypothesis, which is installed only for tests, as `tidings serve` does.
     program = (
         "import sys; sys.modules['hypothesis'] = None; "
         "import tidings.protocol.batches.record_batch; "

@@ -1,4 +1,4 @@
-"""Appends run on the loop's thread only while the disk is fast, and a hung one ends the process."""
+"""Appends run on the event loop only while the disk is fast. A hung append ends the process."""
 
 import asyncio
 import subprocess
@@ -22,7 +22,7 @@ TIMEOUT_S = 60
 
 
 class TimedStore:
-    """A store whose appends seem to take as long as the test says."""
+    """A store with a fake clock, so that the test sets the duration of each append."""
 
     def __init__(self, path):
         self._now_s = self._duration_s = 0.0
@@ -37,8 +37,8 @@ class TimedStore:
         return self._now_s
 
     async def append(self, duration_s=0.0, entry=b"entry"):
-        """Append once the writer thread is idle; return whether the loop's thread did it."""
-        while not self.order._writer.is_idle:  # noqa: ASYNC110 -- the thread signals nothing
+        """Append once the writer thread is idle, and return whether it ran on the event loop."""
+        while not self.order._writer.is_idle:  # noqa: ASYNC110 -- no event to await
             await asyncio.sleep(0.001)
         self._duration_s, self._thread = duration_s, None
         assert await self.order.append(Slot(len(self.entries)), entry) == Appended()
@@ -53,13 +53,13 @@ class TimedStore:
         return count
 
 
-def with_store(tmp_path, test):
-    """Run a test, and check that the file has its entries afterwards."""
+def with_store(tmp_path, scenario):
+    """Run a scenario, then check that the reopened file has all appended entries."""
 
     async def main():
         timed = TimedStore(tmp_path / "journal")
         with closing(timed.writes):
-            await test(timed)
+            await scenario(timed)
             await timed.order.close()
         async with opened(tmp_path / "journal") as order:
             assert await order.read(Slot(0), 10_000) == timed.entries
@@ -67,17 +67,17 @@ def with_store(tmp_path, test):
     run_real(main())
 
 
-def test_loop_writes_only_after_the_disk_has_proved_fast(tmp_path):
-    async def test(timed):
+def test_direct_writes_start_after_probation(tmp_path):
+    async def scenario(timed):
         assert await timed.count_indirect_appends() == PROBATION_WRITES
         assert await timed.append(FAST_S / 2)
         assert await timed.append()
 
-    with_store(tmp_path, test)
+    with_store(tmp_path, scenario)
 
 
-def test_writer_thread_takes_over_for_longer_after_a_longer_stall(tmp_path):
-    async def test(timed):
+def test_longer_stall_causes_longer_probation(tmp_path):
+    async def scenario(timed):
         await timed.count_indirect_appends()
         counts = []
         for duration_s in (1.2 * FAST_S, 4.2 * FAST_S):
@@ -85,27 +85,27 @@ def test_writer_thread_takes_over_for_longer_after_a_longer_stall(tmp_path):
             counts.append(await timed.count_indirect_appends())
         assert counts == [10, 34]
 
-    with_store(tmp_path, test)
+    with_store(tmp_path, scenario)
 
 
 def test_slow_disk_never_blocks_the_loop(tmp_path):
-    async def test(timed):
+    async def scenario(timed):
         assert not any([await timed.append(2 * FAST_S) for _ in range(3 * PROBATION_WRITES)])
 
-    with_store(tmp_path, test)
+    with_store(tmp_path, scenario)
 
 
 def test_large_entry_goes_to_the_writer_thread(tmp_path):
-    async def test(timed):
+    async def scenario(timed):
         await timed.count_indirect_appends()
         assert await timed.append(entry=bytes(store.DIRECT_BYTES_MAX))
         assert not await timed.append(entry=bytes(store.DIRECT_BYTES_MAX + 1))
 
-    with_store(tmp_path, test)
+    with_store(tmp_path, scenario)
 
 
 def test_append_waits_for_a_busy_writer_thread(tmp_path):
-    async def test(timed):
+    async def scenario(timed):
         await timed.count_indirect_appends()
         released = threading.Event()
         async with asyncio.TaskGroup() as tasks:
@@ -117,22 +117,22 @@ def test_append_waits_for_a_busy_writer_thread(tmp_path):
         timed.entries.append(b"later")
         assert not was_done
 
-    with_store(tmp_path, test)
+    with_store(tmp_path, scenario)
 
 
-def test_direct_appends_do_not_let_the_write_ahead_log_grow(tmp_path, monkeypatch):
+def test_wal_stays_bounded_with_direct_writes(tmp_path, monkeypatch):
     monkeypatch.setattr(store, "WAL_BYTES_MAX", 100_000)
 
-    async def test(timed):
+    async def scenario(timed):
         await timed.count_indirect_appends()
         assert all([await timed.append(entry=bytes(store.DIRECT_BYTES_MAX)) for _ in range(40)])
         assert (tmp_path / "journal-wal").stat().st_size < 200_000
 
-    with_store(tmp_path, test)
+    with_store(tmp_path, scenario)
 
 
-class Ticks:
-    """Replaces the event on which the watchdog sleeps, so that the test decides when it wakes."""
+class ManualEvent:
+    """Replaces the watchdog's `Event`, so that the test controls when it wakes."""
 
     def __init__(self):
         self._due, self._asleep = threading.Semaphore(0), threading.Semaphore(0)
@@ -159,8 +159,8 @@ class Ticks:
     ("stalls_s", "reports", "exits"),
     [([10], 0, []), ([9] * 5, 0, []), ([11], 1, []), ([30, 30], 2, []), ([31], 2, [1])],
 )
-def test_watchdog_reports_a_stall_and_ends_a_hang(monkeypatch, caplog, stalls_s, reports, exits):
-    ticks, statuses = Ticks(), []
+def test_watchdog_logs_stall_and_exits_on_hang(monkeypatch, caplog, stalls_s, reports, exits):
+    ticks, statuses = ManualEvent(), []
     monkeypatch.setattr(direct_writes, "Event", lambda: ticks)
     with closing(DirectWrites(exit_process=statuses.append)) as writes:
         for stall_s in stalls_s:
@@ -200,5 +200,5 @@ def test_hung_sync_is_logged_and_stops_the_broker_without_loss(tmp_path):
         consumer = Consumer({"bootstrap.servers": broker.address, "group.id": "g"})
         _, end_offset = consumer.get_watermark_offsets(TopicPartition("t", 0), TIMEOUT_S)
         consumer.close()
-    # The record whose sync hung was written, but never acknowledged.
+    # The record whose sync hung may be stored without having been acknowledged.
     assert 5 <= acknowledged <= end_offset <= acknowledged + 1

@@ -50,8 +50,8 @@ SETTINGS = Settings(
     collect_interval_s=0.1,
 )
 TIMEOUT_S = 2.0
-RECORDS = 60
-"""What each node appends; every tenth is too large for an entry."""
+RECORDS_PER_NODE = 60
+"""Every tenth record is too large to be stored inline."""
 
 LARGE_BYTES = 100_000
 
@@ -63,8 +63,8 @@ Stores = tuple[PostgresOrderStore | EtcdOrderStore, BlobStore]
 
 
 @dataclass(frozen=True, slots=True)
-class Below:
-    """The servers of a cluster's stores."""
+class Backend:
+    """The servers behind a cluster's order store and blob store."""
 
     servers: list[databases.Server]
     open: Callable[[str], AbstractAsyncContextManager[Stores]]
@@ -72,15 +72,15 @@ class Below:
 
 
 @pytest.fixture(params=["postgres", "etcd and s3"])
-def below(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[Below]:
+def backend(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[Backend]:
     if request.param == "postgres":
         with obtained(databases.postgres) as server:
-            yield Below([server], partial(on_postgres, server))
+            yield Backend([server], partial(on_postgres, server))
     else:
         for name, value in databases.S3_ENVIRONMENT.items():
             monkeypatch.setenv(name, value)
         with obtained(databases.etcd) as order, obtained(databases.s3) as blobs:
-            yield Below([order, blobs], partial(on_etcd_and_s3, order, blobs))
+            yield Backend([order, blobs], partial(on_etcd_and_s3, order, blobs))
 
 
 @asynccontextmanager
@@ -104,10 +104,10 @@ async def on_etcd_and_s3(
 
 @asynccontextmanager
 async def node(
-    below: Below, journal: str, name: str, settings: Settings = SETTINGS
+    backend: Backend, journal: str, name: str, settings: Settings = SETTINGS
 ) -> AsyncIterator[Log]:
     """Run a cluster node that learns of new slots from its order store."""
-    async with below.open(journal) as (order, blobs), asyncio.TaskGroup() as tasks:
+    async with backend.open(journal) as (order, blobs), asyncio.TaskGroup() as tasks:
         log = Log(
             order,
             blobs,
@@ -121,14 +121,14 @@ async def node(
         )
         running = [
             tasks.create_task(log.run()),
-            tasks.create_task(order.follow(partial(hear, log.journal))),
+            tasks.create_task(order.follow(partial(notify_journal, log.journal))),
         ]
         yield log
         for task in running:
             task.cancel()
 
 
-def hear(journal: Journal, slot: Slot, entry: bytes | None) -> None:
+def notify_journal(journal: Journal, slot: Slot, entry: bytes | None) -> None:
     """Pass a store notification to the journal."""
     if entry is None:
         journal.note_filled(slot, urgent=True)
@@ -139,15 +139,15 @@ def hear(journal: Journal, slot: Slot, entry: bytes | None) -> None:
 HOUR_S = 3600.0
 
 
-def test_engine_learns_of_records_from_store_notifications(below: Below) -> None:
+def test_engine_learns_of_records_from_store_notifications(backend: Backend) -> None:
     async def main() -> None:
         # Disable polling on both nodes.
-        quiet = replace(SETTINGS, anti_entropy_s=HOUR_S, anti_entropy_idle_s=HOUR_S)
+        no_polling = replace(SETTINGS, anti_entropy_s=HOUR_S, anti_entropy_idle_s=HOUR_S)
         journal = new_journal()
         async with (
             asyncio.timeout(WAIT_TIMEOUT_S),
-            node(below, journal, "n0", quiet) as first,
-            node(below, journal, "n1", quiet) as second,
+            node(backend, journal, "n0", no_polling) as first,
+            node(backend, journal, "n1", no_polling) as second,
         ):
             for writer, reader in ((first, second), (second, first)):
                 with reader.watch([NEWS]) as watch:
@@ -158,9 +158,9 @@ def test_engine_learns_of_records_from_store_notifications(below: Below) -> None
     uvloop.run(main())
 
 
-def test_operations_at_the_entry_limit(below: Below) -> None:
+def test_operations_at_entry_size_limit_succeed(backend: Backend) -> None:
     async def main() -> None:
-        async with asyncio.timeout(WAIT_TIMEOUT_S), node(below, new_journal(), "n0") as log:
+        async with asyncio.timeout(WAIT_TIMEOUT_S), node(backend, new_journal(), "n0") as log:
             await check_entry_limit(log)
 
     uvloop.run(main())
@@ -171,11 +171,11 @@ def record(name: str, number: int) -> bytes:
 
 
 async def append_all(log: Log, name: str) -> None:
-    for number in range(RECORDS):
+    for number in range(RECORDS_PER_NODE):
         stamp = ProducerStamp(ord(name), 0, number)
         while True:
-            # Indeterminate appends are retried too, and then deduplicated. A node that was
-            # disconnected while the other filled pages skips past the outcome.
+            # Retrying an indeterminate append is safe, because the producer stamp deduplicates it.
+            # It happens when a disconnected node skips to a checkpoint.
             with contextlib.suppress(Unavailable, Indeterminate):
                 await log.append(NEWS, record(name, number), producer=stamp, create_topic=True)
                 break
@@ -183,50 +183,50 @@ async def append_all(log: Log, name: str) -> None:
 
 async def read_all(log: Log) -> list[bytes]:
     await log.barrier()
-    found: list[bytes] = []
-    while batches := await log.fetch(NEWS, Offset(len(found)), 10**6):
-        found += [batch.data for batch in batches]
-    return found
+    records: list[bytes] = []
+    while batches := await log.fetch(NEWS, Offset(len(records)), 10**6):
+        records += [batch.data for batch in batches]
+    return records
 
 
-async def trouble(servers: list[databases.Server], log: Log) -> None:
+async def restart_servers(servers: list[databases.Server], log: Log) -> None:
     """Kill and restart each server during the run."""
-    for place, server in enumerate(servers, 1):
+    for number, server in enumerate(servers, 1):
         with log.watch([NEWS]) as watch:
-            while await log.known_end_offset(NEWS) < place * RECORDS // 2:
+            while await log.known_end_offset(NEWS) < number * RECORDS_PER_NODE // 2:
                 await watch.wait()
         server.kill()
         await asyncio.get_running_loop().run_in_executor(None, server.start)
 
 
-def test_server_kills_cause_no_loss_duplication_or_reordering(below: Below) -> None:
+def test_server_kills_cause_no_loss_duplication_or_reordering(backend: Backend) -> None:
     async def main() -> None:
         journal = new_journal()
         async with asyncio.timeout(WAIT_TIMEOUT_S):
             await check(journal)
 
     async def check(journal: str) -> None:
-        async with node(below, journal, "n0") as first, node(below, journal, "n1") as second:
+        async with node(backend, journal, "n0") as first, node(backend, journal, "n1") as second:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(append_all(first, "a"))
                 tasks.create_task(append_all(second, "b"))
-                tasks.create_task(trouble(below.servers, first))
+                tasks.create_task(restart_servers(backend.servers, first))
             records = await read_all(first)
             assert await read_all(second) == records
             for name in ("a", "b"):
-                own = [each for each in records if each.startswith(name.encode())]
-                assert own == [record(name, number) for number in range(RECORDS)]
-            assert len(records) == 2 * RECORDS
-            await until_trimmed(first)
-        async with node(below, journal, "n2") as late:
-            assert await read_all(late) == records
+                own = [value for value in records if value.startswith(name.encode())]
+                assert own == [record(name, number) for number in range(RECORDS_PER_NODE)]
+            assert len(records) == 2 * RECORDS_PER_NODE
+            await wait_until_trimmed(first)
+        async with node(backend, journal, "n2") as new_node:
+            assert await read_all(new_node) == records
 
     uvloop.run(main())
 
 
-async def until_trimmed(log: Log) -> None:
+async def wait_until_trimmed(log: Log) -> None:
     """Wait until upkeep has trimmed the first slots."""
-    while await log.journal.store.read(Slot(0), 1) != Trimmed():  # noqa: ASYNC110 -- none tells
+    while await log.journal.store.read(Slot(0), 1) != Trimmed():  # noqa: ASYNC110 -- no event to await
         await asyncio.sleep(0.01)
 
 
@@ -235,13 +235,13 @@ EAGER = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01", "segm
 KEYS, UPDATES = 5, 20
 
 
-def test_engine_on_servers_compacts_through_any_node(below: Below) -> None:
+def test_compacted_topic_reads_the_same_on_both_nodes(backend: Backend) -> None:
     async def main() -> None:
         journal = new_journal()
         async with (
             asyncio.timeout(WAIT_TIMEOUT_S),
-            node(below, journal, "n0") as first,
-            node(below, journal, "n1") as second,
+            node(backend, journal, "n0") as first,
+            node(backend, journal, "n1") as second,
         ):
             await first.create_topic("state", configs=EAGER)
             for number in range(KEYS * UPDATES):
@@ -260,11 +260,11 @@ def test_engine_on_servers_compacts_through_any_node(below: Below) -> None:
 
 
 async def values(log: Log) -> list[bytes | None]:
-    """Return the values that are left in `state`."""
-    found: list[bytes | None] = []
+    """Return the values that remain in the topic "state"."""
+    result: list[bytes | None] = []
     offset = Offset(0)
     while offset < log.state.end_offset(STATE):
         for batch in await log.fetch(STATE, offset, 10**6):
-            found += [fields.value for _, fields in decode_batch(batch.data)]
+            result += [fields.value for _, fields in decode_batch(batch.data)]
             offset = Offset(batch.last_offset + 1)
-    return found
+    return result

@@ -36,8 +36,8 @@ def test_new_folder_gets_a_permanent_cluster_id(tmp_path: Path) -> None:
     run_real(main())
 
 
-def test_second_process_gets_an_error_that_names_the_first(tmp_path: Path) -> None:
-    command = [sys.executable, "-c", SECOND, str(tmp_path)]
+def test_lock_error_names_the_owning_process(tmp_path: Path) -> None:
+    command = [sys.executable, "-c", LOCKER_PROGRAM, str(tmp_path)]
     with locked(tmp_path):
         second = subprocess.run(command, capture_output=True, text=True, check=True)
     third = subprocess.run(command, capture_output=True, text=True, check=True)
@@ -45,7 +45,7 @@ def test_second_process_gets_an_error_that_names_the_first(tmp_path: Path) -> No
     assert third.stdout == "opened\n"
 
 
-SECOND = """
+LOCKER_PROGRAM = """
 import sys
 from pathlib import Path
 from tidings.errors import Unavailable
@@ -58,18 +58,18 @@ except Unavailable as error:
 """
 
 
-def test_second_opening_in_the_same_process_is_refused_as_well(tmp_path: Path) -> None:
+def test_lock_is_exclusive_within_one_process(tmp_path: Path) -> None:
     with (
         locked(tmp_path),
         pytest.raises(Unavailable, match="choose another folder"),
         locked(tmp_path),
     ):
-        raise AssertionError("both have it")
+        raise AssertionError("the lock was acquired twice")
     with locked(tmp_path):
         pass
 
 
-def test_lock_is_released_although_a_forked_process_has_its_file_open(
+def test_lock_is_released_despite_inherited_file_descriptor(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     copies: list[int] = []
@@ -90,16 +90,16 @@ def test_lock_is_released_although_a_forked_process_has_its_file_open(
         os.close(copy)
 
 
-def opening(path: Path, error: type[Exception], match: str) -> None:
+def assert_open_fails(path: Path, error: type[Exception], match: str) -> None:
     async def main() -> None:
         with pytest.raises(error, match=match):
             async with open_folder(path, Random(1)):
-                raise AssertionError("it was opened")
+                raise AssertionError("opening the folder should have failed")
 
     run_real(main())
 
 
-def make(path: Path) -> None:
+def create_folder(path: Path) -> None:
     async def main() -> None:
         async with open_folder(path, Random(1)):
             pass
@@ -107,75 +107,75 @@ def make(path: Path) -> None:
     run_real(main())
 
 
-def test_folder_of_another_program_is_refused_and_left_alone(tmp_path: Path) -> None:
+def test_folder_with_unrelated_files_is_refused_and_unchanged(tmp_path: Path) -> None:
     (tmp_path / "letters.txt").write_text("dear")
-    opening(tmp_path, InvalidRequest, r"holds letters\.txt")
+    assert_open_fails(tmp_path, InvalidRequest, r"holds letters\.txt")
     assert sorted(path.name for path in tmp_path.iterdir()) == ["letters.txt", "lock"]
 
 
-def test_interrupted_folder_creation_is_repeated(tmp_path: Path) -> None:
+def test_interrupted_folder_creation_is_completed(tmp_path: Path) -> None:
     (tmp_path / f"{IDENTITY_FILE}.new").write_text("{")
-    make(tmp_path)
+    create_folder(tmp_path)
 
 
-def test_folder_without_its_identity_is_not_treated_as_new(tmp_path: Path) -> None:
-    make(tmp_path)
+def test_missing_identity_file_raises_corrupt(tmp_path: Path) -> None:
+    create_folder(tmp_path)
     (tmp_path / IDENTITY_FILE).unlink()
-    opening(tmp_path, Corrupt, "lost")
+    assert_open_fails(tmp_path, Corrupt, "lost")
 
 
 @pytest.mark.parametrize("is_empty", [False, True])
-def test_folder_without_its_journal_is_not_treated_as_new(
-    tmp_path: Path, *, is_empty: bool
-) -> None:
-    make(tmp_path)
+def test_missing_or_empty_journal_raises_corrupt(tmp_path: Path, *, is_empty: bool) -> None:
+    create_folder(tmp_path)
     (tmp_path / JOURNAL_FILE).unlink()
     if is_empty:
         (tmp_path / JOURNAL_FILE).touch()
-    opening(tmp_path, Corrupt, f"lost {JOURNAL_FILE}")
+    assert_open_fails(tmp_path, Corrupt, f"lost {JOURNAL_FILE}")
 
 
-def test_folder_whose_first_start_was_killed_before_its_journal_was_made_is_opened(
+def test_folder_opens_if_first_start_died_before_creating_journal(
     tmp_path: Path,
 ) -> None:
-    make(tmp_path)
+    create_folder(tmp_path)
     (tmp_path / JOURNAL_FILE).unlink()
     shutil.rmtree(tmp_path / BLOBS_FOLDER)
-    # It may be a separate mount point.
+    # An empty blobs folder may already exist as a mount point.
     (tmp_path / BLOBS_FOLDER).mkdir()
-    make(tmp_path)
+    create_folder(tmp_path)
 
 
 @pytest.mark.parametrize("text", ["", "{", '{"format": 1}', "\udcff"])
-def test_folder_with_a_damaged_identity_is_refused(tmp_path: Path, text: str) -> None:
-    make(tmp_path)
+def test_damaged_identity_file_raises_corrupt(tmp_path: Path, text: str) -> None:
+    create_folder(tmp_path)
     (tmp_path / IDENTITY_FILE).write_text(text, errors="surrogateescape")
-    opening(tmp_path, Corrupt, "damaged")
+    assert_open_fails(tmp_path, Corrupt, "damaged")
 
 
 @pytest.mark.parametrize(("layout", "advice"), [(1, "that created it"), (3, "a newer")])
-def test_folder_of_another_version_is_refused(tmp_path: Path, layout: int, advice: str) -> None:
-    make(tmp_path)
+def test_unsupported_layout_version_is_refused_with_advice(
+    tmp_path: Path, layout: int, advice: str
+) -> None:
+    create_folder(tmp_path)
     (tmp_path / IDENTITY_FILE).write_text(f'{{"format": {layout}, "cluster_id": "x"}}')
-    opening(tmp_path, Corrupt, f"layout {layout}.*{advice}")
+    assert_open_fails(tmp_path, Corrupt, f"layout {layout}.*{advice}")
 
 
-def test_folder_with_a_damaged_journal_is_refused(tmp_path: Path) -> None:
-    make(tmp_path)
+def test_damaged_journal_raises_corrupt_on_every_open(tmp_path: Path) -> None:
+    create_folder(tmp_path)
     (tmp_path / JOURNAL_FILE).write_bytes(b"something else, long enough" * 100)
-    opening(tmp_path, Corrupt, "damaged")
-    opening(tmp_path, Corrupt, "damaged")
+    assert_open_fails(tmp_path, Corrupt, "damaged")
+    assert_open_fails(tmp_path, Corrupt, "damaged")
 
 
-def test_folder_that_cannot_be_made_is_unavailable(tmp_path: Path) -> None:
+def test_uncreatable_folder_raises_unavailable(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
-    opening(tmp_path / "file" / "folder", Unavailable, "cannot be used")
+    assert_open_fails(tmp_path / "file" / "folder", Unavailable, "cannot be used")
 
 
-def test_error_inside_the_block_of_a_folder_is_raised_unchanged(tmp_path: Path) -> None:
+def test_exception_in_with_block_propagates_unchanged(tmp_path: Path) -> None:
     async def main() -> None:
         with pytest.raises(ConnectionError):
             async with open_folder(tmp_path, Random(1)):
-                raise ConnectionError("not the folder's")
+                raise ConnectionError("unrelated error")
 
     run_real(main())

@@ -1,4 +1,4 @@
-"""The ports over lin-kv and seq-kv, against the workbench's services."""
+"""The order and blob stores on lin-kv and seq-kv, tested against the workbench's services."""
 
 import asyncio
 from random import Random
@@ -23,7 +23,7 @@ LATENCY_S = 0.1
 
 
 class Wire:
-    """The services, with injectable network faults."""
+    """The lin-kv and seq-kv services, behind scripted network faults."""
 
     def __init__(self, seed: int = 0) -> None:
         self.services: dict[str, Service] = {
@@ -34,12 +34,12 @@ class Wire:
         self.script: list[str | int] = []
         self.requests: list[Body] = []
 
-    def ask(self, client: str, service: str, body: Body) -> Body:
+    def handle_request(self, client: str, service: str, body: Body) -> Body:
         return self.services[service].handle(client, body)
 
 
 class WireCaller:
-    """One node's end of the wire."""
+    """One node's connection to the services."""
 
     def __init__(self, wire: Wire, client: str = "n0") -> None:
         self._wire = wire
@@ -49,10 +49,10 @@ class WireCaller:
         self._wire.requests.append(body)
         step = self._wire.script.pop(0) if self._wire.script else ""
         if isinstance(step, int):
-            raise CallFailed(step, "as the script says")
+            raise CallFailed(step, "scripted error")
         await asyncio.sleep(LATENCY_S)
         if step != "lost request":
-            reply = self._wire.ask(self._client, destination, body)
+            reply = self._wire.handle_request(self._client, destination, body)
             await asyncio.sleep(LATENCY_S)
             if step != "lost reply":
                 if reply["type"] == "error":
@@ -72,7 +72,7 @@ def blobs_of(wire: Wire, client: str = "n0", life: int = 1) -> MaelstromBlobStor
 
 def write(wire: Wire, service: str, key: str, value: Json) -> None:
     """Write as another client."""
-    wire.ask("meddler", service, {"type": "write", "key": key, "value": value})
+    wire.handle_request("other-client", service, {"type": "write", "key": key, "value": value})
 
 
 # Slots ------------------------------------------------------------------------------------------
@@ -80,7 +80,7 @@ def write(wire: Wire, service: str, key: str, value: Json) -> None:
 
 @pytest.mark.parametrize("loss", ["lost request", "lost reply"])
 @on_virtual_time
-async def test_append_without_a_response_is_indeterminate_until_repeated(loss: str) -> None:
+async def test_unanswered_append_is_unsettled_until_retried(loss: str) -> None:
     wire = Wire()
     order = order_of(wire)
     wire.script = [loss]
@@ -92,7 +92,7 @@ async def test_append_without_a_response_is_indeterminate_until_repeated(loss: s
 
 @pytest.mark.parametrize("code", [0, 11, 13])
 @on_virtual_time
-async def test_rejected_append_is_indeterminate(code: int) -> None:
+async def test_append_is_unsettled_after_error_reply(code: int) -> None:
     wire = Wire()
     wire.script = [code]
     assert isinstance(await order_of(wire).append(Slot(0), b"mine"), Unsettled)
@@ -118,8 +118,8 @@ async def test_read_stops_at_the_first_empty_slot() -> None:
 
 
 @on_virtual_time
-async def test_read_never_steps_over_an_empty_slot() -> None:
-    """Slots are read concurrently, so a later one may be filled after an earlier one was read."""
+async def test_read_does_not_skip_a_gap() -> None:
+    """Slots are read concurrently, so a read can see a filled slot after an empty one."""
     wire = Wire()
     await order_of(wire).append(Slot(0), b"a")
     await order_of(wire).append(Slot(2), b"c")
@@ -157,7 +157,7 @@ async def test_slot_with_invalid_data_is_corrupt(value: Json) -> None:
 
 
 @on_virtual_time
-async def test_call_has_the_deadline_of_the_store() -> None:
+async def test_unanswered_call_ends_at_store_timeout() -> None:
     wire = Wire()
     wire.script = ["lost request"]
     loop = asyncio.get_running_loop()
@@ -182,7 +182,7 @@ async def test_cell_swap_requires_the_current_value() -> None:
 
 @pytest.mark.parametrize("old", [None, b"1"])
 @on_virtual_time
-async def test_cell_swap_without_an_answer_is_indeterminate(old: bytes | None) -> None:
+async def test_unanswered_cell_swap_is_indeterminate(old: bytes | None) -> None:
     wire = Wire()
     order = order_of(wire)
     if old is not None:
@@ -194,7 +194,7 @@ async def test_cell_swap_without_an_answer_is_indeterminate(old: bytes | None) -
 
 
 @on_virtual_time
-async def test_cell_read_without_an_answer_is_unavailable() -> None:
+async def test_unanswered_cell_read_is_unavailable() -> None:
     wire = Wire()
     wire.script = ["lost reply"]
     with pytest.raises(Unavailable):
@@ -205,7 +205,7 @@ async def test_cell_read_without_an_answer_is_unavailable() -> None:
 
 
 @on_virtual_time
-async def test_blob_is_found_once_it_was_put_and_may_be_put_again() -> None:
+async def test_blob_put_is_idempotent() -> None:
     blobs = blobs_of(Wire())
     await blobs.put("x", b"1")
     await blobs.put("x", b"1")
@@ -214,7 +214,7 @@ async def test_blob_is_found_once_it_was_put_and_may_be_put_again() -> None:
 
 @pytest.mark.parametrize("step", ["lost request", "lost reply", 11, 13])
 @on_virtual_time
-async def test_blob_put_without_an_answer_is_unavailable(step: str | int) -> None:
+async def test_failed_blob_put_is_unavailable(step: str | int) -> None:
     wire = Wire()
     wire.script = [step]
     with pytest.raises(Unavailable):
@@ -223,7 +223,7 @@ async def test_blob_put_without_an_answer_is_unavailable(step: str | int) -> Non
 
 @pytest.mark.parametrize("seed", range(20))
 @on_virtual_time
-async def test_blob_of_another_node_is_found_however_stale_the_view(seed: int) -> None:
+async def test_peer_blob_is_found_despite_stale_seq_kv_reads(seed: int) -> None:
     wire = Wire(seed)
     reader, writer = blobs_of(wire, "n0"), blobs_of(wire, "n1")
     for number in range(20):
@@ -232,8 +232,8 @@ async def test_blob_of_another_node_is_found_however_stale_the_view(seed: int) -
 
 
 @on_virtual_time
-async def test_blob_of_another_node_is_found_after_each_restart() -> None:
-    """After a restart, a node must write a new refresh value; the old one would have no effect."""
+async def test_peer_blob_is_found_after_reader_restarts() -> None:
+    """A node refreshes its seq-kv view with a write, whose value must differ after a restart."""
     wire = Wire()
     writer = blobs_of(wire, "n1")
     for life in range(20):
@@ -242,14 +242,14 @@ async def test_blob_of_another_node_is_found_after_each_restart() -> None:
 
 
 @on_virtual_time
-async def test_blob_that_was_never_put_is_missing() -> None:
+async def test_get_of_unknown_blob_returns_none() -> None:
     wire = Wire()
     await blobs_of(wire, "n1").put("x", b"1")
     assert await blobs_of(wire).get("y") is None
 
 
 @on_virtual_time
-async def test_blob_get_without_an_answer_is_unavailable_never_missing() -> None:
+async def test_unanswered_blob_get_is_unavailable_not_missing() -> None:
     for lost_call in range(3):
         wire = Wire()
         wire.script = [*[""] * lost_call, "lost reply"]

@@ -1,4 +1,4 @@
-"""The stores in memory, which are the reference for every other."""
+"""The in-memory stores, which are the reference implementations."""
 
 import pytest
 
@@ -8,7 +8,7 @@ from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.types import Slot
 
 
-async def filled(*entries: bytes) -> MemoryOrderStore:
+async def store_with(*entries: bytes) -> MemoryOrderStore:
     store = MemoryOrderStore()
     for slot, entry in enumerate(entries):
         assert await store.append(Slot(slot), entry) == Appended()
@@ -17,36 +17,36 @@ async def filled(*entries: bytes) -> MemoryOrderStore:
 
 @on_virtual_time
 async def test_append_to_an_empty_slot_fills_it() -> None:
-    store = await filled(b"a", b"b")
+    store = await store_with(b"a", b"b")
     assert await store.read(Slot(0), 10) == [b"a", b"b"]
 
 
 @on_virtual_time
 async def test_append_to_a_filled_slot_returns_its_entry() -> None:
-    store = await filled(b"a")
+    store = await store_with(b"a")
     assert await store.append(Slot(0), b"b") == Occupied(b"a")
     assert await store.append(Slot(0), b"a") == Occupied(b"a")
     assert await store.read(Slot(0), 10) == [b"a"]
 
 
 @on_virtual_time
-async def test_append_beyond_the_end_breaks_the_contract() -> None:
-    store = await filled(b"a")
+async def test_append_past_end_raises_assertion_error() -> None:
+    store = await store_with(b"a")
     with pytest.raises(AssertionError, match="gap"):
         await store.append(Slot(2), b"c")
 
 
 @on_virtual_time
-async def test_read_stops_at_the_count_and_at_the_first_empty_slot() -> None:
-    store = await filled(b"a", b"b", b"c")
+async def test_read_stops_at_count_limit_or_first_empty_slot() -> None:
+    store = await store_with(b"a", b"b", b"c")
     assert await store.read(Slot(0), 2) == [b"a", b"b"]
     assert await store.read(Slot(2), 2) == [b"c"]
     assert await store.read(Slot(3), 2) == []
 
 
 @on_virtual_time
-async def test_trimmed_slots_are_gone_and_can_never_be_filled_again() -> None:
-    store = await filled(b"a", b"b", b"c")
+async def test_trimmed_slots_cannot_be_read_or_refilled() -> None:
+    store = await store_with(b"a", b"b", b"c")
     await store.trim(Slot(2))
     assert await store.append(Slot(1), b"b") == Trimmed()
     assert await store.read(Slot(1), 10) == Trimmed()
@@ -55,8 +55,8 @@ async def test_trimmed_slots_are_gone_and_can_never_be_filled_again() -> None:
 
 
 @on_virtual_time
-async def test_trim_never_moves_the_boundary_back_nor_beyond_the_end() -> None:
-    store = await filled(b"a", b"b", b"c")
+async def test_trim_boundary_is_monotonic_and_capped_at_end() -> None:
+    store = await store_with(b"a", b"b", b"c")
     await store.trim(Slot(2))
     await store.trim(Slot(1))
     assert await store.read(Slot(1), 10) == Trimmed()
@@ -78,7 +78,7 @@ async def test_cell_swap_requires_the_current_value() -> None:
 
 
 @on_virtual_time
-async def test_blob_is_found_once_it_was_put_and_may_be_put_again() -> None:
+async def test_blob_put_is_idempotent() -> None:
     store = MemoryBlobStore()
     assert await store.get("x") is None
     await store.put("x", b"1")
@@ -87,7 +87,7 @@ async def test_blob_is_found_once_it_was_put_and_may_be_put_again() -> None:
 
 
 @on_virtual_time
-async def test_second_put_with_other_bytes_keeps_the_first() -> None:
+async def test_second_put_does_not_overwrite_blob() -> None:
     store = MemoryBlobStore()
     await store.put("x", b"1")
     await store.put("x", b"2")

@@ -1,4 +1,4 @@
-"""The blob store in S3, on a real server."""
+"""The S3 blob store, tested against a real server."""
 
 import asyncio
 from collections.abc import Iterator
@@ -23,7 +23,7 @@ CHECKS = blob_store_checks()
 
 
 @pytest.fixture(scope="module", autouse=True)
-def _who() -> Iterator[None]:
+def _s3_credentials() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         for name, value in databases.S3_ENVIRONMENT.items():
             patch.setenv(name, value)
@@ -32,13 +32,13 @@ def _who() -> Iterator[None]:
 
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
-    """The URL of a server without faults."""
+    """The URL of a healthy server."""
     with obtained(databases.s3) as server:
         yield databases.s3_url(server.address)
 
 
 @pytest.mark.parametrize("name", CHECKS)
-def test_s3_blob_store_keeps_the_contract(name: str, url: str) -> None:
+def test_blob_store_passes_contract_check(name: str, url: str) -> None:
     run_real(CHECKS[name](s3_blobs(url)))
 
 
@@ -46,47 +46,47 @@ def test_s3_blob_store_keeps_the_contract(name: str, url: str) -> None:
 
 
 @pytest.fixture(scope="module")
-def troubled_server() -> Iterator[databases.Server]:
-    """A server that is killed and paused."""
+def restartable_server() -> Iterator[databases.Server]:
+    """A server that tests may kill and pause."""
     with obtained(databases.s3) as server:
         yield server
 
 
 @pytest.mark.parametrize("name", [name for name in CHECKS if name.endswith("linearizable")])
-def test_s3_blob_store_whose_server_is_killed_and_paused_keeps_the_contract(
-    name: str, troubled_server: databases.Server
+def test_blob_store_is_linearizable_under_kills_and_pauses(
+    name: str, restartable_server: databases.Server
 ) -> None:
-    make, faults = in_trouble(
-        s3_blobs(databases.s3_url(troubled_server.address), TIMEOUT_S),
+    store_factory, faults = in_trouble(
+        s3_blobs(databases.s3_url(restartable_server.address), TIMEOUT_S),
         TroubledBlobStore,
-        troubled_server,
+        restartable_server,
     )
-    run_real(CHECKS[name](make))
+    run_real(CHECKS[name](store_factory))
     assert faults
 
 
-def test_hung_or_stopped_s3_is_unavailable_and_is_reconnected(
-    troubled_server: databases.Server,
+def test_store_is_unavailable_while_server_is_down_then_reconnects(
+    restartable_server: databases.Server,
 ) -> None:
     async def main() -> None:
-        url = databases.s3_url(troubled_server.address)
+        url = databases.s3_url(restartable_server.address)
         async with open_s3(url, "hangs") as store:
             await store.put("x", b"data")
-            troubled_server.pause()
+            restartable_server.pause()
             try:
-                await require_unavailable(S3BlobStore(url, "hangs", timeout_s=0.3))
+                await assert_unavailable(S3BlobStore(url, "hangs", timeout_s=0.3))
             finally:
-                troubled_server.resume()
+                restartable_server.resume()
             assert await store.get("x") == b"data"
-            troubled_server.kill()
-            await require_unavailable(store)
-            troubled_server.start()
+            restartable_server.kill()
+            await assert_unavailable(store)
+            restartable_server.start()
             assert await store.get("x") == b"data"
 
     run_real(main())
 
 
-async def require_unavailable(store: S3BlobStore) -> None:
+async def assert_unavailable(store: S3BlobStore) -> None:
     with pytest.raises(Unavailable):
         await store.get("x")
     with pytest.raises(Unavailable):
@@ -101,31 +101,33 @@ async def require_unavailable(store: S3BlobStore) -> None:
 
 
 @pytest.fixture
-def small() -> Iterator[SmallS3]:
-    """A server that has no request to delete several objects."""
+def minimal_s3() -> Iterator[SmallS3]:
+    """A minimal server without DeleteObjects."""
     with small_s3() as server:
         yield server
 
 
-def small_url(server: SmallS3) -> str:
+def url_of(server: SmallS3) -> str:
     return databases.s3_url(server.endpoint.removeprefix("http://"))
 
 
 @pytest.mark.parametrize("name", CHECKS)
-def test_s3_server_without_bulk_deletes_keeps_the_contract(name: str, small: SmallS3) -> None:
-    run_real(CHECKS[name](s3_blobs(small_url(small))))
+def test_blob_store_passes_contract_check_without_delete_objects(
+    name: str, minimal_s3: SmallS3
+) -> None:
+    run_real(CHECKS[name](s3_blobs(url_of(minimal_s3))))
 
 
-@pytest.mark.parametrize("in_the_way", [(404, b"404 page not found"), (404, b"")])
-def test_proxy_error_is_not_reported_as_a_missing_blob(
-    in_the_way: tuple[int, bytes], small: SmallS3
+@pytest.mark.parametrize("response", [(404, b"404 page not found"), (404, b"")])
+def test_proxy_404_is_not_reported_as_missing_blob(
+    response: tuple[int, bytes], minimal_s3: SmallS3
 ) -> None:
     async def main() -> None:
-        async with open_s3(small_url(small)) as store:
+        async with open_s3(url_of(minimal_s3)) as store:
             await store.put("x", b"data")
-            small.in_the_way = in_the_way
-            await require_unavailable(store)
-            small.in_the_way = None
+            minimal_s3.in_the_way = response
+            await assert_unavailable(store)
+            minimal_s3.in_the_way = None
             assert await store.get("x") == b"data"
 
     run_real(main())
@@ -133,21 +135,21 @@ def test_proxy_error_is_not_reported_as_a_missing_blob(
 
 @pytest.mark.parametrize("variable", ["AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT"])
 def test_plaintext_endpoint_can_come_from_the_environment(
-    variable: str, small: SmallS3, monkeypatch: pytest.MonkeyPatch
+    variable: str, minimal_s3: SmallS3, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def main() -> None:
-        monkeypatch.setenv(variable, small.endpoint)
+        monkeypatch.setenv(variable, minimal_s3.endpoint)
         async with open_s3("s3://blobs/path?region=us-east-1") as store:
             await store.put("x", b"data")
-        assert small.objects
+        assert minimal_s3.objects
 
     run_real(main())
 
 
 @pytest.mark.parametrize("option", ["allow_http=true", "timeout=9s", "user_agent=me"])
-def test_s3_url_takes_options_of_the_http_client(option: str, small: SmallS3) -> None:
+def test_url_accepts_http_client_options(option: str, minimal_s3: SmallS3) -> None:
     async def main() -> None:
-        async with open_s3(f"{small_url(small)}&{option}") as store:
+        async with open_s3(f"{url_of(minimal_s3)}&{option}") as store:
             await store.put("x", b"data")
 
     run_real(main())
@@ -168,12 +170,12 @@ def test_multipart_blob_supports_full_and_range_reads(url: str) -> None:
     run_real(main())
 
 
-def test_s3_blob_that_was_changed_is_noticed(url: str) -> None:
+def test_modified_blob_raises_corrupt(url: str) -> None:
     async def main() -> None:
         async with open_s3(url, "changed") as store:
             await store.put("x", b"data")
-            found = await obstore.head_async(store._reader, store._key("x"))
-            assert found["size"] == 4
+            metadata = await obstore.head_async(store._reader, store._key("x"))
+            assert metadata["size"] == 4
             crc = {"crc32": "00000000"}
             await obstore.put_async(store._writer, store._key("x"), b"dada", attributes=crc)
             with pytest.raises(Corrupt):
@@ -183,19 +185,19 @@ def test_s3_blob_that_was_changed_is_noticed(url: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("wrong", "reason"),
+    ("replacement", "reason"),
     [
         (("blobs/some", "nowhere/some"), "NoSuchBucket"),
         (("region=us-east-1", "region=us-east-1&access_key_id=stranger"), "UserNotFound"),
         (("region=us-east-1", "region=us-east-1&secret_access_key=guess"), "refused"),
     ],
 )
-def test_s3_that_cannot_be_used_is_reported_when_opened(
-    wrong: tuple[str, str], reason: str, url: str
+def test_wrong_bucket_or_credentials_fail_on_open(
+    replacement: tuple[str, str], reason: str, url: str
 ) -> None:
     async def main() -> None:
         with pytest.raises(Unavailable, match=reason):
-            async with open_s3(url.replace(*wrong)):
+            async with open_s3(url.replace(*replacement)):
                 pass
 
     run_real(main())
@@ -217,11 +219,11 @@ def test_s3_over_tls_requires_a_trusted_certificate(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    "wrong", ["blobs", "ftp://blobs", "s3://blobs?colour=red", "s3://blobs?ca=/nowhere"]
+    "bad_url", ["blobs", "ftp://blobs", "s3://blobs?colour=red", "s3://blobs?ca=/nowhere"]
 )
-def test_invalid_s3_url_is_refused(wrong: str) -> None:
+def test_invalid_s3_url_is_refused(bad_url: str) -> None:
     with pytest.raises(InvalidRequest):
-        S3BlobStore(wrong, "journal")
+        S3BlobStore(bad_url, "journal")
 
 
 def test_object_names_are_safe_short_and_distinct() -> None:
@@ -254,11 +256,13 @@ def test_unresponsive_s3_times_out() -> None:
     async def main() -> None:
         ended = asyncio.Event()
 
-        async def say_nothing(_reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        async def never_respond(
+            _reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+        ) -> None:
             await ended.wait()
             writer.close()
 
-        server = await asyncio.start_server(say_nothing, "127.0.0.1", 0)
+        server = await asyncio.start_server(never_respond, "127.0.0.1", 0)
         async with server:
             port = server.sockets[0].getsockname()[1]
             with pytest.raises(Unavailable):

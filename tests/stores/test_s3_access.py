@@ -1,4 +1,4 @@
-"""S3 credentials, and the causes in errors. All servers are mocks on an isolated loopback."""
+"""S3 credentials and error messages. All servers are mocks in an isolated network namespace."""
 
 import json
 import logging
@@ -26,7 +26,7 @@ KEYS = "access_key_id=key&secret_access_key=secret"
 
 
 def use_profile(folder: Path, server: SmallS3, *lines: str) -> None:
-    """Select a profile that names the server. Any metadata request would also go there."""
+    """Select an AWS profile whose S3 and metadata endpoints both point to the mock server."""
     lines = ("[profile work]", "region = eu-north-1", f"endpoint_url = {server.endpoint}", *lines)
     (folder / "config").write_text("\n".join(lines))
     os.environ.update(
@@ -53,11 +53,11 @@ def check_rotation(server: SmallS3, rotate: Callable[[str], None]) -> None:
 
 
 @isolated
-def test_expiring_credentials_of_a_profile_are_renewed(tmp_path: Path) -> None:
+def test_expiring_profile_credentials_are_renewed(tmp_path: Path) -> None:
     output = tmp_path / "output.json"
 
     def rotate(key: str) -> None:
-        expiry = datetime.now(UTC) + timedelta(minutes=5)  # noqa: TID251 -- as botocore does
+        expiry = datetime.now(UTC) + timedelta(minutes=5)  # noqa: TID251 -- botocore reads the wall clock
         keys = {"AccessKeyId": key, "SecretAccessKey": "secret", "SessionToken": "token"}
         output.write_text(json.dumps({"Version": 1, "Expiration": expiry.isoformat(), **keys}))
 
@@ -67,7 +67,7 @@ def test_expiring_credentials_of_a_profile_are_renewed(tmp_path: Path) -> None:
 
 
 @isolated
-def test_rewritten_credentials_file_is_read_again(tmp_path: Path) -> None:
+def test_changed_credentials_file_is_reloaded(tmp_path: Path) -> None:
     def rotate(key: str) -> None:
         keys = f"aws_access_key_id = {key}\naws_secret_access_key = secret"
         (tmp_path / "credentials").write_text(f"[work]\n{keys}")
@@ -77,8 +77,8 @@ def test_rewritten_credentials_file_is_read_again(tmp_path: Path) -> None:
         check_rotation(server, rotate)
 
 
-def failure_of(url: str) -> Exception:
-    """Return the error with which a store cannot be opened."""
+def open_error(url: str) -> Exception:
+    """Return the error that opening the store raises."""
 
     async def main() -> None:
         async with open_s3(url):
@@ -90,28 +90,28 @@ def failure_of(url: str) -> Exception:
 
 
 @isolated
-def test_unusable_profile_is_refused_by_name(tmp_path: Path) -> None:
+def test_unusable_profile_error_names_the_cause(tmp_path: Path) -> None:
     with small_s3() as server:
         use_profile(tmp_path, server)
-        error = failure_of("s3://blobs")
+        error = open_error("s3://blobs")
         assert isinstance(error, AccessDenied)
         assert "AWS_PROFILE=work selects a profile without credentials" in str(error)
 
         use_profile(
             tmp_path, server, f"credential_process = {sys.executable} -c 'exit(\"log in\")'"
         )
-        assert "log in" in str(failure_of("s3://blobs"))
+        assert "log in" in str(open_error("s3://blobs"))
 
         os.environ["AWS_PROFILE"] = "wrok"
-        assert "AWS_PROFILE=wrok cannot be used" in str(failure_of("s3://blobs"))
+        assert "AWS_PROFILE=wrok cannot be used" in str(open_error("s3://blobs"))
 
         with mock.patch.object(extras, "find_spec", return_value=None):
-            assert "AWS_PROFILE requires the 'aws' extra" in str(failure_of("s3://blobs"))
+            assert "AWS_PROFILE requires the 'aws' extra" in str(open_error("s3://blobs"))
         assert not server.requests
 
 
 @isolated
-def test_keys_in_the_environment_override_a_profile_and_warn_if_temporary() -> None:
+def test_environment_keys_override_profile_and_warn_if_temporary() -> None:
     async def main(server: SmallS3) -> None:
         async with open_s3(f"s3://blobs?endpoint={server.endpoint}"):
             assert "Credential=KEY/" in server.authorization
@@ -127,7 +127,7 @@ def test_keys_in_the_environment_override_a_profile_and_warn_if_temporary() -> N
 
 
 @isolated
-def test_errors_name_their_cause_and_no_secret() -> None:
+def test_errors_give_cause_without_secrets() -> None:
     base_url = f"s3://blobs/{'long-path/' * 60}?{KEYS}"
 
     async def main(server: SmallS3) -> None:
@@ -149,7 +149,7 @@ def test_errors_name_their_cause_and_no_secret() -> None:
         run_real(main(server))
         server.in_the_way = 404, b""
         mocks = f"endpoint={server.endpoint}&metadata_endpoint={server.endpoint}"
-        assert "no credentials for the object store" in str(failure_of(f"s3://blobs?{mocks}"))
-    error = failure_of(f"s3://blobs?{KEYS}&colour=red")
+        assert "no credentials for the object store" in str(open_error(f"s3://blobs?{mocks}"))
+    error = open_error(f"s3://blobs?{KEYS}&colour=red")
     assert "colour" in str(error)
     assert "secret" not in str(error)

@@ -1,4 +1,4 @@
-"""The timeout of a put to S3 follows the speed of the link."""
+"""The timeout of an S3 put adapts to the link speed."""
 
 import asyncio
 
@@ -13,11 +13,11 @@ SEGMENT = bytes(16 * 1024 * 1024)
 
 
 @on_virtual_time
-async def test_put_gets_longer_on_a_slow_link_and_not_on_a_fast_one(monkeypatch):
-    taken_s = 40
+async def test_put_timeout_grows_on_slow_link_and_resets_on_fast_link(monkeypatch):
+    duration_s = 40
 
     async def put_async(*_arguments, **_options):
-        await asyncio.sleep(taken_s)
+        await asyncio.sleep(duration_s)
 
     monkeypatch.setattr(obstore, "put_async", put_async)
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "key")
@@ -26,8 +26,8 @@ async def test_put_gets_longer_on_a_slow_link_and_not_on_a_fast_one(monkeypatch)
     with pytest.raises(Unavailable, match="within 15 s"):
         await store.put("segment", SEGMENT)
     await store.put("segment", SEGMENT)
-    taken_s = 1
+    duration_s = 1
     await store.put("segment", SEGMENT)
-    taken_s = 40
+    duration_s = 40
     with pytest.raises(Unavailable, match="within 15 s"):
         await store.put("segment", SEGMENT)

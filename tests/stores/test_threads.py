@@ -9,40 +9,40 @@ from tidings.stores import threads
 from tidings.stores.threads import Threads
 
 
-def test_timed_out_call_is_indeterminate_and_the_next_one_runs(
+def test_timed_out_call_is_indeterminate_and_pool_stays_usable(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def main() -> None:
-        held = threading.Event()
+        release = threading.Event()
         pool = Threads("tests")
         monkeypatch.setattr(threads, "TIMEOUT_S", 0.0)
         with pytest.raises(Indeterminate):
-            await pool.call(held.wait)
+            await pool.call(release.wait)
         monkeypatch.undo()
-        held.set()
+        release.set()
         assert await pool.call(lambda: 7) == 7
         await pool.close()
 
     run_real(main())
 
 
-def test_call_runs_although_its_caller_is_cancelled() -> None:
+def test_call_completes_after_caller_is_cancelled() -> None:
     async def main() -> None:
-        begun, held, done = threading.Event(), threading.Event(), []
-        pool, watching = Threads("tests"), Threads("watching")
+        started, release, done = threading.Event(), threading.Event(), []
+        pool, helper_pool = Threads("tests"), Threads("watching")
 
         def function() -> None:
-            begun.set()
-            held.wait()
+            started.set()
+            release.wait()
             done.append(True)
 
         async with asyncio.TaskGroup() as tasks:
             caller = tasks.create_task(pool.call(function))
-            await watching.call(begun.wait)
+            await helper_pool.call(started.wait)
             caller.cancel()
-        held.set()
+        release.set()
         await pool.close()
-        await watching.close()
+        await helper_pool.close()
         assert caller.cancelled()
         assert done == [True]
         with pytest.raises(Unavailable):
@@ -51,7 +51,7 @@ def test_call_runs_although_its_caller_is_cancelled() -> None:
     run_real(main())
 
 
-def test_call_error_is_raised_to_its_caller() -> None:
+def test_exception_propagates_to_caller() -> None:
     async def main() -> None:
         pool = Threads("tests")
         with pytest.raises(ZeroDivisionError):
@@ -61,11 +61,11 @@ def test_call_error_is_raised_to_its_caller() -> None:
     run_real(main())
 
 
-def test_thread_survives_an_error_after_a_call(caplog: pytest.LogCaptureFixture) -> None:
+def test_worker_survives_error_in_afterwards_hook(caplog: pytest.LogCaptureFixture) -> None:
     async def main() -> None:
         pool = Threads("tests", afterwards=lambda: 1 // 0)
         for number in range(3):
-            assert await pool.call(lambda: number) == number  # noqa: B023 - it is awaited here
+            assert await pool.call(lambda: number) == number  # noqa: B023 -- awaited within the iteration
         assert await pool.close()
 
     run_real(main())
@@ -76,15 +76,15 @@ def test_close_times_out_on_a_hung_disk(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def main() -> None:
-        held = threading.Event()
+        release = threading.Event()
         pool = Threads("tests")
         monkeypatch.setattr(threads, "TIMEOUT_S", 0.0)
         monkeypatch.setattr(threads, "CLOSE_TIMEOUT_S", 0.0)
         with pytest.raises(Indeterminate):
-            await pool.call(held.wait)
+            await pool.call(release.wait)
         assert not await pool.close()
         monkeypatch.undo()
-        held.set()
+        release.set()
         assert await pool.close()
 
     run_real(main())

@@ -1,4 +1,4 @@
-"""The table of topic configs against those of Apache Kafka."""
+"""Topic configs, compared with Apache Kafka's."""
 
 from pathlib import Path
 
@@ -16,7 +16,7 @@ The four that Kafka 4.4.0 added are from its `LogConfig.configKeys()`.
 """
 
 
-def test_table_of_configs_is_that_of_kafka() -> None:
+def test_config_names_types_and_defaults_match_kafka() -> None:
     recorded = msgspec.json.decode(RECORDED.read_bytes())
     assert [
         {"name": config.name, "type": config.type, "default": config.default}
@@ -26,7 +26,7 @@ def test_table_of_configs_is_that_of_kafka() -> None:
 
 
 @pytest.mark.parametrize("name", TOPIC_CONFIGS)
-def test_default_of_every_config_is_taken_unchanged(name: str) -> None:
+def test_every_default_is_a_valid_value(name: str) -> None:
     default = TOPIC_CONFIGS[name].default
     assert parse_configs({name: default}) == {name: default}
 
@@ -93,7 +93,7 @@ def test_valid_config_value_is_normalized(name: str, given: str, stored: str) ->
         ("table.interval", "1 fortnight"),
     ],
 )
-def test_value_that_kafka_refuses_is_refused_by_name(name: str, given: str) -> None:
+def test_invalid_value_error_names_the_config(name: str, given: str) -> None:
     with pytest.raises(
         InvalidConfig, match=rf"^Invalid value .*for configuration {name}: expected "
     ):
@@ -101,17 +101,15 @@ def test_value_that_kafka_refuses_is_refused_by_name(name: str, given: str) -> N
 
 
 @pytest.mark.parametrize(
-    ("name", "given", "why"),
+    ("name", "given", "reason"),
     [
         ("remote.storage.enable", "true", "tiered"),
     ],
 )
-def test_promise_that_would_be_untrue_is_refused_with_its_reason(
-    name: str, given: str, why: str
-) -> None:
+def test_unsupported_feature_is_rejected_with_reason(name: str, given: str, reason: str) -> None:
     assert TOPIC_CONFIGS[name].treatment is Treatment.DEFAULT_ONLY
     with pytest.raises(
-        InvalidConfig, match=f"^Invalid value {given} for configuration {name}: .*{why}.*leave"
+        InvalidConfig, match=f"^Invalid value {given} for configuration {name}: .*{reason}.*leave"
     ):
         parse_configs({name: given})
 
@@ -119,21 +117,21 @@ def test_promise_that_would_be_untrue_is_refused_with_its_reason(
 @pytest.mark.parametrize(
     ("name", "value"), [("min.insync.replicas", "2"), ("retention.bytes", "-2")]
 )
-def test_unusual_value_that_kafka_accepts_is_accepted(name: str, value: str) -> None:
+def test_unusual_values_accepted_by_kafka_are_accepted(name: str, value: str) -> None:
     assert parse_configs({name: value}) == {name: value}
 
 
 @pytest.mark.parametrize("name", ["nope", "message.format.version", "Retention.ms", ""])
-def test_name_that_kafka_4_does_not_know_is_refused(name: str) -> None:
+def test_unknown_config_name_is_rejected(name: str) -> None:
     with pytest.raises(InvalidConfig, match=f"^Unknown topic config name: {name}$"):
         parse_configs({"retention.ms": "x", name: "1"})
 
 
-def test_config_without_a_value_is_refused() -> None:
+def test_null_config_value_is_rejected() -> None:
     with pytest.raises(InvalidConfig, match=r"^Null value not supported for topic configs: a,b$"):
         parse_configs({"a": None, "retention.ms": "1", "b": None})
 
 
-def test_value_without_end_is_refused_unread() -> None:
+def test_overlong_value_is_rejected() -> None:
     with pytest.raises(InvalidConfig, match=r"more than \d+ characters"):
         parse_configs({"cleanup.policy": "delete," * VALUE_CHARACTERS_MAX})

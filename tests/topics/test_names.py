@@ -1,4 +1,4 @@
-"""Kafka's rules for names of topics, as Apache Kafka 4.2 applied them."""
+"""Topic name rules, as observed on Apache Kafka 4.2."""
 
 import pytest
 
@@ -6,22 +6,22 @@ from tidings.topics.names import NAME_CHARACTERS_MAX, Names, name_refusal
 
 
 @pytest.mark.parametrize("name", ["a", "A.b_c-1", "...", "_", "a" * NAME_CHARACTERS_MAX])
-def test_name_that_kafka_accepts_is_accepted(name: str) -> None:
+def test_valid_topic_name_is_accepted(name: str) -> None:
     assert name_refusal(name) is None
 
 
 @pytest.mark.parametrize(
     "name", ["", ".", "..", "a b", "é", "a/b", "a\n", "\0", "a" * (NAME_CHARACTERS_MAX + 1)]
 )
-def test_name_that_kafka_rejects_is_rejected(name: str) -> None:
+def test_invalid_topic_name_is_rejected(name: str) -> None:
     assert name_refusal(name)
 
 
-def test_names_that_differ_only_in_dots_and_underscores_collide() -> None:
+def test_dots_and_underscores_collide() -> None:
     assert Names(["x", "a.b"]).colliding("a_b") == "a.b"
     assert Names(["a.b_c"]).colliding("a.b.c") == "a.b_c"
 
 
-def test_equal_or_otherwise_different_names_do_not_collide() -> None:
+def test_identical_or_unrelated_names_do_not_collide() -> None:
     assert Names(["a_b", "a-b", "ab"]).colliding("a_b") is None
     assert Names(["a.b"]).colliding("ab") is None

@@ -1,4 +1,4 @@
-"""Lookups by time on a real log, compared with a scan of the records."""
+"""Offset lookups by timestamp, compared with a linear scan."""
 
 import asyncio
 
@@ -17,7 +17,7 @@ A = TopicPartition("a", 0)
 
 
 async def look_up(batches, deleted, times):
-    """Return the first record for each time, and the newest record."""
+    """Return the first record at or after each time, and the record with the maximum timestamp."""
     async with tidings.open("memory:") as embedded:
         log = embedded._log
         await log.create_topic("a")
@@ -33,7 +33,7 @@ async def look_up(batches, deleted, times):
 @settings(max_examples=40, deadline=None)
 @example([[9, 1], [5], [3]], 1)
 @given(st.lists(st.lists(st.integers(0, 9), min_size=1, max_size=3), max_size=4), st.integers(0, 5))
-def test_lookups_agree_with_a_scan_of_the_remaining_records(batches, deleted) -> None:
+def test_lookups_match_linear_scan_after_delete_records(batches, deleted) -> None:
     timestamps = [time_ms for batch in batches for time_ms in batch]
     deleted = min(deleted, len(timestamps))
     records = [Found(*record) for record in enumerate(timestamps)][deleted:]
@@ -50,7 +50,7 @@ def test_records_without_a_timestamp_are_skipped() -> None:
     assert firsts == [Found(3, 7), NOTHING]
 
 
-def test_search_stops_at_its_limit_without_skipping_a_match(monkeypatch) -> None:
+def test_search_limit_returns_offset_before_the_match(monkeypatch) -> None:
     monkeypatch.setattr(offsets_by_time, "SEARCHED_BATCHES_MAX", 1)
     firsts, _ = asyncio.run(look_up([[-1], [-1, -1], [7]], 0, [5]))
     assert firsts == [Found(1)]

@@ -3,25 +3,27 @@
 from tidings.core.transactions import TransactionalProducer
 from tidings.topics.transactions.timeouts import TransactionTimeouts
 
-BEGUN_MS = 1_000_000
-ONE = ("t", TransactionalProducer(7, 0, 10_000, BEGUN_MS, number=1, started_ms=BEGUN_MS))
+START_MS = 1_000_000
+TRANSACTION = ("t", TransactionalProducer(7, 0, 10_000, START_MS, number=1, started_ms=START_MS))
 
 
 def test_preexisting_transaction_ages_by_wall_clock() -> None:
-    assert TransactionTimeouts().overdue([ONE], now_s=5.0, wall_ms=BEGUN_MS + 9_999) == []
-    assert TransactionTimeouts().overdue([ONE], now_s=5.0, wall_ms=BEGUN_MS + 10_000) == [ONE]
+    assert TransactionTimeouts().overdue([TRANSACTION], now_s=5.0, wall_ms=START_MS + 9_999) == []
+    assert TransactionTimeouts().overdue([TRANSACTION], now_s=5.0, wall_ms=START_MS + 10_000) == [
+        TRANSACTION
+    ]
 
 
-def test_new_transaction_is_no_older_than_the_previous_check() -> None:
-    time_outs = TransactionTimeouts()
-    assert time_outs.overdue([], now_s=5.0, wall_ms=0) == []
-    assert time_outs.overdue([ONE], now_s=6.0, wall_ms=BEGUN_MS + 600_000) == []
-    assert time_outs.overdue([ONE], now_s=14.9, wall_ms=0) == []
-    assert time_outs.overdue([ONE], now_s=15.0, wall_ms=0) == [ONE]
+def test_new_transaction_ages_from_previous_check_despite_clock_jump() -> None:
+    timeouts = TransactionTimeouts()
+    assert timeouts.overdue([], now_s=5.0, wall_ms=0) == []
+    assert timeouts.overdue([TRANSACTION], now_s=6.0, wall_ms=START_MS + 600_000) == []
+    assert timeouts.overdue([TRANSACTION], now_s=14.9, wall_ms=0) == []
+    assert timeouts.overdue([TRANSACTION], now_s=15.0, wall_ms=0) == [TRANSACTION]
 
 
-def test_next_transaction_of_a_producer_gets_a_new_timeout() -> None:
-    time_outs = TransactionTimeouts()
-    time_outs.overdue([ONE], now_s=0.0, wall_ms=BEGUN_MS)
-    following = TransactionalProducer(7, 1, 10_000, BEGUN_MS, number=2, started_ms=BEGUN_MS)
-    assert time_outs.overdue([("t", following)], now_s=10.0, wall_ms=BEGUN_MS) == []
+def test_next_transaction_gets_fresh_timeout() -> None:
+    timeouts = TransactionTimeouts()
+    timeouts.overdue([TRANSACTION], now_s=0.0, wall_ms=START_MS)
+    following = TransactionalProducer(7, 1, 10_000, START_MS, number=2, started_ms=START_MS)
+    assert timeouts.overdue([("t", following)], now_s=10.0, wall_ms=START_MS) == []

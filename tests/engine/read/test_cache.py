@@ -10,16 +10,16 @@ from tidings.errors import Unavailable
 
 
 class Source:
-    """Loads each key as uppercase text of size 1, when the test releases it."""
+    """A loader that blocks until released, then returns the uppercased key with size 1."""
 
     def __init__(self) -> None:
         self.loads: list[str] = []
-        self.may_end = asyncio.Event()
+        self.released = asyncio.Event()
         self.failures: list[Exception] = []
 
     async def load(self, key: str) -> tuple[str, int]:
         self.loads.append(key)
-        await self.may_end.wait()
+        await self.released.wait()
         if self.failures:
             raise self.failures.pop()
         return key.upper(), 1
@@ -34,53 +34,53 @@ def run(scenario: Callable[[Source, LoadingCache[str, str]], Awaitable[None]]) -
 
 
 async def settle() -> None:
-    """Let every task run until it waits for the test."""
+    """Yield to the event loop until all other tasks are blocked."""
     for _ in range(10):
         await asyncio.sleep(0)
 
 
-def put_only() -> LoadingCache[str, str]:
+def cache_without_loader() -> LoadingCache[str, str]:
     async def load(key: str) -> tuple[str, int]:
         raise AssertionError(key)
 
     return LoadingCache(load, 3)
 
 
-def held(cache: LoadingCache[str, str]) -> list[str]:
+def cached_keys(cache: LoadingCache[str, str]) -> list[str]:
     return [key for key in "abcdef" if cache.get(key) is not None]
 
 
-def test_put_beyond_the_bound_drops_the_least_recently_used() -> None:
-    cache = put_only()
+def test_put_evicts_least_recently_used_when_full() -> None:
+    cache = cache_without_loader()
     for key in "abc":
         cache.put(key, key, 1)
     assert cache.get("a") == "a"
     cache.put("d", "d", 1)
-    assert held(cache) == ["a", "c", "d"]
+    assert cached_keys(cache) == ["a", "c", "d"]
     assert cache.size == 3
 
 
-def test_put_of_a_large_value_drops_as_many_as_it_needs() -> None:
-    cache = put_only()
+def test_put_of_large_value_evicts_several_entries() -> None:
+    cache = cache_without_loader()
     for key in "abc":
         cache.put(key, key, 1)
     cache.put("d", "d", 2)
-    assert held(cache) == ["c", "d"]
+    assert cached_keys(cache) == ["c", "d"]
     assert cache.size == 3
 
 
 def test_oversized_value_is_cached_alone_until_the_next_put() -> None:
-    cache = put_only()
+    cache = cache_without_loader()
     cache.put("a", "a", 1)
     cache.put("b", "b", 10)
-    assert held(cache) == ["b"]
+    assert cached_keys(cache) == ["b"]
     cache.put("c", "c", 1)
-    assert held(cache) == ["c"]
+    assert cached_keys(cache) == ["c"]
     assert cache.size == 1
 
 
-def test_put_of_a_held_key_replaces_its_value_and_size() -> None:
-    cache = put_only()
+def test_put_of_cached_key_replaces_value_and_size() -> None:
+    cache = cache_without_loader()
     cache.put("a", "old", 3)
     cache.put("a", "new", 1)
     cache.put("b", "b", 2)
@@ -88,32 +88,32 @@ def test_put_of_a_held_key_replaces_its_value_and_size() -> None:
     assert cache.size == 3
 
 
-def test_put_of_a_held_key_makes_it_the_newest() -> None:
-    cache = put_only()
+def test_put_of_cached_key_marks_it_recently_used() -> None:
+    cache = cache_without_loader()
     for key in "abcad":
         cache.put(key, key, 1)
-    assert held(cache) == ["a", "c", "d"]
+    assert cached_keys(cache) == ["a", "c", "d"]
 
 
 def test_get_of_an_unknown_key_returns_none() -> None:
-    assert put_only().get("a") is None
+    assert cache_without_loader().get("a") is None
 
 
-def test_fetch_of_a_held_value_does_not_load_and_makes_it_the_newest() -> None:
+def test_fetch_hit_skips_loader_and_marks_key_recently_used() -> None:
     async def scenario(source: Source, cache: LoadingCache[str, str]) -> None:
         for key in "abc":
             cache.put(key, key, 1)
         assert await cache.fetch("a") == "a"
         cache.put("d", "d", 1)
-        assert held(cache) == ["a", "c", "d"]
+        assert cached_keys(cache) == ["a", "c", "d"]
         assert source.loads == []
 
     run(scenario)
 
 
-def test_fetch_of_an_unknown_key_loads_and_holds_it() -> None:
+def test_fetch_miss_loads_and_caches_value() -> None:
     async def scenario(source: Source, cache: LoadingCache[str, str]) -> None:
-        source.may_end.set()
+        source.released.set()
         assert await cache.fetch("a") == "A"
         assert await cache.fetch("a") == "A"
         assert source.loads == ["a"]
@@ -127,7 +127,7 @@ def test_concurrent_fetches_of_one_key_share_one_load() -> None:
         async with asyncio.TaskGroup() as tasks:
             fetches = [tasks.create_task(cache.fetch("a")) for _ in range(3)]
             await settle()
-            source.may_end.set()
+            source.released.set()
         assert [fetch.result() for fetch in fetches] == ["A", "A", "A"]
         assert source.loads == ["a"]
 
@@ -141,7 +141,7 @@ def test_different_keys_load_concurrently() -> None:
                 tasks.create_task(cache.fetch(key))
             await settle()
             assert source.loads == ["a", "b"]
-            source.may_end.set()
+            source.released.set()
 
     run(scenario)
 
@@ -161,7 +161,7 @@ def test_failed_load_fails_all_waiters_and_is_not_cached() -> None:
             for _ in range(3):
                 tasks.create_task(fetch())
             await settle()
-            source.may_end.set()
+            source.released.set()
         assert failed == 3
         assert source.loads == ["a"]
         assert await cache.fetch("a") == "A"
@@ -178,7 +178,7 @@ def test_waiter_takes_over_a_cancelled_load() -> None:
             loader.cancel()
             await settle()
             assert source.loads == ["a", "a"]
-            source.may_end.set()
+            source.released.set()
         assert loader.cancelled()
         assert [waiter.result() for waiter in waiters] == ["A", "A"]
         assert source.loads == ["a", "a"]
@@ -194,7 +194,7 @@ def test_cancelled_waiter_does_not_disturb_the_load() -> None:
             await settle()
             waiter.cancel()
             await settle()
-            source.may_end.set()
+            source.released.set()
         assert loader.result() == "A"
         assert source.loads == ["a"]
 

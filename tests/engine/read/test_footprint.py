@@ -11,7 +11,7 @@ from tidings.engine.read.cache import Cache
 from tidings.engine.read.footprint import bytes_footprint, entry_footprint, page_footprint
 from tidings.types import Offset, Slot, TopicPartition
 
-SHARE_MIN, SHARE_MAX = 0.6, 1.25
+RATIO_MIN, RATIO_MAX = 0.6, 1.25
 """Bounds of the ratio of actual to estimated size, which varies between Python versions."""
 
 
@@ -24,9 +24,11 @@ def entry_of_size(operation_count: int, record_bytes: int) -> bytes:
 
 
 def page_of_size(section_count: int, batch_count: int) -> bytes:
-    where = InBlob("segment/7", 1000, 100)
+    location = InBlob("segment/7", 1000, 100)
     batches = [
-        IndexEntry(Offset(1000 + number), Offset(1000 + number), 10**12, where, 10**12, 10**12, 9)
+        IndexEntry(
+            Offset(1000 + number), Offset(1000 + number), 10**12, location, 10**12, 10**12, 9
+        )
         for number in range(batch_count)
     ]
     sections = [
@@ -36,36 +38,36 @@ def page_of_size(section_count: int, batch_count: int) -> bytes:
     return encode_page(Page(7, Slot(99), sections, []))
 
 
-def hold_entry(cache: Cache[object, object], key: int, data: bytes) -> None:
+def cache_entry(cache: Cache[object, object], key: int, data: bytes) -> None:
     entry = decode_entry(data)
     cache.put(key, (data, entry), entry_footprint(data, entry))
 
 
-def hold_page(cache: Cache[object, object], key: int, data: bytes) -> None:
+def cache_page(cache: Cache[object, object], key: int, data: bytes) -> None:
     sections = split_page(data)
     cache.put(key, sections, page_footprint(data, sections))
 
 
-def hold_bytes(cache: Cache[object, object], key: int, data: bytes) -> None:
+def cache_bytes(cache: Cache[object, object], key: int, data: bytes) -> None:
     cache.put(InBlob(f"segment/{key}", key, len(data)), data, bytes_footprint(data))
 
 
 @pytest.mark.parametrize(
-    ("hold", "data"),
+    ("put", "data"),
     [
-        *((hold_entry, entry_of_size(*sizes)) for sizes in ((1, 20), (10, 100), (1000, 100))),
-        (hold_entry, entry_of_size(1, 10_000)),
-        *((hold_page, page_of_size(*sizes)) for sizes in ((1, 100), (100, 1), (1000, 8))),
-        *((hold_bytes, bytes(size)) for size in (1, 100, 10_000)),
+        *((cache_entry, entry_of_size(*sizes)) for sizes in ((1, 20), (10, 100), (1000, 100))),
+        (cache_entry, entry_of_size(1, 10_000)),
+        *((cache_page, page_of_size(*sizes)) for sizes in ((1, 100), (100, 1), (1000, 8))),
+        *((cache_bytes, bytes(size)) for size in (1, 100, 10_000)),
     ],
 )
 def test_estimated_size_matches_memory_use(
-    hold: Callable[[Cache[object, object], int, bytes], None], data: bytes
+    put: Callable[[Cache[object, object], int, bytes], None], data: bytes
 ) -> None:
     cache: Cache[object, object] = Cache(10**9)
     tracemalloc.start()
     for key in range(1000, 1000 + max(3, 500_000 // len(data) // 4)):
-        hold(cache, key, bytes(bytearray(data)))
-    taken, _ = tracemalloc.get_traced_memory()
+        put(cache, key, bytes(bytearray(data)))
+    allocated_bytes, _ = tracemalloc.get_traced_memory()
     tracemalloc.stop()
-    assert SHARE_MIN * cache.size < taken < SHARE_MAX * cache.size
+    assert RATIO_MIN * cache.size < allocated_bytes < RATIO_MAX * cache.size

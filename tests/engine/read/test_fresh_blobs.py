@@ -19,12 +19,12 @@ from tidings.testing.loop import run
 from tidings.types import Offset
 
 LARGE = b"large enough for a blob"
-TELLING = Settings(gossip_blob_bytes_max=len(LARGE))
+GOSSIP_BLOBS = Settings(gossip_blob_bytes_max=len(LARGE))
 NAMES = ("n0", "n1")
 
 
 class CountingBlobs(WatchedBlobs):
-    """Counts calls."""
+    """Counts range reads."""
 
     gets = 0
 
@@ -33,20 +33,22 @@ class CountingBlobs(WatchedBlobs):
         return await super().get_range(name, position, size_bytes)
 
 
-async def publish_large(settings: Settings, other: Settings) -> tuple[int, int]:
-    """Append a large batch at one node and read it at both; return the gets of each."""
+async def publish_large(settings: Settings, peer_settings: Settings) -> tuple[int, int]:
+    """Append a large batch on one node and read it on both. Return each node's read count."""
     inner = MemoryOrderStore(inline_bytes_max=3)
     orders = [WatchedOrder(inner), WatchedOrder(inner)]
     blobs = [CountingBlobs(order) for order in orders]
     blobs[1]._blobs = blobs[0]._blobs
-    mail = [Mailbox(name, NAMES) for name in NAMES]
+    mailboxes = [Mailbox(name, NAMES) for name in NAMES]
     logs = [
-        make_log(orders[life], blobs[life], peers=mail[life], life=life, settings=each)
-        for life, each in enumerate((settings, other))
+        make_log(
+            orders[life], blobs[life], peers=mailboxes[life], life=life, settings=node_settings
+        )
+        for life, node_settings in enumerate((settings, peer_settings))
     ]
     async with running(*logs):
         await logs[0].append(A, LARGE, create_topic=True)
-        for _, message in mail[0].sent:
+        for _, message in mailboxes[0].sent:
             logs[1].handle_message("n0", message)
         for log in logs:
             await log.journal.barrier()
@@ -60,85 +62,96 @@ async def read_one(log: Log) -> bytes:
 
 
 @pytest.mark.parametrize(
-    ("settings", "other", "gets"),
+    ("settings", "peer_settings", "gets"),
     [
-        (TELLING, TELLING, (0, 0)),
-        (replace(TELLING, gossip_blob_bytes_max=len(LARGE) - 1), TELLING, (0, 1)),
-        (replace(TELLING, gossip=False), TELLING, (0, 1)),
+        (GOSSIP_BLOBS, GOSSIP_BLOBS, (0, 0)),
+        (replace(GOSSIP_BLOBS, gossip_blob_bytes_max=len(LARGE) - 1), GOSSIP_BLOBS, (0, 1)),
+        (replace(GOSSIP_BLOBS, gossip=False), GOSSIP_BLOBS, (0, 1)),
         (Settings(), Settings(), (0, 1)),
-        (replace(TELLING, fresh_blob_bytes=len(LARGE) - 1), TELLING, (1, 0)),
-        (TELLING, replace(TELLING, fresh_blob_bytes=len(LARGE) - 1), (0, 1)),
+        (replace(GOSSIP_BLOBS, fresh_blob_bytes=len(LARGE) - 1), GOSSIP_BLOBS, (1, 0)),
+        (GOSSIP_BLOBS, replace(GOSSIP_BLOBS, fresh_blob_bytes=len(LARGE) - 1), (0, 1)),
     ],
-    ids=["told", "too large to tell", "no gossip", "defaults", "not kept here", "not kept there"],
+    ids=[
+        "gossiped",
+        "over limit",
+        "no gossip",
+        "defaults",
+        "writer cache small",
+        "peer cache small",
+    ],
 )
-def test_large_batch_is_read_from_memory_by_its_writer_and_by_receivers_of_gossip(
-    settings: Settings, other: Settings, gets: tuple[int, int]
+def test_large_batch_is_read_from_memory_on_writer_and_gossip_peers(
+    settings: Settings, peer_settings: Settings, gets: tuple[int, int]
 ) -> None:
-    assert run(publish_large(settings, other)) == gets
+    assert run(publish_large(settings, peer_settings)) == gets
 
 
-@pytest.mark.parametrize(("told_bytes", "gets"), [(1000, [0, 0]), (0, [0, 1])])
+@pytest.mark.parametrize(("gossip_bytes_max", "gets"), [(1000, [0, 0]), (0, [0, 1])])
 @on_virtual_time
-async def test_tail_records_are_read_from_memory_after_their_page_is_sealed(
-    told_bytes: int, gets: list[int]
+async def test_tail_records_are_read_from_memory_after_page_is_sealed(
+    gossip_bytes_max: int, gets: list[int]
 ) -> None:
-    """The records have moved to a segment, which the peers must receive in time."""
+    """Sealing moves the records to a segment, so peers need the segment through gossip."""
     inner = MemoryOrderStore()
     orders = [WatchedOrder(inner), WatchedOrder(inner)]
     blobs = [CountingBlobs(order) for order in orders]
     blobs[1]._blobs = blobs[0]._blobs
-    mail = [Mailbox(name, NAMES) for name in NAMES]
+    mailboxes = [Mailbox(name, NAMES) for name in NAMES]
     pages = PageFormat(5, 1000, 10**6, has_segments=True)
-    settings = Settings(gossip_blob_bytes_max=told_bytes)
+    settings = Settings(gossip_blob_bytes_max=gossip_bytes_max)
     logs = [
-        make_log(orders[n], blobs[n], peers=mail[n], life=n, settings=settings, page_format=pages)
+        make_log(
+            orders[n], blobs[n], peers=mailboxes[n], life=n, settings=settings, page_format=pages
+        )
         for n in (0, 1)
     ]
     async with running(*logs):
         await logs[0].create_topic("a")
         for number in range(5):
             await logs[0].append(A, b"%d" % number)
-        while logs[0].state.durable_pages == 0:  # noqa: ASYNC110 -- none tells
+        while logs[0].state.durable_pages == 0:  # noqa: ASYNC110 -- no event to await
             await asyncio.sleep(0.1)
-        for _, message in mail[0].sent:
+        for _, message in mailboxes[0].sent:
             logs[1].handle_message("n0", message)
         await logs[1].journal.barrier()
         for log in logs:
             assert log.state.durable_pages == 1
-            found = await log.fetch(A, Offset(0), 1000)
-            assert [batch.data for batch in found] == [b"0", b"1", b"2", b"3", b"4"]
-    assert [each.gets for each in blobs] == gets
+            batches = await log.fetch(A, Offset(0), 1000)
+            assert [batch.data for batch in batches] == [b"0", b"1", b"2", b"3", b"4"]
+    assert [store.gets for store in blobs] == gets
 
 
 @on_virtual_time
-async def test_blob_is_sent_once_it_is_stored_and_only_to_others() -> None:
+async def test_blob_is_gossiped_to_peers_only_after_it_is_stored() -> None:
     order = WatchedOrder(inline_bytes_max=3)
     blobs = WatchedBlobs(order)
-    mail = Mailbox("n0", ("n0", "n1", "n2"))
-    log = make_log(order, blobs, peers=mail, settings=TELLING)
+    mailbox = Mailbox("n0", ("n0", "n1", "n2"))
+    log = make_log(order, blobs, peers=mailbox, settings=GOSSIP_BLOBS)
     async with running(log), asyncio.TaskGroup() as tasks:
         blobs.lost_puts = 1
         append = tasks.create_task(log.append(A, LARGE, create_topic=True))
         await asyncio.sleep(0.01)
-        assert mail.sent == []
+        assert mailbox.sent == []
         await append
-        messages = [(name, msgspec.msgpack.decode(data, type=Message)) for name, data in mail.sent]
-        told = {name: each for name, each in messages if isinstance(each, Blob)}
-        assert list(told) == ["n1", "n2"]
-        for blob in told.values():
+        messages = [
+            (name, msgspec.msgpack.decode(data, type=Message)) for name, data in mailbox.sent
+        ]
+        blob_messages = {name: message for name, message in messages if isinstance(message, Blob)}
+        assert list(blob_messages) == ["n1", "n2"]
+        for blob in blob_messages.values():
             assert (blob.name, blob.data) == (blobs.names()[0], LARGE)
 
 
-def test_newest_blobs_are_kept_up_to_the_bound() -> None:
+def test_cache_keeps_newest_blobs_within_size_limit() -> None:
     fresh = FreshBlobs(Settings(fresh_blob_bytes=10))
     for name in ("a", "b", "c"):
         fresh.hold(name, name.encode() * 5)
     fresh.hold("too large", bytes(11))
-    kept = {name: fresh.part(InBlob(name, 1, 3)) for name in ("a", "b", "c", "too large")}
-    assert kept == {"a": None, "b": b"bbb", "c": b"ccc", "too large": None}
+    parts = {name: fresh.part(InBlob(name, 1, 3)) for name in ("a", "b", "c", "too large")}
+    assert parts == {"a": None, "b": b"bbb", "c": b"ccc", "too large": None}
 
 
-def test_missing_part_of_a_cached_blob_is_read_from_the_store() -> None:
+def test_range_past_end_of_cached_blob_is_a_miss() -> None:
     fresh = FreshBlobs(Settings())
     fresh.hold("a", b"12345")
     assert fresh.part(InBlob("a", 3, 3)) is None

@@ -1,4 +1,4 @@
-"""A consumer that catches up from a distant blob store rarely waits for it. Times are virtual."""
+"""Read-ahead hides blob store latency from consumers that catch up. Times are virtual."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -19,9 +19,9 @@ from tidings.protocol.batches.record_batch import HEADER_BYTES
 from tidings.stores.memory import MemoryOrderStore
 from tidings.types import Offset, TopicPartition
 
-GET_S = 0.1
+GET_LATENCY_S = 0.1
 BATCH_COUNT = 400
-FIRST = TopicPartition("t", 0)
+FIRST_PARTITION = TopicPartition("t", 0)
 
 
 def batch(number):
@@ -54,10 +54,10 @@ async def backlog(blobs, partition_count=1, cache_bytes=4 * MIB) -> AsyncIterato
 
 
 async def read(broker, start=0, end=BATCH_COUNT, *, pause_s=0.0):
-    """Fetch the first partition in steps of two batches."""
+    """Read the first partition, two batches per fetch."""
     data = []
     while start + len(data) < end:
-        batches = await broker.log.fetch(FIRST, Offset(start + len(data)), 25 * KIB)
+        batches = await broker.log.fetch(FIRST_PARTITION, Offset(start + len(data)), 25 * KIB)
         data += [fetched.data for fetched in batches]
         await asyncio.sleep(pause_s)
     return data
@@ -65,69 +65,69 @@ async def read(broker, start=0, end=BATCH_COUNT, *, pause_s=0.0):
 
 @pytest.mark.parametrize("cache_bytes", [MIB, 4 * MIB])
 @on_virtual_time
-async def test_sequential_reader_is_nearly_as_fast_as_without_latency(cache_bytes):
-    blobs = DistantBlobs(GET_S)
+async def test_read_ahead_hides_latency_from_sequential_reader(cache_bytes):
+    blobs = DistantBlobs(GET_LATENCY_S)
     async with backlog(blobs, cache_bytes=cache_bytes) as broker:
-        begun_s = now_s()
+        start_s = now_s()
         assert await read(broker, pause_s=0.01) == list(map(batch, range(BATCH_COUNT)))
         fetch_count = BATCH_COUNT // 2
-        assert now_s() - begun_s < fetch_count * 0.01 / 0.8
+        assert now_s() - start_s < fetch_count * 0.01 / 0.8
         assert blobs.get_count < fetch_count / 2
         assert broker.log._reader.read_ahead._size_bytes <= cache_bytes
 
 
 @on_virtual_time
 async def test_single_fetch_reads_nothing_ahead():
-    blobs = DistantBlobs(GET_S)
+    blobs = DistantBlobs(GET_LATENCY_S)
     async with backlog(blobs) as broker:
         await read(broker, 0, 2, pause_s=1)
         assert blobs.get_count == 1
 
 
 @on_virtual_time
-async def test_two_readers_of_a_partition_read_each_batch_about_once():
-    blobs = DistantBlobs(GET_S)
+async def test_two_readers_of_one_partition_both_get_read_ahead():
+    blobs = DistantBlobs(GET_LATENCY_S)
     async with backlog(blobs) as broker, asyncio.TaskGroup() as tasks:
-        begun_s = now_s()
+        start_s = now_s()
         later = tasks.create_task(read(broker, BATCH_COUNT // 2, pause_s=0.02))
         earlier = await read(broker, end=BATCH_COUNT // 2, pause_s=0.02)
         assert earlier + await later == list(map(batch, range(BATCH_COUNT)))
-        assert now_s() - begun_s < 3
+        assert now_s() - start_s < 3
         assert blobs.get_count < BATCH_COUNT / 4
 
 
 @on_virtual_time
 async def test_partitions_of_a_fetch_are_read_concurrently():
-    blobs = DistantBlobs(GET_S)
+    blobs = DistantBlobs(GET_LATENCY_S)
     async with backlog(blobs, 20) as broker:
         partitions = [
             {"partition": number, "fetch_offset": 0, "partition_max_bytes": 15 * KIB}
             for number in range(20)
         ]
-        begun_s = now_s()
+        start_s = now_s()
         topics = [{"topic": "t", "partitions": partitions}]
         response = await call(broker, "fetch", 11, max_wait=0, min_bytes=1, topics=topics)
         fetched = [part.records[HEADER_BYTES:] for part in response.responses[0].partitions]
         assert fetched == [batch(number)[HEADER_BYTES:] for number in range(20)]
-        assert now_s() - begun_s < 2 * GET_S
+        assert now_s() - start_s < 2 * GET_LATENCY_S
 
 
 @on_virtual_time
-async def test_reads_on_a_slow_link_do_not_keep_timing_each_other_out():
-    blobs = DistantBlobs(GET_S)
+async def test_slow_link_wastes_little_bandwidth_on_timed_out_reads():
+    blobs = DistantBlobs(GET_LATENCY_S)
     data = bytes(500_000)
     async with backlog(blobs, cache_bytes=48 * MIB) as broker:
         for _ in range(100):
-            await broker.log.append(FIRST, data)
+            await broker.log.append(FIRST_PARTITION, data)
         blobs.bytes_per_s, blobs.sent_bytes = 200_000, 0
         for offset in range(BATCH_COUNT, BATCH_COUNT + 100):
-            await broker.log.fetch(FIRST, Offset(offset), len(data))
+            await broker.log.fetch(FIRST_PARTITION, Offset(offset), len(data))
         assert 100 * len(data) / blobs.sent_bytes > 0.85
 
 
 @on_virtual_time
-async def test_failed_read_ahead_is_reported_by_the_fetch_and_then_retried():
-    blobs = DistantBlobs(GET_S)
+async def test_read_ahead_failure_fails_the_fetch_and_retry_succeeds():
+    blobs = DistantBlobs(GET_LATENCY_S)
     async with backlog(blobs) as broker:
         await read(broker, 0, 4)
         blobs.is_refusing = True
@@ -139,7 +139,7 @@ async def test_failed_read_ahead_is_reported_by_the_fetch_and_then_retried():
 
 @on_virtual_time
 async def test_damaged_batch_is_not_served_from_read_ahead():
-    blobs = DistantBlobs(GET_S)
+    blobs = DistantBlobs(GET_LATENCY_S)
     async with backlog(blobs) as broker:
         name = blobs.names()[-1]
         blobs._blobs[name] = blobs._blobs[name][:-1] + b"!"

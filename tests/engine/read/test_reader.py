@@ -28,7 +28,7 @@ async def test_fetch_from_memory_makes_no_store_call() -> None:
 
 
 @on_virtual_time
-async def test_fetch_starts_with_the_batch_that_holds_the_offset() -> None:
+async def test_fetch_starts_at_batch_containing_the_offset() -> None:
     order = WatchedOrder()
     log = make_log(order, WatchedBlobs(order))
     async with running(log):
@@ -50,7 +50,7 @@ async def test_fetch_from_a_negative_offset_is_out_of_range() -> None:
 
 
 @on_virtual_time
-async def test_fetch_of_an_unknown_partition_is_refused() -> None:
+async def test_fetch_from_unknown_partition_raises() -> None:
     order = WatchedOrder()
     log = make_log(order, WatchedBlobs(order))
     async with running(log):
@@ -92,7 +92,7 @@ async def test_fetch_below_the_log_start_offset_is_out_of_range() -> None:
 
 
 @on_virtual_time
-async def test_fetch_is_bounded_in_bytes_but_returns_at_least_one_batch() -> None:
+async def test_fetch_respects_max_bytes_but_returns_at_least_one_batch() -> None:
     order = WatchedOrder()
     log = make_log(order, WatchedBlobs(order))
     async with running(log):
@@ -103,7 +103,7 @@ async def test_fetch_is_bounded_in_bytes_but_returns_at_least_one_batch() -> Non
 
 
 @on_virtual_time
-async def test_fetch_is_bounded_in_batches_across_pages() -> None:
+async def test_fetch_respects_batch_limit_across_pages() -> None:
     order = WatchedOrder()
     settings = Settings(linger_s=0, checkpoint_pages=1, index_entries_max=0, fetch_batches_max=300)
     log = make_log(order, WatchedBlobs(order), settings=settings)
@@ -129,7 +129,7 @@ async def test_fetch_of_pruned_records_is_unavailable_during_an_outage() -> None
 
 
 @on_virtual_time
-async def test_fetch_of_a_blob_that_is_gone_is_corrupt() -> None:
+async def test_fetch_of_missing_blob_raises_corrupt() -> None:
     order = WatchedOrder(inline_bytes_max=3)
     blobs = WatchedBlobs(order)
     log = make_log(order, blobs, settings=Settings(fresh_blob_bytes=0))
@@ -141,15 +141,15 @@ async def test_fetch_of_a_blob_that_is_gone_is_corrupt() -> None:
 
 
 @on_virtual_time
-async def test_fetch_of_a_batch_missing_from_the_index_is_corrupt(
+async def test_fetch_of_unindexed_batch_raises_corrupt(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    finds = 0
+    find_calls = 0
 
     async def find_nothing(*_: object) -> list[IndexEntry]:
-        nonlocal finds
-        finds += 1
-        assert finds < 100, "it looks for ever, and lets nobody else do anything"
+        nonlocal find_calls
+        find_calls += 1
+        assert find_calls < 100, "fetch retries forever and blocks the event loop"
         return []
 
     order = WatchedOrder()
@@ -163,14 +163,14 @@ async def test_fetch_of_a_batch_missing_from_the_index_is_corrupt(
 
 
 @on_virtual_time
-async def test_fetch_terminates_although_batches_keep_moving(
+async def test_fetch_makes_progress_while_batches_keep_moving(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     load = Reader.load
 
-    async def find_one_moved(reader: Reader, index: list[IndexEntry]) -> list[bytes]:
+    async def load_single_batch_only(reader: Reader, index: list[IndexEntry]) -> list[bytes]:
         if len(index) > 1:
-            raise Missing("one of them is not there any more")
+            raise Missing("a batch has moved")
         return await load(reader, index)
 
     order = WatchedOrder()
@@ -178,7 +178,7 @@ async def test_fetch_terminates_although_batches_keep_moving(
     async with running(log):
         await log.append(A, b"old", create_topic=True)
         await log.append(A, b"new")
-        monkeypatch.setattr(Reader, "load", find_one_moved)
+        monkeypatch.setattr(Reader, "load", load_single_batch_only)
         monkeypatch.setattr(Reader, "held", lambda *_: None)
         assert [batch.data for batch in await log.fetch(A, Offset(0), 100)] == [b"old"]
 
@@ -190,10 +190,10 @@ async def test_fetch_waits_until_the_node_has_recovered() -> None:
     async with running(log := make_log(order, blobs)):
         await log.append(A, b"x", create_topic=True)
     order.is_open.clear()
-    late = make_log(order, blobs, life=2)
+    restarted = make_log(order, blobs, life=2)
     async with asyncio.TaskGroup() as tasks:
-        node = tasks.create_task(late.run())
-        fetch = tasks.create_task(late.fetch(A, Offset(0), 100))
+        node = tasks.create_task(restarted.run())
+        fetch = tasks.create_task(restarted.fetch(A, Offset(0), 100))
         await asyncio.sleep(10)
         assert not fetch.done()
         order.is_open.set()

@@ -38,8 +38,8 @@ keys = st.sampled_from([b"a", b"b", b"c", b"a long key, which memory holds by it
 values = st.sampled_from([b"1", b"22", None])
 batches = st.lists(st.tuples(keys, values), min_size=1, max_size=4)
 
-AFTER_LOOK_S = 2
-"""An action this long after a compaction check does not race with it."""
+AFTER_CHECK_S = 2
+"""Delay after a compaction check that keeps the next action from racing with it."""
 
 
 @given(
@@ -56,9 +56,7 @@ AFTER_LOOK_S = 2
 )
 @settings(max_examples=60)
 @on_virtual_time
-async def test_compaction_keeps_the_same_records_as_kafka(
-    rounds, compression, retention_s, limits
-) -> None:
+async def test_compaction_matches_kafka_model(rounds, compression, retention_s, limits) -> None:
     stores = Stores()
     log = stores.log(**limits)
     model = Model(retention_ms=1000 * retention_s)
@@ -66,7 +64,7 @@ async def test_compaction_keeps_the_same_records_as_kafka(
         await log.create_topic(
             "a", configs=EAGER | {"delete.retention.ms": f"{retention_s * 1000}"}
         )
-        await asyncio.sleep(AFTER_LOOK_S)
+        await asyncio.sleep(AFTER_CHECK_S)
         for appended in rounds:
             for records in appended:
                 time_ms = LoopClock().now_ms()
@@ -74,14 +72,14 @@ async def test_compaction_keeps_the_same_records_as_kafka(
                 model.append(base, records, time_ms)
             await asyncio.sleep(ROUND_S)
             if appended:
-                model.compact(LoopClock().now_ms() - 1000 * AFTER_LOOK_S)
+                model.compact(LoopClock().now_ms() - 1000 * AFTER_CHECK_S)
             assert await read(log) == model.records
             for start in range(log.state.end_offset(A)):
                 expected = [record for record in model.records if record.offset >= start]
                 assert await read(log, start=start) == expected
-    again = stores.log(compaction_interval_s=10**9)
-    async with running(again):
-        assert await read(again) == model.records
+    restarted = stores.log(compaction_interval_s=10**9)
+    async with running(restarted):
+        assert await read(restarted) == model.records
 
 
 async def write_rounds(log: Log, rounds: int, *, keys: int = 5) -> dict[bytes, bytes]:
@@ -94,12 +92,12 @@ async def write_rounds(log: Log, rounds: int, *, keys: int = 5) -> dict[bytes, b
     return latest
 
 
-async def latest_of(log: Log, name: TopicPartition = A) -> dict[bytes | None, bytes | None]:
+async def latest_values(log: Log, name: TopicPartition = A) -> dict[bytes | None, bytes | None]:
     return {record.key: record.value for record in await read(log, name)}
 
 
 @on_virtual_time
-async def test_stored_size_depends_on_keys_and_not_on_updates() -> None:
+async def test_stored_size_grows_with_keys_not_updates() -> None:
     stores = Stores()
     log = stores.log()
     async with running(log):
@@ -107,22 +105,22 @@ async def test_stored_size_depends_on_keys_and_not_on_updates() -> None:
         for _ in range(6):
             latest = await write_rounds(log, 40)
             await asyncio.sleep(4 * ROUND_S)
-            assert await latest_of(log) == latest
+            assert await latest_values(log) == latest
             assert len(await read(log)) == len(latest)
             assert stores.stored_bytes < 3000
-            assert len(indexed(log)) < 200
+            assert len(encoded_index(log)) < 200
 
 
-def indexed(log: Log) -> bytes:
-    """Return the state's index of records and garbage."""
+def encoded_index(log: Log) -> bytes:
+    """Encode the parts of the state that track records and garbage."""
     partitions = [[part.spine, part.extents] for part in log.state.partitions.values()]
     return msgspec.msgpack.encode([partitions, log.state.collection, log.state.blob_numbers])
 
 
 @on_virtual_time
-async def test_concurrent_compaction_on_several_nodes_matches_a_single_node() -> None:
+async def test_concurrent_compaction_on_several_nodes_loses_and_leaks_nothing() -> None:
     stores = Stores()
-    # The nodes do not know each other, so each does all upkeep.
+    # The nodes are unaware of each other, so each one runs compaction.
     logs = [stores.log(extent_batches_max=2) for _ in range(3)]
     async with running(*logs):
         await logs[0].create_topic("a", configs=EAGER)
@@ -131,38 +129,40 @@ async def test_concurrent_compaction_on_several_nodes_matches_a_single_node() ->
             await asyncio.sleep(ROUND_S)
             for log in logs:
                 await log.barrier()
-                assert await latest_of(log) == latest
+                assert await latest_values(log) == latest
         for _ in range(4):
-            # The blobs of the losers are deleted with the page that names them.
+            # Blobs of losing compactions are deleted with their page, so fill more pages.
             for _ in range(20):
                 await logs[0].create_topic("a")
             await asyncio.sleep(ROUND_S)
         assert {len(await read(log)) for log in logs} == {5}
         extents = logs[0].state.partitions[A].extents
-        named = {extent.document.name for extent in extents}
-        left = {name for name in stores.blobs.names() if name.startswith("data/")}
-        assert left == named
+        referenced = {extent.document.name for extent in extents}
+        stored = {name for name in stores.blobs.names() if name.startswith("data/")}
+        assert stored == referenced
 
 
 @on_virtual_time
-async def test_compaction_that_another_node_overtook_ends(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_compaction_stops_after_losing_race_to_another_node(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     submit = Lane.submit
-    begins: list[Offset] = []
+    start_offsets: list[Offset] = []
 
-    async def overtaken(lane: Lane, operations: list[Operation], *rest: int) -> list[Result]:
+    async def lose_race(lane: Lane, operations: list[Operation], *rest: int) -> list[Result]:
         if isinstance(operations[0], CompactRecords):
-            begins.append(operations[0].from_offset)
+            start_offsets.append(operations[0].from_offset)
             return [Done(changed=False)]
         return await submit(lane, operations, *rest)
 
-    monkeypatch.setattr(Lane, "submit", overtaken)
+    monkeypatch.setattr(Lane, "submit", lose_race)
     log = Stores().log(extent_batches_max=1)
     async with running(log):
         await log.create_topic("a", configs=EAGER)
         await write_rounds(log, 2)
         await asyncio.sleep(4 * ROUND_S)
-    # Each attempt starts at the first extent and stops there.
-    assert set(begins) == {0}
+    # No attempt continued past its first, rejected extent.
+    assert set(start_offsets) == {0}
 
 
 @pytest.mark.parametrize("extent_count", range(1, 5))
@@ -177,30 +177,30 @@ async def test_interrupted_compaction_leaves_a_valid_partition(
         latest = await write_rounds(log, 3)
         await append(log, (b"0", None))
         latest[b"0"] = None
-    dying = stores.log(extent_batches_max=1)
-    is_half_way = asyncio.Event()
+    interrupted = stores.log(extent_batches_max=1)
+    interrupt_point = asyncio.Event()
 
     def observe(*_folded: object) -> None:
-        partition = dying.state.partitions.get(A)
+        partition = interrupted.state.partitions.get(A)
         if partition and len(partition.extents) == extent_count:
-            is_half_way.set()
+            interrupt_point.set()
 
-    dying.journal.observers.append(observe)
-    async with running(dying):
-        await is_half_way.wait()
-        assert await latest_of(dying) == latest
-    next_one = stores.log()
-    async with running(next_one):
-        assert await latest_of(next_one) == latest
-        await append(next_one, (b"1", b"new"))
+    interrupted.journal.observers.append(observe)
+    async with running(interrupted):
+        await interrupt_point.wait()
+        assert await latest_values(interrupted) == latest
+    successor = stores.log()
+    async with running(successor):
+        assert await latest_values(successor) == latest
+        await append(successor, (b"1", b"new"))
         latest[b"1"] = b"new"
         await asyncio.sleep(2 * ROUND_S)
-        assert await latest_of(next_one) == latest
-        assert len(await read(next_one)) == 5
+        assert await latest_values(successor) == latest
+        assert len(await read(successor)) == 5
 
 
 @on_virtual_time
-async def test_extents_are_deleted_by_retention_and_with_their_topic() -> None:
+async def test_retention_and_topic_deletion_remove_extents() -> None:
     stores = Stores()
     log = stores.log(extent_batches_max=2, retention_interval_s=1)
     async with running(log):
@@ -210,7 +210,7 @@ async def test_extents_are_deleted_by_retention_and_with_their_topic() -> None:
         await asyncio.sleep(ROUND_S)
         partition = log.state.partitions[A]
         assert len(partition.extents) == 5
-        sizes = [batch.where.size_bytes for batch in await log._reader.find(A, ANY, 100)]
+        sizes = [batch.where.size_bytes for batch in await log._reader.find(A, match_any, 100)]
         assert partition.size_bytes == 5 * sum(sizes)
         kept_bytes = 2 * sum(sizes)
         await log.alter_topic("a", {"retention.bytes": str(kept_bytes)})
@@ -228,22 +228,22 @@ async def test_extents_are_deleted_by_retention_and_with_their_topic() -> None:
         assert [name for name in stores.blobs.names() if name.startswith("data/")] == []
 
 
-def ANY(_part: object) -> bool:  # noqa: N802 -- it is as good as a constant
-    """Compares equal to everything."""
+def match_any(_part: object) -> bool:
+    """Match every index entry."""
     return True
 
 
 CASES = {
-    "too little is new": ({"min.cleanable.dirty.ratio": "1"}, False),
-    "the oldest new record is late": (
+    "dirty ratio not reached": ({"min.cleanable.dirty.ratio": "1"}, False),
+    "max lag exceeded": (
         {"min.cleanable.dirty.ratio": "1", "max.compaction.lag.ms": "10000"},
         True,
     ),
-    "all is too young": ({"min.compaction.lag.ms": "100000"}, False),
-    "some is old enough": ({"min.compaction.lag.ms": "10000"}, True),
-    "the page has not ended": ({"segment.ms": "100000"}, False),
-    "much follows": ({"segment.ms": "100000", "segment.bytes": "100"}, True),
-    "the topic keeps all": ({"cleanup.policy": "delete"}, False),
+    "min lag not reached": ({"min.compaction.lag.ms": "100000"}, False),
+    "min lag reached": ({"min.compaction.lag.ms": "10000"}, True),
+    "segment still active": ({"segment.ms": "100000"}, False),
+    "segment.bytes exceeded": ({"segment.ms": "100000", "segment.bytes": "100"}, True),
+    "cleanup.policy=delete": ({"cleanup.policy": "delete"}, False),
 }
 
 
@@ -262,7 +262,7 @@ async def test_topic_configs_control_when_compaction_runs(
 
 @pytest.mark.parametrize("configs", [{"segment.ms": "100000"}, {"max.compaction.lag.ms": "100000"}])
 @on_virtual_time
-async def test_fresh_records_stay_although_their_index_pages_are_complete(configs) -> None:
+async def test_active_segment_is_not_compacted_even_if_its_pages_are_durable(configs) -> None:
     log = Stores().log()
     async with running(log):
         await log.create_topic("a", configs={"cleanup.policy": "compact"} | configs)
@@ -277,7 +277,7 @@ async def test_fresh_records_stay_although_their_index_pages_are_complete(config
 
 
 @on_virtual_time
-async def test_last_segment_bytes_of_a_partition_stay() -> None:
+async def test_newest_segment_bytes_are_not_compacted() -> None:
     log = Stores().log()
     async with running(log):
         configs = EAGER | {"segment.ms": "10000000", "segment.bytes": "2000"}
@@ -291,7 +291,7 @@ async def test_last_segment_bytes_of_a_partition_stay() -> None:
 
 
 @on_virtual_time
-async def test_raised_segment_ms_protects_records_that_were_already_old_enough() -> None:
+async def test_raising_segment_ms_defers_pending_compaction() -> None:
     log = Stores().log()
     async with running(log):
         configs = EAGER | {"segment.ms": "20000", "min.compaction.lag.ms": "60000"}
@@ -306,7 +306,7 @@ async def test_raised_segment_ms_protects_records_that_were_already_old_enough()
 
 
 @on_virtual_time
-async def test_timestamps_that_span_segment_ms_close_a_segment() -> None:
+async def test_segment_rolls_when_timestamps_span_segment_ms() -> None:
     log = Stores().log()
     async with running(log):
         await log.create_topic("a", configs=EAGER | {"segment.ms": "1000000"})
@@ -317,7 +317,7 @@ async def test_timestamps_that_span_segment_ms_close_a_segment() -> None:
 
 
 @on_virtual_time
-async def test_maximum_lag_compacts_steady_traffic_once_per_lag() -> None:
+async def test_max_compaction_lag_triggers_one_compaction_per_interval() -> None:
     log = Stores().log()
     async with running(log):
         configs = {"cleanup.policy": "compact", "max.compaction.lag.ms": "100000"}
@@ -331,7 +331,7 @@ async def test_maximum_lag_compacts_steady_traffic_once_per_lag() -> None:
 
 
 @on_virtual_time
-async def test_future_timestamp_delays_only_later_records() -> None:
+async def test_future_timestamp_blocks_compaction_only_of_later_records() -> None:
     log = Stores().log()
     async with running(log):
         await log.create_topic("a", configs=EAGER | {"min.compaction.lag.ms": "1000"})
@@ -353,8 +353,8 @@ async def test_time_lookup_works_after_compaction() -> None:
         assert (await newest(log, NO_THREADS, A)).offset == 1
         await asyncio.sleep(2 * ROUND_S)
         assert [record.offset for record in await read(log)] == [0, 2, 3, 4]
-        found = [await first_at(log, A, time_ms) for time_ms in (0, 101, 301, 401, 501)]
-        assert [(each.offset, each.timestamp_ms) for each in found] == [
+        matches = [await first_at(log, A, time_ms) for time_ms in (0, 101, 301, 401, 501)]
+        assert [(match.offset, match.timestamp_ms) for match in matches] == [
             (0, 100),
             (2, 300),
             (3, 400),
@@ -365,7 +365,7 @@ async def test_time_lookup_works_after_compaction() -> None:
 
 
 @on_virtual_time
-async def test_aborted_records_are_removed_and_supersede_nothing() -> None:
+async def test_aborted_records_are_removed_and_do_not_supersede_committed_ones() -> None:
     log = Stores().log()
     async with running(log):
         await log.create_topic("a", configs=EAGER)
@@ -378,109 +378,109 @@ async def test_aborted_records_are_removed_and_supersede_nothing() -> None:
 
 
 @on_virtual_time
-async def test_open_transaction_holds_back_what_follows_its_first_record() -> None:
+async def test_compaction_stops_at_first_offset_of_open_transaction() -> None:
     log = Stores().log()
     async with running(log):
         await log.create_topic("a", configs=EAGER)
         await append(log, (b"a", b"1"), (b"a", b"2"))
         coordinator = TransactionCoordinator(log, LoopClock())
-        held = await coordinator.register("open", 10**6)
-        claim = InTransaction("open", held.producer_id, held.epoch, joins=True)
-        stamp = ProducerStamp(held.producer_id, held.epoch, 0)
+        producer = await coordinator.register("open", 10**6)
+        transaction = InTransaction("open", producer.producer_id, producer.epoch, joins=True)
+        stamp = ProducerStamp(producer.producer_id, producer.epoch, 0)
         data = batch_of([(b"b", b"3")])
-        await log.append_all([NewBatch(A, data, 1, stamp, transaction=claim)])
+        await log.append_all([NewBatch(A, data, 1, stamp, transaction=transaction)])
         await append(log, (b"a", b"4"), (b"a", b"5"))
         await asyncio.sleep(2 * ROUND_S)
         assert [record.offset for record in await read(log)] == [1, 2, 3, 4]
-        await coordinator.end("open", (held.producer_id, held.epoch), is_commit=True)
+        await coordinator.end("open", (producer.producer_id, producer.epoch), is_commit=True)
         await asyncio.sleep(2 * ROUND_S)
         assert [record.offset for record in await read(log)] == [2, 4]
 
 
 @on_virtual_time
-async def test_reader_during_compaction_gets_no_aborted_records() -> None:
+async def test_fetch_racing_with_compaction_returns_no_aborted_records() -> None:
     stores = Stores()
-    # So that all record bytes are in blobs.
+    # Store all record bytes in blobs, so that the fetch blocks on a blob read.
     stores.order.inline_bytes_max = -1
     log, slow = stores.log(), SlowReads(stores)
-    reading = stores.log(blobs=slow, compaction_interval_s=10**9, fresh_blob_bytes=0)
-    async with running(log, reading):
+    reader = stores.log(blobs=slow, compaction_interval_s=10**9, fresh_blob_bytes=0)
+    async with running(log, reader):
         await log.create_topic("a", configs=EAGER)
         await write_in_transaction(log, "one", is_commit=False)
         await append(log, (b"t", b"last"))
-        await reading.barrier()
+        await reader.barrier()
         slow.is_open.clear()
         async with asyncio.TaskGroup() as tasks:
-            fetching = tasks.create_task(reading.fetch(A, Offset(0), 10**6))
+            fetch_task = tasks.create_task(reader.fetch(A, Offset(0), 10**6))
             await slow.is_asked.wait()
             await asyncio.sleep(2 * ROUND_S)
-            await reading.barrier()
-            assert not reading.state.aborted_between(A, Offset(0), Offset(4))
+            await reader.barrier()
+            assert not reader.state.aborted_between(A, Offset(0), Offset(4))
             slow.is_open.set()
-        # The abort metadata for the first two batches is gone.
-        assert [batch.base_offset for batch in fetching.result()] == [3]
+        # The aborted transaction is no longer listed, so the fetch must skip its batches.
+        assert [batch.base_offset for batch in fetch_task.result()] == [3]
 
 
-@pytest.mark.parametrize("is_topic_new", [True, False])
+@pytest.mark.parametrize("recreate_topic", [True, False])
 @on_virtual_time
-async def test_reader_during_deletion_gets_no_aborted_records(
-    is_topic_new: bool,
+async def test_fetch_racing_with_deletion_returns_no_aborted_records(
+    recreate_topic: bool,
 ) -> None:
     stores = Stores()
     stores.order.inline_bytes_max = -1
     log, slow = stores.log(compaction_interval_s=10**9), SlowReads(stores)
-    reading = stores.log(blobs=slow, compaction_interval_s=10**9, fresh_blob_bytes=0)
-    async with running(log, reading):
+    reader = stores.log(blobs=slow, compaction_interval_s=10**9, fresh_blob_bytes=0)
+    async with running(log, reader):
         await log.create_topic("a")
         await write_in_transaction(log, "one", is_commit=False)
-        await reading.barrier()
+        await reader.barrier()
         slow.is_open.clear()
         async with asyncio.TaskGroup() as tasks:
-            fetching = tasks.create_task(read_if_there(reading))
+            fetch_task = tasks.create_task(read_first_batch(reader))
             await slow.is_asked.wait()
-            if is_topic_new:
+            if recreate_topic:
                 await log.delete_topic("a")
                 await log.create_topic("a")
             else:
                 await log.delete_records(A, Offset(3))
-            # Sealing the page drops the obsolete state.
+            # Seal the page, which drops the entry for the aborted transaction.
             for _ in range(FORMAT.slots_max):
                 await append(log, (b"t", b"last"))
-            await reading.barrier()
-            assert not reading.state.aborted_between(A, Offset(0), Offset(4))
+            await reader.barrier()
+            assert not reader.state.aborted_between(A, Offset(0), Offset(4))
             slow.is_open.set()
-        assert fetching.result() == ([b"last"] if is_topic_new else [])
+        assert fetch_task.result() == ([b"last"] if recreate_topic else [])
 
 
 @on_virtual_time
-async def test_read_during_two_topic_recreations_returns_the_newest_topic() -> None:
+async def test_fetch_racing_with_two_topic_recreations_reads_newest_topic() -> None:
     stores = Stores()
     stores.order.inline_bytes_max = -1
     log, slow = stores.log(), SlowReads(stores)
-    reading = stores.log(blobs=slow, fresh_blob_bytes=0)
-    async with running(log, reading):
+    reader = stores.log(blobs=slow, fresh_blob_bytes=0)
+    async with running(log, reader):
         await log.create_topic("a")
         await append(log, (b"t", b"0"))
-        await reading.barrier()
+        await reader.barrier()
         slow.is_open.clear()
         async with asyncio.TaskGroup() as tasks:
-            fetching = tasks.create_task(read_if_there(reading))
+            fetch_task = tasks.create_task(read_first_batch(reader))
             for value in (b"1", b"2"):
                 await slow.is_asked.wait()
                 slow.is_asked.clear()
                 await log.delete_topic("a")
                 await log.create_topic("a")
                 await append(log, (b"t", value))
-                await reading.barrier()
+                await reader.barrier()
                 # Release only the waiting read.
                 slow.is_open.set()
                 slow.is_open.clear()
             slow.is_open.set()
-        assert fetching.result() == [b"2"]
+        assert fetch_task.result() == [b"2"]
 
 
-async def read_if_there(log: Log) -> list[bytes | None]:
-    """Return the value of the first record that a fetch from offset 0 gets, if there is any."""
+async def read_first_batch(log: Log) -> list[bytes | None]:
+    """Return the values of the batch at offset 0, or [] if that offset is out of range."""
     try:
         (first, *_) = await log.fetch(A, Offset(0), 1)
     except OffsetOutOfRange:
@@ -494,17 +494,17 @@ async def test_compaction_stops_when_its_topic_is_recreated() -> None:
     async with running(log):
         await log.create_topic("a", configs=EAGER)
         await write_rounds(log, 3)
-        await asyncio.sleep(AFTER_LOOK_S)
+        await asyncio.sleep(AFTER_CHECK_S)
         compactor = log._parts.compactor
-        planned = compactor._plan
+        original_plan = compactor._plan
 
-        async def plan(name: TopicPartition) -> object:
-            found = await planned(name)
-            assert found is not None, "there is something to do"
+        async def plan_then_recreate(name: TopicPartition) -> object:
+            result = await original_plan(name)
+            assert result is not None, "nothing to compact"
             await log.delete_topic("a")
             await log.create_topic("a", configs=EAGER)
-            return found
+            return result
 
-        compactor._plan = plan
+        compactor._plan = plan_then_recreate
         await compactor._compact(A)
         assert await read(log) == []

@@ -32,11 +32,11 @@ SETTINGS = Settings(
     collect_interval_s=1000,
 )
 QUIET = TopicPartition("quiet", 0)
-PAGES = 12
+PAGE_COUNT = 12
 
 
 class DamagedBlobs(WatchedBlobs):
-    """Blobs of which some cannot be read."""
+    """Raises `Corrupt` when a blob listed in `damaged` is read."""
 
     damaged: tuple[str, ...] = ()
 
@@ -52,16 +52,16 @@ def damaged_log(blobs: DamagedBlobs, order: WatchedOrder, settings: Settings = S
 
 
 async def fill(log: Log) -> None:
-    """Fill pages; A has a section in each, the quiet topic in every third."""
+    """Fill pages. Topic "a" has a section in every page, and "quiet" in every third."""
     await log.create_topic("a")
     await log.create_topic("quiet")
-    while log.state.durable_pages < PAGES:
+    while log.state.durable_pages < PAGE_COUNT:
         is_third = log.state.open_page % 3 == 0
         await log.append_all([NewBatch(A, b"x"), *([NewBatch(QUIET, b"y")] if is_third else [])])
 
 
 @pytest.mark.parametrize("name", [A, QUIET])
-@pytest.mark.parametrize("damaged", [*((page,) for page in range(PAGES)), (1, 4, 7), (2, 9)])
+@pytest.mark.parametrize("damaged", [*((page,) for page in range(PAGE_COUNT)), (1, 4, 7), (2, 9)])
 @on_virtual_time
 async def test_sections_are_found_past_damaged_pages(
     name: TopicPartition, damaged: tuple[int, ...]
@@ -71,23 +71,23 @@ async def test_sections_are_found_past_damaged_pages(
     log = damaged_log(blobs, order)
     async with running(log):
         await fill(log)
-        found: list[list[tuple[int, Offset]]] = []
+        scans: list[list[tuple[int, Offset]]] = []
         for blobs.damaged in ((), tuple(f"index/{page}" for page in damaged)):
             sections = DeadSections(log.journal, log._reader)
             partition = log.state.partitions[name]
-            places, offset = [], Offset(0)
+            positions, offset = [], Offset(0)
             while offset < partition.durable_offset:
-                place = await sections.find(name, partition.spine, offset, 0)
-                assert place is not None
-                places.append((place.page, place.end_offset))
-                offset = place.end_offset
-            found.append(places)
-        assert found[0] == found[1]
-        assert len(found[0]) == (PAGES if name == A else PAGES // 3)
+                section = await sections.find(name, partition.spine, offset, 0)
+                assert section is not None
+                positions.append((section.page, section.end_offset))
+                offset = section.end_offset
+            scans.append(positions)
+        assert scans[0] == scans[1]
+        assert len(scans[0]) == (PAGE_COUNT if name == A else PAGE_COUNT // 3)
 
 
 @on_virtual_time
-async def test_no_section_is_guessed_between_two_damaged_pages() -> None:
+async def test_section_lookup_raises_if_adjacent_pages_are_damaged() -> None:
     order = WatchedOrder()
     blobs = DamagedBlobs(order)
     log = damaged_log(blobs, order)
@@ -125,7 +125,7 @@ async def test_retention_continues_past_a_damaged_page(damaged: tuple[str, ...])
 
 
 @on_virtual_time
-async def test_damaged_record_is_reported_after_a_second_read() -> None:
+async def test_fetch_from_damaged_page_raises_but_other_pages_stay_readable() -> None:
     order = WatchedOrder()
     blobs = DamagedBlobs(order)
     log = damaged_log(blobs, order)

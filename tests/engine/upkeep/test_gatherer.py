@@ -19,12 +19,12 @@ from tidings.engine.log import Log
 from tidings.types import Offset, TopicPartition
 
 BUSY = TopicPartition("busy", 0)
-PAGES = 100
+PAGE_COUNT = 100
 SETTINGS = {"gather_pages_min": 5, "gather_live_bytes_max": 1000, "retention_interval_s": 1}
 
 
-async def work(log: Log, pages: int, *, every: int = 1) -> None:
-    """Fill each page with short-lived records and one long-lived record."""
+async def fill_pages(log: Log, pages: int, *, every: int = 1) -> None:
+    """Fill pages with short-lived records, and add a long-lived one at intervals of `every`."""
     for number in range(pages):
         if number % every == 0:
             await append(log, (b"%d" % (number % 7), b"%d" % number))
@@ -34,70 +34,74 @@ async def work(log: Log, pages: int, *, every: int = 1) -> None:
         await asyncio.sleep(2)
 
 
-async def start(log: Log) -> None:
+async def create_topics(log: Log) -> None:
     await log.create_topic("a")
     await log.create_topic("busy", configs={"retention.bytes": "5000"})
 
 
-def gathered(log: Log) -> tuple[Extent, ...]:
+def extents_of(log: Log) -> tuple[Extent, ...]:
     return log.state.partitions[A].extents
 
 
 @pytest.mark.parametrize("every", [1, 3])
 @pytest.mark.parametrize("keys_max", [3, 1000])
 @on_virtual_time
-async def test_gathered_topic_compacts_like_kafka(every: int, keys_max: int) -> None:
+async def test_gathered_extents_are_compacted_after_policy_change(
+    every: int, keys_max: int
+) -> None:
     log = Stores().log(**SETTINGS, compaction_keys_max=keys_max)
     async with running(log):
-        await start(log)
+        await create_topics(log)
         await append(log, (b"gone", b"old"))
-        await work(log, PAGES, every=every)
+        await fill_pages(log, PAGE_COUNT, every=every)
         await append(log, (b"gone", None))
-        await work(log, PAGES, every=every)
-        assert not all(extent.is_compacted for extent in gathered(log))
+        await fill_pages(log, PAGE_COUNT, every=every)
+        assert not all(extent.is_compacted for extent in extents_of(log))
         await log.alter_topic("a", {**EAGER, "delete.retention.ms": "100000"})
-        newest = {b"%d" % (n % 7): b"%d" % n for n in range(0, PAGES, every)}
+        newest = {b"%d" % (n % 7): b"%d" % n for n in range(0, PAGE_COUNT, every)}
         for key in (b"x", b"y"):
             # The tombstone is removed by the first compaction after its retention time.
             await asyncio.sleep(20 * ROUND_S)
             newest[key] = key
             await append(log, (key, key))
         await asyncio.sleep(20 * ROUND_S)
-        found = [(record.key, record.value) for record in await read(log)]
-        assert sorted(found) == sorted(newest.items())
-        assert all(extent.is_compacted for extent in gathered(log))
+        records = [(record.key, record.value) for record in await read(log)]
+        assert sorted(records) == sorted(newest.items())
+        assert all(extent.is_compacted for extent in extents_of(log))
 
 
 @on_virtual_time
-async def test_quiet_topic_keeps_committed_records_and_forgets_aborted_ones() -> None:
+async def test_gathering_keeps_committed_records_and_drops_aborted_ones() -> None:
     log = Stores().log(**SETTINGS)
     async with running(log):
-        await start(log)
+        await create_topics(log)
         for number in range(20):
             await write_in_transaction(log, "t", is_commit=number % 2 == 0)
-            await work(log, 3, every=100)
+            await fill_pages(log, 3, every=100)
         await asyncio.sleep(4 * ROUND_S)
-        end = gathered(log)[-1].last_offset + 1
+        end = extents_of(log)[-1].last_offset + 1
         assert end > 60
-        found = [each for each in await read(log) if each.key == b"t" and each.offset < end]
-        assert len(found) > 10
-        assert {record.value for record in found} == {b"1"}, "one of an aborted transaction"
+        records = [
+            fetched for fetched in await read(log) if fetched.key == b"t" and fetched.offset < end
+        ]
+        assert len(records) > 10
+        assert {record.value for record in records} == {b"1"}, "an aborted record survived"
         assert not log.state.aborted_between(A, Offset(0), Offset(end))
 
 
 @on_virtual_time
-async def test_quiet_topic_keeps_its_records_and_few_pages() -> None:
+async def test_gathering_keeps_all_records_and_frees_most_pages() -> None:
     stores = Stores()
     log = stores.log(**SETTINGS)
     async with running(log):
-        await start(log)
-        await work(log, PAGES)
+        await create_topics(log)
+        await fill_pages(log, PAGE_COUNT)
         await asyncio.sleep(4 * ROUND_S)
         values = [(record.offset, record.value) for record in await read(log)]
-        assert values == [(number, b"%d" % number) for number in range(PAGES)]
+        assert values == [(number, b"%d" % number) for number in range(PAGE_COUNT)]
         assert len(log.state.collection.live_sections) < 20
-        assert len(gathered(log)) < 8
+        assert len(extents_of(log)) < 8
         assert len(stores.blobs.names()) < 60
-    again = stores.log(**SETTINGS)
-    async with running(again):
-        assert [(record.offset, record.value) for record in await read(again)] == values
+    restarted = stores.log(**SETTINGS)
+    async with running(restarted):
+        assert [(record.offset, record.value) for record in await read(restarted)] == values

@@ -24,7 +24,7 @@ from tidings.errors import InvalidRequest, Unavailable
 from tidings.testing.clock import SimClock
 
 FORMAT = PageFormat(1000, 1000, 10**6, has_segments=True)
-COLLECTING = Settings(
+SETTINGS = Settings(
     linger_s=0,
     checkpoint_pages=1,
     blob_timeout_s=1.0,
@@ -32,14 +32,14 @@ COLLECTING = Settings(
     collect_interval_s=10.0,
     collect_orphans_after_s=100.0,
 )
-A_WHILE_S = 120.0
+PAST_ORPHAN_AGE_S = 120.0
 
 
-def collecting_log(
+def new_log(
     order: WatchedOrder,
     blobs: WatchedBlobs,
     *,
-    settings: Settings = COLLECTING,
+    settings: Settings = SETTINGS,
     page_format: PageFormat = FORMAT,
     life: int = 1,
 ) -> Log:
@@ -53,7 +53,7 @@ def collecting_log(
     )
 
 
-def stores() -> tuple[WatchedOrder, WatchedBlobs]:
+def new_stores() -> tuple[WatchedOrder, WatchedBlobs]:
     order = WatchedOrder(inline_bytes_max=3)
     return order, WatchedBlobs(order)
 
@@ -65,9 +65,9 @@ def origin_of(log: Log) -> str:
 
 
 @on_virtual_time
-async def test_numbers_are_reserved_once_for_many_blobs() -> None:
-    order, blobs = stores()
-    log = collecting_log(order, blobs)
+async def test_one_reservation_covers_several_blobs() -> None:
+    order, blobs = new_stores()
+    log = new_log(order, blobs)
     async with running(log):
         await log.create_topic("a")
         order.calls.clear()
@@ -81,13 +81,13 @@ async def test_numbers_are_reserved_once_for_many_blobs() -> None:
 
 
 @on_virtual_time
-async def test_small_records_and_stores_that_cannot_delete_reserve_nothing() -> None:
-    order, blobs = stores()
-    async with running(log := collecting_log(order, blobs)):
+async def test_inline_records_and_in_place_format_reserve_no_blob_numbers() -> None:
+    order, blobs = new_stores()
+    async with running(log := new_log(order, blobs)):
         await log.append(A, b"xyz", create_topic=True)
         assert log.state.next_slot == 1
-    order, blobs = stores()
-    async with running(log := collecting_log(order, blobs, page_format=IN_PLACE)):
+    order, blobs = new_stores()
+    async with running(log := new_log(order, blobs, page_format=IN_PLACE)):
         await log.append(A, b"large", create_topic=True)
         assert log.state.next_slot == 1
         (entry,) = order.entries()
@@ -95,9 +95,9 @@ async def test_small_records_and_stores_that_cannot_delete_reserve_nothing() -> 
 
 
 @on_virtual_time
-async def test_abandoned_blob_is_deleted_although_its_put_succeeded() -> None:
-    order, blobs = stores()
-    log = collecting_log(order, blobs)
+async def test_blob_of_unacknowledged_put_is_deleted() -> None:
+    order, blobs = new_stores()
+    log = new_log(order, blobs)
     async with running(log):
         await log.append(A, b"first", create_topic=True)
         blobs.lost_puts, blobs.stores_lost_puts = 10**6, True
@@ -106,18 +106,18 @@ async def test_abandoned_blob_is_deleted_although_its_put_succeeded() -> None:
         blobs.lost_puts = 0
         await log.append(A, b"third")
         assert len(blobs.names()) == 3
-        await asyncio.sleep(A_WHILE_S)
+        await asyncio.sleep(PAST_ORPHAN_AGE_S)
         assert len(blobs.names()) == 2
-        await asyncio.sleep(2 * A_WHILE_S)
+        await asyncio.sleep(2 * PAST_ORPHAN_AGE_S)
         assert not log.state.blob_numbers.reserved
         assert not log.state.blob_numbers.doomed
         assert await read_all(log) == [b"first", b"third"]
 
 
 @on_virtual_time
-async def test_blob_of_an_entry_that_was_refused_is_deleted_at_once() -> None:
-    order, blobs = stores()
-    log = collecting_log(order, blobs)
+async def test_blob_of_refused_entry_is_deleted_immediately() -> None:
+    order, blobs = new_stores()
+    log = new_log(order, blobs)
     async with running(log):
         await log.append(A, b"first", create_topic=True)
         order.script = ["refused"]
@@ -130,9 +130,9 @@ async def test_blob_of_an_entry_that_was_refused_is_deleted_at_once() -> None:
 
 
 @on_virtual_time
-async def test_blob_of_a_writer_that_died_is_deleted_by_another() -> None:
-    order, blobs = stores()
-    async with running(log := collecting_log(order, blobs)):
+async def test_blob_of_dead_writer_is_deleted_by_another_node() -> None:
+    order, blobs = new_stores()
+    async with running(log := new_log(order, blobs)):
         await log.append(A, b"first", create_topic=True)
         order.is_open.clear()
         async with asyncio.TaskGroup() as tasks:
@@ -141,21 +141,21 @@ async def test_blob_of_a_writer_that_died_is_deleted_by_another() -> None:
             task.cancel()
     assert len(blobs.names()) == 2
     order.is_open.set()
-    async with running(log := collecting_log(order, blobs, life=2)):
+    async with running(log := new_log(order, blobs, life=2)):
         assert await read_all(log) == [b"first"]
-        await asyncio.sleep(A_WHILE_S)
-        assert len(blobs.names()) == 2, "V3: deleted as soon as it was doomed"
-        await asyncio.sleep(A_WHILE_S)
+        await asyncio.sleep(PAST_ORPHAN_AGE_S)
+        assert len(blobs.names()) == 2, "V3: the blob was deleted before its grace period"
+        await asyncio.sleep(PAST_ORPHAN_AGE_S)
         assert len(blobs.names()) == 1
         assert not log.state.blob_numbers.doomed
         assert await read_all(log) == [b"first"]
 
 
 @on_virtual_time
-async def test_blob_doomed_while_its_writer_was_paused_is_stored_again() -> None:
-    """The whole submission is stored once and in order, including its small batches."""
-    order, blobs = stores()
-    log = collecting_log(order, blobs)
+async def test_paused_writer_stores_blob_again_if_its_number_was_doomed() -> None:
+    """All batches, large and small, still end up in the log once and in order."""
+    order, blobs = new_stores()
+    log = new_log(order, blobs)
     async with running(log), asyncio.TaskGroup() as tasks:
         await log.append(A, b"first", create_topic=True)
         order.is_open.clear()
@@ -174,83 +174,85 @@ async def test_blob_doomed_while_its_writer_was_paused_is_stored_again() -> None
 
 
 @on_virtual_time
-async def test_append_is_refused_while_too_many_blobs_wait(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_append_is_refused_while_deletion_backlog_is_full(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr("tidings.core.blob_numbers.BLOB_RANGES_MAX", 1)
-    order, blobs = stores()
+    order, blobs = new_stores()
     order.fill(entry_of(ReserveBlobs(BlobRange("n9/1.0", 1, 2))))
-    async with running(log := collecting_log(order, blobs)):
+    async with running(log := new_log(order, blobs)):
         with pytest.raises(Unavailable, match="awaiting deletion"):
             await log.append(A, b"large", create_topic=True)
         assert blobs.names() == []
-        await asyncio.sleep(3 * A_WHILE_S)
+        await asyncio.sleep(3 * PAST_ORPHAN_AGE_S)
         assert await log.append(A, b"large", create_topic=True) == 0
 
 
 @on_virtual_time
 async def test_clock_jump_does_not_keep_orphans_forever() -> None:
-    order, blobs = stores()
+    order, blobs = new_stores()
     year_ms = 365 * 24 * 3600 * 1000
     clock = SimClock(asyncio.get_running_loop().time)
     reserve = ReserveBlobs(BlobRange("n9/1.0", 1, 2))
     order.fill(entry_of(reserve, ms=clock.now_ms() + year_ms))
     await blobs.put("data/n9/1.0/1", b"orphan")
-    async with running(log := collecting_log(order, blobs)):
-        await asyncio.sleep(3 * A_WHILE_S)
+    async with running(log := new_log(order, blobs)):
+        await asyncio.sleep(3 * PAST_ORPHAN_AGE_S)
         assert blobs.names() == []
         assert not log.state.blob_numbers.doomed
 
 
 @on_virtual_time
 async def test_blobs_are_collected_incrementally() -> None:
-    order, blobs = stores()
+    order, blobs = new_stores()
     for number in range(1, 6):
         reserve = ReserveBlobs(BlobRange(f"n{number}/1.0", 1, 3))
         order.fill(entry_of(reserve, number=number))
         await blobs.put(f"data/n{number}/1.0/1", b"orphan")
-    settings = replace(COLLECTING, collect_blobs_max=1, collect_interval_s=300.0)
-    async with running(collecting_log(order, blobs, settings=settings)):
-        left = []
+    settings = replace(SETTINGS, collect_blobs_max=1, collect_interval_s=300.0)
+    async with running(new_log(order, blobs, settings=settings)):
+        blob_counts = []
         for _ in range(8):
             await asyncio.sleep(300)
-            left.append(len(blobs.names()))
-        assert left == [5, 4, 3, 2, 1, 0, 0, 0]
+            blob_counts.append(len(blobs.names()))
+        assert blob_counts == [5, 4, 3, 2, 1, 0, 0, 0]
 
 
 @on_virtual_time
-async def test_v4_unreferenced_checkpoint_of_a_dead_writer_is_deleted() -> None:
-    order, blobs = stores()
+async def test_v4_old_checkpoint_of_dead_writer_is_deleted() -> None:
+    order, blobs = new_stores()
     pages = PageFormat(10, 1000, 10**6, has_segments=True)
-    log = collecting_log(order, blobs, page_format=pages)
+    log = new_log(order, blobs, page_format=pages)
     async with running(log):
         for _ in range(25):
             await log.append(A, b"x", create_topic=True)
         await asyncio.sleep(1)
-    # As if the writer had died before deleting one checkpoint, and after storing an unreferenced
-    # one.
+    # Simulate a writer that died before deleting an old checkpoint, and after storing a new one
+    # that the cell does not name yet.
     oldest, *_ = log.state.collection.checkpoint_names()
     assert oldest.slot == 10
     for name in (oldest.blob, "checkpoint/30"):
         await blobs.put(name, b"left")
-    async with running(collecting_log(order, blobs, page_format=pages, life=2)):
-        await asyncio.sleep(A_WHILE_S)
+    async with running(new_log(order, blobs, page_format=pages, life=2)):
+        await asyncio.sleep(PAST_ORPHAN_AGE_S)
         assert checkpoint_slot(await order.inner.read_cell(CHECKPOINT_CELL)) == 20
-        kept = [name for name in blobs.names() if name.startswith("checkpoint")]
-        assert kept == ["checkpoint/20", "checkpoint/30"]
+        remaining = [name for name in blobs.names() if name.startswith("checkpoint")]
+        assert remaining == ["checkpoint/20", "checkpoint/30"]
 
 
 @on_virtual_time
-async def test_checkpoints_are_forgotten_with_the_next_page() -> None:
-    order, blobs = stores()
+async def test_state_tracks_at_most_two_checkpoints() -> None:
+    order, blobs = new_stores()
     pages = PageFormat(10, 1000, 10**6, has_segments=True)
-    async with running(log := collecting_log(order, blobs, page_format=pages)):
+    async with running(log := new_log(order, blobs, page_format=pages)):
         for _ in range(60):
             await log.append(A, b"x", create_topic=True)
             await asyncio.sleep(1)
         assert len(log.state.collection.checkpoints) <= 2
 
 
-class CountedOrder(WatchedOrder):
-    """Counts how often a cell is read."""
+class CountingOrderStore(WatchedOrder):
+    """Counts cell reads."""
 
     cell_reads = 0
 
@@ -260,39 +262,39 @@ class CountedOrder(WatchedOrder):
 
 
 @on_virtual_time
-async def test_checkpoint_cell_is_not_read_again_while_it_names_the_newest() -> None:
-    order = CountedOrder(inline_bytes_max=3)
+async def test_checkpoint_cell_is_not_reread_while_up_to_date() -> None:
+    order = CountingOrderStore(inline_bytes_max=3)
     blobs = WatchedBlobs(order)
     pages = PageFormat(10, 1000, 10**6, has_segments=True)
-    async with running(log := collecting_log(order, blobs, page_format=pages)):
+    async with running(log := new_log(order, blobs, page_format=pages)):
         for _ in range(25):
             await log.append(A, b"x", create_topic=True)
-        await asyncio.sleep(A_WHILE_S)
+        await asyncio.sleep(PAST_ORPHAN_AGE_S)
         before = order.cell_reads
-        await asyncio.sleep(A_WHILE_S)
+        await asyncio.sleep(PAST_ORPHAN_AGE_S)
         assert order.cell_reads == before
         for _ in range(10):
             await log.append(A, b"x")
-        await asyncio.sleep(A_WHILE_S)
+        await asyncio.sleep(PAST_ORPHAN_AGE_S)
         assert [name for name in blobs.names() if "checkpoint" in name] == ["checkpoint/30"]
 
 
 @on_virtual_time
 async def test_v4_superseded_checkpoint_is_deleted_by_its_writer() -> None:
-    order, blobs = stores()
+    order, blobs = new_stores()
     pages = PageFormat(10, 1000, 10**6, has_segments=True)
-    settings = replace(COLLECTING, collect_interval_s=1e6)
-    async with running(log := collecting_log(order, blobs, page_format=pages, settings=settings)):
+    settings = replace(SETTINGS, collect_interval_s=1e6)
+    async with running(log := new_log(order, blobs, page_format=pages, settings=settings)):
         for _ in range(9):
             await log.append(A, b"x", create_topic=True)
         await order.swap_cell(CHECKPOINT_CELL, None, b"20")
         await log.append(A, b"x")
-        await asyncio.sleep(A_WHILE_S)
+        await asyncio.sleep(PAST_ORPHAN_AGE_S)
         assert "put checkpoint" in order.calls
         assert "checkpoint/10" not in blobs.names()
 
 
 @pytest.mark.parametrize("count", [0, 1025])
-def test_oversized_reservation_setting_is_rejected_at_startup(count: int) -> None:
+def test_out_of_range_blobs_reserved_is_rejected(count: int) -> None:
     with pytest.raises(InvalidRequest, match="blobs_reserved"):
         Settings(blobs_reserved=count)

@@ -35,8 +35,8 @@ async def fill_pages(log: Log, count: int) -> None:
     await asyncio.sleep(10)
 
 
-def marks(order: WatchedOrder) -> list[tuple[int, int]]:
-    """Return the slots that mark pages as durable, with their pages."""
+def durable_marks(order: WatchedOrder) -> list[tuple[int, int]]:
+    """Return (slot, page) for each `MarkPagesDurable` operation."""
     return [
         (slot, operation.page)
         for slot, entry in enumerate(order.entries())
@@ -52,31 +52,31 @@ async def test_page_is_stored_before_it_is_marked_durable() -> None:
     log = make_log(order, WatchedBlobs(order), settings=BUSY)
     async with running(log):
         await fill_pages(log, 2)
-        found = marks(order)
-        assert [page for _, page in found] == [0, 1]
-        puts = [place for place, call in enumerate(order.calls) if call == "put index"]
-        for put, (slot, _) in zip(puts, found, strict=True):
+        page_marks = durable_marks(order)
+        assert [page for _, page in page_marks] == [0, 1]
+        puts = [position for position, call in enumerate(order.calls) if call == "put index"]
+        for put, (slot, _) in zip(puts, page_marks, strict=True):
             assert put < order.calls.index(f"append {slot}")
 
 
 @on_virtual_time
-async def test_page_that_cannot_be_stored_is_never_marked_durable() -> None:
+async def test_page_is_not_marked_durable_while_puts_fail() -> None:
     order = WatchedOrder()
     blobs = WatchedBlobs(order)
     log = make_log(order, blobs, settings=BUSY)
     async with running(log):
         blobs.lost_puts = 10**9
         await fill_pages(log, 2)
-        assert marks(order) == []
+        assert durable_marks(order) == []
         assert log.journal.state.index_size == log.journal.state.end_offset(A)
         blobs.lost_puts = 0
         await asyncio.sleep(10)
-        assert marks(order) == [(2 * PAGE_SLOTS, 1)]
+        assert durable_marks(order) == [(2 * PAGE_SLOTS, 1)]
         assert log.journal.state.index_size == 0
 
 
 @on_virtual_time
-async def test_checkpoint_is_durable_before_its_cell_names_it_and_only_moves_forward() -> None:
+async def test_checkpoint_is_stored_before_its_cell_is_updated() -> None:
     order = WatchedOrder()
     log = make_log(order, WatchedBlobs(order), settings=BUSY)
     async with running(log):
@@ -90,7 +90,7 @@ async def test_checkpoint_is_durable_before_its_cell_names_it_and_only_moves_for
 
 
 @on_virtual_time
-async def test_checkpoint_older_than_the_current_one_is_dropped() -> None:
+async def test_older_checkpoint_does_not_replace_newer_one() -> None:
     order = WatchedOrder()
     log = make_log(order, WatchedBlobs(order), settings=BUSY)
     async with running(log):
@@ -100,7 +100,7 @@ async def test_checkpoint_older_than_the_current_one_is_dropped() -> None:
 
 
 @on_virtual_time
-async def test_nothing_is_trimmed_while_entries_hold_records() -> None:
+async def test_slots_with_inline_records_are_not_trimmed() -> None:
     order = WatchedOrder()
     log = make_log(order, WatchedBlobs(order), settings=BUSY)
     async with running(log):
@@ -127,8 +127,8 @@ async def test_another_node_writes_the_pages_of_a_dead_node() -> None:
         assert await read_all(second) == expected
 
 
-def test_other_tasks_run_while_memory_is_pruned(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Pruning takes long with many partitions and groups."""
+def test_pruning_yields_to_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+    """With many partitions and groups, pruning in one step would block the loop."""
     monkeypatch.setattr("tidings.core.fold.pruning.PRUNED_AT_ONCE", 1)
     monkeypatch.setattr("tidings.core.checkpoint.ENCODED_AT_ONCE", 1)
     names = [TopicPartition("many", number) for number in range(50)]
@@ -159,7 +159,7 @@ def test_other_tasks_run_while_memory_is_pruned(monkeypatch: pytest.MonkeyPatch)
 
 
 @on_virtual_time
-async def test_all_nodes_can_restart_at_once() -> None:
+async def test_records_survive_repeated_restarts() -> None:
     order = WatchedOrder(inline_bytes_max=2)
     blobs = WatchedBlobs(order)
     expected: list[bytes] = []

@@ -18,12 +18,12 @@ async def append(log: Log, *producer_ids: int) -> None:
     await log.append_all([NewBatch(A, b"x", 1, ProducerStamp(id_, 0, 0)) for id_ in producer_ids])
 
 
-def known(log: Log) -> list[int]:
+def known_producers(log: Log) -> list[int]:
     return list(log.state.partitions[A].producers.known)
 
 
 @on_virtual_time
-async def test_changed_expiration_takes_effect_at_once_and_spares_newer_producers() -> None:
+async def test_lowered_expiration_applies_immediately_to_idle_producers() -> None:
     log = Stores().log()
     async with running(log):
         await log.create_topic("a")
@@ -32,16 +32,16 @@ async def test_changed_expiration_takes_effect_at_once_and_spares_newer_producer
         await append(log, 2)
         log.set_producer_expiration(10_000)
         await asyncio.sleep(1)
-        assert known(log) == [2]
+        assert known_producers(log) == [2]
         await asyncio.sleep(21)
-        assert known(log) == []
+        assert known_producers(log) == []
         next_slot = log.state.next_slot
         await asyncio.sleep(60)
         assert log.state.next_slot == next_slot
 
 
 @on_virtual_time
-async def test_producers_beyond_the_limit_expire_oldest_first_but_not_while_they_may_retry(
+async def test_excess_producers_expire_oldest_first_after_retry_window(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(producer_expiry, "PRODUCERS_MAX", 3)
@@ -53,9 +53,9 @@ async def test_producers_beyond_the_limit_expire_oldest_first_but_not_while_they
             await append(log, producer_id)
             await asyncio.sleep(2)
         await asyncio.sleep(EARLY_EXPIRY_MS / 1000 - 20)
-        assert len(known(log)) == 8
+        assert len(known_producers(log)) == 8
         await asyncio.sleep(2 * INTERVAL_S_MAX)
-        assert known(log) == [5, 6, 7]
+        assert known_producers(log) == [5, 6, 7]
 
 
 def test_default_expiration_is_one_day() -> None:

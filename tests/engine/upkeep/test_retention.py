@@ -15,7 +15,7 @@ from tidings.errors import OffsetOutOfRange
 from tidings.types import Offset, TopicPartition
 
 FORMAT = PageFormat(10, 1000, 10**6, has_segments=True)
-KEEPING = Settings(
+SETTINGS = Settings(
     linger_s=0,
     checkpoint_pages=1,
     index_entries_max=0,
@@ -25,14 +25,14 @@ KEEPING = Settings(
 
 
 class LoopClock:
-    """A wall clock that shows the loop's time."""
+    """A wall clock driven by the event loop's virtual time."""
 
     def now_ms(self) -> int:
         return int(asyncio.get_running_loop().time() * 1000)
 
 
-def keeping_log(
-    order: WatchedOrder, blobs: WatchedBlobs, settings: Settings = KEEPING, life: int = 1
+def new_log(
+    order: WatchedOrder, blobs: WatchedBlobs, settings: Settings = SETTINGS, life: int = 1
 ) -> Log:
     return Log(
         order,
@@ -52,9 +52,9 @@ async def append(log: Log, *timestamps_ms: int) -> None:
 
 @pytest.mark.parametrize("is_pruned", [False, True])
 @on_virtual_time
-async def test_expired_batches_are_deleted_from_the_start(is_pruned: bool) -> None:
+async def test_retention_ms_deletes_only_a_prefix_of_expired_batches(is_pruned: bool) -> None:
     order = WatchedOrder()
-    log = keeping_log(order, WatchedBlobs(order))
+    log = new_log(order, WatchedBlobs(order))
     async with running(log):
         await log.create_topic("a", configs={"retention.ms": "100000"})
         await append(log, 10_000, 30_000, 20_000, 60_000)
@@ -77,9 +77,9 @@ async def test_expired_batches_are_deleted_from_the_start(is_pruned: bool) -> No
 
 
 @on_virtual_time
-async def test_held_records_stay_until_they_are_released() -> None:
+async def test_retention_stops_at_held_offset_until_release() -> None:
     order = WatchedOrder()
-    log = keeping_log(order, WatchedBlobs(order))
+    log = new_log(order, WatchedBlobs(order))
     async with running(log):
         held: list[Offset | None] = [Offset(2)]
         log.hold_records(lambda _: held[0])
@@ -93,14 +93,14 @@ async def test_held_records_stay_until_they_are_released() -> None:
 
 
 @on_virtual_time
-async def test_topics_without_configs_of_their_own_obey_the_defaults() -> None:
+async def test_topic_defaults_apply_only_to_topics_without_overrides() -> None:
     order = WatchedOrder()
-    log = keeping_log(order, WatchedBlobs(order))
-    own = TopicPartition("own", A.partition)
+    log = new_log(order, WatchedBlobs(order))
+    overriding = TopicPartition("own", A.partition)
     async with running(log):
         await log.create_topic("a")
         await log.create_topic("own", configs={"retention.ms": "-1"})
-        for name in (A, own):
+        for name in (A, overriding):
             await log.append(name, b"1", max_timestamp_ms=1)
         await asyncio.sleep(100)
         assert log.state.log_start_offset(A) == 0
@@ -110,13 +110,13 @@ async def test_topics_without_configs_of_their_own_obey_the_defaults() -> None:
         log.set_topic_defaults({"retention.ms": "1000"})
         await asyncio.sleep(10)
         assert log.state.log_start_offset(A) == 1
-        assert log.state.log_start_offset(own) == 0
+        assert log.state.log_start_offset(overriding) == 0
 
 
 @on_virtual_time
-async def test_deleted_future_batch_does_not_delay_retention() -> None:
+async def test_retention_resumes_after_batch_with_future_timestamp_is_deleted() -> None:
     order = WatchedOrder()
-    log = keeping_log(order, WatchedBlobs(order))
+    log = new_log(order, WatchedBlobs(order))
     async with running(log):
         await log.create_topic("a", configs={"retention.ms": "5000"})
         await append(log, 10**12, 1, 2)
@@ -131,7 +131,7 @@ async def test_deleted_future_batch_does_not_delay_retention() -> None:
 @on_virtual_time
 async def test_batches_beyond_retention_bytes_are_deleted(limit: int, start: int) -> None:
     order = WatchedOrder()
-    log = keeping_log(order, WatchedBlobs(order))
+    log = new_log(order, WatchedBlobs(order))
     async with running(log):
         await log.create_topic("a", configs={"retention.bytes": str(limit)})
         await append(log, 0, 0, 0, 0)
@@ -142,7 +142,7 @@ async def test_batches_beyond_retention_bytes_are_deleted(limit: int, start: int
 @on_virtual_time
 async def test_every_partition_is_checked_in_each_interval() -> None:
     order = WatchedOrder()
-    log = keeping_log(order, WatchedBlobs(order), replace(KEEPING, retention_partitions_max=1))
+    log = new_log(order, WatchedBlobs(order), replace(SETTINGS, retention_partitions_max=1))
     names = [TopicPartition("many", partition) for partition in range(5)]
     async with running(log):
         await log.create_topic("many", 5, configs={"retention.ms": "5000"})
@@ -153,10 +153,10 @@ async def test_every_partition_is_checked_in_each_interval() -> None:
 
 
 @on_virtual_time
-async def test_topic_without_limits_uses_the_node_defaults() -> None:
+async def test_node_retention_applies_unless_topic_overrides_it() -> None:
     order = WatchedOrder()
-    settings = replace(KEEPING, retention_bytes=5)
-    log = keeping_log(order, WatchedBlobs(order), settings)
+    settings = replace(SETTINGS, retention_bytes=5)
+    log = new_log(order, WatchedBlobs(order), settings)
     other = TopicPartition("other", 0)
     async with running(log):
         await log.create_topic("a")
@@ -173,7 +173,7 @@ async def test_topic_without_limits_uses_the_node_defaults() -> None:
 async def test_records_appended_during_a_retention_check_are_kept() -> None:
     order = WatchedOrder()
     blobs = WatchedBlobs(order)
-    log = keeping_log(order, blobs, replace(KEEPING, page_cache_bytes=1))
+    log = new_log(order, blobs, replace(SETTINGS, page_cache_bytes=1))
     async with running(log):
         await log.create_topic("a", configs={"retention.ms": "1000"})
         await append(log, *[0] * 9)
@@ -192,10 +192,10 @@ async def test_records_appended_during_a_retention_check_are_kept() -> None:
         assert log.state.log_start_offset(A) == 9
 
 
-# Collecting -------------------------------------------------------------------------------------
+# Garbage collection -----------------------------------------------------------------------------
 
 
-def kinds(blobs: WatchedBlobs) -> dict[str, int]:
+def count_by_kind(blobs: WatchedBlobs) -> dict[str, int]:
     names = [name.split("/")[0] for name in blobs.names()]
     return {kind: names.count(kind) for kind in dict.fromkeys(names)}
 
@@ -204,32 +204,32 @@ def kinds(blobs: WatchedBlobs) -> dict[str, int]:
 async def test_only_blobs_of_deleted_records_are_deleted() -> None:
     order = WatchedOrder(inline_bytes_max=3)
     blobs = WatchedBlobs(order)
-    log = keeping_log(order, blobs)
+    log = new_log(order, blobs)
     async with running(log):
         await log.create_topic("a")
         for number in range(60):
             await log.append(A, b"large" if number % 2 else b"x")
         await asyncio.sleep(10)
-        assert kinds(blobs)["data"] == 30
+        assert count_by_kind(blobs)["data"] == 30
         await log.delete_records(A, Offset(40))
         await asyncio.sleep(10)
-        left = kinds(blobs)
-        assert 10 <= left["data"] <= 15
-        assert left["segment"] <= 3
+        counts = count_by_kind(blobs)
+        assert 10 <= counts["data"] <= 15
+        assert counts["segment"] <= 3
         with pytest.raises(OffsetOutOfRange):
             await log.fetch(A, Offset(39), 1)
-        found = await log.fetch(A, Offset(40), 10**6)
-        assert [batch.base_offset for batch in found] == list(range(40, 60))
-    async with running(late := keeping_log(order, blobs, life=2)):
-        found = await late.fetch(A, Offset(40), 10**6)
-        assert [batch.data for batch in found] == [b"x", b"large"] * 10
+        batches = await log.fetch(A, Offset(40), 10**6)
+        assert [batch.base_offset for batch in batches] == list(range(40, 60))
+    async with running(restarted := new_log(order, blobs, life=2)):
+        batches = await restarted.fetch(A, Offset(40), 10**6)
+        assert [batch.data for batch in batches] == [b"x", b"large"] * 10
 
 
 @on_virtual_time
 async def test_blobs_of_a_deleted_topic_are_deleted() -> None:
     order = WatchedOrder(inline_bytes_max=3)
     blobs = WatchedBlobs(order)
-    log = keeping_log(order, blobs)
+    log = new_log(order, blobs)
     async with running(log):
         await log.create_topic("a")
         for number in range(60):
@@ -241,7 +241,7 @@ async def test_blobs_of_a_deleted_topic_are_deleted() -> None:
             await log.create_topic("other")
         await log.append(A, b"large")
         await asyncio.sleep(10)
-        assert kinds(blobs) == {"data": 1, "checkpoint": 1}
+        assert count_by_kind(blobs) == {"data": 1, "checkpoint": 1}
         assert await read_all(log) == [b"large"]
 
 
@@ -249,8 +249,8 @@ async def test_blobs_of_a_deleted_topic_are_deleted() -> None:
 async def test_state_stays_bounded_under_continuous_appends() -> None:
     order = WatchedOrder(inline_bytes_max=50)
     blobs = WatchedBlobs(order)
-    settings = replace(KEEPING, retention_interval_s=0.05, collect_interval_s=0.05)
-    log = keeping_log(order, blobs, settings)
+    settings = replace(SETTINGS, retention_interval_s=0.05, collect_interval_s=0.05)
+    log = new_log(order, blobs, settings)
     partitions, rounds = 4, 3000
     names = [TopicPartition("t", number) for number in range(partitions)]
     async with running(log):
@@ -266,16 +266,16 @@ async def test_state_stays_bounded_under_continuous_appends() -> None:
         for name in names:
             start = log.state.log_start_offset(name)
             assert start > rounds - 200
-            found = await log.fetch(name, start, 10**6)
-            assert found[0].base_offset == start
-            assert found[-1].last_offset == rounds - 1
+            batches = await log.fetch(name, start, 10**6)
+            assert batches[0].base_offset == start
+            assert batches[-1].last_offset == rounds - 1
 
 
 @on_virtual_time
-async def test_collector_that_is_behind_does_not_pause() -> None:
+async def test_collector_clears_whole_backlog_without_pausing() -> None:
     order = WatchedOrder()
-    settings = replace(KEEPING, collect_interval_s=1000, collect_sections_max=3)
-    log = keeping_log(order, WatchedBlobs(order), settings)
+    settings = replace(SETTINGS, collect_interval_s=1000, collect_sections_max=3)
+    log = new_log(order, WatchedBlobs(order), settings)
     names = [TopicPartition("t", number) for number in range(5)]
     async with running(log):
         await log.create_topic("t", len(names))
@@ -291,7 +291,7 @@ async def test_collector_that_is_behind_does_not_pause() -> None:
             part.collected_offset == part.dead_offset for part in log.state.partitions.values()
         )
         assert not log.state.collection.live_sections
-        # The collector is idle now.
+        # An idle collector writes nothing to the journal.
         slot = log.state.next_slot
         await asyncio.sleep(900)
         assert log.state.next_slot == slot
@@ -312,11 +312,11 @@ def check_bounds(log: Log, order: WatchedOrder, blobs: WatchedBlobs) -> None:
     ("policy", "start"), [("compact", 0), ("", 0), ("compact, delete", 2), ("delete", 2)]
 )
 @on_virtual_time
-async def test_topic_keeps_everything_unless_its_cleanup_policy_is_to_delete(
+async def test_retention_applies_only_if_cleanup_policy_includes_delete(
     policy: str, start: int
 ) -> None:
     order = WatchedOrder()
-    log = keeping_log(order, WatchedBlobs(order))
+    log = new_log(order, WatchedBlobs(order))
     limits = {"retention.ms": "1000", "retention.bytes": "5"}
     async with running(log):
         await log.create_topic("a", configs={"cleanup.policy": policy, **limits})
@@ -326,15 +326,15 @@ async def test_topic_keeps_everything_unless_its_cleanup_policy_is_to_delete(
 
 
 @on_virtual_time
-async def test_first_round_obeys_the_default_cleanup_policy() -> None:
+async def test_first_retention_check_after_restart_uses_default_cleanup_policy() -> None:
     order = WatchedOrder()
     blobs = WatchedBlobs(order)
-    log = keeping_log(order, blobs, replace(KEEPING, retention_interval_s=1000))
+    log = new_log(order, blobs, replace(SETTINGS, retention_interval_s=1000))
     async with running(log):
         await log.create_topic("a", configs={"retention.ms": "5000"})
         await append(log, 1)
     await asyncio.sleep(10)
-    log = keeping_log(order, blobs, life=2)
+    log = new_log(order, blobs, life=2)
     log.set_topic_defaults({"cleanup.policy": "compact"})
     async with running(log):
         await asyncio.sleep(10)

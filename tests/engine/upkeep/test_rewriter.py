@@ -31,11 +31,11 @@ SETTINGS = Settings(
 )
 BUSY = TopicPartition("busy", 0)
 ROUNDS = 40
-KEPT = [b"kept %d" % number for number in range(ROUNDS)]
+RETAINED = [b"kept %d" % number for number in range(ROUNDS)]
 
 
-class Node:
-    """A node on stores that outlive it."""
+class Stores:
+    """An order store and a blob store on which several nodes can be started."""
 
     def __init__(self, settings: Settings = SETTINGS, inline_bytes_max: int = 2000) -> None:
         self.order = WatchedOrder(inline_bytes_max=inline_bytes_max)
@@ -43,7 +43,7 @@ class Node:
         self.settings = settings
         self._lives = 0
 
-    def log(self) -> Log:
+    def new_log(self) -> Log:
         self._lives += 1
         return make_log(
             self.order,
@@ -60,15 +60,15 @@ class Node:
 
 
 async def fill(log: Log) -> None:
-    """Seal pages that have a thousand times more short-lived bytes than retained ones."""
+    """Seal pages that hold mostly "busy" records, with a few small records of topic "a"."""
     await log.create_topic("a")
     await log.create_topic("busy")
-    for kept in KEPT:
-        await log.append_all([NewBatch(A, kept), NewBatch(BUSY, bytes(1000))])
-    await end_pages(log)
+    for value in RETAINED:
+        await log.append_all([NewBatch(A, value), NewBatch(BUSY, bytes(1000))])
+    await seal_page(log)
 
 
-async def end_pages(log: Log) -> None:
+async def seal_page(log: Log) -> None:
     for _ in range(10):
         await log.create_topic("a")
 
@@ -78,36 +78,38 @@ async def delete_busy(log: Log) -> None:
 
 
 async def settle(log: Log) -> None:
-    """Wait until upkeep is idle. Its own entries also fill pages."""
+    """Wait until upkeep is idle, sealing the pages that its own entries start."""
     for _ in range(5):
-        await end_pages(log)
+        await seal_page(log)
         await asyncio.sleep(5)
 
 
 @pytest.mark.parametrize("inline_bytes_max", [2000, 500, -1])
 @on_virtual_time
-async def test_live_records_take_little_space_and_stay_readable(inline_bytes_max: int) -> None:
-    node = Node(inline_bytes_max=inline_bytes_max)
-    log = node.log()
+async def test_rewrite_frees_dead_bytes_and_keeps_live_records_readable(
+    inline_bytes_max: int,
+) -> None:
+    stores = Stores(inline_bytes_max=inline_bytes_max)
+    log = stores.new_log()
     async with running(log):
         await fill(log)
         await asyncio.sleep(5)
-        assert node.stored_bytes > 1000 * ROUNDS
+        assert stores.stored_bytes > 1000 * ROUNDS
         await delete_busy(log)
         await settle(log)
-        assert node.stored_bytes < 250 * ROUNDS
+        assert stores.stored_bytes < 250 * ROUNDS
         assert log.state.collection.unswept == []
         assert len(log.state.collection.live_sections) >= ROUNDS // 10
-        assert await read_all(log) == KEPT
-    again = node.log()
-    async with running(again):
-        assert await read_all(again) == KEPT
+        assert await read_all(log) == RETAINED
+    restarted = stores.new_log()
+    async with running(restarted):
+        assert await read_all(restarted) == RETAINED
 
 
 @on_virtual_time
-async def test_all_blobs_are_deleted_with_the_last_records() -> None:
-    node = Node()
-    log = node.log()
+async def test_rewritten_pages_are_deleted_with_their_last_records() -> None:
+    stores = Stores()
+    log = stores.new_log()
     async with running(log):
         await fill(log)
         await delete_busy(log)
@@ -116,60 +118,60 @@ async def test_all_blobs_are_deleted_with_the_last_records() -> None:
         assert rewritten
         await log.delete_records(A, log.state.end_offset(A))
         await settle(log)
-        assert not {where.name for where in rewritten.values()} & set(node.blobs.names())
+        assert not {location.name for location in rewritten.values()} & set(stores.blobs.names())
         assert log.state.collection.rewritten.keys().isdisjoint(rewritten)
 
 
 @on_virtual_time
 async def test_rewritten_document_is_deleted_with_its_page() -> None:
-    node = Node(inline_bytes_max=500)
-    log = node.log()
+    stores = Stores(inline_bytes_max=500)
+    log = stores.new_log()
     async with running(log):
         await log.create_topic("a")
         await log.create_topic("busy")
         await log.append(A, bytes(600))
         await log.append(BUSY, bytes(2000))
-        await end_pages(log)
+        await seal_page(log)
         await delete_busy(log)
         await settle(log)
         document = log.state.collection.rewritten[0].name
-        assert document in node.blobs.names()
+        assert document in stores.blobs.names()
         await log.delete_records(A, Offset(1))
         await settle(log)
-        assert document not in node.blobs.names()
+        assert document not in stores.blobs.names()
 
 
 @on_virtual_time
-async def test_dead_page_deletes_its_pending_former_blobs() -> None:
-    node = Node()
-    log = node.log()
+async def test_pending_deletions_of_rewritten_page_complete_after_page_dies() -> None:
+    stores = Stores()
+    log = stores.new_log()
     async with running(log):
         await fill(log)
         await delete_busy(log)
-        node.blobs.keeps_all = True
+        stores.blobs.keeps_all = True
         await settle(log)
         unswept = list(log.state.collection.unswept)
         assert unswept
         await log.delete_records(A, log.state.end_offset(A))
         await settle(log)
         assert set(unswept) <= set(log.state.collection.dead_pages)
-        node.blobs.keeps_all = False
+        stores.blobs.keeps_all = False
         await settle(log)
-        left = {name.split("/")[0] for name in node.blobs.names()}
-        assert left == {"checkpoint"}
+        blob_kinds = {name.split("/")[0] for name in stores.blobs.names()}
+        assert blob_kinds == {"checkpoint"}
 
 
 @on_virtual_time
-async def test_page_is_rewritten_again_when_half_of_what_was_kept_is_deleted() -> None:
-    node = Node()
-    log = node.log()
+async def test_page_is_rewritten_again_after_most_remaining_records_are_deleted() -> None:
+    stores = Stores()
+    log = stores.new_log()
     names = [TopicPartition("many", number) for number in range(8)]
     async with running(log):
         await log.create_topic("busy")
         await log.create_topic("many", len(names))
         await log.append_all([NewBatch(BUSY, bytes(10_000))])
         await log.append_all([NewBatch(name, bytes(100)) for name in names])
-        await end_pages(log)
+        await seal_page(log)
         await delete_busy(log)
         await settle(log)
         first = log.state.collection.rewritten[0]
@@ -177,7 +179,7 @@ async def test_page_is_rewritten_again_when_half_of_what_was_kept_is_deleted() -
             await log.delete_records(name, Offset(1))
         await settle(log)
         assert log.state.collection.rewritten[0] != first
-        assert first.name not in node.blobs.names()
+        assert first.name not in stores.blobs.names()
         for name in names[:2]:
             assert await read_all(log, name) == [bytes(100)]
 
@@ -185,12 +187,14 @@ async def test_page_is_rewritten_again_when_half_of_what_was_kept_is_deleted() -
 @pytest.mark.parametrize(
     "setting",
     [{"rewrite_dead_bytes_min": 10**6}, {"collect_interval_s": 10**6}],
-    ids=["little is dead", "it is not time"],
+    ids=["too few dead bytes", "interval not elapsed"],
 )
 @on_virtual_time
-async def test_page_is_not_rewritten_for_a_small_gain(setting: dict[str, int]) -> None:
-    node = Node(replace(SETTINGS, **setting))  # type: ignore[arg-type]
-    log = node.log()
+async def test_page_is_not_rewritten_before_threshold_and_interval_are_reached(
+    setting: dict[str, int],
+) -> None:
+    stores = Stores(replace(SETTINGS, **setting))  # type: ignore[arg-type]
+    log = stores.new_log()
     async with running(log):
         await fill(log)
         await delete_busy(log)
@@ -199,14 +203,14 @@ async def test_page_is_not_rewritten_for_a_small_gain(setting: dict[str, int]) -
 
 
 @on_virtual_time
-async def test_page_that_is_mostly_alive_is_not_rewritten() -> None:
-    node = Node()
-    log = node.log()
+async def test_mostly_live_page_is_not_rewritten() -> None:
+    stores = Stores()
+    log = stores.new_log()
     async with running(log):
         await log.create_topic("a")
         await log.create_topic("busy")
         await log.append_all([NewBatch(A, bytes(1000)), NewBatch(BUSY, bytes(900))])
-        await end_pages(log)
+        await seal_page(log)
         await delete_busy(log)
         await settle(log)
         assert log.state.collection.rewritten == {}
@@ -214,22 +218,22 @@ async def test_page_that_is_mostly_alive_is_not_rewritten() -> None:
 
 @on_virtual_time
 async def test_stale_reader_retries_after_page_rewrite() -> None:
-    node = Node()
-    log = node.log()
+    stores = Stores()
+    log = stores.new_log()
     async with running(log):
         await fill(log)
         await delete_busy(log)
-        # No offsets were committed, so the in-memory index still has the old locations.
+        # Without committed offsets the index is not pruned, so it keeps the old locations.
         assert log.state.partitions[A].entries
         await settle(log)
         assert log.state.collection.rewritten
-        assert await read_all(log) == KEPT
+        assert await read_all(log) == RETAINED
 
 
 @on_virtual_time
-async def test_section_deleted_during_a_read_is_missing() -> None:
-    node = Node()
-    log = node.log()
+async def test_lookup_of_deleted_section_raises_unreadable_section() -> None:
+    stores = Stores()
+    log = stores.new_log()
     async with running(log):
         await fill(log)
         spine = log.state.partitions[BUSY].spine
@@ -240,26 +244,26 @@ async def test_section_deleted_during_a_read_is_missing() -> None:
 
 
 @on_virtual_time
-async def test_missing_batch_is_reported_as_lost() -> None:
-    node = Node()
-    log = node.log()
+async def test_missing_rewritten_page_raises_corrupt() -> None:
+    stores = Stores()
+    log = stores.new_log()
     async with running(log):
         await fill(log)
         await delete_busy(log)
         await settle(log)
-        where = log.state.collection.rewritten[0]
-    again = node.log()
-    async with running(again):
-        del node.blobs._blobs[where.name]
+        location = log.state.collection.rewritten[0]
+    restarted = stores.new_log()
+    async with running(restarted):
+        del stores.blobs._blobs[location.name]
         with pytest.raises(Corrupt, match="an index page is durable, but"):
-            await read_all(again)
+            await read_all(restarted)
 
 
 @on_virtual_time
 async def test_concurrent_rewrites_leave_one_document_per_page() -> None:
-    node = Node()
-    # The nodes do not know each other, so each does all upkeep.
-    logs = [node.log() for _ in range(3)]
+    stores = Stores()
+    # The nodes are unaware of each other, so each one rewrites pages.
+    logs = [stores.new_log() for _ in range(3)]
     async with running(*logs):
         await fill(logs[0])
         await delete_busy(logs[0])
@@ -267,26 +271,26 @@ async def test_concurrent_rewrites_leave_one_document_per_page() -> None:
             await settle(log)
         for log in logs:
             await log.journal.barrier()
-            assert await read_all(log) == KEPT
+            assert await read_all(log) == RETAINED
         assert logs[0].state.collection.rewritten
         assert logs[0].state.collection.unswept == []
-        assert node.stored_bytes < 250 * ROUNDS
+        assert stores.stored_bytes < 250 * ROUNDS
 
 
 @on_virtual_time
-async def test_another_node_finishes_the_deletions_of_a_dead_node() -> None:
-    node = Node()
-    log = node.log()
+async def test_restarted_node_finishes_deletions_after_rewrite() -> None:
+    stores = Stores()
+    log = stores.new_log()
     async with running(log):
         await fill(log)
         await asyncio.sleep(2.5)
         await delete_busy(log)
-        # One pass releases and rewrites, and the next would delete.
+        # Wait for the pass that rewrites the pages, but not for the next, which deletes old blobs.
         await asyncio.sleep(1)
         assert log.state.collection.unswept
-    assert node.stored_bytes > 1000 * ROUNDS
-    again = node.log()
-    async with running(again):
-        await settle(again)
-        assert node.stored_bytes < 250 * ROUNDS
-        assert await read_all(again) == KEPT
+    assert stores.stored_bytes > 1000 * ROUNDS
+    restarted = stores.new_log()
+    async with running(restarted):
+        await settle(restarted)
+        assert stores.stored_bytes < 250 * ROUNDS
+        assert await read_all(restarted) == RETAINED

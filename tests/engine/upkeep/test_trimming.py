@@ -25,13 +25,13 @@ from tidings.ports import Trimmed
 from tidings.types import Offset, Slot
 
 FORMAT = PageFormat(10, 1000, 10**6, has_segments=True)
-TRIMMING = Settings(
+SETTINGS = Settings(
     linger_s=0, checkpoint_pages=1, index_entries_max=0, entry_cache_bytes=1, page_cache_bytes=1
 )
 
 
-def trimming_log(order: WatchedOrder, blobs: WatchedBlobs, life: int = 1) -> Log:
-    return make_log(order, blobs, settings=TRIMMING, life=life, page_format=FORMAT)
+def new_log_with_trimming(order: WatchedOrder, blobs: WatchedBlobs, life: int = 1) -> Log:
+    return make_log(order, blobs, settings=SETTINGS, life=life, page_format=FORMAT)
 
 
 async def fill(log: Log, count: int) -> list[bytes]:
@@ -51,22 +51,22 @@ async def trimmed_slots(order: WatchedOrder) -> int:
 
 
 @on_virtual_time
-async def test_journal_is_trimmed_below_the_checkpoint_and_everything_can_be_read() -> None:
+async def test_records_stay_readable_after_trim_to_checkpoint() -> None:
     order = WatchedOrder()
     blobs = WatchedBlobs(order)
-    log = trimming_log(order, blobs)
+    log = new_log_with_trimming(order, blobs)
     async with running(log):
         expected = await fill(log, 35)
         assert await read_all(log) == expected
         assert await trimmed_slots(order) == 30
-    async with running(late := trimming_log(order, blobs, life=2)):
-        assert await read_all(late) == expected
+    async with running(restarted := new_log_with_trimming(order, blobs, life=2)):
+        assert await read_all(restarted) == expected
 
 
 @on_virtual_time
-async def test_k3_segment_is_durable_before_its_page_and_the_page_before_the_mark() -> None:
+async def test_k3_segment_is_stored_before_page_and_page_before_mark() -> None:
     order = WatchedOrder()
-    log = trimming_log(order, WatchedBlobs(order))
+    log = new_log_with_trimming(order, WatchedBlobs(order))
     async with running(log):
         await fill(log, 10)
         steps = [call for call in order.calls if not call.startswith(("read", "append"))]
@@ -82,18 +82,18 @@ async def test_k3_segment_is_durable_before_its_page_and_the_page_before_the_mar
 
 @pytest.mark.parametrize("level", [AMENDED_LEVEL, NEWEST_LEVEL])
 @on_virtual_time
-async def test_k5_blobs_of_a_history_before_a_restore_are_not_served(level: int) -> None:
+async def test_k5_blobs_written_before_restore_are_not_served(level: int) -> None:
     blobs = WatchedBlobs(WatchedOrder())
-    for life, word in enumerate((b"old", b"new")):
+    for life, value in enumerate((b"old", b"new")):
         order = WatchedOrder()
         log = make_log(
-            order, blobs, settings=TRIMMING, life=life, page_format=FORMAT, known_level=level
+            order, blobs, settings=SETTINGS, life=life, page_format=FORMAT, known_level=level
         )
         async with running(log):
             for _ in range(25):
-                await log.append(A, word, create_topic=True)
+                await log.append(A, value, create_topic=True)
             await asyncio.sleep(10)
-    async with running(restarted := trimming_log(order, blobs, life=2)):
+    async with running(restarted := new_log_with_trimming(order, blobs, life=2)):
         assert await read_all(restarted) == [b"new"] * 25
         assert restarted.state.topics == log.state.topics
 
@@ -102,22 +102,22 @@ async def test_k5_blobs_of_a_history_before_a_restore_are_not_served(level: int)
 async def test_replaced_checkpoint_is_deleted() -> None:
     order = WatchedOrder()
     blobs = WatchedBlobs(order)
-    log = trimming_log(order, blobs)
+    log = new_log_with_trimming(order, blobs)
     async with running(log):
         await fill(log, 35)
         assert [name for name in blobs.names() if "checkpoint" in name] == ["checkpoint/30"]
 
 
 @on_virtual_time
-async def test_checkpoint_that_was_overtaken_before_it_was_stored_is_deleted() -> None:
+async def test_superseded_checkpoint_is_deleted_by_its_writer() -> None:
     order = WatchedOrder()
     blobs = WatchedBlobs(order)
     # Disable the collector's later search for old checkpoints.
-    alone = replace(TRIMMING, collect_interval_s=1e6)
-    log = make_log(order, blobs, settings=alone, page_format=FORMAT)
+    no_collector = replace(SETTINGS, collect_interval_s=1e6)
+    log = make_log(order, blobs, settings=no_collector, page_format=FORMAT)
     async with running(log):
         await fill(log, 5)
-        # Another node publishes a newer one, and has already searched for older ones.
+        # Another node publishes a newer checkpoint, and has already cleaned up older ones.
         await order.inner.swap_cell(CHECKPOINT_CELL, None, b"1000")
         await fill(log, 10)
         assert order.calls.count("put checkpoint") == 1
@@ -125,7 +125,7 @@ async def test_checkpoint_that_was_overtaken_before_it_was_stored_is_deleted() -
 
 
 @on_virtual_time
-async def test_j3_checkpoint_is_not_published_after_a_rollback_during_its_read() -> None:
+async def test_j3_checkpoint_is_not_published_if_store_rolls_back_during_read_back() -> None:
     order = WatchedOrder()
     blobs = WatchedBlobs(order)
     get_range = blobs.get_range
@@ -138,7 +138,7 @@ async def test_j3_checkpoint_is_not_published_after_a_rollback_during_its_read()
     blobs.get_range = roll_back_and_read
 
     async def run_node() -> None:
-        async with running(log := trimming_log(order, blobs)):
+        async with running(log := new_log_with_trimming(order, blobs)):
             await fill(log, 10)
 
     with pytest.raises(ExceptionGroup) as raised:
@@ -149,11 +149,11 @@ async def test_j3_checkpoint_is_not_published_after_a_rollback_during_its_read()
 
 
 @on_virtual_time
-async def test_checkpoint_is_put_once_in_a_store_without_deletion() -> None:
+async def test_checkpoint_is_stored_once_if_blob_store_cannot_delete() -> None:
     order = WatchedOrder()
     blobs = WatchedBlobs(order)
     blobs.keeps_all = True
-    log = trimming_log(order, blobs)
+    log = new_log_with_trimming(order, blobs)
     async with running(log):
         await fill(log, 35)
         await asyncio.sleep(60)
@@ -165,7 +165,7 @@ async def test_checkpoint_is_put_once_in_a_store_without_deletion() -> None:
 async def test_nothing_is_trimmed_while_pages_cannot_be_stored() -> None:
     order = WatchedOrder()
     blobs = WatchedBlobs(order)
-    log = trimming_log(order, blobs)
+    log = new_log_with_trimming(order, blobs)
     async with running(log):
         blobs.lost_puts = 10**9
         expected = await fill(log, 35)
@@ -176,15 +176,18 @@ async def test_nothing_is_trimmed_while_pages_cannot_be_stored() -> None:
 
 
 @on_virtual_time
-async def test_another_node_trims_for_one_that_cannot_store_blobs() -> None:
+async def test_peer_trims_journal_if_publisher_cannot_store_blobs() -> None:
     order = WatchedOrder()
-    blobs, cut_off = WatchedBlobs(order), WatchedBlobs(order)
-    cut_off._blobs, cut_off.lost_puts = blobs._blobs, 10**9
-    publisher, other = trimming_log(order, cut_off), trimming_log(order, blobs, life=2)
+    blobs, failing_blobs = WatchedBlobs(order), WatchedBlobs(order)
+    failing_blobs._blobs, failing_blobs.lost_puts = blobs._blobs, 10**9
+    publisher, other = (
+        new_log_with_trimming(order, failing_blobs),
+        new_log_with_trimming(order, blobs, life=2),
+    )
     async with running(publisher, other):
         await fill(publisher, 15)
-        # The other one notices that the page is not written.
-        await asyncio.sleep(3 * TRIMMING.collect_interval_s)
+        # Give the peer time to notice that the page has not been written.
+        await asyncio.sleep(3 * SETTINGS.collect_interval_s)
         expected = await fill(publisher, 20)
         assert await trimmed_slots(order) >= 20
         assert await read_all(publisher) == expected
@@ -194,22 +197,22 @@ async def test_another_node_trims_for_one_that_cannot_store_blobs() -> None:
 async def test_reader_retries_after_its_entry_is_trimmed() -> None:
     order = WatchedOrder()
     blobs = WatchedBlobs(order)
-    log = trimming_log(order, blobs)
-    deaf = replace(TRIMMING, anti_entropy_s=1e6, anti_entropy_idle_s=1e6)
-    late = make_log(order, blobs, settings=deaf, life=2, page_format=FORMAT)
-    async with running(log, late):
+    log = new_log_with_trimming(order, blobs)
+    no_polling = replace(SETTINGS, anti_entropy_s=1e6, anti_entropy_idle_s=1e6)
+    lagging = make_log(order, blobs, settings=no_polling, life=2, page_format=FORMAT)
+    async with running(log, lagging):
         await fill(log, 5)
-        await late.barrier()
+        await lagging.barrier()
         await fill(log, 30)
-        assert late.state.next_slot < 10
-        found = await late.fetch(A, Offset(0), 1)
-        assert [batch.data for batch in found] == [b"0"]
+        assert lagging.state.next_slot < 10
+        batches = await lagging.fetch(A, Offset(0), 1)
+        assert [batch.data for batch in batches] == [b"0"]
 
 
 @on_virtual_time
-async def test_missing_untrimmed_entry_is_corrupt() -> None:
+async def test_slot_trimmed_before_its_page_is_durable_raises_corrupt() -> None:
     order = WatchedOrder()
-    log = trimming_log(order, WatchedBlobs(order))
+    log = new_log_with_trimming(order, WatchedBlobs(order))
     async with running(log):
         await fill(log, 5)
         await order.inner.trim(Slot(3))
@@ -222,7 +225,7 @@ async def test_indeterminate_append_is_resolved_after_its_slot_is_trimmed() -> N
     order = WatchedOrder()
     order.tells_entry = False
     blobs = WatchedBlobs(order)
-    log, other = trimming_log(order, blobs), trimming_log(order, blobs, life=2)
+    log, other = new_log_with_trimming(order, blobs), new_log_with_trimming(order, blobs, life=2)
     async with running(log, other), asyncio.TaskGroup() as tasks:
         await log.create_topic("a")
         order.script = ["lost reply"]
@@ -237,46 +240,46 @@ async def test_indeterminate_append_is_resolved_after_its_slot_is_trimmed() -> N
 
 
 @on_virtual_time
-async def test_journal_with_pages_of_another_format_is_refused() -> None:
+async def test_mismatched_page_format_is_refused() -> None:
     order = WatchedOrder()
     blobs = WatchedBlobs(order)
-    async with running(log := trimming_log(order, blobs)):
+    async with running(log := new_log_with_trimming(order, blobs)):
         await fill(log, 15)
     other = make_log(order, blobs, life=2, page_format=IN_PLACE)
-    with pytest.raises(ExceptionGroup) as caught:
+    with pytest.raises(ExceptionGroup) as raised:
         await other.run()
-    assert caught.group_contains(Corrupt, match="use the settings with which")
+    assert raised.group_contains(Corrupt, match="use the settings with which")
 
 
 @on_virtual_time
 async def test_relocated_entries_are_evicted_from_memory() -> None:
     order = WatchedOrder()
-    settings = replace(TRIMMING, entry_cache_bytes=10**6)
+    settings = replace(SETTINGS, entry_cache_bytes=10**6)
     log = make_log(order, WatchedBlobs(order), settings=settings, page_format=FORMAT)
     async with running(log):
         expected = await fill(log, 34)
-        held = [slot for slot in range(40) if log.journal.entries.get(Slot(slot))]
-        assert held == list(range(log.state.durable_slot, log.state.next_slot))
+        cached_slots = [slot for slot in range(40) if log.journal.entries.get(Slot(slot))]
+        assert cached_slots == list(range(log.state.durable_slot, log.state.next_slot))
         assert await read_all(log) == expected
 
 
 @on_virtual_time
-async def test_relocated_entries_are_not_reloaded_after_a_restart(
+async def test_eviction_work_after_restart_is_bounded(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    order, roomy = WatchedOrder(), replace(TRIMMING, entry_cache_bytes=10**6)
+    order, large_cache = WatchedOrder(), replace(SETTINGS, entry_cache_bytes=10**6)
     blobs = WatchedBlobs(order)
 
     def new_log(life: int) -> Log:
-        return make_log(order, blobs, settings=roomy, life=life, page_format=FORMAT)
+        return make_log(order, blobs, settings=large_cache, life=life, page_format=FORMAT)
 
     async with running(log := new_log(1)):
         await fill(log, 500)
-        held = [slot for slot in map(Slot, range(500)) if log.journal.entries.get(slot)]
-        assert len(held) <= 2 * FORMAT.slots_max + EVICTIONS_PER_ENTRY
-    late = new_log(2)
+        cached_slots = [slot for slot in map(Slot, range(500)) if log.journal.entries.get(slot)]
+        assert len(cached_slots) <= 2 * FORMAT.slots_max + EVICTIONS_PER_ENTRY
+    restarted = new_log(2)
     dropped: list[Slot] = []
-    monkeypatch.setattr(late.journal.entries, "drop", dropped.append)
-    async with running(late):
-        await fill(late, 30)
+    monkeypatch.setattr(restarted.journal.entries, "drop", dropped.append)
+    async with running(restarted):
+        await fill(restarted, 30)
         assert 0 < len(dropped) <= 60

@@ -52,9 +52,7 @@ def source(tmp_path: Path) -> Path:
     return folder
 
 
-def test_backup_has_everything_and_leaves_the_source_as_it_was(
-    source: Path, tmp_path: Path
-) -> None:
+def test_backup_copies_all_records_and_source_stays_usable(source: Path, tmp_path: Path) -> None:
     backup = tmp_path / "backup"
     result = run_copy("--keep-source", "--from", source, "--to", backup)
     assert result.exit_code == 0, result.output
@@ -63,24 +61,22 @@ def test_backup_has_everything_and_leaves_the_source_as_it_was(
     assert asyncio.run(read(source)) == VALUES
 
 
-def copy_on_terminal(answer: bytes, *options: object) -> tuple[int, str]:
+def copy_on_terminal(reply: bytes, *options: object) -> tuple[int, str]:
     """Run the command on a pseudo-terminal; return its exit status and its output."""
-    user, terminal = pty.openpty()
+    controller, terminal = pty.openpty()
     try:
-        os.write(user, answer)
+        os.write(controller, reply)
         command = [sys.executable, "-m", "tidings", "copy", *map(str, options)]
-        done = subprocess.run(
+        result = subprocess.run(
             command, stdin=terminal, stdout=terminal, stderr=terminal, check=False, timeout=120
         )
-        return done.returncode, os.read(user, 65_536).decode()
+        return result.returncode, os.read(controller, 65_536).decode()
     finally:
-        os.close(user)
+        os.close(controller)
         os.close(terminal)
 
 
-def test_move_on_a_terminal_changes_nothing_unless_it_is_confirmed(
-    source: Path, tmp_path: Path
-) -> None:
+def test_move_on_terminal_requires_confirmation(source: Path, tmp_path: Path) -> None:
     moved, before = tmp_path / "moved", contents(source)
     status, output = copy_on_terminal(b"\n", "--from", source, "--to", moved)
     assert status == 1
@@ -93,7 +89,7 @@ def test_move_on_a_terminal_changes_nothing_unless_it_is_confirmed(
 
 
 @pytest.mark.parametrize("option", ["--yes", "--keep-source"])
-def test_backup_and_confirmed_move_do_not_ask(
+def test_yes_and_keep_source_skip_the_prompt(
     source: Path, tmp_path: Path, option: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(copy.callback.__globals__, "is_interactive", lambda: True)
@@ -102,44 +98,44 @@ def test_backup_and_confirmed_move_do_not_ask(
     assert result.exit_code == 0, result.output
 
 
-def test_moved_folder_rejects_brokers_but_can_be_copied(source: Path, tmp_path: Path) -> None:
-    moved, again = tmp_path / "moved", tmp_path / "again"
+def test_moved_folder_refuses_to_open_but_can_be_backed_up(source: Path, tmp_path: Path) -> None:
+    moved, backup = tmp_path / "moved", tmp_path / "again"
     result = run_copy("--from", source, "--to", moved)
     assert result.exit_code == 0
-    assert "The source ends now" in result.output, "scripts wait for this line"
+    assert "The source ends now" in result.output, "scripts depend on this line"
     assert asyncio.run(read(moved)) == VALUES
     with pytest.raises(Unavailable, match=f"has moved to {moved}"):
         asyncio.run(read(source))
     assert verify_folder(source).is_sound
-    refused = run_copy("--from", source, "--to", again)
+    refused = run_copy("--from", source, "--to", backup)
     assert refused.exit_code == 2
     assert f"already moved to {moved}" in refused.output
-    assert run_copy("--keep-source", "--from", source, "--to", again).exit_code == 0
-    assert asyncio.run(read(again)) == VALUES
+    assert run_copy("--keep-source", "--from", source, "--to", backup).exit_code == 0
+    assert asyncio.run(read(backup)) == VALUES
 
 
-def test_folder_whose_copier_was_killed_in_its_last_step_is_complete(
+def test_copy_is_complete_if_killed_after_releasing_destination(
     source: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     release = FolderDestination.release
 
-    async def release_and_end(self: FolderDestination) -> None:
+    async def release_and_crash(self: FolderDestination) -> None:
         await release(self)
         raise Unavailable("killed")
 
     middle, last = tmp_path / "middle", tmp_path / "last"
     with monkeypatch.context() as patch:
-        patch.setattr(FolderDestination, "release", release_and_end)
+        patch.setattr(FolderDestination, "release", release_and_crash)
         assert run_copy("--from", source, "--to", middle).exit_code == 1
     assert "that copy is complete" in run_copy("--from", source, "--to", middle).output
     assert asyncio.run(read(middle)) == VALUES
     # The data can be moved again.
-    moved = run_copy("--from", middle, "--to", last)
-    assert moved.exit_code == 0, moved.output
+    result = run_copy("--from", middle, "--to", last)
+    assert result.exit_code == 0, result.output
     assert asyncio.run(read(last)) == VALUES
 
 
-def test_broker_on_a_copy_destination_says_to_wait(tmp_path: Path) -> None:
+def test_folder_cannot_be_opened_while_copy_is_filling_it(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with fill_folder(tmp_path / "new", "a" * 22) as folder:
             with pytest.raises(Unavailable, match="`tidings copy` is filling"):
@@ -151,12 +147,12 @@ def test_broker_on_a_copy_destination_says_to_wait(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
-def test_destination_with_other_data_is_refused_and_untouched(source: Path, tmp_path: Path) -> None:
-    other, strange = tmp_path / "other", tmp_path / "strange"
+def test_nonempty_destination_is_refused_and_unchanged(source: Path, tmp_path: Path) -> None:
+    other, unrelated = tmp_path / "other", tmp_path / "strange"
     asyncio.run(fill(other))
-    strange.mkdir()
-    (strange / "letter.txt").write_text("dear")
-    for folder in (other, strange, source):
+    unrelated.mkdir()
+    (unrelated / "letter.txt").write_text("dear")
+    for folder in (other, unrelated, source):
         before = contents(folder)
         result = run_copy("--from", source, "--to", folder)
         assert result.exit_code == 2
@@ -166,26 +162,26 @@ def test_destination_with_other_data_is_refused_and_untouched(source: Path, tmp_
 
 
 def test_invalid_source_or_destination_folder_is_rejected(source: Path, tmp_path: Path) -> None:
-    letter, part = tmp_path / "letter.txt", tmp_path / "part"
-    letter.write_text("dear")
-    part.mkdir()
-    (part / "journal.sqlite").touch()
-    for places, reason in [
-        ((source, letter), "is a file"),
-        ((source, letter / "new"), "cannot be used"),
+    text_file, incomplete = tmp_path / "letter.txt", tmp_path / "part"
+    text_file.write_text("dear")
+    incomplete.mkdir()
+    (incomplete / "journal.sqlite").touch()
+    for paths, reason in [
+        ((source, text_file), "is a file"),
+        ((source, text_file / "new"), "cannot be used"),
         ((source, source / "backup"), "must not be inside"),
-        ((letter, tmp_path / "new"), "is not the data folder"),
-        ((part, tmp_path / "new"), "it is incomplete"),
+        ((text_file, tmp_path / "new"), "is not the data folder"),
+        ((incomplete, tmp_path / "new"), "it is incomplete"),
     ]:
-        result = run_copy("--from", places[0], "--to", places[1])
+        result = run_copy("--from", paths[0], "--to", paths[1])
         assert result.exit_code in {1, 2}
         assert reason in " ".join(result.output.split())
-    assert letter.read_text() == "dear"
+    assert text_file.read_text() == "dear"
     assert asyncio.run(read(source)) == VALUES
 
 
 @pytest.mark.parametrize(
-    ("places", "reason"),
+    ("options", "reason"),
     [
         (["--to", "mysql://me:secret@host/db"], "is not an order store"),
         (["--to", "etcd://me:secret@host"], "needs a blob store"),
@@ -195,10 +191,10 @@ def test_invalid_source_or_destination_folder_is_rejected(source: Path, tmp_path
         (["--to", "memory:"], "In-memory data cannot be copied"),
     ],
 )
-def test_invalid_location_is_rejected_without_its_password(
-    source: Path, places: list[str], reason: str
+def test_invalid_location_error_omits_password(
+    source: Path, options: list[str], reason: str
 ) -> None:
-    result = run_copy("--from", source, *places)
+    result = run_copy("--from", source, *options)
     assert result.exit_code == 2
     assert reason in result.output
     assert "secret" not in result.output

@@ -1,4 +1,4 @@
-"""A log moves to other stores while clients write, read and commit, on virtual time."""
+"""Moving and backing up a log under client load, on virtual time."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -20,76 +20,78 @@ from tidings.types import Offset, Slot, TopicPartition
 
 T = TypeVar("T")
 
-KEPT, SHORT, OURS = (TopicPartition(name, 0) for name in ("kept", "short", "transactions"))
-ALL = 10**9
+KEPT, SHORT_LIVED, TRANSACTIONAL = (
+    TopicPartition(name, 0) for name in ("kept", "short", "transactions")
+)
+NO_BYTE_LIMIT = 10**9
 
 
-def verified(stores: MemoryStores) -> Report:
+def verify_copy(stores: MemoryStores) -> Report:
     assert stores.order._cells.get("checkpoint"), "there was no checkpoint to copy"
     return verify_stores(stores, SMALL_PAGES)
 
 
 async def move(world: World, rng: Random, failing: float, kill_after: int | None) -> int:
     """Restart the copier until it finishes; return the number of kills."""
-    killed = 0
+    kill_count = 0
     while True:
-        kill_at = None if kill_after is None else round(kill_after * 1.3**killed)
+        kill_at = None if kill_after is None else round(kill_after * 1.3**kill_count)
         errors: list[Exception] = []
         try:
             await world.copier(CopyFaults(rng, failing, kill_at)).move()
         except* (Killed, InvalidRequest) as group:
             errors += group.exceptions
         if not any(isinstance(error, Killed) for error in errors):
-            # The last one may have been killed after it had opened the new stores.
-            assert all(killed and "has already moved to new" in str(error) for error in errors)
-            return killed
-        killed += 1
+            # The previous copier may have been killed after it had completed the move.
+            assert all(kill_count and "has already moved to new" in str(error) for error in errors)
+            return kill_count
+        kill_count += 1
 
 
-async def scenario(seed: int, *, failing: float, kill_after: int | None) -> None:
+async def run_move(seed: int, *, failing: float, kill_after: int | None) -> None:
     world = World(f"{seed}/{failing}/{kill_after}")
     async with asyncio.timeout(600), asyncio.TaskGroup() as tasks:
         nodes = [tasks.create_task(world.node(world.old, name)) for name in ("a", "b")]
         clients = [
             tasks.create_task(world.write(KEPT)),
-            tasks.create_task(world.write(SHORT, keeps=30)),
-            tasks.create_task(world.transact(OURS)),
+            tasks.create_task(world.write(SHORT_LIVED, keeps=30)),
+            tasks.create_task(world.transact(TRANSACTIONAL)),
             tasks.create_task(world.consume(KEPT)),
         ]
         await asyncio.sleep(4)
         await world.keep_table_file()
-        moving = tasks.create_task(move(world, Random(seed), failing, kill_after))
+        move_task = tasks.create_task(move(world, Random(seed), failing, kill_after))
         await world.await_claim()
         nodes.append(tasks.create_task(world.node(world.new, "c")))
-        killed = await moving
-        moved = {name: len(sent) for name, sent in world.sent.items()}
+        kill_count = await move_task
+        sent_at_move = {name: len(sent) for name, sent in world.sent.items()}
         await asyncio.sleep(4)
         world.is_over = True
         for client in clients:
             await client
-        assert kill_after is None or killed > 0, "no copier was killed"
-        assert all(len(sent) > moved[name] for name, sent in world.sent.items())
-        await check(world)
-        lists = [name for name in world.new.blobs._blobs if name.startswith("copied/")]
-        assert not lists or killed, "only a copier that is killed leaves its lists"
+        assert kill_after is None or kill_count > 0, "no copier was killed"
+        assert all(len(sent) > sent_at_move[name] for name, sent in world.sent.items())
+        await check_records(world)
+        progress_blobs = [name for name in world.new.blobs._blobs if name.startswith("copied/")]
+        assert not progress_blobs or kill_count, "the copier left progress blobs behind"
         for node in nodes:
             node.cancel()
-    assert len(world.farewells) == 2, "both old nodes end"
-    assert all("has moved it to other stores" in farewell for farewell in world.farewells)
-    report = verified(world.new)
+    assert len(world.farewells) == 2, "both old nodes must stop"
+    assert all("has moved it to other stores" in message for message in world.farewells)
+    report = verify_copy(world.new)
     assert report.is_sound, report.lines()
 
 
 async def read_all(log: Log, name: TopicPartition) -> list[bytes]:
-    """Return the records of a partition; each is a batch."""
-    found: list[bytes] = []
+    """Return a partition's records, assuming one record per batch."""
+    records: list[bytes] = []
     start = log.state.log_start_offset(name)
-    while batches := await log.fetch(name, Offset(start + len(found)), ALL):
-        found += [batch.data for batch in batches]
-    return found
+    while batches := await log.fetch(name, Offset(start + len(records)), NO_BYTE_LIMIT):
+        records += [batch.data for batch in batches]
+    return records
 
 
-async def check(world: World) -> None:
+async def check_records(world: World) -> None:
     """Compare the stored records with the acknowledged ones."""
     (log,) = world.logs
     assert world.new.blobs._blobs["table/writer/1"] == b"rows"
@@ -98,34 +100,34 @@ async def check(world: World) -> None:
         assert log.state.end_offset(name) == len(sent)
         assert await read_all(log, name) == sent[start:], name
         assert log.state.stable_offset(name) == len(sent)
-    assert log.state.log_start_offset(SHORT) > 0
+    assert log.state.log_start_offset(SHORT_LIVED) > 0
     assert log.state.committed_offset("readers", KEPT) == world.committed[KEPT]
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_log_moves_while_clients_continue(seed: int) -> None:
-    run(scenario(seed, failing=0, kill_after=None))
+def test_move_under_client_load_keeps_all_records(seed: int) -> None:
+    run(run_move(seed, failing=0, kill_after=None))
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_log_moves_between_stores_that_fail(seed: int) -> None:
-    run(scenario(seed, failing=0.03, kill_after=None))
+def test_move_survives_store_failures(seed: int) -> None:
+    run(run_move(seed, failing=0.03, kill_after=None))
 
 
 @pytest.mark.parametrize("kill_after", [1, 2, 30])
 def test_copier_resumes_after_a_kill_at_any_step(kill_after: int) -> None:
-    run(scenario(0, failing=0.02, kill_after=kill_after))
+    run(run_move(0, failing=0.02, kill_after=kill_after))
 
 
-async def backup(seed: int) -> None:
-    """Back up a log that is written to, and compare the copy with what was sent."""
+async def run_backup(seed: int) -> None:
+    """Back up a log under write load, and compare the copy with the sent records."""
     world = World(f"backup {seed}")
     async with asyncio.timeout(600), asyncio.TaskGroup() as tasks:
         nodes = [tasks.create_task(world.node(world.old, name)) for name in ("a", "b")]
         clients = [
             tasks.create_task(world.write(KEPT)),
-            tasks.create_task(world.write(SHORT, keeps=30)),
-            tasks.create_task(world.transact(OURS)),
+            tasks.create_task(world.write(SHORT_LIVED, keeps=30)),
+            tasks.create_task(world.transact(TRANSACTIONAL)),
         ]
         await asyncio.sleep(8)
         before = {name: len(sent) for name, sent in world.sent.items()}
@@ -145,33 +147,33 @@ async def backup(seed: int) -> None:
             assert before[name] <= end <= len(sent), name
             assert await read_all(log, name) == sent[start:end], name
         node.cancel()
-    report = verified(world.new)
+    report = verify_copy(world.new)
     assert report.is_sound, report.lines()
 
 
 @pytest.mark.parametrize("seed", [0, 1, 24])
 def test_backup_of_a_busy_log_is_a_consistent_snapshot(seed: int) -> None:
-    run(backup(seed))
+    run(run_backup(seed))
 
 
-def test_restored_backup_issues_no_producer_id_that_is_in_use() -> None:
+def test_restored_backup_does_not_reuse_producer_ids() -> None:
     async def main() -> None:
         world = World("restored")
         async with asyncio.TaskGroup() as tasks:
             old = tasks.create_task(world.node(world.old, "a"))
             await world.surely(lambda log: log.allocate_producer_id())
             await world.copier(CopyFaults(Random(1))).back_up()
-            since = await world.surely(lambda log: log.allocate_producer_id())
+            later_id = await world.surely(lambda log: log.allocate_producer_id())
             old.cancel()
             world.logs.clear()
             new = tasks.create_task(world.node(world.new, "c"))
-            assert await world.surely(lambda log: log.allocate_producer_id()) > since
+            assert await world.surely(lambda log: log.allocate_producer_id()) > later_id
             new.cancel()
 
     run(main())
 
 
-def test_source_on_a_full_disk_is_named_in_the_error() -> None:
+def test_full_source_disk_error_names_the_source() -> None:
     async def refuse(_slot: Slot, _entry: bytes) -> AppendOutcome:
         raise Unavailable("the disk is full")
 
@@ -181,8 +183,8 @@ def test_source_on_a_full_disk_is_named_in_the_error() -> None:
             node = tasks.create_task(world.node(world.old, "a"))
             await world.surely(lambda log: log.create_topic("kept"))
             copier = world.copier(CopyFaults(Random(1)))
-            async with copier._source.acquire() as held:
-                held.order.append = refuse  # type: ignore[method-assign]
+            async with copier._source.acquire() as source:
+                source.order.append = refuse  # type: ignore[method-assign]
             with pytest.raises(Unavailable, match="cannot write to old: the disk is full"):
                 await copier.move()
             # The source keeps working.
@@ -192,29 +194,29 @@ def test_source_on_a_full_disk_is_named_in_the_error() -> None:
     run(main())
 
 
-class Stalled(CopyFaults):
-    """Blocks a copier at one of its calls."""
+class StallingFaults(CopyFaults):
+    """Blocks the copier at its nth store call until released."""
 
     def __init__(self, at_call: int) -> None:
         super().__init__(Random(1))
         self._at_call = at_call
-        self.is_there = asyncio.Event()
-        self.may_go_on = asyncio.Event()
+        self.stalled = asyncio.Event()
+        self.released = asyncio.Event()
 
     async def call(self, function: Callable[[], Awaitable[T]]) -> T:
         if self.call_count == self._at_call:
-            self.is_there.set()
-            await self.may_go_on.wait()
+            self.stalled.set()
+            await self.released.wait()
         return await super().call(function)
 
 
-async def back_up_in_vain(world: World, faults: CopyFaults) -> None:
+async def back_up_expecting_fenced(world: World, faults: CopyFaults) -> None:
     with pytest.raises(Fenced, match="another `tidings copy` has taken over"):
         await world.copier(faults).back_up()
 
 
 @pytest.mark.parametrize("at_call", range(25, 100, 15))
-def test_stalled_copier_changes_nothing_after_another_finishes(at_call: int) -> None:
+def test_stalled_copier_is_fenced_after_another_finishes(at_call: int) -> None:
     async def main() -> None:
         world = World("stalled")
         async with asyncio.TaskGroup() as tasks:
@@ -223,9 +225,9 @@ def test_stalled_copier_changes_nothing_after_another_finishes(at_call: int) -> 
             for _ in range(40):
                 await world.surely(lambda log: log.append(KEPT, b"." * 300))
             await asyncio.sleep(1)
-            stalled = Stalled(at_call)
-            first = tasks.create_task(back_up_in_vain(world, stalled))
-            await stalled.is_there.wait()
+            stalled = StallingFaults(at_call)
+            first = tasks.create_task(back_up_expecting_fenced(world, stalled))
+            await stalled.stalled.wait()
             await world.copier(CopyFaults(Random(2))).back_up()
             for _ in range(40):
                 await world.surely(lambda log: log.append(KEPT, b"old" * 100))
@@ -233,7 +235,7 @@ def test_stalled_copier_changes_nothing_after_another_finishes(at_call: int) -> 
             world.logs.clear()
             new = tasks.create_task(world.node(world.new, "c"))
             await world.surely(lambda log: log.append(KEPT, b"new" * 100))
-            stalled.may_go_on.set()
+            stalled.released.set()
             await first
             for _ in range(40):
                 await world.surely(lambda log: log.append(KEPT, b"new" * 100))
@@ -241,13 +243,13 @@ def test_stalled_copier_changes_nothing_after_another_finishes(at_call: int) -> 
             (log,) = world.logs
             assert await read_all(log, KEPT) == [b"." * 300] * 40 + [b"new" * 100] * 41
             new.cancel()
-        assert verified(world.new).is_sound
+        assert verify_copy(world.new).is_sound
 
     run(main())
 
 
 @pytest.mark.parametrize("count", [3, 30])
-def test_lost_records_are_refused_until_they_are_deleted(count: int) -> None:
+def test_move_fails_on_missing_blob_until_its_records_are_deleted(count: int) -> None:
     async def main() -> None:
         world = World("lost")
         async with asyncio.TaskGroup() as tasks:
@@ -270,7 +272,7 @@ def test_lost_records_are_refused_until_they_are_deleted(count: int) -> None:
     run(main())
 
 
-def test_backup_finishes_although_the_log_grows_as_fast_as_it_is_read() -> None:
+def test_backup_finishes_while_log_grows_as_fast_as_it_is_read() -> None:
     async def main() -> None:
         world = World("growing")
         async with asyncio.timeout(60), asyncio.TaskGroup() as tasks:
@@ -281,7 +283,7 @@ def test_backup_finishes_although_the_log_grows_as_fast_as_it_is_read() -> None:
             read = order.read
 
             async def read_one_more(start: Slot, count_max: int) -> list[bytes] | Trimmed:
-                # The fold drops the duplicate.
+                # Grow the journal by repeating the last entry, which the fold ignores.
                 await order.append(order._end, order._slots[Slot(order._end - 1)])
                 return await read(start, count_max)
 
@@ -306,12 +308,12 @@ def test_backup_gives_up_if_retention_always_outruns_it(
             blobs = copier._source.stores.blobs
             get = blobs.get
 
-            async def get_late(name: str) -> bytes | None:
-                # By then its topic is deleted.
+            async def slow_get(name: str) -> bytes | None:
+                # Delay the read until the blob's topic has been deleted.
                 await asyncio.sleep(1 if name.startswith("data/") else 0)
                 return await get(name)
 
-            blobs.get = get_late  # type: ignore[method-assign]
+            blobs.get = slow_get  # type: ignore[method-assign]
             with pytest.raises(Unavailable, match="deletes records faster than they can be copied"):
                 await copier.back_up()
             world.is_over = True

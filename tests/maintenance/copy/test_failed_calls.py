@@ -1,4 +1,4 @@
-"""The data of a failed disk write is released."""
+"""A failed disk write does not keep its buffer alive."""
 
 import asyncio
 import gc
@@ -10,7 +10,7 @@ from tidings.stores.threads import Threads
 
 
 class Data:
-    """As large as a segment."""
+    """Stands in for a large buffer, and supports weak references."""
 
 
 async def put(threads: Threads, data: Data) -> None:
@@ -23,14 +23,14 @@ async def put(threads: Threads, data: Data) -> None:
 def test_failed_call_releases_its_data() -> None:
     async def main() -> None:
         threads, data = Threads("tests"), Data()
-        kept = weakref.ref(data)
+        reference = weakref.ref(data)
         with pytest.raises(OSError, match="no room"):
             await put(threads, data)
         del data
         await threads.close()
-        assert kept() is None
+        assert reference() is None
 
-    # A broker rarely runs the cycle collector.
+    # Brokers rarely run the cycle collector, so reference counting must free the data.
     gc.disable()
     try:
         asyncio.run(main())

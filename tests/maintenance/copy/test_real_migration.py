@@ -35,8 +35,10 @@ class Clients:
             {**common, "group.id": "g", "auto.offset.reset": "earliest", "session.timeout.ms": 6000}
         )
         self._consumer.subscribe(["t"])
-        self._is_over = threading.Event()
-        self._threads = [threading.Thread(target=each) for each in (self._produce, self._consume)]
+        self._stopping = threading.Event()
+        self._threads = [
+            threading.Thread(target=target) for target in (self._produce, self._consume)
+        ]
         self.sent: list[bytes] = []
         self.failures: list[KafkaError] = []
         self.received: set[bytes] = set()
@@ -54,7 +56,7 @@ class Clients:
 
     def _produce(self) -> None:
         number = 0
-        while not self._is_over.wait(0.002):
+        while not self._stopping.wait(0.002):
             self._producer.produce("t", b"%d" % number, on_delivery=self._delivered)
             self._producer.poll(0)
             number += 1
@@ -72,7 +74,7 @@ class Clients:
                     self._changed.notify_all()
         self._consumer.close()
 
-    def await_more(self, count: int) -> None:
+    def wait_for_records(self, count: int) -> None:
         """Wait until the given number of additional records are acknowledged and consumed."""
         with self._changed:
             sent, received = len(self.sent) + count, len(self.received) + count
@@ -80,9 +82,9 @@ class Clients:
                 lambda: len(self.sent) >= sent and len(self.received) >= received, WAIT_TIMEOUT_S
             )
 
-    def end(self) -> None:
+    def stop(self) -> None:
         """Stop producing, and consume what is left."""
-        self._is_over.set()
+        self._stopping.set()
         for thread in self._threads:
             thread.join(WAIT_TIMEOUT_S)
             assert not thread.is_alive()
@@ -94,7 +96,7 @@ def broker(port: int, output: "tempfile._TemporaryFileWrapper[bytes]", *options:
     return Server(command, f"127.0.0.1:{port}", ready="listens on", output=output)
 
 
-def test_broker_moves_to_postgresql_while_clients_continue(tmp_path: Path) -> None:
+def test_broker_moves_to_postgresql_without_losing_records(tmp_path: Path) -> None:
     port, folder = free_port(), str(tmp_path / "data")
     with (
         obtained(databases.postgres) as database,
@@ -109,23 +111,22 @@ def test_broker_moves_to_postgresql_while_clients_continue(tmp_path: Path) -> No
         try:
             old.start()
             clients = Clients(old.address)
-            clients.await_more(RECORDS_BEFORE)
+            clients.wait_for_records(RECORDS_BEFORE)
             command = [sys.executable, "-m", "tidings", "copy", "--from", folder, "--to", url]
             with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as copying:
                 assert copying.stderr is not None
-                told = copying.stderr.readline()
-                # It waits for the copy, and listens where the old one did.
+                stderr = copying.stderr.readline()
+                # The new broker waits for the copy, then listens on the old broker's port.
                 new.begin_start()
-                told += copying.stderr.read()
-            assert copying.returncode == 0, told
-            assert databases.POSTGRES_PASSWORD not in told
+                stderr += copying.stderr.read()
+            assert copying.returncode == 0, stderr
+            assert databases.POSTGRES_PASSWORD not in stderr
             new.await_ready()
-            clients.await_more(RECORDS_AFTER)
-            clients.end()
+            clients.wait_for_records(RECORDS_AFTER)
+            clients.stop()
         finally:
             old.kill()
             new.kill()
     assert not clients.failures
-    # Nothing is lost.
     assert sorted(clients.sent, key=int) == [b"%d" % number for number in range(len(clients.sent))]
     assert clients.received == set(clients.sent)

@@ -1,4 +1,4 @@
-"""An interrupted copy resumes only from the same history, and rewritten pages are not damage."""
+"""Resuming an interrupted copy: only from the same history, and despite rewritten pages."""
 
 import asyncio
 from contextlib import asynccontextmanager
@@ -43,10 +43,10 @@ async def running(stores: MemoryStores, level: int = NEWEST_LEVEL):
         node.cancel()
 
 
-async def extended(
+async def clone_and_append(
     stores: MemoryStores, count: int, value: bytes, level: int = NEWEST_LEVEL
 ) -> MemoryStores:
-    """Return a clone of the stores, in which a broker has appended more records."""
+    """Return a clone of the stores with `count` more records."""
     clone = deepcopy(stores)
     async with running(clone, level) as log:
         for _ in range(count):
@@ -54,27 +54,27 @@ async def extended(
     return clone
 
 
-async def records(stores: MemoryStores) -> list[bytes]:
+async def read_orders(stores: MemoryStores) -> list[bytes]:
     async with running(deepcopy(stores)) as log:
         return await read_all(log, ORDERS)
 
 
-def copier(source: MemoryStores, destination: MemoryStores, place: str) -> Copier:
+def new_copier(source: MemoryStores, destination: MemoryStores, source_name: str) -> Copier:
     rng = Random(asyncio.get_running_loop().time())
-    return copier_between(source, destination, CopyFaults(rng), rng, place)
+    return copier_between(source, destination, CopyFaults(rng), rng, source_name)
 
 
-async def interrupted(source: MemoryStores, place: str) -> MemoryStores:
-    """Return a destination with all slots, blobs and lists of a copy that was not completed."""
+async def interrupted_copy(source: MemoryStores, source_name: str) -> MemoryStores:
+    """Return the destination of a copy that was killed just before its last step."""
 
     async def kill() -> None:
         raise Killed
 
     destination = new_stores()
-    doomed = copier(source, destination, place)
-    doomed._destination.release = kill
+    victim = new_copier(source, destination, source_name)
+    victim._destination.release = kill
     with pytest.raises(Killed):
-        await doomed.back_up()
+        await victim.back_up()
     return destination
 
 
@@ -82,95 +82,111 @@ def contents(stores: MemoryStores) -> object:
     return deepcopy((vars(stores.order), vars(stores.blobs)))
 
 
-async def assert_refused(source: MemoryStores, destination: MemoryStores, place: str) -> None:
+async def assert_refused(source: MemoryStores, destination: MemoryStores, source_name: str) -> None:
     before = contents(destination), contents(source)
     for method in (Copier.back_up, Copier.move):
         with pytest.raises(InvalidRequest, match="holds an interrupted copy of tuesday"):
-            await method(copier(source, destination, place))
+            await method(new_copier(source, destination, source_name))
     assert (contents(destination), contents(source)) == before
 
 
-async def assert_resumes(source: MemoryStores, destination: MemoryStores, place: str) -> None:
-    await copier(source, destination, place).back_up()
+async def assert_resumes(source: MemoryStores, destination: MemoryStores, source_name: str) -> None:
+    await new_copier(source, destination, source_name).back_up()
     assert verify_stores(destination, SMALL_PAGES).is_sound
-    assert await records(destination) == await records(source)
+    assert await read_orders(destination) == await read_orders(source)
 
 
-@pytest.mark.parametrize("place", ["monday", "tuesday"])
+@pytest.mark.parametrize("source_name", ["monday", "tuesday"])
 @pytest.mark.parametrize("count", [1, 60])
-def test_older_backup_cannot_continue_the_restore_of_a_newer_one(place: str, count: int) -> None:
+def test_interrupted_restore_refuses_to_resume_from_older_backup(
+    source_name: str, count: int
+) -> None:
     async def main() -> None:
-        monday = await extended(new_stores(), 15, b"monday")
-        tuesday = await extended(monday, count, b"tuesday")
-        destination = await interrupted(tuesday, "tuesday")
-        await assert_refused(monday, destination, place)
+        monday = await clone_and_append(new_stores(), 15, b"monday")
+        tuesday = await clone_and_append(monday, count, b"tuesday")
+        destination = await interrupted_copy(tuesday, "tuesday")
+        await assert_refused(monday, destination, source_name)
         await assert_resumes(tuesday, destination, "tuesday")
 
     run(main())
 
 
-@pytest.mark.parametrize(("count", "place"), [(2, "tuesday"), (3, "tuesday"), (60, "other")])
-def test_history_that_diverged_cannot_continue_a_copy(count: int, place: str) -> None:
+@pytest.mark.parametrize(("count", "source_name"), [(2, "tuesday"), (3, "tuesday"), (60, "other")])
+def test_interrupted_copy_refuses_to_resume_from_diverged_history(
+    count: int, source_name: str
+) -> None:
     async def main() -> None:
-        monday = await extended(new_stores(), 15, b"monday")
-        destination = await interrupted(await extended(monday, 2, b"tuesday"), "tuesday")
-        await assert_refused(await extended(monday, count, b"diverged"), destination, place)
+        monday = await clone_and_append(new_stores(), 15, b"monday")
+        destination = await interrupted_copy(
+            await clone_and_append(monday, 2, b"tuesday"), "tuesday"
+        )
+        await assert_refused(
+            await clone_and_append(monday, count, b"diverged"), destination, source_name
+        )
 
     run(main())
 
 
-def test_trimmed_history_that_diverged_in_the_same_place_replaces_the_first() -> None:
+def test_diverged_trimmed_source_with_same_name_replaces_partial_copy() -> None:
     async def main() -> None:
-        monday = await extended(new_stores(), 15, b"monday")
-        destination = await interrupted(await extended(monday, 30, b"tuesday"), "tuesday")
-        await assert_resumes(await extended(monday, 90, b"diverged"), destination, "tuesday")
+        monday = await clone_and_append(new_stores(), 15, b"monday")
+        destination = await interrupted_copy(
+            await clone_and_append(monday, 30, b"tuesday"), "tuesday"
+        )
+        await assert_resumes(
+            await clone_and_append(monday, 90, b"diverged"), destination, "tuesday"
+        )
 
     run(main())
 
 
-def test_trimmed_history_that_diverged_below_level_9_is_never_mixed_in() -> None:
+def test_diverged_trimmed_source_below_level_9_raises_conflict() -> None:
     async def main() -> None:
-        monday = await extended(new_stores(), 15, b"monday", AMENDED_LEVEL)
-        tuesday = await extended(monday, 30, b"tuesday", AMENDED_LEVEL)
-        destination = await interrupted(tuesday, "tuesday")
-        diverged = await extended(monday, 90, b"diverged", AMENDED_LEVEL)
-        # In the second attempt, the destination's last slot is one of this source.
+        monday = await clone_and_append(new_stores(), 15, b"monday", AMENDED_LEVEL)
+        tuesday = await clone_and_append(monday, 30, b"tuesday", AMENDED_LEVEL)
+        destination = await interrupted_copy(tuesday, "tuesday")
+        diverged = await clone_and_append(monday, 90, b"diverged", AMENDED_LEVEL)
+        # Try twice, because the first attempt leaves slots of this source in the destination.
         for _ in range(2):
             with pytest.raises(Conflict, match="differs between source and destination"):
-                await copier(diverged, destination, "tuesday").back_up()
+                await new_copier(diverged, destination, "tuesday").back_up()
 
     run(main())
 
 
-@pytest.mark.parametrize(("count", "place"), [(0, "renamed"), (2, "renamed"), (60, "tuesday")])
-def test_copy_resumes_after_its_source_has_grown(count: int, place: str) -> None:
+@pytest.mark.parametrize(
+    ("count", "source_name"), [(0, "renamed"), (2, "renamed"), (60, "tuesday")]
+)
+def test_copy_resumes_after_its_source_has_grown(count: int, source_name: str) -> None:
     async def main() -> None:
-        source = await extended(new_stores(), 15, b"before")
-        destination = await interrupted(source, "tuesday")
-        await assert_resumes(await extended(source, count, b"after"), destination, place)
+        source = await clone_and_append(new_stores(), 15, b"before")
+        destination = await interrupted_copy(source, "tuesday")
+        await assert_resumes(
+            await clone_and_append(source, count, b"after"), destination, source_name
+        )
 
     run(main())
 
 
-def test_slots_that_arrive_late_from_another_copy_keep_the_destination_closed() -> None:
+def test_copy_fails_if_destination_receives_slots_from_another_copier() -> None:
     async def main() -> None:
-        source, destination = await extended(new_stores(), 15, b"monday"), new_stores()
-        late = copier(source, destination, "monday")
-        delete_unneeded = late.blobs.delete_unneeded
+        source, destination = await clone_and_append(new_stores(), 15, b"monday"), new_stores()
+        backup_copier = new_copier(source, destination, "monday")
+        delete_unneeded = backup_copier.blobs.delete_unneeded
 
-        async def receive_slot() -> None:
+        async def inject_slot() -> None:
             await destination.order.load(Slot(source.order._end), [b"of a longer backup"])
             await delete_unneeded()
 
-        late.blobs.delete_unneeded = receive_slot
+        backup_copier.blobs.delete_unneeded = inject_slot
         with pytest.raises(Conflict, match="more slots than the source"):
-            await late.back_up()
+            await backup_copier.back_up()
 
     run(main())
 
 
 @pytest.mark.parametrize("deletes_topic", [True, False], ids=["deleted", "expired"])
-def test_records_of_a_page_rewritten_since_the_checkpoint_are_not_lost(deletes_topic: bool) -> None:
+def test_copy_includes_pages_rewritten_after_the_checkpoint(deletes_topic: bool) -> None:
     async def main() -> None:
         source = new_stores()
         async with running(source) as log:

@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 import tidings
-from tests.maintenance.verify.test_verify import Remembering, flip, store
+from tests.maintenance.verify.test_verify import RecordingOrderStore, flip, store
 from tidings.cli.copy import copy
 from tidings.core.pages import IN_SEGMENTS
 from tidings.deployment.standalone import NoPeers
@@ -29,7 +29,7 @@ DELETED = 10
 COMPACTED = {"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0"}
 
 
-async def fill(order: Remembering, blobs: MemoryBlobStore, layout: str) -> None:
+async def fill(order: RecordingOrderStore, blobs: MemoryBlobStore, layout: str) -> None:
     """Store `VALUES` in one blob of the given kind, and delete the first records."""
     log = Log(
         order,
@@ -65,7 +65,7 @@ async def fill(order: Remembering, blobs: MemoryBlobStore, layout: str) -> None:
 
 
 def damaged_folder(path: Path, layout: str, offset: int) -> Path:
-    order, blobs = Remembering(), MemoryBlobStore()
+    order, blobs = RecordingOrderStore(), MemoryBlobStore()
     if layout == "data blob":
         order.inline_bytes_max = 1000
     run(fill(order, blobs, layout))
@@ -87,7 +87,7 @@ async def values_in(folder: Path) -> list[bytes | None]:
     ("layout", "options"),
     [("data blob", []), ("segment", ["--keep-source"]), ("extent", ["--keep-source"])],
 )
-def test_damage_to_deleted_records_does_not_stop_a_copy(tmp_path, layout, options) -> None:
+def test_copy_ignores_damage_to_deleted_records(tmp_path, layout, options) -> None:
     source, target = damaged_folder(tmp_path / "data", layout, 1), tmp_path / "copy"
     result = CliRunner().invoke(copy, [*options, "--from", str(source), "--to", str(target)])
     assert result.exit_code == 0, result.output
@@ -99,7 +99,7 @@ def test_damage_to_deleted_records_does_not_stop_a_copy(tmp_path, layout, option
 @pytest.mark.parametrize(
     ("layout", "offset"), [("data blob", DELETED - 1), ("segment", 20), ("extent", 20)]
 )
-def test_damage_to_a_block_with_live_records_stops_a_copy(tmp_path, layout, offset) -> None:
+def test_copy_fails_on_damage_to_block_with_live_records(tmp_path, layout, offset) -> None:
     source, target = damaged_folder(tmp_path / "data", layout, offset), tmp_path / "copy"
     result = CliRunner().invoke(copy, ["--keep-source", "--from", str(source), "--to", str(target)])
     assert result.exit_code != 0

@@ -42,19 +42,19 @@ SMALL = TopicPartition("small", 0)
 LARGE = TopicPartition("large", 0)
 SMALL_COUNT = 600
 LARGE_COUNT = 6
-"""One slot for each batch: two sealed pages and a checkpoint, and a tail that is in no page."""
+"""With one batch per slot, this gives two sealed pages, a checkpoint and an open page."""
 
 PAGES = replace(IN_SEGMENTS, slots_max=256)
 """The page format of a data folder, with smaller pages."""
 
 
-class Midnight:
+class FrozenClock:
     def now_ms(self) -> int:
         return 0
 
 
-class Remembering(MemoryOrderStore):
-    """Keeps a copy of what is trimmed."""
+class RecordingOrderStore(MemoryOrderStore):
+    """Records every appended entry, including entries that are trimmed later."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -71,14 +71,14 @@ def batch(*values: bytes) -> bytes:
 
 
 async def fill(order: MemoryOrderStore, blobs: MemoryBlobStore, pages=PAGES) -> None:
-    """Let the engine append batches, one at a time."""
+    """Append the small and large test batches, one per slot."""
     rng = random.Random("log")
     settings = Settings(checkpoint_pages=1, linger_s=0, courtesy=0)
     log = Log(
         order,
         blobs,
         peers=NoPeers("n0"),
-        clock=Midnight(),
+        clock=FrozenClock(),
         rng=rng,
         settings=settings,
         page_format=pages,
@@ -95,8 +95,8 @@ async def fill(order: MemoryOrderStore, blobs: MemoryBlobStore, pages=PAGES) -> 
         node.cancel()
 
 
-async def store(path: Path, order: Remembering, blobs: MemoryBlobStore) -> None:
-    """Copy what is in memory into a data folder."""
+async def store(path: Path, order: RecordingOrderStore, blobs: MemoryBlobStore) -> None:
+    """Copy the in-memory stores into a data folder."""
     async with open_folder(path, random.Random(1)) as folder:
         folder.order._writer_connection.execute("PRAGMA synchronous = OFF")
         for slot, entry in enumerate(order.everything):
@@ -110,7 +110,7 @@ async def store(path: Path, order: Remembering, blobs: MemoryBlobStore) -> None:
 
 @pytest.fixture(scope="module")
 def sample(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    order, blobs = Remembering(), MemoryBlobStore()
+    order, blobs = RecordingOrderStore(), MemoryBlobStore()
     run(fill(order, blobs))
     path = tmp_path_factory.mktemp("sample") / "data"
     asyncio.run(store(path, order, blobs))
@@ -124,9 +124,13 @@ def path(sample: Path, tmp_path: Path) -> Path:
 
 
 def blob_file(path: Path, name: str) -> Path:
-    """Return the file of a blob, whose name may be given without its history."""
+    """Return the path of a blob, given its name without the history suffix."""
     files = BlobFiles(path / "blobs")
-    (stored,) = [each for each in map(files.check, files.places()) if each.split("-")[0] == name]
+    (stored,) = [
+        candidate
+        for candidate in map(files.check, files.places())
+        if candidate.split("-")[0] == name
+    ]
     return files.path(stored)
 
 
@@ -137,12 +141,12 @@ def data_blobs(path: Path) -> list[str]:
 
 
 def flip_packed(path: Path, name: str) -> None:
-    """Flip a bit in the last byte of a blob that shares its file."""
+    """Flip a bit in the last byte of a blob inside a pack."""
     files = BlobFiles(path / "blobs")
-    place = next(place for place in files.places() if files.check(place) == name)
+    location = next(location for location in files.places() if files.check(location) == name)
     data = files.get(name)
     assert data is not None
-    flip(place.path, place.path.read_bytes().index(data, place.position) + len(data) - 1)
+    flip(location.path, location.path.read_bytes().index(data, location.position) + len(data) - 1)
 
 
 def flip(file: Path, position: int = -1) -> None:
@@ -151,14 +155,14 @@ def flip(file: Path, position: int = -1) -> None:
     file.write_bytes(damaged)
 
 
-def change(path: Path, statement: str) -> None:
-    """Modify the journal file directly."""
+def execute_sql(path: Path, statement: str) -> None:
+    """Run an SQL statement directly on the journal file."""
     connection = apsw.Connection(str(path / "journal.sqlite"))
     connection.execute(statement)
     connection.close()
 
 
-def test_intact_folder_has_no_findings(path: Path) -> None:
+def test_intact_folder_is_sound(path: Path) -> None:
     report = verify_folder(path)
     assert report.is_sound
     assert report.lines()[:-1] == []
@@ -173,11 +177,11 @@ def test_index_walk_reads_each_blob_once(path: Path, monkeypatch: pytest.MonkeyP
     names: list[str] = []
     get = BlobFiles.get
 
-    def note(files: BlobFiles, name: str) -> bytes | None:
+    def recording_get(files: BlobFiles, name: str) -> bytes | None:
         names.append(name)
         return get(files, name)
 
-    monkeypatch.setattr(BlobFiles, "get", note)
+    monkeypatch.setattr(BlobFiles, "get", recording_get)
     assert verify_folder(path).partition_count == 2
     assert {name.split("/")[0] for name in names} >= {"checkpoint", "index", "segment", "data"}
     assert len(names) == len(set(names))
@@ -195,7 +199,7 @@ def test_damaged_data_blob_loses_only_its_records(path: Path) -> None:
     assert name in reason
 
 
-def test_missing_data_blobs_are_named_with_their_records(path: Path) -> None:
+def test_missing_data_blobs_are_reported_with_offset_ranges(path: Path) -> None:
     for name in data_blobs(path):
         BlobFiles(path / "blobs").delete(name)
     report = verify_folder(path)
@@ -206,7 +210,7 @@ def test_missing_data_blobs_are_named_with_their_records(path: Path) -> None:
     assert all("is missing" in reason for _, _, reason in lost)
 
 
-def test_damaged_index_page_loses_the_records_that_only_it_locates(path: Path) -> None:
+def test_damaged_index_page_loses_only_its_offset_range(path: Path) -> None:
     flip(blob_file(path, "index/0"))
     report = verify_folder(path)
     assert set(report.lost) == {SMALL, LARGE}
@@ -217,7 +221,7 @@ def test_damaged_index_page_loses_the_records_that_only_it_locates(path: Path) -
 
 
 def test_damaged_index_page_does_not_affect_older_trees(tmp_path: Path) -> None:
-    order, blobs = Remembering(), MemoryBlobStore()
+    order, blobs = RecordingOrderStore(), MemoryBlobStore()
     run(fill(order, blobs, replace(PAGES, slots_max=128)))
     asyncio.run(store(tmp_path / "data", order, blobs))
     # Pages 0 to 2 form one tree, and page 3 another.
@@ -226,7 +230,7 @@ def test_damaged_index_page_does_not_affect_older_trees(tmp_path: Path) -> None:
     assert 350 < first < 384 < last < 512
 
 
-def test_damaged_segment_loses_the_small_batches_of_its_page(path: Path) -> None:
+def test_fully_damaged_segment_loses_all_its_inline_batches(path: Path) -> None:
     file = blob_file(path, "segment/0")
     for block in range(0, file.stat().st_size, layout.BLOCK_BYTES):
         flip(file, block + 100)
@@ -238,7 +242,7 @@ def test_damaged_segment_loses_the_small_batches_of_its_page(path: Path) -> None
     assert all("segment/0" in reason for _, _, reason in lost)
 
 
-def test_damaged_segment_loses_only_the_damaged_block(
+def test_partly_damaged_segment_loses_only_one_block(
     path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     files = BlobFiles(path / "blobs")
@@ -257,13 +261,13 @@ def test_damaged_segment_loses_only_the_damaged_block(
 
 
 def test_damaged_slot_after_the_checkpoint_stops_the_fold(path: Path) -> None:
-    change(path, "UPDATE slot SET entry = x'00' WHERE slot = 600")
+    execute_sql(path, "UPDATE slot SET entry = x'00' WHERE slot = 600")
     report = verify_folder(path)
     assert any("beyond slot 600" in damage for damage in report.damages)
 
 
 def test_missing_slots_are_reported(path: Path) -> None:
-    change(path, "DELETE FROM slot WHERE slot BETWEEN 550 AND 559")
+    execute_sql(path, "DELETE FROM slot WHERE slot BETWEEN 550 AND 559")
     report = verify_folder(path)
     assert "slots 550 to 559 are missing" in report.damages
     assert any("beyond slot 550" in damage for damage in report.damages)
@@ -271,25 +275,23 @@ def test_missing_slots_are_reported(path: Path) -> None:
 
 @pytest.mark.parametrize("cell", ["x'31'", "x'00'"])
 def test_damaged_cell_is_reported(path: Path, cell: str) -> None:
-    change(path, f"UPDATE cell SET value = {cell}")
+    execute_sql(path, f"UPDATE cell SET value = {cell}")
     assert any("checkpoint" in damage for damage in verify_folder(path).damages)
 
 
 def test_damaged_boundary_is_reported(path: Path) -> None:
-    change(path, "UPDATE boundary SET below = 5")
+    execute_sql(path, "UPDATE boundary SET below = 5")
     assert any("boundary" in damage for damage in verify_folder(path).damages)
 
 
-@pytest.mark.parametrize("spoil", [Path.unlink, flip])
-def test_checkpoint_that_cannot_be_read_is_reported(
-    path: Path, spoil: Callable[[Path], None]
-) -> None:
-    spoil(blob_file(path, "checkpoint/512"))
+@pytest.mark.parametrize("damage_file", [Path.unlink, flip])
+def test_unreadable_checkpoint_is_reported(path: Path, damage_file: Callable[[Path], None]) -> None:
+    damage_file(blob_file(path, "checkpoint/512"))
     report = verify_folder(path)
     assert any("no node can start" in damage for damage in report.damages)
 
 
-def test_invalid_journal_file_is_reported_and_blobs_are_still_checked(
+def test_blobs_are_still_checked_if_journal_file_is_invalid(
     path: Path,
 ) -> None:
     (path / "journal.sqlite").write_bytes(b"?" * 5000)
@@ -299,21 +301,22 @@ def test_invalid_journal_file_is_reported_and_blobs_are_still_checked(
     assert len(report.damages) == 2
 
 
-def test_identity_that_is_missing_is_reported(path: Path) -> None:
+def test_missing_identity_file_is_reported(path: Path) -> None:
     (path / "tidings.json").unlink()
     assert any("tidings.json" in damage for damage in verify_folder(path).damages)
 
 
-def test_orphans_are_counted_and_are_no_damage(path: Path) -> None:
-    BlobFiles(path / "blobs").put("data/n0/orphan/1", b"nobody names it")
+def test_orphans_are_counted_but_not_reported_as_damage(path: Path) -> None:
+    orphans_before = verify_folder(path).orphan_count
+    BlobFiles(path / "blobs").put("data/n0/orphan/1", b"unreferenced")
     report = verify_folder(path)
     assert report.is_sound
-    assert report.orphan_count == verify_folder(path).orphan_count
+    assert report.orphan_count == orphans_before + 1
     assert "are unreferenced" in report.lines()[-1]
 
 
-def test_table_files_are_not_orphans_and_a_missing_one_is_damage(path: Path) -> None:
-    async def make_table() -> None:
+def test_table_files_are_checked_and_not_counted_as_orphans(path: Path) -> None:
+    async def create_table() -> None:
         async with (
             open_folder(path, random.Random(1)) as folder,
             asyncio.TaskGroup() as tasks,
@@ -322,7 +325,7 @@ def test_table_files_are_not_orphans_and_a_missing_one_is_damage(path: Path) -> 
                 folder.order,
                 folder.blobs,
                 peers=NoPeers("n0"),
-                clock=Midnight(),
+                clock=FrozenClock(),
                 rng=random.Random(2),
                 page_format=PAGES,
             )
@@ -333,14 +336,14 @@ def test_table_files_are_not_orphans_and_a_missing_one_is_damage(path: Path) -> 
             reserved = ReservedFiles(0, [1, 2])
             documents = {table_name("small"): table, reserved_name(topic_id, "ab"): reserved}
             await log.save_documents(
-                {name: msgspec.msgpack.encode(each) for name, each in documents.items()}
+                {name: msgspec.msgpack.encode(document) for name, document in documents.items()}
             )
             for number in (1, 2):
                 await folder.blobs.put(file_name("ab", number), b"a file")
             node.cancel()
 
     orphans = verify_folder(path).orphan_count
-    asyncio.run(make_table())
+    asyncio.run(create_table())
     report = verify_folder(path)
     assert report.is_sound
     assert report.orphan_count == orphans
@@ -349,50 +352,52 @@ def test_table_files_are_not_orphans_and_a_missing_one_is_damage(path: Path) -> 
     assert damage == "the table of small: blob table/ab/1 is missing"
 
 
-def test_torn_blob_is_not_damage_unless_referenced(path: Path) -> None:
+def test_torn_blob_at_end_of_pack_is_not_damage(path: Path) -> None:
     files = BlobFiles(path / "blobs", "data/")
     for number in (1, 2):
         files.put(f"data/n0/torn/{number}", random.Random(number).randbytes(200_000))
-    (pack,) = [each.path for each in files.places() if files.check(each) == "data/n0/torn/1"]
-    sound = pack.read_bytes()
+    (pack,) = [
+        location.path for location in files.places() if files.check(location) == "data/n0/torn/1"
+    ]
+    intact = pack.read_bytes()
     orphans = verify_folder(path).orphan_count
     # The last blob's header and size reached the disk, but some of its blocks did not.
-    pack.write_bytes(sound[:-65_536] + bytes(65_536))
+    pack.write_bytes(intact[:-65_536] + bytes(65_536))
     report = verify_folder(path)
     assert report.is_sound
     assert report.orphan_count == orphans
-    pack.write_bytes(sound[:65_536] + bytes(65_536) + sound[131_072:])
+    pack.write_bytes(intact[:65_536] + bytes(65_536) + intact[131_072:])
     assert not verify_folder(path).is_sound
 
 
-def test_torn_blob_that_an_entry_names_is_damage(path: Path) -> None:
-    packs = [each.path for each in BlobFiles(path / "blobs").places()]
-    pack = next(each for each in packs if each.parent.name == "packs")
+def test_torn_referenced_blob_is_damage(path: Path) -> None:
+    packs = [item.path for item in BlobFiles(path / "blobs").places()]
+    pack = next(item for item in packs if item.parent.name == "packs")
     data = pack.read_bytes()
     pack.write_bytes(data[:-100] + bytes(100))
     assert not verify_folder(path).is_sound
 
 
-def test_any_flipped_bit_is_reported_or_changes_nothing(path: Path) -> None:
-    """Free space in the journal's file may change; nothing else may."""
+def test_bit_flip_is_reported_or_harmless(path: Path) -> None:
+    """An unreported flip must leave the journal's rows unchanged."""
     rng = random.Random("flips")
     files = [item for item in sorted(path.rglob("*")) if item.is_file() and item.name != "lock"]
     for _ in range(40):
         file = rng.choice(files)
-        sound = file.read_bytes()
-        damaged = bytearray(sound)
-        damaged[rng.randrange(len(sound))] ^= 1 << rng.randrange(8)
+        intact = file.read_bytes()
+        damaged = bytearray(intact)
+        damaged[rng.randrange(len(intact))] ^= 1 << rng.randrange(8)
         file.write_bytes(damaged)
         if verify_folder(path).is_sound:
-            assert content_of(path) == content_of(path, file, sound)
-        file.write_bytes(sound)
+            assert journal_rows(path) == journal_rows(path, file, intact)
+        file.write_bytes(intact)
         for leftover in path.glob("journal.sqlite-*"):
             leftover.unlink()
 
 
-def content_of(path: Path, file: Path | None = None, instead: bytes = b"") -> list[object]:
+def journal_rows(path: Path, file: Path | None = None, replacement: bytes = b"") -> list[object]:
     if file is not None:
-        file.write_bytes(instead)
+        file.write_bytes(replacement)
     connection = apsw.Connection(str(path / "journal.sqlite"))
     with contextlib.closing(connection):
         return [
@@ -402,10 +407,12 @@ def content_of(path: Path, file: Path | None = None, instead: bytes = b"") -> li
         ]
 
 
-# The command ------------------------------------------------------------------------------------
+# Command line -----------------------------------------------------------------------------------
 
 
-def test_command_exits_with_0_1_and_2(path: Path, tmp_path: Path) -> None:
+def test_exit_code_is_0_if_sound_1_if_damaged_2_if_not_a_data_folder(
+    path: Path, tmp_path: Path
+) -> None:
     sound = CliRunner().invoke(tidings, ["verify", str(path)])
     assert (sound.exit_code, sound.output.split(":")[0]) == (0, "sound")
     (name, *_) = data_blobs(path)
@@ -414,12 +421,12 @@ def test_command_exits_with_0_1_and_2(path: Path, tmp_path: Path) -> None:
     assert damaged.exit_code == 1
     assert "DAMAGED" in damaged.output
     assert "LOST     large 0: offsets" in damaged.output
-    nothing = CliRunner().invoke(tidings, ["verify", str(tmp_path)])
-    assert nothing.exit_code == 2
-    assert "not a data folder" in nothing.output
+    not_a_folder = CliRunner().invoke(tidings, ["verify", str(tmp_path)])
+    assert not_a_folder.exit_code == 2
+    assert "not a data folder" in not_a_folder.output
 
 
-def test_folder_that_is_in_use_is_not_verified(path: Path) -> None:
+def test_verify_refuses_folder_in_use(path: Path) -> None:
     async def main() -> None:
         async with open_folder(path, random.Random(1)):
             with pytest.raises(Unavailable, match="in use by process"):
@@ -435,9 +442,9 @@ def test_report_merges_adjacent_ranges() -> None:
     assert [(first, last) for first, last, _ in report.lost[LARGE]] == [(0, 29), (40, 49)]
 
 
-def test_command_names_batches_that_were_stored_malformed(tmp_path: Path) -> None:
+def test_command_reports_batches_that_producer_sent_malformed(tmp_path: Path) -> None:
     good = batch(b"good")
-    # Both checksums are right: the broker's, and the one of the producer.
+    # The batch has trailing bytes, but both the store's checksum and the batch CRC are valid.
     bad = bytearray(good + b"zzzz")
     bad[8:12] = (len(bad) - 12).to_bytes(4, "big")
     bad[17:21] = crc32c(bytes(bad[21:])).to_bytes(4, "big")
@@ -448,7 +455,7 @@ def test_command_names_batches_that_were_stored_malformed(tmp_path: Path) -> Non
                 folder.order,
                 folder.blobs,
                 peers=NoPeers("n0"),
-                clock=Midnight(),
+                clock=FrozenClock(),
                 rng=random.Random(1),
             )
             async with asyncio.TaskGroup() as tasks:
@@ -459,6 +466,8 @@ def test_command_names_batches_that_were_stored_malformed(tmp_path: Path) -> Non
                 node.cancel()
 
     asyncio.run(main())
-    found = CliRunner().invoke(tidings, ["verify", str(tmp_path / "data")])
-    assert found.exit_code == 1
-    assert "small 0: offsets 1 to 2: their producer sent a malformed batch: 4 bytes" in found.output
+    result = CliRunner().invoke(tidings, ["verify", str(tmp_path / "data")])
+    assert result.exit_code == 1
+    assert (
+        "small 0: offsets 1 to 2: their producer sent a malformed batch: 4 bytes" in result.output
+    )

@@ -1,4 +1,4 @@
-"""`tidings verify` on stores that brokers are using, and its command line."""
+"""`tidings verify` on the stores of a running cluster, and its arguments."""
 
 import asyncio
 import os
@@ -26,7 +26,7 @@ PAGES = PageFormat(10, 1000, 10**6, has_segments=True)
 
 
 class SlowBlobs:
-    """Reads so slowly that brokers delete blobs meanwhile."""
+    """Delays each read, so that brokers can delete blobs during verification."""
 
     def __init__(self, blobs: MemoryBlobStore) -> None:
         self._blobs = blobs
@@ -41,7 +41,7 @@ class SlowBlobs:
 
 
 @on_virtual_time
-async def test_blobs_that_brokers_delete_during_the_check_are_not_lost() -> None:
+async def test_blobs_deleted_during_verify_are_not_reported_as_lost() -> None:
     order, blobs = MemoryOrderStore(inline_bytes_max=0), MemoryBlobStore()
     settings = Settings(linger_s=0, checkpoint_pages=1, collect_interval_s=1)
     log, slow = make_log(order, blobs, settings=settings, page_format=PAGES), SlowBlobs(blobs)
@@ -67,7 +67,7 @@ async def test_blobs_that_brokers_delete_during_the_check_are_not_lost() -> None
         (["postgres://admin:secret@127.0.0.1:1/log"], "this is a URL"),
     ],
 )
-def test_ambiguous_stores_are_a_usage_error(arguments: list[str], message: str) -> None:
+def test_invalid_store_arguments_are_a_usage_error(arguments: list[str], message: str) -> None:
     result = CliRunner().invoke(main, ["verify", *arguments])
     assert result.exit_code == 2
     assert message in result.output
@@ -82,13 +82,13 @@ def test_terminal_shows_a_progress_bar(tmp_path: Path) -> None:
             await log.append("news", os.urandom(300_000))
 
     asyncio.run(fill())
-    user, terminal = pty.openpty()
+    controller, terminal = pty.openpty()
     try:
         command = [sys.executable, "-m", "tidings", "verify", str(tmp_path)]
         subprocess.run(command, stdout=terminal, stderr=terminal, check=True, timeout=120)
-        output = os.read(user, 65_536).decode()
+        output = os.read(controller, 65_536).decode()
     finally:
-        os.close(user)
+        os.close(controller)
         os.close(terminal)
     assert "]  50% reading files" in output
     assert "\x1b[Ksound: " in output

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.maintenance.verify.test_verify import PAGES, Remembering, store
+from tests.maintenance.verify.test_verify import PAGES, RecordingOrderStore, store
 from tidings.core.entry import InTransaction, ProducerStamp
 from tidings.deployment.standalone import NoPeers
 from tidings.engine.log import Log, NewBatch
@@ -34,8 +34,8 @@ def batch(key: int, producer: tuple[int, int, int] = (-1, -1, -1), flags: int = 
     return encode_batch(records, Compression.NONE, producer, flags)
 
 
-async def fill(order: Remembering, blobs: MemoryBlobStore) -> str:
-    """Write keys twice, compact, and run a transaction; return the extent's blob."""
+async def fill(order: RecordingOrderStore, blobs: MemoryBlobStore) -> str:
+    """Write each key twice, compact, and commit a transaction. Return the extent's blob name."""
     clock = SimClock(asyncio.get_running_loop().time)
     log = Log(
         order,
@@ -55,27 +55,31 @@ async def fill(order: Remembering, blobs: MemoryBlobStore) -> str:
         await asyncio.sleep(15)
         (extent,) = log.state.partitions[STATE].extents
         coordinator = TransactionCoordinator(log, clock)
-        held = await coordinator.register("writer", 10_000)
-        producer = (held.producer_id, held.epoch, 0)
-        claim = InTransaction("writer", held.producer_id, held.epoch, joins=True)
+        registration = await coordinator.register("writer", 10_000)
+        producer = (registration.producer_id, registration.epoch, 0)
+        transaction = InTransaction(
+            "writer", registration.producer_id, registration.epoch, joins=True
+        )
         data = batch(1, producer, TRANSACTIONAL)
         await log.append_all(
-            [NewBatch(STATE, data, 1, ProducerStamp(*producer), transaction=claim)]
+            [NewBatch(STATE, data, 1, ProducerStamp(*producer), transaction=transaction)]
         )
-        await coordinator.end("writer", (held.producer_id, held.epoch), is_commit=True)
+        await coordinator.end(
+            "writer", (registration.producer_id, registration.epoch), is_commit=True
+        )
         node.cancel()
     return extent.document.name
 
 
 @pytest.fixture
 def compacted(tmp_path: Path) -> tuple[Path, str]:
-    order, blobs = Remembering(), MemoryBlobStore()
+    order, blobs = RecordingOrderStore(), MemoryBlobStore()
     extent = run(fill(order, blobs))
     asyncio.run(store(tmp_path / "data", order, blobs))
     return tmp_path / "data", extent
 
 
-def test_compacted_topic_and_marker_verify(compacted: tuple[Path, str]) -> None:
+def test_compacted_topic_with_transaction_marker_is_sound(compacted: tuple[Path, str]) -> None:
     path, _ = compacted
     report = verify_folder(path, Checks(find_malformed))
     assert report.is_sound, report.lines()

@@ -12,7 +12,7 @@ TIMES_MS = [*range(1_000_000, 1_010_000, 1000), 1234567, 1234567, 1234567, 2_000
 
 
 @pytest.mark.parametrize("path", BATCHES, ids=[path.stem for path in BATCHES])
-def test_batch_of_a_real_client_is_accepted_and_read(path: Path) -> None:
+def test_captured_batch_is_accepted_and_decoded(path: Path) -> None:
     data = path.read_bytes()
     header = check(data, produce_version=9, size_bytes_max=len(data))
     assert isinstance(header, BatchHeader)

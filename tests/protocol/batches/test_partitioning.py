@@ -1,4 +1,4 @@
-"""Keys are partitioned as in Kafka's clients."""
+"""Key partitioning matches Kafka's clients."""
 
 from importlib import import_module
 
@@ -6,10 +6,10 @@ import pytest
 
 from tidings.protocol.batches.partitioning import murmur2, partition_of
 
-murmur2_of_kafka_python = import_module("kafka.partitioner.default").murmur2
+kafka_python_murmur2 = import_module("kafka.partitioner.default").murmur2
 
-# From the tests of Kafka's own implementation, whose numbers are signed.
-JAVA = {
+# Test vectors from Kafka's Java client, whose hashes are signed.
+JAVA_HASHES = {
     b"21": -973932308,
     b"foobar": -790332482,
     b"a-little-bit-long-string": -985981536,
@@ -19,16 +19,16 @@ JAVA = {
 }
 
 
-@pytest.mark.parametrize("key", JAVA)
+@pytest.mark.parametrize("key", JAVA_HASHES)
 def test_murmur2_matches_kafka(key: bytes) -> None:
-    assert murmur2(key) == JAVA[key] % 2**32
+    assert murmur2(key) == JAVA_HASHES[key] % 2**32
 
 
-def test_murmur2_matches_kafka_python_for_every_length() -> None:
+def test_murmur2_matches_kafka_python_for_lengths_up_to_39() -> None:
     for length in range(40):
         key = bytes(range(255, 255 - length, -1))
-        assert murmur2(key) == murmur2_of_kafka_python(key) % 2**32
+        assert murmur2(key) == kafka_python_murmur2(key) % 2**32
 
 
 def test_partition_of_a_key_matches_java() -> None:
-    assert partition_of(b"foobar", 7) == (JAVA[b"foobar"] & 0x7FFFFFFF) % 7
+    assert partition_of(b"foobar", 7) == (JAVA_HASHES[b"foobar"] & 0x7FFFFFFF) % 7

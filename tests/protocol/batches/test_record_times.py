@@ -22,7 +22,7 @@ from tidings.protocol.batches.compression import decompress
 from tidings.protocol.batches.record_batch import Compression, read_header, with_log_append_time
 from tidings.protocol.batches.record_times import RecordTime, record_times
 
-CODES = list(Compression)
+CODECS = list(Compression)
 RECORDS = [MadeRecord(FIRST_MS + number, b"x" * 40, b"key") for number in (0, 7, -3, 7)]
 
 
@@ -37,60 +37,60 @@ RECORDS = [MadeRecord(FIRST_MS + number, b"x" * 40, b"key") for number in (0, 7,
         min_size=1,
         max_size=30,
     ),
-    st.sampled_from(CODES),
+    st.sampled_from(CODECS),
 )
-def test_times_of_any_batch_are_those_of_its_records(
-    records: list[MadeRecord], code: Compression
+def test_record_times_returns_each_records_timestamp(
+    records: list[MadeRecord], codec: Compression
 ) -> None:
-    found = list(record_times(batch_of(records, attributes=code)))
-    assert found == [RecordTime(delta, made.timestamp_ms) for delta, made in enumerate(records)]
+    times = list(record_times(batch_of(records, attributes=codec)))
+    assert times == [RecordTime(delta, record.timestamp_ms) for delta, record in enumerate(records)]
 
 
-def test_times_of_framed_snappy_are_found() -> None:
-    plain = b"".join(record_bytes(delta, FIRST_MS, made) for delta, made in enumerate(RECORDS))
+def test_record_times_reads_xerial_framed_snappy() -> None:
+    plain = b"".join(record_bytes(delta, FIRST_MS, record) for delta, record in enumerate(RECORDS))
     data = batch_of(RECORDS, attributes=Compression.SNAPPY, payload=xerial(plain))
     assert [time.timestamp_ms - FIRST_MS for time in record_times(data)] == [0, 7, -3, 7]
 
 
-def test_times_of_log_append_time_are_all_that_time() -> None:
+def test_log_append_time_applies_to_every_record() -> None:
     data = batch_of(RECORDS)
     data = with_log_append_time(data, read_header(data), 123)
     assert list(record_times(data)) == [RecordTime(delta, 123) for delta in range(4)]
 
 
-@pytest.mark.parametrize("code", CODES[1:])
-def test_decompress_beyond_the_limit_raises(code: Compression) -> None:
-    bomb = compress(code, bytes(100_000))
-    assert decompress(code, memoryview(bomb), 100_000) == bytes(100_000)
+@pytest.mark.parametrize("codec", CODECS[1:])
+def test_decompress_raises_above_size_limit(codec: Compression) -> None:
+    bomb = compress(codec, bytes(100_000))
+    assert decompress(codec, memoryview(bomb), 100_000) == bytes(100_000)
     with pytest.raises(InvalidRequest):
-        decompress(code, memoryview(bomb), 99_999)
+        decompress(codec, memoryview(bomb), 99_999)
 
 
-@pytest.mark.parametrize("code", [Compression.GZIP, Compression.LZ4, Compression.ZSTD])
-@pytest.mark.parametrize("spoil", [lambda _: b"nonsense", lambda frame: frame[:-3]])
+@pytest.mark.parametrize("codec", [Compression.GZIP, Compression.LZ4, Compression.ZSTD])
+@pytest.mark.parametrize("corrupt", [lambda _: b"nonsense", lambda frame: frame[:-3]])
 def test_invalid_data_does_not_grow_the_scratch_buffer(
-    code: Compression, spoil: Callable[[bytes], bytes], monkeypatch: pytest.MonkeyPatch
+    codec: Compression, corrupt: Callable[[bytes], bytes], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    frame = compress(code, b"record" * 100)
-    # A buffer that an earlier test has grown to its maximum could not grow again.
+    frame = compress(codec, b"record" * 100)
+    # Reset the buffer, which an earlier test may have grown to its maximum.
     monkeypatch.setattr(compression._scratch, "buffer", bytearray(compression.SCRATCH_BYTES_MIN))
     with pytest.raises(InvalidRequest, match="invalid"):
-        decompress(code, memoryview(spoil(frame)))
+        decompress(codec, memoryview(corrupt(frame)))
     assert len(compression._scratch.buffer) == compression.SCRATCH_BYTES_MIN
-    decompress(code, memoryview(compress(code, bytes(compression.SCRATCH_BYTES_MIN + 1))))
+    decompress(codec, memoryview(compress(codec, bytes(compression.SCRATCH_BYTES_MIN + 1))))
     assert len(compression._scratch.buffer) > compression.SCRATCH_BYTES_MIN
 
 
-@pytest.mark.parametrize("code", CODES[1:])
-def test_records_larger_than_the_scratch_buffer_are_decompressed_whole(code: Compression) -> None:
+@pytest.mark.parametrize("codec", CODECS[1:])
+def test_records_larger_than_the_scratch_buffer_are_decompressed_whole(codec: Compression) -> None:
     records = b"a record " * (compression.SCRATCH_BYTES_MAX // 8)
-    assert decompress(code, memoryview(compress(code, records))) == records
+    assert decompress(codec, memoryview(compress(codec, records))) == records
 
 
-@pytest.mark.parametrize("code", CODES[1:])
-def test_decompressed_records_survive_the_next_decompression(code: Compression) -> None:
-    first = decompress(code, memoryview(compress(code, b"first")))
-    decompress(code, memoryview(compress(code, b"other")))
+@pytest.mark.parametrize("codec", CODECS[1:])
+def test_decompressed_data_is_not_overwritten_by_next_call(codec: Compression) -> None:
+    first = decompress(codec, memoryview(compress(codec, b"first")))
+    decompress(codec, memoryview(compress(codec, b"other")))
     assert first == b"first"
 
 
@@ -102,25 +102,29 @@ def test_snappy_limit_applies_to_the_sum_of_blocks() -> None:
 
 
 @pytest.mark.parametrize("size", [-1, 0, 1000])
-def test_decompress_snappy_block_with_a_wrong_size_raises(size: int) -> None:
+def test_snappy_block_with_wrong_size_is_rejected(size: int) -> None:
     framed = xerial(b"abc")[:16] + struct.pack(">i", size) + cramjam.snappy.compress_raw(b"abc")
     with pytest.raises(InvalidRequest):
         decompress(Compression.SNAPPY, memoryview(bytes(framed)))
 
 
-@given(st.sampled_from(CODES[1:]), st.binary(max_size=100))
-def test_decompress_any_bytes_gives_bytes_or_raises(code: Compression, data: bytes) -> None:
+@given(st.sampled_from(CODECS[1:]), st.binary(max_size=100))
+def test_decompress_raises_only_invalid_request_on_arbitrary_bytes(
+    codec: Compression, data: bytes
+) -> None:
     with contextlib.suppress(InvalidRequest):
-        decompress(code, memoryview(data), 10_000)
+        decompress(codec, memoryview(data), 10_000)
 
 
-@given(st.sampled_from(CODES), st.data())
-def test_corrupt_batch_gives_times_or_an_error(code: Compression, data: st.DataObject) -> None:
-    batch = batch_of(RECORDS, attributes=code)
+@given(st.sampled_from(CODECS), st.data())
+def test_record_times_of_corrupt_batch_succeeds_or_raises_invalid_request(
+    codec: Compression, data: st.DataObject
+) -> None:
+    batch = batch_of(RECORDS, attributes=codec)
     position = data.draw(st.integers(61, len(batch) - 1))
-    spoiled = with_changed_byte(batch, position, data.draw(st.integers(1, 255)))
+    corrupted = with_changed_byte(batch, position, data.draw(st.integers(1, 255)))
     with contextlib.suppress(InvalidRequest):
-        assert len(list(record_times(spoiled))) == len(RECORDS)
+        assert len(list(record_times(corrupted))) == len(RECORDS)
 
 
 @pytest.mark.parametrize(

@@ -26,24 +26,23 @@ FIELDS = st.builds(
 
 
 @given(st.lists(FIELDS, min_size=1, max_size=20), st.sampled_from(Compression))
-def test_records_survive_a_round_trip(
-    records: list[RecordFields], compression: Compression
-) -> None:
+def test_records_round_trip(records: list[RecordFields], compression: Compression) -> None:
     data = encode_batch(records, compression)
     header = check(data, produce_version=13, size_bytes_max=len(data))
     assert isinstance(header, BatchHeader), header
     assert header.max_timestamp_ms == max(record.timestamp_ms for record in records)
-    assert [placed.fields for placed in decode_batch(data)] == records
-    assert [placed.offset_delta for placed in decode_batch(data)] == list(range(len(records)))
+    assert [decoded.fields for decoded in decode_batch(data)] == records
+    assert [decoded.offset_delta for decoded in decode_batch(data)] == list(range(len(records)))
 
 
 @given(st.lists(FIELDS, min_size=1, max_size=5), st.sampled_from(Compression))
-def test_batch_is_read_by_kafka_python(
+def test_kafka_python_decodes_encoded_batch(
     records: list[RecordFields], compression: Compression
 ) -> None:
     batch = MemoryRecords(encode_batch(records, compression)).next_batch()
     assert [
-        RecordFields(one.timestamp, one.key, one.value, tuple(one.headers)) for one in batch
+        RecordFields(record.timestamp, record.key, record.value, tuple(record.headers))
+        for record in batch
     ] == records
 
 
@@ -55,43 +54,43 @@ def test_lz4_blocks_are_independent_as_java_requires() -> None:
 
 
 @given(st.data())
-def test_truncated_batch_is_rejected_or_read(data: st.DataObject) -> None:
-    whole = encode_batch([RecordFields(0, b"key", b"value", (("h", b"v"),))] * 3, Compression.NONE)
-    position = data.draw(st.integers(61, len(whole) - 1))
-    changed = whole[:position] + bytes([data.draw(st.integers(0, 255))]) + whole[position + 1 :]
-    changed = changed[: data.draw(st.integers(61, len(whole)))]
+def test_c_and_python_decoders_agree_on_corrupt_batches(data: st.DataObject) -> None:
+    intact = encode_batch([RecordFields(0, b"key", b"value", (("h", b"v"),))] * 3, Compression.NONE)
+    position = data.draw(st.integers(61, len(intact) - 1))
+    changed = intact[:position] + bytes([data.draw(st.integers(0, 255))]) + intact[position + 1 :]
+    changed = changed[: data.draw(st.integers(61, len(intact)))]
     with suppress(InvalidRequest):
         list(decode_batch(changed))
-    assert both_ways(changed)
+    assert decoders_agree(changed)
 
 
-def both_ways(data: bytes, first_delta: int = 0) -> bool:
-    """Return whether the compiled code and Python decode the same, or refuse it alike."""
-    found = []
+def decoders_agree(data: bytes, first_delta: int = 0) -> bool:
+    """Return whether the C and Python decoders give the same records and the same error."""
+    results = []
     compiled = records_module._decode_fast
     for decode in (compiled, records_module._not_compiled):
-        read: list[object] = []
+        decoded: list[object] = []
         with patch.object(records_module, "_decode_fast", decode):
             try:
-                read.extend(decode_batch(data, first_delta))
+                decoded.extend(decode_batch(data, first_delta))
             except InvalidRequest as error:
-                read.append(str(error))
-        found.append(read)
-    return found[0] == found[1]
+                decoded.append(str(error))
+        results.append(decoded)
+    return results[0] == results[1]
 
 
 @given(st.lists(FIELDS, min_size=1, max_size=20), st.integers(0, 25))
-def test_compiled_code_decodes_the_same_as_python(
+def test_c_and_python_decoders_agree_on_valid_batches(
     records: list[RecordFields], first_delta: int
 ) -> None:
-    assert both_ways(encode_batch(records, Compression.NONE), first_delta)
+    assert decoders_agree(encode_batch(records, Compression.NONE), first_delta)
 
 
-def test_compiled_code_is_used_when_available() -> None:
+def test_c_decoder_is_used_when_available() -> None:
     try:
         compiled = import_module("tidings.protocol.batches._walk")
     except ImportError:
         compiled = None
-    # An older one lacks it.
-    is_there = hasattr(compiled, "decode_records")
-    assert is_there == (records_module._decode_fast is not records_module._not_compiled)
+    # An outdated build of the extension lacks this function.
+    is_compiled = hasattr(compiled, "decode_records")
+    assert is_compiled == (records_module._decode_fast is not records_module._not_compiled)

@@ -1,4 +1,4 @@
-"""The record walk gives the same results in Python and in C."""
+"""The Python and C implementations of `walk_records` give the same results."""
 
 import importlib.util
 
@@ -38,37 +38,37 @@ def test_compiled_walk_is_used_when_available() -> None:
 
 
 def record(*fields: bytes) -> bytes:
-    """Return a record with these bytes after its attributes."""
+    """Return a length-prefixed record with the given fields after the attributes byte."""
     body = b"\0" + b"".join(fields)
     return varint(len(body)) + body
 
 
 ZERO, NULL, HUGE = varint(0), varint(-1), varint(2**31 - 1)
-BEGINNING = ZERO + ZERO
+ZERO_DELTAS = ZERO + ZERO
 
 MALFORMED = {
     "no record": b"",
-    "a length that does not end": b"\x80",
-    "a length of six bytes": b"\x80" * 5 + b"\x01",
-    "a length of 33 bits": b"\x80" * 4 + b"\x10",
-    "a length of zero": ZERO,
-    "a negative length": varint(-5) + bytes(20),
-    "a length beyond the end": varint(100) + bytes(20),
-    "nothing but attributes": record(),
-    "a time of eleven bytes": record(b"\x80" * 10 + b"\x01", ZERO, NULL, NULL, ZERO),
-    "a time of 65 bits": record(b"\x80" * 9 + b"\x02", ZERO, NULL, NULL, ZERO),
-    "a key that is too long": record(BEGINNING, varint(9), b"k", NULL, ZERO),
-    "a value that is too long": record(BEGINNING, NULL, HUGE, ZERO),
-    "no headers": record(BEGINNING, NULL, NULL),
-    "a negative header count": record(BEGINNING, NULL, NULL, varint(-27)),
-    "a header count without headers": record(BEGINNING, NULL, NULL, HUGE),
-    "a header without a name": record(BEGINNING, NULL, NULL, varint(1), NULL, NULL),
-    "a header name that is too long": record(BEGINNING, NULL, NULL, varint(1), HUGE, NULL),
-    "a header value that is too long": record(BEGINNING, NULL, NULL, varint(1), ZERO, HUGE),
-    "a negative key": record(BEGINNING, varint(-2), NULL, ZERO),
-    "a negative value": record(BEGINNING, NULL, varint(-2), ZERO),
-    "a negative header value": record(BEGINNING, NULL, NULL, varint(1), ZERO, varint(-2)),
-    "bytes after the headers": record(BEGINNING, NULL, NULL, ZERO, b"zz"),
+    "unterminated length": b"\x80",
+    "six-byte length": b"\x80" * 5 + b"\x01",
+    "33-bit length": b"\x80" * 4 + b"\x10",
+    "zero length": ZERO,
+    "negative length": varint(-5) + bytes(20),
+    "length past end": varint(100) + bytes(20),
+    "attributes only": record(),
+    "eleven-byte timestamp": record(b"\x80" * 10 + b"\x01", ZERO, NULL, NULL, ZERO),
+    "65-bit timestamp": record(b"\x80" * 9 + b"\x02", ZERO, NULL, NULL, ZERO),
+    "key too long": record(ZERO_DELTAS, varint(9), b"k", NULL, ZERO),
+    "value too long": record(ZERO_DELTAS, NULL, HUGE, ZERO),
+    "missing header count": record(ZERO_DELTAS, NULL, NULL),
+    "negative header count": record(ZERO_DELTAS, NULL, NULL, varint(-27)),
+    "header count without headers": record(ZERO_DELTAS, NULL, NULL, HUGE),
+    "null header key": record(ZERO_DELTAS, NULL, NULL, varint(1), NULL, NULL),
+    "header key too long": record(ZERO_DELTAS, NULL, NULL, varint(1), HUGE, NULL),
+    "header value too long": record(ZERO_DELTAS, NULL, NULL, varint(1), ZERO, HUGE),
+    "negative key length": record(ZERO_DELTAS, varint(-2), NULL, ZERO),
+    "negative value length": record(ZERO_DELTAS, NULL, varint(-2), ZERO),
+    "negative header value length": record(ZERO_DELTAS, NULL, NULL, varint(1), ZERO, varint(-2)),
+    "bytes after the headers": record(ZERO_DELTAS, NULL, NULL, ZERO, b"zz"),
 }
 
 
@@ -76,17 +76,17 @@ MALFORMED = {
 @pytest.mark.parametrize("data", MALFORMED.values(), ids=MALFORMED.keys())
 def test_malformed_record_ends_the_walk(walk_records: Walk, data: bytes) -> None:
     good = record_bytes(0, 0, MadeRecord(0))
-    found = walk_records(good + data + good, 0, 3, 0, NO_LIMITS)
-    assert found[2] is not None
+    result = walk_records(good + data + good, 0, 3, 0, NO_LIMITS)
+    assert result[2] is not None
     # Some malformed records consume part of the next one.
-    assert found[2][-1][0] in {1, 2}
+    assert result[2][-1][0] in {1, 2}
     assert walk_records(data, 0, 1, 0, NO_LIMITS)[2] == [(0, 0)]
     with pytest.raises(InvalidRequest):
         read_record(data, 0, 0)
 
 
 @each_walk
-def test_timestamp_of_more_than_64_bits_is_malformed(walk_records: Walk) -> None:
+def test_timestamp_overflow_is_malformed(walk_records: Walk) -> None:
     data = record(varint(1), ZERO, NULL, NULL, ZERO)
     assert walk_records(data, 0, 1, TIMESTAMP_MS_MAX - 1, NO_LIMITS)[2] is None
     assert walk_records(data, 0, 1, TIMESTAMP_MS_MAX, NO_LIMITS)[2] == [(0, 0)]
@@ -100,16 +100,16 @@ def test_walk_reports_bytes_after_the_last_record(walk_records: Walk) -> None:
 
 
 @each_walk
-def test_walk_returns_times_order_and_keys(walk_records: Walk) -> None:
-    made = [MadeRecord(50, key=b"k"), MadeRecord(-1), MadeRecord(70), MadeRecord(-9, key=b"")]
-    parts = [record_bytes(place, 50, each) for place, each in enumerate(made)]
+def test_walk_reports_max_timestamp_offset_order_and_limit_violations(walk_records: Walk) -> None:
+    records = [MadeRecord(50, key=b"k"), MadeRecord(-1), MadeRecord(70), MadeRecord(-9, key=b"")]
+    parts = [record_bytes(index, 50, source_record) for index, source_record in enumerate(records)]
     data, starts = b"..." + b"".join(parts), [3 + len(b"".join(parts[:n])) for n in range(4)]
 
     def faults(*limits: int) -> list[int] | None:
-        found = walk_records(data, 3, 4, 50, limits)
-        assert found[:2] == (70, True)
-        assert all(position == starts[place] for place, position in found[2] or ())
-        return found[2] and [place for place, _ in found[2]]
+        result = walk_records(data, 3, 4, 50, limits)
+        assert result[:2] == (70, True)
+        assert all(position == starts[index] for index, position in result[2] or ())
+        return result[2] and [index for index, _ in result[2]]
 
     assert faults(-9, 70, False) is None
     assert faults(-8, 70, False) == [3]
@@ -121,29 +121,33 @@ def test_walk_returns_times_order_and_keys(walk_records: Walk) -> None:
 
 @each_walk
 def test_walk_stops_at_the_error_limit(walk_records: Walk) -> None:
-    data = b"".join(record_bytes(place, 0, MadeRecord(0)) for place in range(FAULTS_MAX + 5))
-    found = walk_records(data, 0, FAULTS_MAX + 5, 0, (0, 0, True))
-    assert found[2] is not None
-    assert len(found[2]) == FAULTS_MAX
+    data = b"".join(record_bytes(index, 0, MadeRecord(0)) for index in range(FAULTS_MAX + 5))
+    result = walk_records(data, 0, FAULTS_MAX + 5, 0, (0, 0, True))
+    assert result[2] is not None
+    assert len(result[2]) == FAULTS_MAX
 
 
 @given(st.binary(max_size=60), st.integers(0, 5), times, limits)
-def test_walks_agree_on_any_bytes(data: bytes, count: int, base_ms: int, limits: Limits) -> None:
-    found = {walk(data, 0, count, base_ms, limits).__repr__() for walk in WALKS.values()}
-    assert len(found) == 1
+def test_c_and_python_walks_agree_on_arbitrary_bytes(
+    data: bytes, count: int, base_ms: int, limits: Limits
+) -> None:
+    results = {walk(data, 0, count, base_ms, limits).__repr__() for walk in WALKS.values()}
+    assert len(results) == 1
 
 
 @given(GOOD_RECORDS, st.data(), limits)
-def test_walks_agree_on_records_with_a_changed_byte(
-    made: list[MadeRecord], data: st.DataObject, limits: Limits
+def test_c_and_python_walks_agree_on_corrupt_records(
+    originals: list[MadeRecord], data: st.DataObject, limits: Limits
 ) -> None:
-    sound = b"".join(record_bytes(place, 0, each) for place, each in enumerate(made))
-    changed = bytearray(sound)
-    changed[data.draw(st.integers(0, len(sound) - 1))] = data.draw(st.integers(0, 255))
-    for records in (sound, bytes(changed), memoryview(changed)):
-        found = [walk(records, 0, len(made), 0, limits) for walk in WALKS.values()]
-        assert found[0] == found[-1]
-    assert walk_in_python(sound, 0, len(made), 0, NO_LIMITS)[2] is None
+    intact = b"".join(
+        record_bytes(index, 0, source_record) for index, source_record in enumerate(originals)
+    )
+    changed = bytearray(intact)
+    changed[data.draw(st.integers(0, len(intact) - 1))] = data.draw(st.integers(0, 255))
+    for records in (intact, bytes(changed), memoryview(changed)):
+        results = [walk(records, 0, len(originals), 0, limits) for walk in WALKS.values()]
+        assert results[0] == results[-1]
+    assert walk_in_python(intact, 0, len(originals), 0, NO_LIMITS)[2] is None
 
 
 @given(st.integers(-(2**63), 2**63 - 1), st.sampled_from([32, 64]))

@@ -1,7 +1,8 @@
-"""SCRAM and PLAIN without a network, against the RFC's example and another library."""
+"""SCRAM and PLAIN exchanges, checked against the example in RFC 7677 and the scramp library."""
 
 import asyncio
 import hashlib
+import hmac
 from base64 import b64decode, b64encode
 from typing import Any
 
@@ -32,21 +33,21 @@ SALT = b64decode("W22ZaJ0SNY7soEsUEjb6gQ==")
 CLIENT_NONCE = "rOprNGfwEbeRWgbNEkqO"
 
 
-def kept(scram: Scram, password: str, salt: bytes = SALT) -> Credential:
+def credential_for(scram: Scram, password: str, salt: bytes = SALT) -> Credential:
     return credential(scram, salted_password(scram, password, salt, 4096), salt, 4096)
 
 
-class Fixed(ScramExchange):
+class FixedNonceExchange(ScramExchange):
     """An exchange with the server nonce of the RFC's example."""
 
-    def __init__(self, found: Credential) -> None:
-        super().__init__(Scram.SHA_256, lambda *_: found, b"")
+    def __init__(self, stored: Credential) -> None:
+        super().__init__(Scram.SHA_256, lambda *_: stored, b"")
         self._nonce = b"%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0"
 
 
 @on_virtual_time
-async def test_example_of_the_rfc() -> None:
-    exchange = Fixed(kept(Scram.SHA_256, "pencil"))
+async def test_exchange_matches_rfc_7677_example() -> None:
+    exchange = FixedNonceExchange(credential_for(Scram.SHA_256, "pencil"))
     first = await exchange.take(f"n,,n=user,r={CLIENT_NONCE}".encode())
     nonce = f"{CLIENT_NONCE}%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0"
     assert first == f"r={nonce},s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096".encode()
@@ -68,14 +69,14 @@ PASSWORDS = st.text(st.characters(min_codepoint=33, max_codepoint=126), min_size
 )
 @example(Scram.SHA_256, "a,b=c", "x", "x", SALT)
 @example(Scram.SHA_512, "=2C", "same", "same", SALT)
-def test_other_scram_library_authenticates_only_with_the_right_password(
+def test_scramp_client_authenticates_only_with_correct_password(
     scram: Scram, name: str, password: str, typed: str, salt: bytes
 ) -> None:
-    asked = []
+    lookups = []
 
     def find(variant: Scram, user: str) -> Credential:
-        asked.append((variant, user))
-        return kept(scram, password, salt)
+        lookups.append((variant, user))
+        return credential_for(scram, password, salt)
 
     async def main() -> None:
         escaped = name.replace("=", "=3D").replace(",", "=2C")
@@ -83,9 +84,9 @@ def test_other_scram_library_authenticates_only_with_the_right_password(
         first = client.get_client_first().replace("n=x,", f"n={escaped},")
         client.client_first_bare = client.client_first_bare.replace("n=x,", f"n={escaped},")
         exchange = ScramExchange(scram, find, b"nonce")
-        answer = await exchange.take(first.encode())
-        assert isinstance(answer, bytes)
-        client.set_server_first(answer.decode())
+        challenge = await exchange.take(first.encode())
+        assert isinstance(challenge, bytes)
+        client.set_server_first(challenge.decode())
         final = client.get_client_final().encode()
         if typed == password:
             accepted = await exchange.take(final)
@@ -97,31 +98,29 @@ def test_other_scram_library_authenticates_only_with_the_right_password(
                 await exchange.take(final)
 
     run(main())
-    assert asked == [(scram, name)]
+    assert lookups == [(scram, name)]
 
 
-def client_final(first: bytes, answer: bytes, password: str, **changes: Any) -> bytes:
-    """Return the last message of a client; `changes` replace parts of it."""
-    parts = dict(part.split(b"=", 1) for part in answer.split(b","))
+def client_final(first: bytes, challenge: bytes, password: str, **changes: Any) -> bytes:
+    """Return a client-final message. `changes` overrides its nonce, header or proof."""
+    parts = dict(part.split(b"=", 1) for part in challenge.split(b","))
     nonce = changes.get("nonce", parts[b"r"])
     bare = b"c=%s,r=%s" % (changes.get("header", b"biws"), nonce)
     salted = salted_password(Scram.SHA_256, password, b64decode(parts[b"s"]), int(parts[b"i"]))
     key = hashlib.sha256(hmac_(salted, b"Client Key")).digest()
-    said = b",".join([first.partition(b",,")[2], answer, bare])
+    auth_message = b",".join([first.partition(b",,")[2], challenge, bare])
     proof = bytes(
         one ^ other
-        for one, other in zip(hmac_(salted, b"Client Key"), hmac_(key, said), strict=True)
+        for one, other in zip(hmac_(salted, b"Client Key"), hmac_(key, auth_message), strict=True)
     )
     return bare + b",p=" + changes.get("proof", b64encode(proof))
 
 
 def hmac_(key: bytes, data: bytes) -> bytes:
-    import hmac  # noqa: PLC0415
-
     return hmac.digest(key, data, "sha256")
 
 
-FIRST = b"n,,n=user,r=" + CLIENT_NONCE.encode()
+CLIENT_FIRST = b"n,,n=user,r=" + CLIENT_NONCE.encode()
 
 
 @pytest.mark.parametrize(
@@ -140,37 +139,41 @@ FIRST = b"n,,n=user,r=" + CLIENT_NONCE.encode()
     ],
 )
 @on_virtual_time
-async def test_last_message_that_was_changed_is_refused(
+async def test_tampered_client_final_message_is_rejected(
     changes: dict[str, bytes], reason: str
 ) -> None:
-    exchange = ScramExchange(Scram.SHA_256, lambda *_: kept(Scram.SHA_256, "pencil"), b"nonce")
-    answer = await exchange.take(FIRST)
-    assert isinstance(answer, bytes)
+    exchange = ScramExchange(
+        Scram.SHA_256, lambda *_: credential_for(Scram.SHA_256, "pencil"), b"nonce"
+    )
+    challenge = await exchange.take(CLIENT_FIRST)
+    assert isinstance(challenge, bytes)
     with pytest.raises(LoginRefused, match=reason):
-        await exchange.take(client_final(FIRST, answer, "pencil", **changes))
+        await exchange.take(client_final(CLIENT_FIRST, challenge, "pencil", **changes))
 
 
 @on_virtual_time
-async def test_client_that_repeats_its_own_nonce_logs_in() -> None:
-    """As librdkafka does before 2.6.1."""
-    exchange = ScramExchange(Scram.SHA_256, lambda *_: kept(Scram.SHA_256, "pencil"), b"nonce")
-    challenge = await exchange.take(FIRST)
+async def test_duplicated_client_nonce_is_accepted() -> None:
+    """Before version 2.6.1, librdkafka repeats its nonce in the client-final message."""
+    exchange = ScramExchange(
+        Scram.SHA_256, lambda *_: credential_for(Scram.SHA_256, "pencil"), b"nonce"
+    )
+    challenge = await exchange.take(CLIENT_FIRST)
     assert isinstance(challenge, bytes)
     nonce = 2 * CLIENT_NONCE.encode() + b64encode(b"nonce")
-    final = client_final(FIRST, challenge, "pencil", nonce=nonce)
+    final = client_final(CLIENT_FIRST, challenge, "pencil", nonce=nonce)
     assert isinstance(await exchange.take(final), Accepted)
 
 
 @on_virtual_time
-async def test_last_message_cannot_be_used_again() -> None:
-    found = kept(Scram.SHA_256, "pencil")
-    exchange = ScramExchange(Scram.SHA_256, lambda *_: found, b"first")
-    answer = await exchange.take(FIRST)
-    assert isinstance(answer, bytes)
-    final = client_final(FIRST, answer, "pencil")
+async def test_replayed_client_final_message_is_rejected() -> None:
+    stored = credential_for(Scram.SHA_256, "pencil")
+    exchange = ScramExchange(Scram.SHA_256, lambda *_: stored, b"first")
+    challenge = await exchange.take(CLIENT_FIRST)
+    assert isinstance(challenge, bytes)
+    final = client_final(CLIENT_FIRST, challenge, "pencil")
     assert isinstance(await exchange.take(final), Accepted)
-    another = ScramExchange(Scram.SHA_256, lambda *_: found, b"second")
-    await another.take(FIRST)
+    another = ScramExchange(Scram.SHA_256, lambda *_: stored, b"second")
+    await another.take(CLIENT_FIRST)
     with pytest.raises(LoginRefused, match="another login"):
         await another.take(final)
 
@@ -191,65 +194,69 @@ async def test_last_message_cannot_be_used_again() -> None:
     ],
 )
 @on_virtual_time
-async def test_invalid_first_message_is_refused(message: bytes) -> None:
-    exchange = ScramExchange(Scram.SHA_256, lambda *_: kept(Scram.SHA_256, "pencil"), b"nonce")
+async def test_invalid_client_first_message_is_rejected(message: bytes) -> None:
+    exchange = ScramExchange(
+        Scram.SHA_256, lambda *_: credential_for(Scram.SHA_256, "pencil"), b"nonce"
+    )
     with pytest.raises(LoginRefused):
         await exchange.take(message)
 
 
 @given(st.binary(max_size=200), st.binary(max_size=200))
-def test_any_bytes_are_refused_or_answered(first: bytes, last: bytes) -> None:
+def test_arbitrary_bytes_never_authenticate(first: bytes, last: bytes) -> None:
     async def main() -> None:
-        for message in (first, FIRST):
+        for message in (first, CLIENT_FIRST):
             exchange = ScramExchange(Scram.SHA_512, lambda *_: Credential(b"", 1, b"", b""), b"")
             try:
                 await exchange.take(message)
                 await exchange.take(last)
             except LoginRefused:
                 continue
-            pytest.fail("nobody knows this password")
+            pytest.fail("arbitrary bytes were accepted")
 
     run(main())
 
 
 @on_virtual_time
-async def test_unknown_user_is_indistinguishable_from_a_known_one() -> None:
+async def test_unknown_user_gets_stable_decoy_salt_and_generic_error() -> None:
     def find(scram: Scram, name: str) -> Credential:
         return decoy(scram, name, b"secret", 16, 4096)
 
-    answers = []
+    challenges = []
     for _ in range(2):
         exchange = ScramExchange(Scram.SHA_256, find, b"nonce")
-        answer = await exchange.take(FIRST)
-        assert isinstance(answer, bytes)
-        answers.append(answer)
+        challenge = await exchange.take(CLIENT_FIRST)
+        assert isinstance(challenge, bytes)
+        challenges.append(challenge)
         with pytest.raises(LoginRefused, match="invalid user name or password for 'user'"):
-            await exchange.take(client_final(FIRST, answer, ""))
-    assert answers[0] == answers[1]
+            await exchange.take(client_final(CLIENT_FIRST, challenge, ""))
+    assert challenges[0] == challenges[1]
     assert find(Scram.SHA_256, "a").salt != find(Scram.SHA_256, "b").salt
     assert len(decoy(Scram.SHA_256, "a", b"secret", 100, 4096).salt) == 100
 
 
 @on_virtual_time
 async def test_delegation_token_is_not_accepted_as_a_password() -> None:
-    exchange = ScramExchange(Scram.SHA_256, lambda *_: kept(Scram.SHA_256, "pencil"), b"nonce")
-    first = FIRST + b",tokenauth=true"
-    answer = await exchange.take(first)
-    assert isinstance(answer, bytes)
+    exchange = ScramExchange(
+        Scram.SHA_256, lambda *_: credential_for(Scram.SHA_256, "pencil"), b"nonce"
+    )
+    first = CLIENT_FIRST + b",tokenauth=true"
+    challenge = await exchange.take(first)
+    assert isinstance(challenge, bytes)
     with pytest.raises(LoginRefused, match="invalid user name or password"):
-        await exchange.take(client_final(first, answer, "pencil"))
+        await exchange.take(client_final(first, challenge, "pencil"))
 
 
-def plain(message: bytes) -> Accepted:
-    async def is_right(name: str, password: str) -> bool:
+def authenticate_plain(message: bytes) -> Accepted:
+    async def check_password(name: str, password: str) -> bool:
         return (name, password) == ("user", "pencil")
 
-    return run(PlainExchange(is_right).take(message))
+    return run(PlainExchange(check_password).take(message))
 
 
-@pytest.mark.parametrize("acts_for", [b"", b"user"])
-def test_plain_takes_the_password(acts_for: bytes) -> None:
-    assert plain(acts_for + b"\0user\0pencil") == Accepted("user")
+@pytest.mark.parametrize("authzid", [b"", b"user"])
+def test_plain_accepts_correct_password(authzid: bytes) -> None:
+    assert authenticate_plain(authzid + b"\0user\0pencil") == Accepted("user")
 
 
 @pytest.mark.parametrize(
@@ -266,17 +273,17 @@ def test_plain_takes_the_password(acts_for: bytes) -> None:
         b"",
     ],
 )
-def test_plain_refuses_anything_else(message: bytes) -> None:
+def test_plain_rejects_wrong_or_malformed_credentials(message: bytes) -> None:
     with pytest.raises(LoginRefused):
-        plain(message)
+        authenticate_plain(message)
 
 
-@pytest.mark.parametrize("effort_s", [0.0, 0.0028, 0.0999, 0.13])
+@pytest.mark.parametrize("work_s", [0.0, 0.0028, 0.0999, 0.13])
 @on_virtual_time
-async def test_rejection_time_reveals_nothing(effort_s: float) -> None:
+async def test_rejection_delay_is_rounded_up_to_fixed_steps(work_s: float) -> None:
     loop = asyncio.get_running_loop()
-    began_s = loop.time()
-    await asyncio.sleep(effort_s)
-    await delay_rejection(began_s)
-    passed_s = loop.time() - began_s
-    assert passed_s == pytest.approx(0.2 if effort_s > FAILURE_DELAY_S else 0.1)
+    start_s = loop.time()
+    await asyncio.sleep(work_s)
+    await delay_rejection(start_s)
+    elapsed_s = loop.time() - start_s
+    assert elapsed_s == pytest.approx(0.2 if work_s > FAILURE_DELAY_S else 0.1)

@@ -27,7 +27,7 @@ from tidings.protocol.security.principal import Client
 ALICE = Client("10.0.0.1", "User:alice")
 
 TYPES = [ResourceType.TOPIC, ResourceType.GROUP]
-SINGLE = [each for each in Operation if each > Operation.ALL]
+CONCRETE_OPERATIONS = [operation for operation in Operation if operation > Operation.ALL]
 HOSTS = ["10.0.0.1", "10.0.0.2", "::1"]
 
 # A few short names, so that patterns often match.
@@ -40,7 +40,7 @@ acls = st.builds(
     st.sampled_from([PatternType.LITERAL, PatternType.PREFIXED]),
     st.sampled_from(["User:alice", "User:bob", "User:*"]),
     st.sampled_from([*HOSTS, "*", "0:0:0:0:0:0:0:1"]),
-    st.sampled_from([Operation.ALL, *SINGLE]),
+    st.sampled_from([Operation.ALL, *CONCRETE_OPERATIONS]),
     st.sampled_from([Permission.ALLOW, Permission.DENY]),
 )
 
@@ -61,39 +61,46 @@ def acl(
     return Acl(resource_name=name, operation=operation, permission=permission, **values)
 
 
-def allows(known: Sequence[Acl], client: Client, operation: Operation, name: str = "news") -> bool:
-    found = Acls(known).operations(client, ResourceType.TOPIC, name)
-    return bool(found >> operation & 1)
+def allows(
+    entries: Sequence[Acl], client: Client, operation: Operation, name: str = "news"
+) -> bool:
+    result = Acls(entries).operations(client, ResourceType.TOPIC, name)
+    return bool(result >> operation & 1)
 
 
-# The model --------------------------------------------------------------------------------------
+# Reference model --------------------------------------------------------------------------------
 
 
-def is_about(one: Acl, kind: ResourceType, name: str) -> bool:
-    if one.resource_type != kind:
+def matches_resource(entry: Acl, kind: ResourceType, name: str) -> bool:
+    if entry.resource_type != kind:
         return False
-    if one.pattern_type == PatternType.PREFIXED:
-        return name.startswith(one.resource_name)
-    return one.resource_name in ("*", name)
+    if entry.pattern_type == PatternType.PREFIXED:
+        return name.startswith(entry.resource_name)
+    return entry.resource_name in ("*", name)
 
 
-def is_for(one: Acl, client: Client) -> bool:
-    host = "::1" if one.host == "0:0:0:0:0:0:0:1" else one.host
-    return one.principal in ("User:*", client.principal) and host in ("*", client.host)
+def matches_client(entry: Acl, client: Client) -> bool:
+    host = "::1" if entry.host == "0:0:0:0:0:0:0:1" else entry.host
+    return entry.principal in ("User:*", client.principal) and host in ("*", client.host)
 
 
-def covers(one: Acl, operation: Operation) -> bool:
-    if one.operation in (Operation.ALL, operation):
+def covers(entry: Acl, operation: Operation) -> bool:
+    if entry.operation in (Operation.ALL, operation):
         return True
-    if one.permission == Permission.DENY:
+    if entry.permission == Permission.DENY:
         return False
     if operation == Operation.DESCRIBE:
-        return one.operation in (Operation.READ, Operation.WRITE, Operation.DELETE, Operation.ALTER)
-    return (operation, one.operation) == (Operation.DESCRIBE_CONFIGS, Operation.ALTER_CONFIGS)
+        return entry.operation in (
+            Operation.READ,
+            Operation.WRITE,
+            Operation.DELETE,
+            Operation.ALTER,
+        )
+    return (operation, entry.operation) == (Operation.DESCRIBE_CONFIGS, Operation.ALTER_CONFIGS)
 
 
-def model(
-    known: Sequence[Acl],
+def model_allows(
+    entries: Sequence[Acl],
     client: Client,
     kind: ResourceType,
     name: str,
@@ -101,53 +108,55 @@ def model(
     *,
     without_acl: bool,
 ) -> bool:
-    about = [one for one in known if is_about(one, kind, name)]
-    if not about:
+    on_resource = [entry for entry in entries if matches_resource(entry, kind, name)]
+    if not on_resource:
         return without_acl
-    matching = [one for one in about if is_for(one, client) and covers(one, operation)]
-    return bool(matching) and all(one.permission == Permission.ALLOW for one in matching)
+    matching = [
+        entry for entry in on_resource if matches_client(entry, client) and covers(entry, operation)
+    ]
+    return bool(matching) and all(entry.permission == Permission.ALLOW for entry in matching)
 
 
 @given(st.lists(acls, max_size=8), clients, st.sampled_from(TYPES), names, st.booleans())
-def test_acls_allow_what_the_model_allows(known, client, kind, name, without_acl):
-    found = Acls(known).operations(
+def test_authorization_matches_reference_model(entries, client, kind, name, without_acl):
+    result = Acls(entries).operations(
         client, kind, name, without_acl=ALL_OPERATIONS if without_acl else 0
     )
-    for operation in SINGLE:
-        expected = model(known, client, kind, name, operation, without_acl=without_acl)
-        assert bool(found >> operation & 1) == expected, operation.name
+    for operation in CONCRETE_OPERATIONS:
+        expected = model_allows(entries, client, kind, name, operation, without_acl=without_acl)
+        assert bool(result >> operation & 1) == expected, operation.name
 
 
-@given(st.lists(acls, max_size=8), clients, st.sampled_from(SINGLE), st.booleans())
-def test_any_resource_permission_matches_a_search_over_all_names(
-    known, client, operation, without_acl
-):
-    # Include a letter that no ACL uses, and names longer than theirs.
-    every = ["", *(first + rest for first in ["a", "b", "c", "*"] for rest in ["", "c"])]
-    every += [one.resource_name for one in known] + [one.resource_name + "c" for one in known]
+@given(st.lists(acls, max_size=8), clients, st.sampled_from(CONCRETE_OPERATIONS), st.booleans())
+def test_allows_somewhere_matches_exhaustive_search(entries, client, operation, without_acl):
+    # Include a letter that no ACL uses, and names that extend each ACL's name.
+    candidates = ["", *(first + rest for first in ["a", "b", "c", "*"] for rest in ["", "c"])]
+    candidates += [entry.resource_name for entry in entries] + [
+        entry.resource_name + "c" for entry in entries
+    ]
     expected = any(
-        model(known, client, ResourceType.TOPIC, name, operation, without_acl=without_acl)
-        for name in every
+        model_allows(entries, client, ResourceType.TOPIC, name, operation, without_acl=without_acl)
+        for name in candidates
         if name
     )
-    found = Acls(known).allows_somewhere(
+    result = Acls(entries).allows_somewhere(
         client,
         ResourceType.TOPIC,
         operation,
         without_acl=ALL_OPERATIONS if without_acl else 0,
     )
-    assert found == expected
+    assert result == expected
 
 
 @given(st.lists(acls, max_size=8), st.lists(acls, max_size=8), clients, names)
-def test_acls_that_were_removed_leave_nothing_behind(kept, removed, client, name):
-    found = Acls([*kept, *removed])
-    for one in dict.fromkeys(removed):
-        found.remove(one)
-    left = [one for one in dict.fromkeys(kept) if one not in removed]
-    assert sorted(found) == sorted(left)
+def test_removed_acls_have_no_effect(kept, removed, client, name):
+    index = Acls([*kept, *removed])
+    for entry in dict.fromkeys(removed):
+        index.remove(entry)
+    remaining = [entry for entry in dict.fromkeys(kept) if entry not in removed]
+    assert sorted(index) == sorted(remaining)
     topic = ResourceType.TOPIC
-    assert found.operations(client, topic, name) == Acls(left).operations(client, topic, name)
+    assert index.operations(client, topic, name) == Acls(remaining).operations(client, topic, name)
 
 
 @given(
@@ -155,10 +164,10 @@ def test_acls_that_were_removed_leave_nothing_behind(kept, removed, client, name
     st.sampled_from(TYPES),
     st.one_of(names, st.just("*")),
 )
-def test_filter_of_type_match_finds_all_acls_on_a_resource(known, kind, name):
-    wanted = AclFilter(kind, name, PatternType.MATCH)
-    assert [one for one in known if wanted.matches(one)] == [
-        one for one in known if is_about(one, kind, name)
+def test_match_filter_finds_all_acls_on_a_resource(entries, kind, name):
+    acl_filter = AclFilter(kind, name, PatternType.MATCH)
+    assert [entry for entry in entries if acl_filter.matches(entry)] == [
+        entry for entry in entries if matches_resource(entry, kind, name)
     ]
 
 
@@ -166,29 +175,29 @@ def test_filter_of_type_match_finds_all_acls_on_a_resource(known, kind, name):
 
 
 def test_deny_overrides_any_allow():
-    known = [acl(), acl("n", permission=Permission.DENY, pattern_type=PatternType.PREFIXED)]
-    assert not allows(known, ALICE, Operation.READ)
+    entries = [acl(), acl("n", permission=Permission.DENY, pattern_type=PatternType.PREFIXED)]
+    assert not allows(entries, ALICE, Operation.READ)
 
 
 def test_denying_read_still_allows_describe():
-    known = [acl(operation=Operation.ALL), acl(permission=Permission.DENY)]
-    assert not allows(known, ALICE, Operation.READ)
-    assert allows(known, ALICE, Operation.DESCRIBE)
+    entries = [acl(operation=Operation.ALL), acl(permission=Permission.DENY)]
+    assert not allows(entries, ALICE, Operation.READ)
+    assert allows(entries, ALICE, Operation.DESCRIBE)
 
 
-def test_host_matches_in_any_notation():
-    known = [acl(host="0:0:0:0:0:0:0:1"), acl(host="::ffff:10.0.0.7")]
-    assert allows(known, Client("::1", "User:alice"), Operation.READ)
-    assert allows(known, Client("10.0.0.7", "User:alice"), Operation.READ)
-    assert not allows(known, ALICE, Operation.READ)
+def test_host_matches_equivalent_ip_notations():
+    entries = [acl(host="0:0:0:0:0:0:0:1"), acl(host="::ffff:10.0.0.7")]
+    assert allows(entries, Client("::1", "User:alice"), Operation.READ)
+    assert allows(entries, Client("10.0.0.7", "User:alice"), Operation.READ)
+    assert not allows(entries, ALICE, Operation.READ)
 
 
-def test_host_names_are_refused_in_acls():
+def test_acl_host_must_be_ip_address_or_wildcard():
     assert [is_host(text) for text in ("*", "::1", "10.0.0.1", "localhost")] == [True] * 3 + [False]
 
 
 @pytest.mark.parametrize(
-    ("bad", "reason"),
+    ("invalid", "reason"),
     [
         (acl(operation=Operation.ANY), "Operation ANY is for filters"),
         (acl(resource_type=ResourceType.ANY), "ResourceType ANY is for filters"),
@@ -199,13 +208,13 @@ def test_host_names_are_refused_in_acls():
         (acl("news", resource_type=ResourceType.CLUSTER), CLUSTER_NAME),
     ],
 )
-def test_invalid_acl_is_refused(bad, reason):
+def test_invalid_acl_is_refused(invalid, reason):
     with pytest.raises(InvalidRequest, match=reason):
-        check_acl(bad)
+        check_acl(invalid)
 
 
 @given(acls)
-def test_each_acl_is_stored_under_its_own_name(one):
-    name, content = document(one)
-    assert read_document(content) == one
+def test_acl_document_round_trips_and_has_unique_name(entry):
+    name, content = document(entry)
+    assert read_document(content) == entry
     assert name != document(acl("another"))[0]

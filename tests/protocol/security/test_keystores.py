@@ -39,7 +39,7 @@ def test_broker_can_use_a_java_keystore(kind: str) -> None:
         ("trusted.jks", "truststore", "trusted.jks has no private key"),
     ],
 )
-def test_keystore_that_cannot_be_opened_is_named(
+def test_keystore_error_names_the_file_and_cause(
     name: str, password: str | None, reason: str
 ) -> None:
     with pytest.raises(InvalidRequest, match=reason):
@@ -47,7 +47,7 @@ def test_keystore_that_cannot_be_opened_is_named(
 
 
 @pytest.mark.parametrize("name", ["broker.p12", "broker.jks"])
-def test_damaged_keystore_is_refused(name: str, tmp_path: Path) -> None:
+def test_truncated_keystore_is_rejected(name: str, tmp_path: Path) -> None:
     whole = (KEYSTORES / name).read_bytes()
     file = tmp_path / name
     for size in range(0, len(whole) - 30, 7):
@@ -57,7 +57,7 @@ def test_damaged_keystore_is_refused(name: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("kind", ["p12", "jks"])
-def test_properties_of_kafkas_tools_may_name_keystores(kind: str, tmp_path: Path) -> None:
+def test_client_properties_accept_java_keystores(kind: str, tmp_path: Path) -> None:
     file = tmp_path / "client.properties"
     file.write_text(
         "security.protocol=SSL\nssl.truststore.type=JKS\n"
@@ -69,7 +69,7 @@ def test_properties_of_kafkas_tools_may_name_keystores(kind: str, tmp_path: Path
     assert tls.cert_store_stats()["x509"] == 1
 
 
-def test_certificate_in_der_is_trusted(tmp_path: Path) -> None:
+def test_der_encoded_ca_certificate_is_trusted(tmp_path: Path) -> None:
     settings = TlsSettings(KEYSTORES / "broker.jks", key_password="keystore")
     authority = tmp_path / "authority.cer"
     authority.write_bytes(Certificates(settings).own)
@@ -81,7 +81,7 @@ def test_certificate_in_der_is_trusted(tmp_path: Path) -> None:
     assert tls.cert_store_stats()["x509"] == 1
 
 
-def test_keystore_loads_on_a_python_without_memfd_create(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_keystore_loads_without_memfd_create(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(os, "memfd_create", raising=False)
     settings = TlsSettings(KEYSTORES / "broker.p12", key_password="keystore")
     assert client_rejection(settings, "log.example") is None

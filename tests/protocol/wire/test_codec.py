@@ -1,4 +1,4 @@
-"""The codec against kio's own readers and writers, in every version of every API that is served."""
+"""Compare the codec with kio's readers and writers for every supported API version."""
 
 import dataclasses
 import io
@@ -35,7 +35,7 @@ VERSIONS = [
     for version in range(api.lowest, api.highest + 1)
 ]
 EXAMPLES = 8
-"""Examples per message and version, of which there are hundreds."""
+"""Kept small, because there are hundreds of message versions."""
 
 _INTEGERS = {
     "int8": 8,
@@ -43,14 +43,14 @@ _INTEGERS = {
     "int32": 32,
     "int64": 64,
     "timedelta_i32": 32,
-    # The number of bits that kio represents exactly.
+    # Limited to the range that kio represents exactly.
     "timedelta_i64": 40,
     "datetime_i64": 40,
 }
 
 
 def values_of(entity: Entity) -> st.SearchStrategy[dict[str, Any]]:
-    """Make values for some of an entity's fields; the others are left to their defaults."""
+    """Return a strategy that sets a subset of the entity's fields."""
     return st.fixed_dictionaries(
         {}, optional={f.name: values_of_field(f) for f in fields_of(entity)}
     )
@@ -88,8 +88,8 @@ def values_of_kind(field: Field) -> st.SearchStrategy[Any]:
             return st.integers(-(2 ** (bits - 1)), 2 ** (bits - 1) - 1)
 
 
-def through_kio(entity: Entity, data: bytes) -> bytes:
-    """Read bytes with kio and write them with kio; a reader that stops early is an error."""
+def kio_round_trip(entity: Entity, data: bytes) -> bytes:
+    """Decode and re-encode with kio, and assert that it consumes all input."""
     value, size = entity_reader(entity)(data, 0)
     assert size == len(data)
     out = io.BytesIO()
@@ -98,14 +98,14 @@ def through_kio(entity: Entity, data: bytes) -> bytes:
 
 
 @pytest.mark.parametrize(("module", "version"), VERSIONS)
-def test_encoding_of_every_response_is_what_kio_writes(module: str, version: int) -> None:
+def test_response_encoding_matches_kio(module: str, version: int) -> None:
     entity = response_class(module, version)
 
     @settings(max_examples=EXAMPLES, deadline=None)
     @given(values_of(entity))
     def check(values: dict[str, Any]) -> None:
         data = encode(entity, values)
-        assert through_kio(entity, data) == data
+        assert kio_round_trip(entity, data) == data
         assert run(encode_paced(entity, values)) == data
         assert run(encode_paced(entity, with_generators(entity, values))) == data
 
@@ -113,16 +113,16 @@ def test_encoding_of_every_response_is_what_kio_writes(module: str, version: int
 
 
 def with_generators(entity: Entity, values: dict[str, Any]) -> dict[str, Any]:
-    """Replace arrays of structures by generators, and their items by bytes where that can be."""
-    made = dict(values)
+    """Replace arrays of structs with async generators that pre-encode every second item."""
+    result = dict(values)
     for field in fields_of(entity):
         items = values.get(field.name)
         if field.is_array and field.entity is not None and field.tag is None and items is not None:
-            made[field.name] = given_later(field.entity, items)
-    return made
+            result[field.name] = lazy_items(field.entity, items)
+    return result
 
 
-async def given_later(entity: Entity, items: list[Any]) -> AsyncIterator[Any]:
+async def lazy_items(entity: Entity, items: list[Any]) -> AsyncIterator[Any]:
     for number, item in enumerate(items):
         yield encode(entity, item) if number % 2 else with_generators(entity, item)
 
@@ -140,7 +140,7 @@ def is_same(ours: Any, theirs: Any) -> bool:
 
 
 @pytest.mark.parametrize(("module", "version"), VERSIONS)
-def test_decoding_of_every_request_gives_what_kio_reads(module: str, version: int) -> None:
+def test_request_decoding_matches_kio(module: str, version: int) -> None:
     entity = request_class(module, version)
 
     @settings(max_examples=EXAMPLES, deadline=None)
@@ -170,13 +170,13 @@ def tagged(*fields: tuple[int, bytes]) -> bytes:
     return bytes(out)
 
 
-# The first request of librdkafka 2.x, ApiVersions v3, without its tagged fields.
+# ApiVersions v3 as sent by librdkafka 2.x, with empty tagged field sections.
 API_VERSIONS_REQUEST = bytes.fromhex(
     "001200030000000100077264 6b61666b61000b6c696272646b61666b6107322e31352e3000"
 )
 
 
-def test_decode_of_a_request_as_librdkafka_sends_it_is_read() -> None:
+def test_decode_librdkafka_api_versions_request() -> None:
     request = codec.decode("api_versions", 3, API_VERSIONS_REQUEST)
     assert request.client_id == "rdkafka"
     assert request.body.client_software_name == "librdkafka"
@@ -184,7 +184,7 @@ def test_decode_of_a_request_as_librdkafka_sends_it_is_read() -> None:
 
 
 @pytest.mark.parametrize("fields", [[(0, b"")], [(5, b"abc"), (300, bytes(200))]])
-def test_decode_of_unknown_tags_in_header_and_body_skips_them(
+def test_decode_skips_unknown_tags_in_header_and_body(
     fields: list[tuple[int, bytes]],
 ) -> None:
     head, rest = API_VERSIONS_REQUEST[:17], API_VERSIONS_REQUEST[18:-1]
@@ -192,8 +192,8 @@ def test_decode_of_unknown_tags_in_header_and_body_skips_them(
     assert request == codec.decode("api_versions", 3, API_VERSIONS_REQUEST)
 
 
-def test_decode_of_unknown_tags_deep_in_a_request_skips_them() -> None:
-    """One topic with a tag of its own, then one without, then a tag of the request."""
+def test_decode_skips_unknown_tags_in_nested_structs() -> None:
+    """The first topic and the request have unknown tags; the second topic has none."""
     topic_id = uuid.UUID(int=3)
     topics = (
         b"\x03"
@@ -209,15 +209,19 @@ def test_decode_of_unknown_tags_deep_in_a_request_skips_them() -> None:
     )
 
 
-def test_decode_of_known_tags_beside_unknown_ones_keeps_them() -> None:
+def test_decode_keeps_known_tags_next_to_unknown_tags() -> None:
     feature = b"\x02" + b"\x02f\x00\x01\x00\x02" + tagged((9, b"new"))
     epoch = (5).to_bytes(8, "big")
     data = bytes(2) + b"\x01" + bytes(4) + tagged((0, feature), (1, epoch), (99, b"zz"))
-    answer = reader_of(response_class("api_versions", 3))(Cursor(data))
-    (found,) = answer.supported_features
-    assert (found.name, found.min_version, found.max_version) == ("f", 1, 2)
-    assert answer.finalized_features_epoch == 5
-    assert answer.finalized_features == ()
+    response = reader_of(response_class("api_versions", 3))(Cursor(data))
+    (decoded_feature,) = response.supported_features
+    assert (decoded_feature.name, decoded_feature.min_version, decoded_feature.max_version) == (
+        "f",
+        1,
+        2,
+    )
+    assert response.finalized_features_epoch == 5
+    assert response.finalized_features == ()
 
 
 # Invalid requests ---------------------------------------------------------------------------------
@@ -226,26 +230,26 @@ def test_decode_of_known_tags_beside_unknown_ones_keeps_them() -> None:
 @pytest.mark.parametrize(
     "frame",
     [
-        pytest.param(b"", id="nothing"),
+        pytest.param(b"", id="empty"),
         pytest.param(API_VERSIONS_REQUEST[:8], id="no client id"),
         pytest.param(API_VERSIONS_REQUEST[:12], id="half a client id"),
         pytest.param(API_VERSIONS_REQUEST[:17], id="no tags"),
-        pytest.param(API_VERSIONS_REQUEST[:17] + b"\xff" * 6, id="a varint without end"),
-        pytest.param(API_VERSIONS_REQUEST[:17] + b"\x01\x05\xff\x7fab", id="a header tag too long"),
+        pytest.param(API_VERSIONS_REQUEST[:17] + b"\xff" * 6, id="unterminated varint"),
+        pytest.param(API_VERSIONS_REQUEST[:17] + b"\x01\x05\xff\x7fab", id="header tag too long"),
         pytest.param(API_VERSIONS_REQUEST[:17] + b"\x7f\x00", id="too many tags"),
-        pytest.param(API_VERSIONS_REQUEST[:-1], id="no tags of the body"),
-        pytest.param(API_VERSIONS_REQUEST[:-1] + b"\x01\x63\x7fab", id="a tag too long"),
+        pytest.param(API_VERSIONS_REQUEST[:-1], id="no body tags"),
+        pytest.param(API_VERSIONS_REQUEST[:-1] + b"\x01\x63\x7fab", id="body tag too long"),
         pytest.param(API_VERSIONS_REQUEST[:20], id="half a body"),
         pytest.param(b"\0\x12\0\x03\0\0\0\1\0\1\xff\0\1\1\0", id="client id not in UTF-8"),
     ],
 )
-def test_decode_of_a_broken_frame_is_refused(frame: bytes) -> None:
+def test_decode_rejects_malformed_frame(frame: bytes) -> None:
     with pytest.raises(InvalidRequest):
         codec.decode("api_versions", 3, frame)
 
 
 @given(st.binary(max_size=200))
-def test_decode_of_any_bytes_gives_a_request_or_is_refused(data: bytes) -> None:
+def test_decode_raises_only_invalid_request_on_arbitrary_bytes(data: bytes) -> None:
     for version in (1, 12):
         try:
             codec.decode("metadata", version, API_VERSIONS_REQUEST[:18] + data)
@@ -255,10 +259,10 @@ def test_decode_of_any_bytes_gives_a_request_or_is_refused(data: bytes) -> None:
 
 @pytest.mark.parametrize("count", [2**31 - 1, 100_001, -2])
 @pytest.mark.parametrize("version", [1, 12])
-def test_decode_of_an_impossible_count_is_refused_before_its_items(
+def test_decode_rejects_impossible_array_length_before_reading_items(
     version: int, count: int
 ) -> None:
-    """The reader of kio runs out of memory on some of these."""
+    """Some of these lengths make kio's own reader run out of memory."""
     frame = request_frame("metadata", version, {"topics": []})
     if version == 1:
         frame = frame[:-4] + struct.pack(">i", count)
@@ -270,25 +274,25 @@ def test_decode_of_an_impossible_count_is_refused_before_its_items(
         codec.decode("metadata", version, frame + bytes(100_000))
 
 
-def test_decode_of_more_items_than_a_request_may_have_is_refused() -> None:
+def test_decode_rejects_request_with_too_many_items() -> None:
     frame = request_frame("metadata", 1, {"topics": []})[:-4]
     too_many = ITEMS_MAX + 1
     with pytest.raises(InvalidRequest, match="items in one request"):
         codec.decode("metadata", 1, frame + struct.pack(">i", too_many) + bytes(2 * too_many))
 
 
-def test_encode_of_none_where_a_version_needs_a_value_is_an_error() -> None:
+def test_encode_rejects_none_for_non_nullable_field() -> None:
     with pytest.raises(ValueError, match="name cannot be None in this version"):
         codec.encode_response("metadata", 5, {"topics": [{"name": None}]})
     with pytest.raises(ValueError, match="brokers cannot be None"):
         codec.encode_response("metadata", 5, {"brokers": None})
 
 
-def test_encode_omits_fields_that_a_version_lacks() -> None:
+def test_encode_omits_fields_absent_from_version() -> None:
     assert codec.encode_response("metadata", 0, {"cluster_id": "c"}) == bytes(8)
 
 
-def test_field_that_a_version_lacks_has_the_default() -> None:
+def test_field_returns_default_only_if_absent_from_version() -> None:
     request = codec.decode("metadata", 1, request_frame("metadata", 1, {"topics": None})).body
     assert codec.field(request, "allow_auto_topic_creation", default=True) is True
     assert codec.field(request, "topics", default=()) is None

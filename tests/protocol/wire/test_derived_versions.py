@@ -1,4 +1,4 @@
-"""Requests in the versions that kio lacks. tests/clients compares their layouts with Kafka's."""
+"""API versions that kio does not define. tests/clients compares their layouts with Kafka's."""
 
 import uuid
 from typing import Any
@@ -43,7 +43,7 @@ async def test_offset_commit_v1_stores_offset_and_metadata() -> None:
 
 
 @on_virtual_time
-async def test_delete_topics_v0_deletes_a_topic_once() -> None:
+async def test_delete_topics_v0_deletes_topic_then_reports_it_unknown() -> None:
     async with lone_broker() as broker:
         await create_topic(broker)
         for expected in (NONE, ErrorCode.unknown_topic_or_partition):
@@ -165,8 +165,8 @@ async def test_txn_offset_commit_v6_names_topics_by_id() -> None:
             response = await call(broker, "txn_offset_commit", 6, **request)
             return [(topic.topic_id, topic.partitions[0].error_code) for topic in response.topics]
 
-        by_stranger = await commit(member_id="m", generation_id=3)
-        assert by_stranger[0] == (ids[0], ErrorCode.group_id_not_found)
+        by_unknown_member = await commit(member_id="m", generation_id=3)
+        assert by_unknown_member[0] == (ids[0], ErrorCode.group_id_not_found)
         assert await commit() == [(ids[0], NONE), (ids[1], ErrorCode.unknown_topic_id)]
         await call(broker, "end_txn", 5, committed=True, **producer)
         assert await committed_offset(broker) == (7, "")

@@ -15,44 +15,44 @@ def framed(*frames: bytes) -> bytes:
 @given(st.lists(st.binary(max_size=20)), st.lists(st.integers(0, 300)))
 def test_frames_are_independent_of_chunk_boundaries(frames: list[bytes], cuts: list[int]) -> None:
     stream = framed(*frames)
-    places = [0, *sorted(min(cut, len(stream)) for cut in cuts), len(stream)]
+    boundaries = [0, *sorted(min(cut, len(stream)) for cut in cuts), len(stream)]
     reader = FrameReader(20)
-    found: list[bytes] = []
-    for start, end in itertools.pairwise(places):
-        found += map(bytes, reader.feed(stream[start:end]))
-    assert found == frames
+    received: list[bytes] = []
+    for start, end in itertools.pairwise(boundaries):
+        received += map(bytes, reader.feed(stream[start:end]))
+    assert received == frames
     assert reader.buffered_bytes == 0
 
 
-def test_frame_that_is_not_complete_is_kept() -> None:
+def test_incomplete_frame_is_buffered() -> None:
     reader = FrameReader(100)
     assert reader.feed(framed(b"a" * 100)[:50]) == []
     assert reader.buffered_bytes == 50
 
 
-def test_frame_of_the_largest_size_is_taken() -> None:
+def test_frame_at_size_limit_is_accepted() -> None:
     assert FrameReader(3).feed(framed(b"abc")) == [b"abc"]
 
 
 @pytest.mark.parametrize("size", [4, 2**31 - 1, -1, -(2**31)])
-def test_frame_of_an_impossible_size_is_refused_before_it_arrives(size: int) -> None:
+def test_invalid_frame_size_is_rejected_before_body_arrives(size: int) -> None:
     with pytest.raises(InvalidRequest, match=f"{size} bytes"):
         FrameReader(3).feed(size.to_bytes(4, "big", signed=True))
 
 
-def test_impossible_size_behind_a_frame_is_refused() -> None:
+def test_invalid_size_after_valid_frame_is_rejected() -> None:
     with pytest.raises(InvalidRequest):
         FrameReader(3).feed(framed(b"abc") + b"GET ")
 
 
 @pytest.mark.parametrize(
-    ("begun", "reason"),
+    ("prefix", "reason"),
     [
         (b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", "sent TLS data"),
         (b"GET / HTTP/1.1\r\n", "sent an HTTP request"),
         (b"PRI * HTTP/2.0\r\n", "sent an HTTP request"),
     ],
 )
-def test_other_protocols_are_distinguished_from_oversized_frames(begun: bytes, reason: str) -> None:
+def test_tls_and_http_traffic_get_specific_errors(prefix: bytes, reason: str) -> None:
     with pytest.raises(InvalidRequest, match=reason):
-        FrameReader(1000).feed(begun)
+        FrameReader(1000).feed(prefix)

@@ -1,4 +1,4 @@
-"""The encoders that are written by hand, against the schema library's readers."""
+"""The specialized Produce and Fetch response encoders, checked with kio's readers."""
 
 import uuid
 from typing import Any
@@ -25,7 +25,7 @@ int64 = st.integers(-(2**63), 2**63 - 1)
 codes = st.sampled_from(ErrorCode)
 texts = st.text(st.characters(exclude_categories=["Cs"]), max_size=200)
 ids = st.uuids().map(lambda value: value.bytes)
-few = 3
+LIST_SIZE_MAX = 3
 
 produced_partitions = st.builds(
     ProducedPartition,
@@ -35,9 +35,11 @@ produced_partitions = st.builds(
     st.integers(-1, 2**40),
     int64,
     st.none() | texts,
-    st.lists(st.tuples(int32, texts), max_size=few),
+    st.lists(st.tuples(int32, texts), max_size=LIST_SIZE_MAX),
 )
-produced_topics = st.builds(ProducedTopic, texts, ids, st.lists(produced_partitions, max_size=few))
+produced_topics = st.builds(
+    ProducedTopic, texts, ids, st.lists(produced_partitions, max_size=LIST_SIZE_MAX)
+)
 
 SMALL, LARGE = batch_of(), batch_of([MadeRecord(value=bytes(10_000))])
 fetched_batches = st.builds(
@@ -50,10 +52,12 @@ fetched_partitions = st.builds(
     int64,
     int64,
     int64,
-    st.lists(fetched_batches, max_size=few),
-    st.lists(st.builds(AbortedTransaction, int64, int64, int64), max_size=few),
+    st.lists(fetched_batches, max_size=LIST_SIZE_MAX),
+    st.lists(st.builds(AbortedTransaction, int64, int64, int64), max_size=LIST_SIZE_MAX),
 )
-fetched_topics = st.builds(FetchedTopic, texts, ids, st.lists(fetched_partitions, max_size=few))
+fetched_topics = st.builds(
+    FetchedTopic, texts, ids, st.lists(fetched_partitions, max_size=LIST_SIZE_MAX)
+)
 
 
 def read(module: str, version: int, data: bytes) -> Any:
@@ -74,30 +78,35 @@ def check_topics(version: int, messages: Any, topics: Any) -> None:
 
 @pytest.mark.parametrize("version", versions_of("produce"))
 @settings(max_examples=30)
-@given(st.lists(produced_topics, max_size=few))
-def test_produce_response_is_read_back(version: int, topics: list[ProducedTopic]) -> None:
+@given(st.lists(produced_topics, max_size=LIST_SIZE_MAX))
+def test_produce_response_round_trips_through_kio(
+    version: int, topics: list[ProducedTopic]
+) -> None:
     message = read("produce", version, produce_response.encode(version, topics))
     check_topics(version, message.responses, topics)
-    for found, topic in zip(message.responses, topics, strict=True):
-        for one, partition in zip(found.partition_responses, topic.partitions, strict=True):
-            assert (one.index, one.error_code, one.base_offset) == partition[:3]
-            time = one.log_append_time
+    for decoded_topic, topic in zip(message.responses, topics, strict=True):
+        for decoded, partition in zip(
+            decoded_topic.partition_responses, topic.partitions, strict=True
+        ):
+            assert (decoded.index, decoded.error_code, decoded.base_offset) == partition[:3]
+            time = decoded.log_append_time
             expected = partition.log_append_time_ms
             assert expected == (-1 if time is None else round(time.timestamp() * 1000))
             if version >= 5:
-                assert one.log_start_offset == partition.log_start_offset
+                assert decoded.log_start_offset == partition.log_start_offset
             if version >= 8:
-                assert one.error_message == partition.error_text
+                assert decoded.error_message == partition.error_text
                 errors = [
-                    (each.batch_index, each.batch_index_error_message) for each in one.record_errors
+                    (item.batch_index, item.batch_index_error_message)
+                    for item in decoded.record_errors
                 ]
                 assert errors == partition.record_errors
 
 
 @pytest.mark.parametrize("version", versions_of("fetch"))
 @settings(max_examples=30)
-@given(st.lists(fetched_topics, max_size=few), codes, st.booleans())
-def test_fetch_response_is_read_back(
+@given(st.lists(fetched_topics, max_size=LIST_SIZE_MAX), codes, st.booleans())
+def test_fetch_response_round_trips_through_kio(
     version: int, topics: list[FetchedTopic], code: ErrorCode, lists_aborted: bool
 ) -> None:
     buffers = fetch_response.encode(version, topics, error_code=code, lists_aborted=lists_aborted)
@@ -105,19 +114,21 @@ def test_fetch_response_is_read_back(
     check_topics(version, message.responses, topics)
     if version >= 7:
         assert (message.error_code, message.session_id) == (code, 0)
-    for found, topic in zip(message.responses, topics, strict=True):
-        for one, partition in zip(found.partitions, topic.partitions, strict=True):
-            watermarks = (one.high_watermark, one.last_stable_offset)
-            assert (one.partition_index, one.error_code, *watermarks) == astuple(partition)[:4]
+    for decoded_topic, topic in zip(message.responses, topics, strict=True):
+        for decoded, partition in zip(decoded_topic.partitions, topic.partitions, strict=True):
+            watermarks = (decoded.high_watermark, decoded.last_stable_offset)
+            assert (decoded.partition_index, decoded.error_code, *watermarks) == astuple(partition)[
+                :4
+            ]
             if version >= 5:
-                assert one.log_start_offset == partition.log_start_offset
+                assert decoded.log_start_offset == partition.log_start_offset
             if lists_aborted:
-                aborted = [(each.producer_id, each.first_offset) for each in partition.aborted]
-                listed = one.aborted_transactions
-                assert [(each.producer_id, each.first_offset) for each in listed] == aborted
+                aborted = [(item.producer_id, item.first_offset) for item in partition.aborted]
+                listed = decoded.aborted_transactions
+                assert [(item.producer_id, item.first_offset) for item in listed] == aborted
             else:
-                assert one.aborted_transactions is None
-            assert one.records == b"".join(
+                assert decoded.aborted_transactions is None
+            assert decoded.records == b"".join(
                 b"".join(stamped(batch.data, batch.base_offset)) for batch in partition.batches
             )
 

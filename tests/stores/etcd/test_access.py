@@ -19,33 +19,33 @@ from tidings.types import Slot
 pytestmark = pytest.mark.real
 
 
-def test_etcd_with_users_accepts_the_password_also_after_a_restart() -> None:
+def test_password_authentication_survives_server_restart() -> None:
     async def main(server: databases.Server) -> None:
         async with etcd_stores(f"etcd://{server.address}", 1) as (store,):
-            await demand_passwords(store._client)
+            await enable_auth(store._client)
         url = f"etcd://root:s%40cret@{server.address}"
         async with etcd_stores(url, 2) as (store, other):
             assert await store.append(Slot(0), b"a") == Appended()
-            heard = Ear()
+            listener = Ear()
             async with asyncio.TaskGroup() as tasks:
-                following = tasks.create_task(other.follow(heard))
-                await heard.of(0)
+                following = tasks.create_task(other.follow(listener))
+                await listener.of(0)
                 following.cancel()
-            # It has forgotten its tokens.
+            # A restart invalidates the server's auth tokens.
             server.kill()
             server.start()
             assert await read(store) == [b"a"]
             assert await settled(store, Slot(1), b"b") == Appended()
-        for wrong in ("etcd://", "etcd://root:guess@"):
+        for bad_url in ("etcd://", "etcd://root:guess@"):
             with pytest.raises(Unavailable):
-                async with etcd_stores(f"{wrong}{server.address}", 1):
+                async with etcd_stores(f"{bad_url}{server.address}", 1):
                     pass
 
     with obtained(databases.etcd) as server:
         run_real(main(server))
 
 
-async def demand_passwords(client: EtcdClient) -> None:
+async def enable_auth(client: EtcdClient) -> None:
     for method, request in [
         ("UserAdd", _bytes(1, b"root") + _bytes(2, b"s@cret")),
         ("RoleAdd", _bytes(1, b"root")),
@@ -55,16 +55,16 @@ async def demand_passwords(client: EtcdClient) -> None:
         await client.call(f"/etcdserverpb.Auth/{method}", request)
 
 
-def test_etcd_with_tls_on_both_sides_accepts_a_certificate(tmp_path: Path) -> None:
+def test_mutual_tls_requires_client_certificate(tmp_path: Path) -> None:
     cert, key = databases.make_certificate(tmp_path)
 
     async def main(address: str) -> None:
-        shown = f"ca={cert}&cert={cert}&key={key}"
-        async with etcd_stores(f"etcds://{address}?{shown}", 1) as (store,):
+        query = f"ca={cert}&cert={cert}&key={key}"
+        async with etcd_stores(f"etcds://{address}?{query}", 1) as (store,):
             assert await store.append(Slot(0), b"a") == Appended()
-        for wrong in (f"etcds://{address}", f"etcds://{address}?ca={cert}", f"etcd://{address}"):
+        for bad_url in (f"etcds://{address}", f"etcds://{address}?ca={cert}", f"etcd://{address}"):
             with pytest.raises(Unavailable):
-                async with etcd_stores(wrong, 1, timeout_s=2.0):
+                async with etcd_stores(bad_url, 1, timeout_s=2.0):
                     pass
 
     options = [f"--cert-file={cert}", f"--key-file={key}", f"--trusted-ca-file={cert}"]
@@ -73,17 +73,17 @@ def test_etcd_with_tls_on_both_sides_accepts_a_certificate(tmp_path: Path) -> No
         run_real(main(server.address))
 
 
-def test_etcd_address_has_members_prefix_and_credentials() -> None:
+def test_address_parses_members_prefix_and_credentials() -> None:
     assert EtcdAddress.parse("etcd://a,b:1,[::1]:2,[::1]") == EtcdAddress(
         ("a:2379", "b:1", "[::1]:2", "[::1]:2379"), "tidings"
     )
-    found = EtcdAddress.parse("etcd://me:p%2Fw@a:1/some/where/")
-    assert (found.prefix, found.user, found.password) == ("some/where", "me", "p/w")
-    assert "p/w" not in repr(found)
+    address = EtcdAddress.parse("etcd://me:p%2Fw@a:1/some/where/")
+    assert (address.prefix, address.user, address.password) == ("some/where", "me", "p/w")
+    assert "p/w" not in repr(address)
 
 
 @pytest.mark.parametrize(
-    "wrong",
+    "bad_url",
     [
         "http://a",
         "etcd://",
@@ -95,6 +95,6 @@ def test_etcd_address_has_members_prefix_and_credentials() -> None:
         "etcds://a?cert=/dev/null",
     ],
 )
-def test_invalid_etcd_address_is_refused(wrong: str) -> None:
+def test_invalid_etcd_address_is_refused(bad_url: str) -> None:
     with pytest.raises(InvalidRequest):
-        EtcdAddress.parse(wrong)
+        EtcdAddress.parse(bad_url)

@@ -25,15 +25,15 @@ def url() -> Iterator[str]:
 
 
 @pytest.fixture(scope="module")
-def troubled_server() -> Iterator[databases.Server]:
-    """An etcd that is killed."""
+def restartable_server() -> Iterator[databases.Server]:
+    """An etcd server that tests may kill and restart."""
     with obtained(databases.etcd) as server:
         yield server
 
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[list[databases.Server]]:
-    """Three members."""
+    """An etcd cluster of three members."""
     with obtained(lambda: databases.etcd_cluster(3, is_current=True)) as members:
         yield members
 
@@ -43,36 +43,36 @@ def test_follower_receives_the_latest_slot_and_new_entries(url: str) -> None:
         async with etcd_stores(url, 2) as (writer, reader):
             for slot in range(3):
                 await writer.append(Slot(slot), b"x")
-            heard = Ear()
+            listener = Ear()
             async with asyncio.TaskGroup() as tasks:
-                following = tasks.create_task(reader.follow(heard))
-                await heard.of(2)
+                following = tasks.create_task(reader.follow(listener))
+                await listener.of(2)
                 for slot in (3, 4):
                     await writer.append(Slot(slot), b"%d" % slot)
-                    await heard.of(slot)
+                    await listener.of(slot)
                 await writer.trim(Slot(2))
                 following.cancel()
-            assert heard.slots == [2, 3, 4]
-            assert heard.entries == [None, b"3", b"4"]
+            assert listener.slots == [2, 3, 4]
+            assert listener.entries == [None, b"3", b"4"]
 
     run_real(main())
 
 
 def test_follower_misses_no_slot_after_a_server_restart(
-    troubled_server: databases.Server,
+    restartable_server: databases.Server,
 ) -> None:
     async def main() -> None:
-        async with etcd_stores(f"etcd://{troubled_server.address}", 2) as (writer, reader):
+        async with etcd_stores(f"etcd://{restartable_server.address}", 2) as (writer, reader):
             await writer.append(Slot(0), b"x")
-            heard = Ear()
+            listener = Ear()
             async with asyncio.TaskGroup() as tasks:
-                following = tasks.create_task(reader.follow(heard))
-                await heard.of(0)
-                troubled_server.kill()
-                troubled_server.start()
+                following = tasks.create_task(reader.follow(listener))
+                await listener.of(0)
+                restartable_server.kill()
+                restartable_server.start()
                 for slot in (1, 2):
                     await answered(writer, slot)
-                    await heard.of(slot)
+                    await listener.of(slot)
                 following.cancel()
 
     run_real(main())
@@ -81,30 +81,30 @@ def test_follower_misses_no_slot_after_a_server_restart(
 def test_follower_resumes_at_the_last_slot_after_a_compaction(url: str) -> None:
     async def main() -> None:
         async with etcd_stores(url, 2) as (writer, reader):
-            heard = Ear()
-            follower = Follower(reader._client, reader._slots, heard)
+            listener = Ear()
+            follower = Follower(reader._client, reader._slots, listener)
             await writer.append(Slot(0), b"x")
             async with asyncio.TaskGroup() as tasks:
                 following = tasks.create_task(follower.run())
-                await heard.of(0)
+                await listener.of(0)
                 following.cancel()
             for slot in range(1, 6):
                 await writer.append(Slot(slot), b"x")
             await compact(writer)
             async with asyncio.TaskGroup() as tasks:
                 following = tasks.create_task(follower.run())
-                await heard.of(5)
+                await listener.of(5)
                 await writer.append(Slot(6), b"6")
-                await heard.of(6)
+                await listener.of(6)
                 following.cancel()
-            assert heard.slots == [0, 5, 6]
+            assert listener.slots == [0, 5, 6]
 
     run_real(main())
 
 
-@pytest.mark.parametrize("place", range(3))
-def test_follower_leaves_a_hung_member_together_with_the_calls(
-    place: int, cluster: list[databases.Server]
+@pytest.mark.parametrize("index", range(3))
+def test_follower_switches_member_when_a_call_times_out(
+    index: int, cluster: list[databases.Server]
 ) -> None:
     async def main() -> None:
         async with (
@@ -112,30 +112,30 @@ def test_follower_leaves_a_hung_member_together_with_the_calls(
             etcd_stores(etcd_url(cluster), 1) as (reader,),
         ):
             reader._slots = writer._slots
-            writer._client._members.move_to((place + 1) % 3)
-            reader._client._members.move_to(place)
+            writer._client._members.move_to((index + 1) % 3)
+            reader._client._members.move_to(index)
             await answered(writer, 0)
-            heard = Ear()
-            # Here only a call can detect that a member is unresponsive.
-            follower = Follower(reader._client, reader._slots, heard, check_s=3600)
+            listener = Ear()
+            # Disable the follower's own health check, so that only a call can detect the hang.
+            follower = Follower(reader._client, reader._slots, listener, check_s=3600)
             async with asyncio.TaskGroup() as tasks:
                 following = tasks.create_task(follower.run())
-                await heard.of(0)
-                assert reader._client._members.current == place
-                cluster[place].pause()
+                await listener.of(0)
+                assert reader._client._members.current == index
+                cluster[index].pause()
                 try:
                     await reader.read_cell("any")
                     for slot in (1, 2):
                         await answered(writer, slot)
-                        await heard.of(slot)
+                        await listener.of(slot)
                 finally:
-                    cluster[place].resume()
+                    cluster[index].resume()
                 following.cancel()
 
     run_real(main())
 
 
-def test_etcd_follower_notices_a_hanging_member_without_calls(
+def test_follower_detects_hung_member_by_health_check(
     cluster: list[databases.Server],
 ) -> None:
     async def main() -> None:
@@ -146,16 +146,16 @@ def test_etcd_follower_notices_a_hanging_member_without_calls(
             reader._slots = writer._slots
             writer._client._members.move_to(1)
             await answered(writer, 0)
-            heard = Ear()
-            follower = Follower(reader._client, reader._slots, heard, check_s=0.1)
+            listener = Ear()
+            follower = Follower(reader._client, reader._slots, listener, check_s=0.1)
             async with asyncio.TaskGroup() as tasks:
                 following = tasks.create_task(follower.run())
-                await heard.of(0)
+                await listener.of(0)
                 cluster[0].pause()
                 try:
                     for slot in (1, 2):
                         await answered(writer, slot)
-                        await heard.of(slot)
+                        await listener.of(slot)
                 finally:
                     cluster[0].resume()
                 following.cancel()
@@ -165,6 +165,6 @@ def test_etcd_follower_notices_a_hanging_member_without_calls(
 
 async def compact(store: EtcdOrderStore) -> None:
     """Compact etcd's history up to the current revision."""
-    answer = await store._client.call(RANGE, range_request(b"x"))
-    revision = RangeResponse.decode(answer).revision
+    response = await store._client.call(RANGE, range_request(b"x"))
+    revision = RangeResponse.decode(response).revision
     await store._client.call("/etcdserverpb.KV/Compact", _number(1, revision) + _number(2, 1))

@@ -1,4 +1,4 @@
-"""The choice of the next etcd member."""
+"""Member selection and per-member timeouts of the etcd client."""
 
 import asyncio
 
@@ -8,11 +8,11 @@ from tidings.stores.etcd.members import AVOID_S, TIMEOUT_DOUBLINGS_MAX, TIMEOUT_
 from tidings.testing.loop import run
 
 TIMEOUT_S = 5.0
-FIRST_S = TIMEOUT_S * TIMEOUT_SHARE
+INITIAL_TIMEOUT_S = TIMEOUT_S * TIMEOUT_SHARE
 
 
-class Time:
-    """A manual loop clock."""
+class ManualClock:
+    """A clock that the test advances."""
 
     def __init__(self) -> None:
         self.now_s = 1000.0
@@ -22,88 +22,95 @@ class Time:
 
 
 @pytest.fixture
-def time() -> Time:
-    return Time()
+def clock() -> ManualClock:
+    return ManualClock()
 
 
 @pytest.fixture
-def members(time: Time) -> Members:
-    return Members(3, timeout_s=TIMEOUT_S, now=time)
+def members(clock: ManualClock) -> Members:
+    return Members(3, timeout_s=TIMEOUT_S, now=clock)
 
 
-def silent(members: Members, time: Time, place: int) -> None:
-    """Record a timeout of a member."""
-    sent_at = time()
-    time.now_s += members.timeout_s(place)
-    members.note_timeout(place, sent_at)
+def time_out(members: Members, clock: ManualClock, index: int) -> None:
+    """Let a call to the member time out."""
+    sent_at = clock()
+    clock.now_s += members.timeout_s(index)
+    members.note_timeout(index, sent_at)
 
 
-def test_timed_out_member_is_deprioritized_for_a_while(members: Members, time: Time) -> None:
+def test_timed_out_member_is_temporarily_tried_last(members: Members, clock: ManualClock) -> None:
     assert members.in_order() == [0, 1, 2]
-    silent(members, time, 0)
+    time_out(members, clock, 0)
     assert members.in_order() == [1, 2, 0]
     members.move_to(1)
-    silent(members, time, 1)
+    time_out(members, clock, 1)
     assert members.in_order() == [2, 0, 1]
     members.move_to(2)
-    time.now_s += AVOID_S
+    clock.now_s += AVOID_S
     assert members.in_order() == [2, 0, 1]
     members.move_on(2)
     assert members.in_order() == [0, 1, 2]
 
 
-def test_members_are_retried_in_turn_after_all_time_out(members: Members, time: Time) -> None:
-    for place in (0, 1, 2):
-        silent(members, time, place)
+def test_members_are_retried_in_turn_after_all_time_out(
+    members: Members, clock: ManualClock
+) -> None:
+    for index in (0, 1, 2):
+        time_out(members, clock, index)
     assert members.in_order() == [0, 1, 2]
 
 
-def test_member_that_answers_is_not_avoided(members: Members, time: Time) -> None:
-    silent(members, time, 0)
-    members.note_response(0, time())
+def test_response_restores_priority_of_member(members: Members, clock: ManualClock) -> None:
+    time_out(members, clock, 0)
+    members.note_response(0, clock())
     assert members.in_order() == [0, 1, 2]
 
 
-def test_concurrent_timeouts_count_once(members: Members, time: Time) -> None:
-    sent_at = time()
-    time.now_s += FIRST_S
+def test_concurrent_timeouts_count_once(members: Members, clock: ManualClock) -> None:
+    sent_at = clock()
+    clock.now_s += INITIAL_TIMEOUT_S
     for _ in range(10):
         members.note_timeout(0, sent_at)
-    assert members.timeout_s(0) == 2 * FIRST_S
+    assert members.timeout_s(0) == 2 * INITIAL_TIMEOUT_S
 
 
-def test_timeout_grows_up_to_the_deadline(members: Members, time: Time) -> None:
-    found = []
+def test_timeout_grows_up_to_the_deadline(members: Members, clock: ManualClock) -> None:
+    timeouts = []
     for _ in range(TIMEOUT_DOUBLINGS_MAX + 2):
-        found.append(members.timeout_s(0))
-        silent(members, time, 0)
-    assert found[:4] == [FIRST_S, 2 * FIRST_S, 4 * FIRST_S, 8 * FIRST_S]
-    assert found[-1] == TIMEOUT_S
+        timeouts.append(members.timeout_s(0))
+        time_out(members, clock, 0)
+    assert timeouts[:4] == [
+        INITIAL_TIMEOUT_S,
+        2 * INITIAL_TIMEOUT_S,
+        4 * INITIAL_TIMEOUT_S,
+        8 * INITIAL_TIMEOUT_S,
+    ]
+    assert timeouts[-1] == TIMEOUT_S
 
 
-def test_timeout_stays_long_with_slow_responses(members: Members, time: Time) -> None:
-    silent(members, time, 0)
-    sent_at = time()
-    time.now_s += 1.5 * FIRST_S
+def test_timeout_resets_only_after_fast_response(members: Members, clock: ManualClock) -> None:
+    time_out(members, clock, 0)
+    sent_at = clock()
+    clock.now_s += 1.5 * INITIAL_TIMEOUT_S
     members.note_response(0, sent_at)
-    assert members.timeout_s(0) == 2 * FIRST_S
-    members.note_response(0, time())
-    assert members.timeout_s(0) == FIRST_S
+    assert members.timeout_s(0) == 2 * INITIAL_TIMEOUT_S
+    members.note_response(0, clock())
+    assert members.timeout_s(0) == INITIAL_TIMEOUT_S
 
 
-def test_single_member_gets_the_whole_deadline(time: Time) -> None:
-    assert Members(1, timeout_s=TIMEOUT_S, now=time).timeout_s(0) == TIMEOUT_S
+def test_single_member_gets_the_whole_deadline(clock: ManualClock) -> None:
+    assert Members(1, timeout_s=TIMEOUT_S, now=clock).timeout_s(0) == TIMEOUT_S
 
 
 def test_watcher_is_notified_when_calls_switch_members(members: Members) -> None:
     async def main() -> None:
         async with asyncio.TaskGroup() as tasks:
-            leaving = tasks.create_task(members.wait_for_switch(0))
+            waiter = tasks.create_task(members.wait_for_switch(0))
             await asyncio.sleep(1)
-            assert not leaving.done()
+            assert not waiter.done()
             members.move_on(1)
             await asyncio.sleep(1)
-            assert not leaving.done()
+            assert not waiter.done()
             members.move_on(0)
 
     run(main())

@@ -1,4 +1,4 @@
-"""The order store in etcd, on real servers."""
+"""The etcd order store, tested against real servers."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
@@ -48,19 +48,19 @@ from tidings.types import Slot
 pytestmark = pytest.mark.real
 
 CHECKS = order_store_checks()
-RACES = [name for name in CHECKS if name.endswith("linearizable")]
+LINEARIZABILITY_CHECKS = [name for name in CHECKS if name.endswith("linearizable")]
 
 
 @pytest.fixture(scope="module", params=["installed", "current"])
 def url(request: pytest.FixtureRequest) -> Iterator[str]:
-    """The URL of an etcd server without faults, in an old version and a new one."""
+    """The URL of a healthy etcd server, in an old and a current version."""
     is_current = request.param == "current"
     with obtained(lambda: databases.etcd(is_current=is_current)) as server:
         yield f"etcd://{server.address}"
 
 
 @pytest.mark.parametrize("name", CHECKS)
-def test_etcd_order_store_keeps_the_contract(name: str, url: str) -> None:
+def test_order_store_passes_contract_check(name: str, url: str) -> None:
     run_real(CHECKS[name](etcd_order(url)))
 
 
@@ -68,53 +68,55 @@ def test_etcd_order_store_keeps_the_contract(name: str, url: str) -> None:
 
 
 @pytest.fixture(scope="module")
-def troubled_server() -> Iterator[databases.Server]:
-    """An etcd that is killed and paused."""
+def restartable_server() -> Iterator[databases.Server]:
+    """An etcd server that tests may kill and pause."""
     with obtained(databases.etcd) as server:
         yield server
 
 
-@pytest.mark.parametrize("name", RACES)
-def test_etcd_order_store_whose_server_is_killed_and_paused_keeps_the_contract(
-    name: str, troubled_server: databases.Server
+@pytest.mark.parametrize("name", LINEARIZABILITY_CHECKS)
+def test_order_store_is_linearizable_under_kills_and_pauses(
+    name: str, restartable_server: databases.Server
 ) -> None:
-    make, faults = in_trouble(
-        etcd_order(f"etcd://{troubled_server.address}", TIMEOUT_S),
+    store_factory, faults = in_trouble(
+        etcd_order(f"etcd://{restartable_server.address}", TIMEOUT_S),
         TroubledOrderStore,
-        troubled_server,
+        restartable_server,
     )
-    run_real(CHECKS[name](make))
+    run_real(CHECKS[name](store_factory))
     assert faults
 
 
-def test_calls_to_a_hung_etcd_are_indeterminate_and_may_apply_later(
-    troubled_server: databases.Server,
+def test_append_to_hung_server_is_unsettled_and_can_be_retried(
+    restartable_server: databases.Server,
 ) -> None:
     async def main() -> None:
-        async with etcd_stores(f"etcd://{troubled_server.address}", 1, timeout_s=0.5) as (store,):
+        async with etcd_stores(f"etcd://{restartable_server.address}", 1, timeout_s=0.5) as (
+            store,
+        ):
             await fill_first(store)
-            troubled_server.pause()
+            restartable_server.pause()
             try:
                 assert isinstance(await store.append(Slot(1), b"b"), Unsettled)
                 with pytest.raises(Unavailable):
                     await store.read(Slot(0), 1)
             finally:
-                troubled_server.resume()
+                restartable_server.resume()
             assert await settled(store, Slot(1), b"b") in (Appended(), Occupied(b"b"))
 
     run_real(main())
 
 
-def test_stopped_etcd_gives_definite_errors_and_is_reconnected(
-    troubled_server: databases.Server,
+def test_store_is_unavailable_while_server_is_down_then_reconnects(
+    restartable_server: databases.Server,
 ) -> None:
     async def main() -> None:
-        async with etcd_stores(f"etcd://{troubled_server.address}", 1) as (store,):
+        async with etcd_stores(f"etcd://{restartable_server.address}", 1) as (store,):
             assert await store.append(Slot(0), b"a") == Appended()
-            troubled_server.kill()
+            restartable_server.kill()
             with pytest.raises(Unavailable):
                 await settled(store, Slot(1), b"b")
-            troubled_server.start()
+            restartable_server.start()
             assert await read(store) == [b"a"]
             assert await settled(store, Slot(1), b"b") == Appended()
 
@@ -126,13 +128,13 @@ def test_stopped_etcd_gives_definite_errors_and_is_reconnected(
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[list[databases.Server]]:
-    """Three members."""
+    """An etcd cluster of three members."""
     with obtained(lambda: databases.etcd_cluster(3)) as members:
         yield members
 
 
 @pytest.mark.parametrize("fault", ["kill", "pause"])
-def test_cluster_survives_the_loss_of_each_member_in_turn(
+def test_cluster_survives_loss_of_any_one_member(
     fault: str, cluster: list[databases.Server]
 ) -> None:
     async def main() -> None:
@@ -157,12 +159,12 @@ def test_cluster_survives_the_loss_of_each_member_in_turn(
     run_real(main())
 
 
-def test_etcd_call_with_no_connection_to_one_member_goes_to_another(
+def test_unreachable_member_is_skipped(
     cluster: list[databases.Server],
 ) -> None:
     async def main() -> None:
-        nobody = "127.0.0.1:1"
-        url = etcd_url(cluster).replace("etcd://", f"etcd://{nobody},")
+        closed_port = "127.0.0.1:1"
+        url = etcd_url(cluster).replace("etcd://", f"etcd://{closed_port},")
         async with etcd_stores(url, 1) as (store,):
             assert await store.append(Slot(0), b"a") == Appended()
 
@@ -172,7 +174,7 @@ def test_etcd_call_with_no_connection_to_one_member_goes_to_another(
 # etcd-specific behavior ---------------------------------------------------------------------------
 
 
-def test_etcd_trim_of_many_slots_deletes_their_keys(url: str) -> None:
+def test_large_trim_deletes_all_keys_below_boundary(url: str) -> None:
     async def main() -> None:
         end = TRIM_STEP_SLOTS + 5
         async with etcd_stores(url, 1) as (store,):
@@ -181,48 +183,48 @@ def test_etcd_trim_of_many_slots_deletes_their_keys(url: str) -> None:
             await store.trim(Slot(end - 1))
             assert await store.read(Slot(end - 2), 9) == Trimmed()
             assert await store.read(Slot(end - 1), 9) == [b"x"]
-            every = range_request(store._slots.encode(), store._slots.encode() + b":")
-            found = RangeResponse.decode(await store._client.call(RANGE, every))
-            assert [slot_of(pair) for pair in found.pairs] == [end - 1]
+            all_slots = range_request(store._slots.encode(), store._slots.encode() + b":")
+            response = RangeResponse.decode(await store._client.call(RANGE, all_slots))
+            assert [slot_of(pair) for pair in response.pairs] == [end - 1]
 
     run_real(main())
 
 
-def test_etcd_loads_only_the_values_that_it_returns(url: str) -> None:
-    """A range that is sorted, or not limited, makes etcd load every value in it."""
+def test_range_requests_are_limited_and_unsorted(url: str) -> None:
+    """A sorted or unlimited range request makes etcd load every value in the range."""
     ranges: list[Fields] = []
 
     async def main() -> None:
         async with grpc.aio.insecure_channel(url.removeprefix("etcd://")) as member:
 
-            async def note(method: str, request: bytes, _context: object) -> bytes:
+            async def recording_proxy(method: str, request: bytes, _context: object) -> bytes:
                 if method == RANGE:
                     ranges.append(Fields(request))
-                answer: bytes = await member.unary_unary(method, None, None)(request)
-                return answer
+                response: bytes = await member.unary_unary(method, None, None)(request)
+                return response
 
             async with (
-                mock_etcd(note) as port,
+                mock_etcd(recording_proxy) as port,
                 etcd_stores(f"etcd://127.0.0.1:{port}", 1) as (store,),
             ):
                 await fill(store, *[b"x"] * (TRIM_STEP_SLOTS + 5))
-                heard = Ear()
+                listener = Ear()
                 async with asyncio.TaskGroup() as tasks:
-                    following = tasks.create_task(store.follow(heard))
-                    await heard.of(TRIM_STEP_SLOTS + 4)
+                    following = tasks.create_task(store.follow(listener))
+                    await listener.of(TRIM_STEP_SLOTS + 4)
                     following.cancel()
                 await store.trim(Slot(TRIM_STEP_SLOTS + 2))
                 assert await store.read(Slot(TRIM_STEP_SLOTS + 2), 9) == [b"x"] * 3
 
     run_real(main())
     end, limit, sort_order = 2, 3, 5
-    assert any(each.one(end) for each in ranges)
-    for each in ranges:
-        assert each.number(limit) == 1 or not each.one(end)
-        assert not each.number(sort_order)
+    assert any(fields.one(end) for fields in ranges)
+    for fields in ranges:
+        assert fields.number(limit) == 1 or not fields.one(end)
+        assert not fields.number(sort_order)
 
 
-def test_read_across_several_requests_is_complete(url: str) -> None:
+def test_read_spanning_several_requests_returns_all_entries(url: str) -> None:
     async def main() -> None:
         entries = [b"%d" % slot for slot in range(2 * READ_SLOTS_MAX + 3)]
         async with etcd_stores(url, 1) as (store,):
@@ -233,20 +235,20 @@ def test_read_across_several_requests_is_complete(url: str) -> None:
     run_real(main())
 
 
-def test_etcd_slot_that_was_lost_is_noticed(url: str) -> None:
+def test_missing_slot_raises_corrupt(url: str) -> None:
     async def main() -> None:
         async with etcd_stores(url, 1) as (store,):
             for slot in range(3):
                 await store.append(Slot(slot), b"x")
-            gone = delete_range_request(store._slot_key(1), store._slot_key(2))
-            await store._client.call(DELETE_RANGE, gone)
+            delete_request = delete_range_request(store._slot_key(1), store._slot_key(2))
+            await store._client.call(DELETE_RANGE, delete_request)
             with pytest.raises(Corrupt, match="slot 1 is missing"):
                 await store.read(Slot(0), 9)
 
     run_real(main())
 
 
-def test_etcd_slot_right_at_the_boundary_is_filled(url: str) -> None:
+def test_append_at_trim_boundary_succeeds(url: str) -> None:
     async def main() -> None:
         async with etcd_stores(url, 1) as (store,):
             await fill(store, b"a", b"b")
@@ -258,7 +260,7 @@ def test_etcd_slot_right_at_the_boundary_is_filled(url: str) -> None:
     run_real(main())
 
 
-def test_etcd_that_lost_the_newest_slots_rejects_appends(url: str) -> None:
+def test_append_past_end_of_journal_raises_corrupt(url: str) -> None:
     async def main() -> None:
         async with etcd_stores(url, 1) as (store,):
             await fill(store, b"a", b"b")
@@ -269,12 +271,12 @@ def test_etcd_that_lost_the_newest_slots_rejects_appends(url: str) -> None:
     run_real(main())
 
 
-def test_etcd_boundary_that_was_lost_is_noticed(url: str) -> None:
+def test_missing_boundary_key_raises_corrupt(url: str) -> None:
     async def main() -> None:
         async with etcd_stores(url, 1) as (store,):
             await store.append(Slot(0), b"x")
-            gone = delete_range_request(store._boundary, store._boundary + b"\0")
-            await store._client.call(DELETE_RANGE, gone)
+            delete_request = delete_range_request(store._boundary, store._boundary + b"\0")
+            await store._client.call(DELETE_RANGE, delete_request)
             with pytest.raises(Corrupt, match="boundary"):
                 await store.append(Slot(1), b"x")
             with pytest.raises(Corrupt, match="boundary"):
@@ -283,22 +285,22 @@ def test_etcd_boundary_that_was_lost_is_noticed(url: str) -> None:
     run_real(main())
 
 
-def test_full_etcd_rejects_writes_definitely_and_serves_reads() -> None:
+def test_exceeded_quota_rejects_writes_but_serves_reads() -> None:
     async def main(url: str) -> None:
         async with etcd_stores(url, 1) as (store,):
             entry = bytes(1024 * 1024)
-            # How many fit depends on timing: the quota applies to the size of etcd's file, which
-            # also holds the pages that each of its periodic commits has copied.
+            # The number of entries that fit depends on timing, because the quota also counts pages
+            # copied by etcd's periodic commits.
             stored: list[bytes] = []
 
-            async def append_on() -> None:
+            async def append_until_full() -> None:
                 for slot in range(200):
                     # etcd applies the request that exceeds the quota, although it returns an error.
                     assert await store.append(Slot(slot), entry) in (Appended(), Occupied(entry))
                     stored.append(entry)
 
             with pytest.raises(Unavailable, match="defragment"):
-                await append_on()
+                await append_until_full()
             assert stored
             assert await store.read(Slot(0), 200) == stored
 
@@ -306,7 +308,7 @@ def test_full_etcd_rejects_writes_definitely_and_serves_reads() -> None:
         run_real(main(f"etcd://{server.address}"))
 
 
-def test_lower_etcd_request_limit_is_reported() -> None:
+def test_request_over_max_request_bytes_names_the_option() -> None:
     async def main(url: str) -> None:
         async with etcd_stores(url, 1) as (store,):
             with pytest.raises(InvalidRequest, match="max-request-bytes"):
@@ -321,11 +323,13 @@ def test_unresponsive_etcd_times_out() -> None:
     async def main() -> None:
         ended = asyncio.Event()
 
-        async def say_nothing(_reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        async def never_respond(
+            _reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+        ) -> None:
             await ended.wait()
             writer.close()
 
-        server = await asyncio.start_server(say_nothing, "127.0.0.1", 0)
+        server = await asyncio.start_server(never_respond, "127.0.0.1", 0)
         async with server:
             port = server.sockets[0].getsockname()[1]
             with pytest.raises(Unavailable):
@@ -360,7 +364,7 @@ Code = grpc.StatusCode
         (Code.INVALID_ARGUMENT, "etcdserver: request is too large", InvalidRequest),
     ],
 )
-def test_etcd_error_is_definite_only_where_nothing_was_done(
+def test_grpc_error_is_definite_only_if_request_was_not_applied(
     code: grpc.StatusCode, text: str, expected: type
 ) -> None:
     async def main() -> None:
@@ -376,11 +380,11 @@ def test_etcd_error_is_definite_only_where_nothing_was_done(
     run_real(main())
 
 
-@pytest.mark.parametrize("is_carried_out", [True, False])
-def test_append_is_read_back_after_a_no_space_error(is_carried_out: bool, url: str) -> None:
+@pytest.mark.parametrize("is_applied", [True, False])
+def test_append_is_read_back_after_no_space_error(is_applied: bool, url: str) -> None:
     async def main() -> None:
-        async with full_once(url, is_carried_out=is_carried_out) as store:
-            if is_carried_out:
+        async with store_with_one_no_space_error(url, is_applied=is_applied) as store:
+            if is_applied:
                 assert await store.append(Slot(0), b"a") == Occupied(b"a")
             else:
                 with pytest.raises(Unavailable, match="full"):
@@ -390,30 +394,32 @@ def test_append_is_read_back_after_a_no_space_error(is_carried_out: bool, url: s
     run_real(main())
 
 
-@pytest.mark.parametrize("is_carried_out", [True, False])
-def test_cell_swap_with_a_no_space_error_is_indeterminate_if_the_value_matches(
-    is_carried_out: bool, url: str
+@pytest.mark.parametrize("is_applied", [True, False])
+def test_swap_after_no_space_error_is_indeterminate_only_if_applied(
+    is_applied: bool, url: str
 ) -> None:
     async def main() -> None:
-        async with full_once(url, is_carried_out=is_carried_out) as store:
-            with pytest.raises(Indeterminate if is_carried_out else Unavailable, match="full"):
+        async with store_with_one_no_space_error(url, is_applied=is_applied) as store:
+            with pytest.raises(Indeterminate if is_applied else Unavailable, match="full"):
                 await store.swap_cell("x", None, b"a")
-            assert await store.read_cell("x") == (b"a" if is_carried_out else None)
+            assert await store.read_cell("x") == (b"a" if is_applied else None)
 
     run_real(main())
 
 
 @asynccontextmanager
-async def full_once(url: str, *, is_carried_out: bool) -> AsyncIterator[EtcdOrderStore]:
+async def store_with_one_no_space_error(
+    url: str, *, is_applied: bool
+) -> AsyncIterator[EtcdOrderStore]:
     """Yield a store whose next write returns "no space", with or without being applied."""
-    changes = count()
+    txn_counter = count()
 
-    async def answer(
+    async def proxy(
         method: str, request: bytes, context: grpc.aio.ServicerContext[bytes, bytes]
     ) -> bytes:
-        # The first transaction makes the boundary.
-        is_full = method == TXN and next(changes) == 1
-        if is_carried_out or not is_full:
+        # The first transaction creates the boundary key, so fail the second.
+        is_full = method == TXN and next(txn_counter) == 1
+        if is_applied or not is_full:
             async with grpc.aio.insecure_channel(url.removeprefix("etcd://")) as channel:
                 result: bytes = await channel.unary_unary(method, None, None)(request)
         if is_full:
@@ -422,18 +428,18 @@ async def full_once(url: str, *, is_carried_out: bool) -> AsyncIterator[EtcdOrde
             )
         return result
 
-    async with mock_etcd(answer) as port, etcd_stores(f"etcd://127.0.0.1:{port}", 1) as (store,):
+    async with mock_etcd(proxy) as port, etcd_stores(f"etcd://127.0.0.1:{port}", 1) as (store,):
         yield store
 
 
 @pytest.mark.parametrize("code", [Code.UNAVAILABLE, Code.FAILED_PRECONDITION])
 def test_etcd_learner_is_skipped(code: grpc.StatusCode, url: str) -> None:
-    asked: list[str] = []
+    calls: list[str] = []
 
     async def refuse(
         method: str, _request: bytes, context: grpc.aio.ServicerContext[bytes, bytes]
     ) -> bytes:
-        asked.append(method)
+        calls.append(method)
         await context.abort(code, "etcdserver: rpc not supported for learner")
         return b""
 
@@ -443,17 +449,17 @@ def test_etcd_learner_is_skipped(code: grpc.StatusCode, url: str) -> None:
             async with etcd_stores(learner_first, 1) as (store,):
                 for slot in range(3):
                     assert await store.append(Slot(slot), b"a") == Appended()
-                assert len(asked) == 1
+                assert len(calls) == 1
 
     run_real(main())
 
 
-Answer = Callable[[str, bytes, "grpc.aio.ServicerContext[bytes, bytes]"], Awaitable[bytes]]
+Handler = Callable[[str, bytes, "grpc.aio.ServicerContext[bytes, bytes]"], Awaitable[bytes]]
 
 
 @asynccontextmanager
 async def failing_etcd(code: grpc.StatusCode, text: str) -> AsyncIterator[int]:
-    """Run a server that answers every call with one error; yield its port."""
+    """Run a server that fails every call with the given error, and yield its port."""
 
     async def fail(
         _method: str, _request: bytes, context: grpc.aio.ServicerContext[bytes, bytes]
@@ -466,12 +472,12 @@ async def failing_etcd(code: grpc.StatusCode, text: str) -> AsyncIterator[int]:
 
 
 @asynccontextmanager
-async def mock_etcd(answer: Answer) -> AsyncIterator[int]:
-    """Run a mock server that handles every call with `answer`; yield its port."""
+async def mock_etcd(handler: Handler) -> AsyncIterator[int]:
+    """Run a mock server that passes every call to `handler`, and yield its port."""
 
     class Mock(grpc.GenericRpcHandler):  # type: ignore[misc]  # grpc declares no types
         def service(self, call: Any) -> Any:
-            return grpc.unary_unary_rpc_method_handler(partial(answer, call.method))
+            return grpc.unary_unary_rpc_method_handler(partial(handler, call.method))
 
     server = grpc.aio.server()
     server.add_generic_rpc_handlers((Mock(),))

@@ -19,7 +19,7 @@ from tidings.stores.files.writer import STEP_BYTES
 DATA = Random("data").randbytes(3 * BLOCK_BYTES + 100)
 
 
-def prepared(folder: Path) -> BlobFiles:
+def open_blob_files(folder: Path) -> BlobFiles:
     files = BlobFiles(folder)
     files.prepare()
     return files
@@ -44,29 +44,27 @@ def test_blob_survives_reopening(tmp_path: Path) -> None:
     run_real(main())
 
 
-def test_d1_partly_written_file_is_removed(tmp_path: Path) -> None:
-    files = prepared(tmp_path)
+def test_d1_partial_file_is_removed_on_open(tmp_path: Path) -> None:
+    files = open_blob_files(tmp_path)
     (tmp_path / "new" / "0").write_bytes(encode_header("x", DATA) + DATA[:100])
     assert files.get("x") is None
-    files = prepared(tmp_path)
+    files = open_blob_files(tmp_path)
     assert files_in(tmp_path) == []
     files.put("x", DATA)
     assert files.get("x") == DATA
     assert files_in(tmp_path) == [files.path("x")]
 
 
-def test_d1_blob_that_is_put_again_is_not_written_again(tmp_path: Path) -> None:
-    files = prepared(tmp_path)
+def test_d1_repeated_put_does_not_rewrite_file(tmp_path: Path) -> None:
+    files = open_blob_files(tmp_path)
     files.put("x", DATA)
     before = files.path("x").stat().st_ino
     files.put("x", DATA)
     assert files.path("x").stat().st_ino == before
 
 
-def test_d1_put_that_loses_a_race_keeps_the_existing_blob(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    files = prepared(tmp_path)
+def test_d1_racing_put_keeps_existing_blob(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    files = open_blob_files(tmp_path)
     files.put("x", DATA)
     monkeypatch.setattr(Path, "exists", lambda _path: False)
     files.put("x", b"another, which the contract forbids")
@@ -75,13 +73,13 @@ def test_d1_put_that_loses_a_race_keeps_the_existing_blob(
 
 
 @pytest.mark.parametrize("call", ["open", "pwritev", "fdatasync", "link"])
-def test_d1_put_on_a_disk_that_fails_is_unavailable_and_leaves_nothing(
+def test_d1_disk_error_raises_unavailable_and_leaves_no_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, call: str
 ) -> None:
     async def main() -> None:
         async with opened_blobs(tmp_path) as blobs:
             with monkeypatch.context() as patch:
-                patch.setattr(os, call, full_disk)
+                patch.setattr(os, call, raise_enospc)
                 with pytest.raises(Unavailable, match="No space left"):
                     await blobs.put("x", DATA)
             assert files_in(tmp_path) == []
@@ -92,17 +90,15 @@ def test_d1_put_on_a_disk_that_fails_is_unavailable_and_leaves_nothing(
     run_real(main())
 
 
-def full_disk(*_: Any) -> None:
+def raise_enospc(*_: Any) -> None:
     raise OSError(28, "No space left on device")
 
 
-def test_d2_put_is_not_done_before_the_folder_is_synced(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_d2_put_fails_if_folder_sync_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def main() -> None:
         async with opened_blobs(tmp_path) as blobs:
             await blobs.put("x", DATA)
-            monkeypatch.setattr(os, "fsync", full_disk)
+            monkeypatch.setattr(os, "fsync", raise_enospc)
             for name in ("x", "y"):
                 with pytest.raises(Unavailable):
                     await blobs.put(name, DATA)
@@ -116,20 +112,20 @@ def test_d2_new_folder_is_synced_once_per_process(
     synced: list[Path] = []
     monkeypatch.setattr(blob_files, "sync_folder", synced.append)
     for _ in range(2):
-        files = prepared(tmp_path)
-        own = files.path("x").parent
+        files = open_blob_files(tmp_path)
+        subfolder = files.path("x").parent
         synced.clear()
         files.put("x", DATA)
-        # An earlier process may have died between creating and syncing it.
-        assert synced == [own, tmp_path]
+        # An earlier process may have died between creating the subfolder and syncing its parent.
+        assert synced == [subfolder, tmp_path]
         files.put("x", DATA)
-        assert synced == [own, tmp_path, own]
+        assert synced == [subfolder, tmp_path, subfolder]
 
 
 def test_short_writes_are_completed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     pwritev = os.pwritev
     monkeypatch.setattr(os, "pwritev", lambda file, parts, at: pwritev(file, [parts[0][:1000]], at))
-    files = prepared(tmp_path)
+    files = open_blob_files(tmp_path)
     files.put("x", DATA)
     assert files.get("x") == DATA
 
@@ -138,41 +134,41 @@ def test_short_writes_are_completed(tmp_path: Path, monkeypatch: pytest.MonkeyPa
 
 
 @pytest.mark.parametrize("size_bytes", [STEP_BYTES, STEP_BYTES + 1, 3 * STEP_BYTES + 100])
-def test_blob_written_in_several_steps_is_whole(tmp_path: Path, size_bytes: int) -> None:
+def test_blob_written_in_several_chunks_round_trips(tmp_path: Path, size_bytes: int) -> None:
     data = Random(size_bytes).randbytes(size_bytes)
-    files = prepared(tmp_path)
+    files = open_blob_files(tmp_path)
     files.put("x", data)
     assert files.get("x") == data
 
 
-def test_file_of_version_1_is_read_and_checked(tmp_path: Path) -> None:
-    files = prepared(tmp_path)
+def test_version_1_file_is_read_and_verified(tmp_path: Path) -> None:
+    files = open_blob_files(tmp_path)
     path = files.path("x")
     path.parent.mkdir()
-    sound = encode_header("x", DATA, 1) + DATA
-    path.write_bytes(sound)
-    assert sound[4] == 1
+    intact = encode_header("x", DATA, 1) + DATA
+    path.write_bytes(intact)
+    assert intact[4] == 1
     assert files.get("x") == DATA
     assert files.check(Place(path)) == "x"
-    for place in (20, len(sound) - 1):
-        damaged = bytearray(sound)
-        damaged[place] ^= 1
+    for position in (20, len(intact) - 1):
+        damaged = bytearray(intact)
+        damaged[position] ^= 1
         path.write_bytes(damaged)
         with pytest.raises(Corrupt, match="damaged"):
             files.get("x")
 
 
 def test_any_flipped_bit_is_reported(tmp_path: Path) -> None:
-    files = prepared(tmp_path)
+    files = open_blob_files(tmp_path)
     files.put("x", DATA)
     files.put("other", b"sound")
     path = files.path("x")
-    sound = path.read_bytes()
+    intact = path.read_bytes()
     rng = Random("flips")
-    places = [*range(100), *(rng.randrange(len(sound)) for _ in range(100)), len(sound) - 1]
-    for place in places:
-        damaged = bytearray(sound)
-        damaged[place] ^= 1 << rng.randrange(8)
+    positions = [*range(100), *(rng.randrange(len(intact)) for _ in range(100)), len(intact) - 1]
+    for position in positions:
+        damaged = bytearray(intact)
+        damaged[position] ^= 1 << rng.randrange(8)
         path.write_bytes(damaged)
         with pytest.raises(Corrupt, match="damaged"):
             files.get("x")
@@ -183,7 +179,7 @@ def test_any_flipped_bit_is_reported(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("size_bytes", [0, 1, 14, 40, 4000, BLOCK_BYTES, len(DATA)])
 def test_truncated_blob_is_reported(tmp_path: Path, size_bytes: int) -> None:
-    files = prepared(tmp_path)
+    files = open_blob_files(tmp_path)
     files.put("x", DATA)
     os.truncate(files.path("x"), size_bytes)
     with pytest.raises(Corrupt, match="damaged"):
@@ -193,7 +189,7 @@ def test_truncated_blob_is_reported(tmp_path: Path, size_bytes: int) -> None:
 
 
 def test_range_read_verifies_only_its_own_blocks(tmp_path: Path) -> None:
-    files = prepared(tmp_path)
+    files = open_blob_files(tmp_path)
     files.put("x", DATA)
     damaged = bytearray(files.path("x").read_bytes())
     header = len(damaged) - len(DATA)
@@ -207,7 +203,7 @@ def test_range_read_verifies_only_its_own_blocks(tmp_path: Path) -> None:
 
 
 def test_misplaced_blob_file_is_reported(tmp_path: Path) -> None:
-    files = prepared(tmp_path)
+    files = open_blob_files(tmp_path)
     files.put("x", DATA)
     files.put("y", b"1")
     files.path("y").write_bytes(files.path("x").read_bytes())
@@ -217,9 +213,9 @@ def test_misplaced_blob_file_is_reported(tmp_path: Path) -> None:
         files.check(Place(files.path("y")))
 
 
-def test_header_longer_than_one_read_is_read_whole(tmp_path: Path) -> None:
+def test_header_larger_than_first_read_is_decoded(tmp_path: Path) -> None:
     data = bytes(2000 * BLOCK_BYTES)
-    files = prepared(tmp_path)
+    files = open_blob_files(tmp_path)
     files.put("x", data)
     assert header_bytes(encode_header("x", data)) > FIRST_READ_BYTES
     assert files.get_range("x", len(data) - 5, 10) == bytes(5)
@@ -227,36 +223,36 @@ def test_header_longer_than_one_read_is_read_whole(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("head", [b"", b"TDGB", b"\0" * 100, encode_header("x", b"1")[:-1]])
-def test_bytes_without_a_valid_header_have_none(head: bytes) -> None:
+def test_decode_header_returns_none_for_invalid_bytes(head: bytes) -> None:
     assert decode_header(head) is None
 
 
-def test_blob_files_are_listed_without_those_being_written(tmp_path: Path) -> None:
-    files = prepared(tmp_path)
+def test_listing_skips_files_being_written(tmp_path: Path) -> None:
+    files = open_blob_files(tmp_path)
     for name in ("a", "b", "c"):
         files.put(name, name.encode())
     (tmp_path / "new" / "77").write_bytes(b"half")
     assert sorted(files.check(place) for place in files.places()) == ["a", "b", "c"]
 
 
-def test_continuously_read_blob_can_be_deleted(tmp_path: Path) -> None:
-    files = prepared(tmp_path)
+def test_blob_can_be_deleted_during_concurrent_reads(tmp_path: Path) -> None:
+    files = open_blob_files(tmp_path)
     files.put("x", DATA)
-    found: list[bytes | None] = []
-    is_over = Event()
+    results: list[bytes | None] = []
+    stop = Event()
 
-    def read_all_the_time() -> None:
-        while not is_over.is_set():
-            found.append(files.get("x"))
+    def read_until_stopped() -> None:
+        while not stop.is_set():
+            results.append(files.get("x"))
 
-    readers = [Thread(target=read_all_the_time) for _ in range(4)]
+    readers = [Thread(target=read_until_stopped) for _ in range(4)]
     for reader in readers:
         reader.start()
     try:
         files.delete("x")
     finally:
-        is_over.set()
+        stop.set()
         for reader in readers:
             reader.join()
-    assert all(data in (None, DATA) for data in found)
+    assert all(data in (None, DATA) for data in results)
     assert files.get("x") is None

@@ -45,11 +45,11 @@ def pair() -> Iterator[Pair]:
         yield servers
 
 
-def both(servers: Pair) -> str:
+def host_list(servers: Pair) -> str:
     return ",".join(server.address for server in servers)
 
 
-async def ask(server: databases.Server, query: str) -> object:
+async def fetch_value(server: databases.Server, query: str) -> object:
     connection = await asyncpg.connect(databases.postgres_url(server.address))
     try:
         return await connection.fetchval(query)
@@ -57,35 +57,35 @@ async def ask(server: databases.Server, query: str) -> object:
         await connection.close()
 
 
-async def until(server: databases.Server, query: str) -> None:
+async def wait_until(server: databases.Server, query: str) -> None:
     """Wait until a query returns true."""
-    while not await ask(server, query):  # noqa: ASYNC110 -- a server sets no event
+    while not await fetch_value(server, query):  # noqa: ASYNC110 -- no event to await
         await asyncio.sleep(0.01)
 
 
-async def replicate(pair: Pair) -> None:
+async def wait_for_replica(pair: Pair) -> None:
     """Wait until the replica has caught up."""
-    position = await ask(pair[0], "SELECT pg_current_wal_lsn()::text")
-    await until(pair[1], f"SELECT pg_last_wal_replay_lsn() >= '{position}'")
+    position = await fetch_value(pair[0], "SELECT pg_current_wal_lsn()::text")
+    await wait_until(pair[1], f"SELECT pg_last_wal_replay_lsn() >= '{position}'")
 
 
-def test_hung_primary_is_abandoned_for_the_promoted_replica(pair: Pair) -> None:
+def test_client_fails_over_from_hung_primary_to_promoted_replica(pair: Pair) -> None:
     async def main() -> None:
         primary, replica = pair
-        async with postgres_stores(both(pair), 1, timeout_s=2.0) as (stores,):
+        async with postgres_stores(host_list(pair), 1, timeout_s=2.0) as (stores,):
             await fill_first(stores.order)
-            await replicate(pair)
+            await wait_for_replica(pair)
             primary.pause()
             try:
-                await ask(replica, "SELECT pg_promote()")
+                await fetch_value(replica, "SELECT pg_promote()")
                 for slot in range(1, 9):
                     assert await answered(stores.order, slot) in (
                         Appended(),
                         Occupied(b"%d" % slot),
                     )
                     await with_retries(partial(stores.blobs.put, f"{slot}", b"data"))
-                # A new client finds it as well.
-                async with postgres_stores(both(pair), 1):
+                # A new client also finds the promoted replica.
+                async with postgres_stores(host_list(pair), 1):
                     pass
             finally:
                 primary.resume()
@@ -93,47 +93,47 @@ def test_hung_primary_is_abandoned_for_the_promoted_replica(pair: Pair) -> None:
     run_real(main())
 
 
-def test_replaced_primary_is_not_used_when_it_returns(pair: Pair) -> None:
+def test_old_primary_is_not_used_after_it_restarts(pair: Pair) -> None:
     async def main() -> None:
         primary, replica = pair
-        async with postgres_stores(both(pair), 1, timeout_s=2.0) as (stores,):
+        async with postgres_stores(host_list(pair), 1, timeout_s=2.0) as (stores,):
             await fill_first(stores.order)
-            await replicate(pair)
+            await wait_for_replica(pair)
             primary.kill()
-            await ask(replica, "SELECT pg_promote()")
+            await fetch_value(replica, "SELECT pg_promote()")
             assert await answered(stores.order, 1) == Appended()
             primary.start()
-            # New connections and new brokers use the server that has all data.
-            await ask(
+            # Force a reconnect. Both old and new clients must choose the promoted replica.
+            await fetch_value(
                 replica,
                 "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity"
                 " WHERE application_name = 'tidings'",
             )
             assert await answered(stores.order, 2) in (Appended(), Occupied(b"2"))
-            async with postgres_stores(both(pair), 1):
+            async with postgres_stores(host_list(pair), 1):
                 pass
             replica.kill()
             with pytest.raises(Unavailable, match="was replaced"):
                 await settled(stores.order, Slot(3), b"3")
-            assert await ask(primary, "SELECT max(end_slot) FROM tidings.journal") == 1
+            assert await fetch_value(primary, "SELECT max(end_slot) FROM tidings.journal") == 1
 
     run_real(main())
 
 
-def test_missing_synchronous_replica_causes_no_flood_and_no_early_reads(
+def test_lost_synchronous_replica_bounds_connections_and_hides_unreplicated_writes(
     pair: Pair,
 ) -> None:
     async def main() -> None:
         primary, replica = pair
         async with postgres_stores(primary.address, 2, timeout_s=0.5) as clients:
             await fill_first(clients[0].order)
-            await ask(primary, "ALTER SYSTEM SET synchronous_standby_names = '*'")
-            await ask(primary, "SELECT pg_reload_conf()")
-            await until(primary, "SELECT sync_state = 'sync' FROM pg_stat_replication")
+            await fetch_value(primary, "ALTER SYSTEM SET synchronous_standby_names = '*'")
+            await fetch_value(primary, "SELECT pg_reload_conf()")
+            await wait_until(primary, "SELECT sync_state = 'sync' FROM pg_stat_replication")
             replica.kill()
-            await until(primary, "SELECT count(*) = 0 FROM pg_stat_replication")
+            await wait_until(primary, "SELECT count(*) = 0 FROM pg_stat_replication")
 
-            async def insist(number: int) -> None:
+            async def keep_writing(number: int) -> None:
                 stores = clients[number % 2]
                 for attempt in range(6):
                     with pytest.raises(Unavailable):
@@ -143,8 +143,8 @@ def test_missing_synchronous_replica_causes_no_flood_and_no_early_reads(
 
             async with asyncio.TaskGroup() as tasks:
                 for number in range(8):
-                    tasks.create_task(insist(number))
-            processes = await ask(
+                    tasks.create_task(keep_writing(number))
+            processes = await fetch_value(
                 primary, "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'tidings'"
             )
             assert processes <= len(clients) * (ORDER_CONNECTIONS_MAX + BLOB_CONNECTIONS_MAX)

@@ -1,4 +1,4 @@
-"""Options of libpq URLs take effect on a real server, or are refused by name."""
+"""Options in libpq URLs either take effect or are rejected with an error that names them."""
 
 import socket
 import ssl
@@ -44,7 +44,7 @@ def open_with(address: str, options: str) -> None:
         "hostaddr=&requiressl=0&sslcertmode=allow&sslrootcert=/unused/without/tls",
     ],
 )
-def test_satisfiable_options_are_accepted(server: databases.Server, options: str) -> None:
+def test_supported_options_are_accepted(server: databases.Server, options: str) -> None:
     open_with(server.address, options)
 
 
@@ -91,7 +91,7 @@ def test_keepalive_options_are_set_on_the_socket(server: databases.Server) -> No
     run_real(main())
 
 
-def test_connect_timeout_ends_the_wait_for_a_silent_server() -> None:
+def test_connect_timeout_applies_to_unresponsive_server() -> None:
     with (
         socket.create_server(("127.0.0.1", 0)) as silent,
         pytest.raises(Unavailable, match="no response within 1 s"),
@@ -119,14 +119,14 @@ def test_connect_timeout_ends_the_wait_for_a_silent_server() -> None:
         ("options=nonsense", "nonsense"),
     ],
 )
-def test_unsatisfiable_option_is_refused_by_name(
+def test_unsupported_option_error_names_the_option(
     server: databases.Server, options: str, message: str
 ) -> None:
     with pytest.raises(InvalidRequest, match=message):
         open_with(server.address, options)
 
 
-def test_option_that_a_pooler_rejects_is_refused_by_name(server: databases.Server) -> None:
+def test_option_rejected_by_pgbouncer_is_named_in_error(server: databases.Server) -> None:
     with (
         obtained(lambda: databases.pgbouncer(server.address)) as pooler,
         pytest.raises(InvalidRequest, match="lock_timeout"),
@@ -134,7 +134,7 @@ def test_option_that_a_pooler_rejects_is_refused_by_name(server: databases.Serve
         open_with(pooler.address, "lock_timeout=8s")
 
 
-def test_security_requirement_in_the_environment_is_not_ignored(
+def test_pgchannelbinding_environment_variable_is_not_ignored(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("PGCHANNELBINDING", "require")
@@ -143,7 +143,7 @@ def test_security_requirement_in_the_environment_is_not_ignored(
     assert PostgresAddress.parse("postgres://db/log?channel_binding=disable").hosts == ("db",)
 
 
-def test_tls_spellings_are_translated_for_the_driver(
+def test_ssl_options_are_translated_for_asyncpg(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     def translated(options: str) -> dict[str, list[str]]:

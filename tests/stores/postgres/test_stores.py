@@ -1,4 +1,4 @@
-"""The stores in PostgreSQL, on a real server."""
+"""The PostgreSQL order and blob stores, tested against a real server."""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator
@@ -59,22 +59,18 @@ BLOB_CHECKS = blob_store_checks()
 
 @pytest.fixture(scope="module")
 def postgres_server() -> Iterator[databases.Server]:
-    """A PostgreSQL server without faults."""
+    """A healthy PostgreSQL server."""
     with obtained(databases.postgres) as server:
         yield server
 
 
 @pytest.mark.parametrize("name", ORDER_CHECKS)
-def test_postgres_order_store_keeps_the_contract(
-    name: str, postgres_server: databases.Server
-) -> None:
+def test_order_store_passes_contract_check(name: str, postgres_server: databases.Server) -> None:
     run_real(ORDER_CHECKS[name](postgres_order(postgres_server.address)))
 
 
 @pytest.mark.parametrize("name", BLOB_CHECKS)
-def test_postgres_blob_store_keeps_the_contract(
-    name: str, postgres_server: databases.Server
-) -> None:
+def test_blob_store_passes_contract_check(name: str, postgres_server: databases.Server) -> None:
     run_real(BLOB_CHECKS[name](postgres_blobs(postgres_server.address)))
 
 
@@ -82,41 +78,43 @@ def test_postgres_blob_store_keeps_the_contract(
 
 
 @pytest.fixture(scope="module")
-def troubled_server() -> Iterator[databases.Server]:
-    """A PostgreSQL that is killed and paused."""
+def restartable_server() -> Iterator[databases.Server]:
+    """A PostgreSQL server that tests may kill and pause."""
     with obtained(databases.postgres) as server:
         yield server
 
 
 @pytest.mark.parametrize("name", [name for name in ORDER_CHECKS if name.endswith("linearizable")])
-def test_postgres_order_store_whose_server_is_killed_and_paused_keeps_the_contract(
-    name: str, troubled_server: databases.Server
+def test_order_store_is_linearizable_under_kills_and_pauses(
+    name: str, restartable_server: databases.Server
 ) -> None:
-    make, faults = in_trouble(
-        postgres_order(troubled_server.address, TIMEOUT_S), TroubledOrderStore, troubled_server
+    store_factory, faults = in_trouble(
+        postgres_order(restartable_server.address, TIMEOUT_S),
+        TroubledOrderStore,
+        restartable_server,
     )
-    run_real(ORDER_CHECKS[name](make))
+    run_real(ORDER_CHECKS[name](store_factory))
     assert faults
 
 
 @pytest.mark.parametrize("name", [name for name in BLOB_CHECKS if name.endswith("linearizable")])
-def test_postgres_blob_store_whose_server_is_killed_and_paused_keeps_the_contract(
-    name: str, troubled_server: databases.Server
+def test_blob_store_is_linearizable_under_kills_and_pauses(
+    name: str, restartable_server: databases.Server
 ) -> None:
-    make, faults = in_trouble(
-        postgres_blobs(troubled_server.address, TIMEOUT_S), TroubledBlobStore, troubled_server
+    store_factory, faults = in_trouble(
+        postgres_blobs(restartable_server.address, TIMEOUT_S), TroubledBlobStore, restartable_server
     )
-    run_real(BLOB_CHECKS[name](make))
+    run_real(BLOB_CHECKS[name](store_factory))
     assert faults
 
 
-def test_calls_to_a_hung_postgres_are_indeterminate_and_may_apply_later(
-    troubled_server: databases.Server,
+def test_append_to_hung_server_is_unsettled_and_can_be_retried(
+    restartable_server: databases.Server,
 ) -> None:
     async def main() -> None:
-        async with postgres_stores(troubled_server.address, 1, timeout_s=0.2) as (stores,):
+        async with postgres_stores(restartable_server.address, 1, timeout_s=0.2) as (stores,):
             await fill_first(stores.order)
-            troubled_server.pause()
+            restartable_server.pause()
             try:
                 assert isinstance(await stores.order.append(Slot(1), b"b"), Unsettled)
                 with pytest.raises(Unavailable):
@@ -124,7 +122,7 @@ def test_calls_to_a_hung_postgres_are_indeterminate_and_may_apply_later(
                 with pytest.raises(Unavailable):
                     await stores.blobs.get("x")
             finally:
-                troubled_server.resume()
+                restartable_server.resume()
             # On a busy machine, a new connection can take longer than the short timeout.
             outcome = await with_retries(lambda: settled(stores.order, Slot(1), b"b"))
             assert outcome in (Appended(), Occupied(b"b"))
@@ -132,13 +130,13 @@ def test_calls_to_a_hung_postgres_are_indeterminate_and_may_apply_later(
     run_real(main())
 
 
-def test_stopped_postgres_gives_definite_errors_and_is_reconnected(
-    troubled_server: databases.Server,
+def test_stores_are_unavailable_while_server_is_down_then_reconnect(
+    restartable_server: databases.Server,
 ) -> None:
     async def main() -> None:
-        async with postgres_stores(troubled_server.address, 1) as (stores,):
+        async with postgres_stores(restartable_server.address, 1) as (stores,):
             assert await stores.order.append(Slot(0), b"a") == Appended()
-            troubled_server.kill()
+            restartable_server.kill()
             # Pooled connections are found to be broken only when they are used.
             with pytest.raises(Unavailable):
                 await settled(stores.order, Slot(1), b"b")
@@ -146,7 +144,7 @@ def test_stopped_postgres_gives_definite_errors_and_is_reconnected(
                 await stores.order.swap_cell("x", None, b"1")
             with pytest.raises(Unavailable):
                 await stores.blobs.put("x", b"1")
-            troubled_server.start()
+            restartable_server.start()
             assert await stores.order.read(Slot(0), 9) == [b"a"]
             assert await stores.order.append(Slot(1), b"b") == Appended()
 
@@ -170,7 +168,7 @@ def test_stopped_postgres_gives_definite_errors_and_is_reconnected(
         (asyncpg.QueryCanceledError, Indeterminate),
     ],
 )
-def test_postgres_error_is_definite_only_where_nothing_was_done(
+def test_write_error_is_definite_only_if_statement_was_not_applied(
     error: type[Exception], expected: type[TidingsError], postgres_server: databases.Server
 ) -> None:
     async def fail(_session: Session) -> None:
@@ -187,7 +185,7 @@ def test_postgres_error_is_definite_only_where_nothing_was_done(
     run_real(main())
 
 
-def test_error_that_closes_the_connection_is_indeterminate(
+def test_fatal_error_is_indeterminate(
     postgres_server: databases.Server,
 ) -> None:
     async def fail(_session: Session) -> None:
@@ -218,7 +216,7 @@ async def pool(address: str, count_max: int = 1) -> AsyncIterator[Connections]:
 # PostgreSQL-specific behavior ---------------------------------------------------------------------
 
 
-def test_postgres_trim_of_many_slots_deletes_their_rows(postgres_server: databases.Server) -> None:
+def test_large_trim_deletes_all_rows_below_boundary(postgres_server: databases.Server) -> None:
     async def main() -> None:
         end = TRIM_STEP_SLOTS + 5
         async with postgres_stores(postgres_server.address, 1) as (stores,):
@@ -228,14 +226,14 @@ def test_postgres_trim_of_many_slots_deletes_their_rows(postgres_server: databas
             assert await stores.order.read(Slot(end - 2), 9) == Trimmed()
             assert await stores.order.read(Slot(end - 1), 9) == [b"x"]
             journal = stores.order._journal
-            assert await ask(
+            assert await fetch_column(
                 postgres_server, "SELECT count(*) FROM tidings.slot WHERE journal = $1", journal
             ) == [1]
 
     run_real(main())
 
 
-def test_read_across_several_statements_is_complete(
+def test_read_spanning_several_statements_returns_all_entries(
     postgres_server: databases.Server,
 ) -> None:
     async def main() -> None:
@@ -248,12 +246,12 @@ def test_read_across_several_statements_is_complete(
     run_real(main())
 
 
-def test_postgres_slot_that_was_lost_is_noticed(postgres_server: databases.Server) -> None:
+def test_missing_slot_raises_corrupt(postgres_server: databases.Server) -> None:
     async def main() -> None:
         async with postgres_stores(postgres_server.address, 1) as (stores,):
             for slot in range(3):
                 await stores.order.append(Slot(slot), b"x")
-            await ask(
+            await fetch_column(
                 postgres_server,
                 "DELETE FROM tidings.slot WHERE journal = $1 AND slot = 1 RETURNING 1",
                 stores.order._journal,
@@ -266,7 +264,7 @@ def test_postgres_slot_that_was_lost_is_noticed(postgres_server: databases.Serve
     run_real(main())
 
 
-def test_postgres_that_lost_the_newest_slots_rejects_appends(
+def test_append_past_end_of_journal_raises_corrupt(
     postgres_server: databases.Server,
 ) -> None:
     async def main() -> None:
@@ -279,8 +277,8 @@ def test_postgres_that_lost_the_newest_slots_rejects_appends(
     run_real(main())
 
 
-def test_entry_whose_blob_was_lost_is_rejected(postgres_server: databases.Server) -> None:
-    """As after a failover to a replica that lacks the newest blob."""
+def test_append_referencing_missing_blob_is_rejected(postgres_server: databases.Server) -> None:
+    """This happens after a failover to a replica that lacks the newest blob."""
 
     async def main() -> None:
         url = databases.postgres_url(postgres_server.address)
@@ -291,7 +289,7 @@ def test_entry_whose_blob_was_lost_is_rejected(postgres_server: databases.Server
                 await blobs.put("a", b"1")
                 assert await append_with_blobs(order, Slot(0), b"x", b"", ["a"]) == Appended()
                 outcome = await append_with_blobs(order, Slot(1), b"y", b"x", ["a", "b", "c"])
-                # If the blobs are in another store, they may all exist.
+                # Blobs that are kept in another store cannot be checked.
                 assert outcome == (BlobsLost(["b", "c"]) if has_blobs else Appended())
                 assert await order.read(Slot(0), 9) == [b"x", b"y"][: 1 if has_blobs else 2]
                 occupied = await append_with_blobs(order, Slot(0), b"z", b"", ["b"])
@@ -300,11 +298,11 @@ def test_entry_whose_blob_was_lost_is_rejected(postgres_server: databases.Server
     run_real(main())
 
 
-def test_postgres_blob_that_was_changed_is_noticed(postgres_server: databases.Server) -> None:
+def test_modified_blob_raises_corrupt(postgres_server: databases.Server) -> None:
     async def main() -> None:
         async with postgres_stores(postgres_server.address, 1) as (stores,):
             await stores.blobs.put("x", b"data")
-            await ask(
+            await fetch_column(
                 postgres_server,
                 "UPDATE tidings.blob SET data = 'dada' WHERE journal = $1 RETURNING 1",
                 stores.order._journal,
@@ -322,32 +320,32 @@ def test_follower_receives_the_latest_slot_and_new_ones(
         async with postgres_stores(postgres_server.address, 2) as (writer, reader):
             for slot in range(3):
                 await writer.order.append(Slot(slot), b"x")
-            heard = Ear()
+            listener = Ear()
             async with asyncio.TaskGroup() as tasks:
-                following = tasks.create_task(reader.order.follow(heard))
-                await heard.of(2)
+                following = tasks.create_task(reader.order.follow(listener))
+                await listener.of(2)
                 await writer.order.append(Slot(3), b"x")
-                await heard.of(3)
-                assert sorted({*heard.slots}) == [2, 3]
+                await listener.of(3)
+                assert sorted({*listener.slots}) == [2, 3]
                 following.cancel()
 
     run_real(main())
 
 
 def test_follower_resumes_after_a_server_restart(
-    troubled_server: databases.Server,
+    restartable_server: databases.Server,
 ) -> None:
     async def main() -> None:
-        async with postgres_stores(troubled_server.address, 2) as (writer, reader):
+        async with postgres_stores(restartable_server.address, 2) as (writer, reader):
             await writer.order.append(Slot(0), b"x")
-            heard = Ear()
+            listener = Ear()
             async with asyncio.TaskGroup() as tasks:
-                following = tasks.create_task(reader.order.follow(heard))
-                await heard.of(0)
-                troubled_server.kill()
-                troubled_server.start()
+                following = tasks.create_task(reader.order.follow(listener))
+                await listener.of(0)
+                restartable_server.kill()
+                restartable_server.start()
                 await settled(writer.order, Slot(1), b"x")
-                await heard.of(1)
+                await listener.of(1)
                 following.cancel()
 
     run_real(main())
@@ -364,20 +362,16 @@ def pooler(postgres_server: databases.Server) -> Iterator[databases.Server]:
 
 
 @pytest.mark.parametrize("name", [name for name in ORDER_CHECKS if name.endswith("linearizable")])
-def test_postgres_order_store_through_a_pooler_keeps_the_contract(
-    name: str, pooler: databases.Server
-) -> None:
+def test_order_store_is_linearizable_through_pgbouncer(name: str, pooler: databases.Server) -> None:
     run_real(ORDER_CHECKS[name](postgres_order(pooler.address)))
 
 
 @pytest.mark.parametrize("name", [name for name in BLOB_CHECKS if name.endswith("linearizable")])
-def test_postgres_blob_store_through_a_pooler_keeps_the_contract(
-    name: str, pooler: databases.Server
-) -> None:
+def test_blob_store_is_linearizable_through_pgbouncer(name: str, pooler: databases.Server) -> None:
     run_real(BLOB_CHECKS[name](postgres_blobs(pooler.address)))
 
 
-def test_postgres_follower_through_a_pooler_returns_at_once(pooler: databases.Server) -> None:
+def test_follow_returns_immediately_through_pgbouncer(pooler: databases.Server) -> None:
     async def main() -> None:
         async with postgres_stores(pooler.address, 1) as (stores,):
             await stores.order.follow(Ear())
@@ -385,7 +379,7 @@ def test_postgres_follower_through_a_pooler_returns_at_once(pooler: databases.Se
     run_real(main())
 
 
-def test_store_opens_through_a_pooler_with_one_connection(
+def test_store_opens_through_pgbouncer_with_pool_size_1(
     postgres_server: databases.Server,
 ) -> None:
     async def main(address: str) -> None:
@@ -396,7 +390,7 @@ def test_store_opens_through_a_pooler_with_one_connection(
         run_real(main(server.address))
 
 
-def test_backend_switch_by_a_pooler_is_detected_and_tolerated(
+def test_prepared_statement_survives_pgbouncer_backend_switch(
     pooler: databases.Server,
 ) -> None:
     async def main() -> None:
@@ -407,11 +401,11 @@ def test_backend_switch_by_a_pooler_is_detected_and_tolerated(
             try:
                 # Another transaction occupies the backend that has the prepared statement.
                 await other.execute("BEGIN")
-                taken = await other.fetchval(query)
-                assert taken == first[0]
+                busy_pid = await other.fetchval(query)
+                assert busy_pid == first[0]
                 for _ in range(3):
                     (row,) = await connections.write(lambda session: session.fetch(query))
-                    assert row[0] != taken
+                    assert row[0] != busy_pid
             finally:
                 other.terminate()
 
@@ -437,12 +431,12 @@ def test_concurrent_opens_create_the_tables_once() -> None:
         run_real(main(server.address))
 
 
-def test_postgres_with_tables_of_a_later_version_is_refused() -> None:
+def test_newer_schema_version_is_refused() -> None:
     async def main(server: databases.Server) -> None:
         async with postgres_stores(server.address, 1):
             pass
         version = len(MIGRATIONS) + 1
-        await ask(server, "INSERT INTO tidings.layout VALUES ($1) RETURNING 1", version)
+        await fetch_column(server, "INSERT INTO tidings.layout VALUES ($1) RETURNING 1", version)
         with pytest.raises(Corrupt, match="use a newer Tidings"):
             async with postgres_stores(server.address, 1):
                 pass
@@ -460,9 +454,9 @@ def test_postgres_with_tables_of_a_later_version_is_refused() -> None:
         "default_transaction_isolation=serializable",
     ],
 )
-def test_postgres_with_unsafe_durability_settings_is_rejected(setting: str) -> None:
+def test_unsafe_server_settings_are_rejected(setting: str) -> None:
     async def main(address: str) -> None:
-        # Also if it is one of several.
+        # The server is also rejected as one of several hosts.
         for hosts in (address, f"127.0.0.1:1,{address}"):
             with pytest.raises(InvalidRequest, match=setting.partition("=")[0]):
                 async with postgres_stores(hosts, 1):
@@ -472,7 +466,7 @@ def test_postgres_with_unsafe_durability_settings_is_rejected(setting: str) -> N
         run_real(main(server.address))
 
 
-def test_trusted_storage_may_disable_syncs() -> None:
+def test_trust_storage_option_allows_fsync_off() -> None:
     async def main(address: str) -> None:
         url = f"{databases.postgres_url(address)}&trust_storage=true"
         async with open_postgres(url, Random(1)) as stores:
@@ -484,93 +478,95 @@ def test_trusted_storage_may_disable_syncs() -> None:
 
 
 @pytest.mark.parametrize("setting", ["synchronous_commit", "fsync"])
-def test_postgres_refuses_writes_once_its_settings_are_unsafe(setting: str) -> None:
+def test_writes_are_refused_after_settings_become_unsafe(setting: str) -> None:
     async def main(server: databases.Server) -> None:
         async with postgres_stores(server.address, 1) as (stores,):
             assert await stores.order.append(Slot(0), b"a") == Appended()
             slots = count(1)
             await stores.blobs.put("x", b"data")
 
-            # Each backend reloads the setting at a different time.
-            async def append_on() -> None:
+            # Backends reload the setting at different times, so write until one refuses.
+            async def append_forever() -> None:
                 for slot in slots:
                     assert await stores.order.append(Slot(slot), b"a") == Appended()
 
-            async def put_on() -> None:
+            async def put_forever() -> None:
                 for number in count():
                     await stores.blobs.put(f"{number}", b"data")
                     await stores.blobs.delete(f"{number}")
 
             assert await stores.order.swap_cell("cell", None, b"old")
-            await ask(server, f"ALTER SYSTEM SET {setting} = off")
-            await ask(server, "SELECT pg_reload_conf()")
+            await fetch_column(server, f"ALTER SYSTEM SET {setting} = off")
+            await fetch_column(server, "SELECT pg_reload_conf()")
             with pytest.raises(Unavailable, match="would lose"):
-                await append_on()
+                await append_forever()
             with pytest.raises(Unavailable, match="would lose"):
-                await put_on()
+                await put_forever()
             end = next(slots) - 1
             for name, old in (("cell", b"old"), ("other", None)):
                 with pytest.raises(Unavailable, match="would lose"):
                     await stores.order.swap_cell(name, old, b"new")
             with pytest.raises(Unavailable, match="would lose"):
                 await stores.order.load(Slot(end), [b"b"])
-            assert await ask(server, "SELECT value FROM tidings.cell") == [b"old"]
+            assert await fetch_column(server, "SELECT value FROM tidings.cell") == [b"old"]
             assert await read(stores.order) == [b"a"] * end
-            assert await ask(server, "SELECT name FROM tidings.blob") == ["x"]
-            await ask(server, f"ALTER SYSTEM RESET {setting}")
-            await ask(server, "SELECT pg_reload_conf()")
+            assert await fetch_column(server, "SELECT name FROM tidings.blob") == ["x"]
+            await fetch_column(server, f"ALTER SYSTEM RESET {setting}")
+            await fetch_column(server, "SELECT pg_reload_conf()")
             assert await answered(stores.order, end) == Appended()
 
     with obtained(databases.postgres) as server:
         run_real(main(server))
 
 
-@pytest.mark.parametrize("wrong", ["etcd://a", "postgres://a:b:c", "postgres://a/b?sslmode=maybe"])
-def test_invalid_postgres_url_is_refused(wrong: str) -> None:
+@pytest.mark.parametrize(
+    "bad_url", ["etcd://a", "postgres://a:b:c", "postgres://a/b?sslmode=maybe"]
+)
+def test_invalid_postgres_url_is_refused(bad_url: str) -> None:
     async def main() -> None:
         with pytest.raises(InvalidRequest):
-            async with open_postgres(wrong, Random(1)):
+            async with open_postgres(bad_url, Random(1)):
                 pass
 
     run_real(main())
 
 
-def test_role_without_privileges_is_told_the_required_grants(
+def test_permission_error_suggests_working_grants(
     postgres_server: databases.Server,
 ) -> None:
     async def main() -> None:
-        await ask(postgres_server, "CREATE ROLE nobody LOGIN")
-        await ask(postgres_server, "CREATE DATABASE theirs")
-        own = databases.postgres_url(postgres_server.address).replace("/postgres", "/theirs")
-        url = own.replace("tidings@", "nobody@")
+        await fetch_column(postgres_server, "CREATE ROLE nobody LOGIN")
+        await fetch_column(postgres_server, "CREATE DATABASE theirs")
+        admin_url = databases.postgres_url(postgres_server.address).replace("/postgres", "/theirs")
+        url = admin_url.replace("tidings@", "nobody@")
 
-        async def follow_the_advice() -> None:
-            with pytest.raises(Unavailable) as refused:
+        async def apply_suggested_grants() -> None:
+            with pytest.raises(Unavailable) as raised:
                 async with open_postgres(url, Random(1)):
                     pass
-            advice = str(refused.value).partition("As an administrator, ")[2].partition(". ")[0]
-            administrator = await asyncpg.connect(own)
+            advice = str(raised.value).partition("As an administrator, ")[2].partition(". ")[0]
+            administrator = await asyncpg.connect(admin_url)
             await administrator.execute(advice)
             await administrator.close()
             async with open_postgres(url, Random(1), "theirs") as stores:
                 assert isinstance(await stores.order.append(Slot(0), b"a"), Appended | Occupied)
                 await stores.blobs.put("x", b"data")
 
-        # It may not make the schema.
-        await follow_the_advice()
-        # Another role has made the tables.
-        administrator = await asyncpg.connect(own)
+        # First case: the role cannot create the schema.
+        await apply_suggested_grants()
+        # Second case: another role owns the tables.
+        administrator = await asyncpg.connect(admin_url)
         await administrator.execute("DROP SCHEMA tidings CASCADE")
         await administrator.close()
-        async with open_postgres(own, Random(1), "theirs"):
+        async with open_postgres(admin_url, Random(1), "theirs"):
             pass
-        await follow_the_advice()
+        await apply_suggested_grants()
 
     run_real(main())
 
 
-async def ask(server: databases.Server, query: str, *arguments: object) -> list[Any]:
-    """Ask the server directly; return the first column."""
+async def fetch_column(server: databases.Server, query: str, *arguments: object) -> list[Any]:
+    """Run a query on a separate connection, and return the first column."""
     connection = await asyncpg.connect(databases.postgres_url(server.address))
     try:
         return [row[0] for row in await connection.fetch(query, *arguments)]

@@ -1,7 +1,7 @@
 """Acknowledged writes survive a crash at any point.
 
-Each seed runs several processes in turn on one file. Each appends, swaps and trims until a kill, a
-power loss or a disk failure at a point that the seed chooses.
+Each seed simulates several successive processes on one file. Each process appends, swaps and trims
+until a kill, power loss or disk failure at a random point.
 """
 
 from collections.abc import Awaitable
@@ -22,136 +22,136 @@ from tidings.stores.sqlite import SqliteOrderStore, store
 from tidings.types import Slot
 
 SEEDS = 25
-LIVES = 6
+PROCESS_COUNT = 6
 STEPS_MAX = 60
 """The maximum number of disk writes and syncs per process."""
 
 
 @dataclass
-class Promised:
+class Acknowledged:
     """The acknowledged state at the time of a crash."""
 
     entries: list[bytes] = field(default_factory=list)
     below: int = 0
     cell: bytes | None = None
-    doubtful_entry: bytes | None = None
+    pending_entry: bytes | None = None
     """An unacknowledged entry that may be in the next slot."""
-    doubtful_cells: list[bytes] = field(default_factory=list)
-    doubtful_below: int = 0
+    pending_cells: list[bytes] = field(default_factory=list)
+    pending_below: int = 0
 
-    def copy(self) -> "Promised":
-        return replace(self, entries=[*self.entries], doubtful_cells=[*self.doubtful_cells])
+    def copy(self) -> "Acknowledged":
+        return replace(self, entries=[*self.entries], pending_cells=[*self.pending_cells])
 
 
-class Life:
-    """One process."""
+class CrashingProcess:
+    """A simulated process that writes at random until it crashes."""
 
-    def __init__(self, disk: LossyDisk, promised: Promised, rng: Random) -> None:
-        self.promised = promised
+    def __init__(self, disk: LossyDisk, acked: Acknowledged, rng: Random) -> None:
+        self.acked = acked
         self._disk = disk
         self._rng = rng
         self._steps = rng.randrange(STEPS_MAX)
-        self._ending = rng.choice(["kill", "power", "power", "sync"])
-        self._refusing = 0.02 if rng.random() < 0.5 else 0.0
+        self._crash_kind = rng.choice(["kill", "power", "power", "sync"])
+        self._error_rate = 0.02 if rng.random() < 0.5 else 0.0
         # The state that the next process must find.
-        self.left: Promised | None = None
-        disk.tell = self._meet
+        self.state_at_crash: Acknowledged | None = None
+        disk.tell = self._on_disk_call
 
-    def _meet(self, what: str) -> None:
-        if self.left is not None:
+    def _on_disk_call(self, operation: str) -> None:
+        if self.state_at_crash is not None:
             return
         self._steps -= 1
-        if self._steps < 0 and self._ending != "sync":
-            self.end()
-        elif self._steps < 0 and what == "sync":
+        if self._steps < 0 and self._crash_kind != "sync":
+            self.crash()
+        elif self._steps < 0 and operation == "sync":
             # After this, the process writes nothing and is killed.
             self._steps = STEPS_MAX
-            self._ending = "kill"
+            self._crash_kind = "kill"
             error = apsw.IOError("the disk failed to sync")
             error.extendedresult = apsw.SQLITE_IOERR_FSYNC  # type: ignore[attr-defined]
             raise error
-        elif what != "sync" and self._rng.random() < self._refusing:
+        elif operation != "sync" and self._rng.random() < self._error_rate:
             # SQLite can also fail after the sync, for example if its WAL index cannot grow. The
             # rejected write then survives if the process dies before its next write.
             self._steps = self._rng.choice([0, self._steps])
             raise self._rng.choice([apsw.FullError, apsw.NoMemError, apsw.IOError])("once")
 
-    def end(self) -> None:
+    def crash(self) -> None:
         """Simulate the crash. Later actions of this process have no effect."""
-        self.left = self.promised.copy()
+        self.state_at_crash = self.acked.copy()
         seen, kept = self._disk.seen, self._disk.kept
-        rng = self._rng if self._ending == "power" else None
+        rng = self._rng if self._crash_kind == "power" else None
         self._disk.end_life(seen.with_name(f"{seen.name}+"), kept.with_name(f"{kept.name}+"), rng)
 
-    async def live(self, order: SqliteOrderStore) -> None:
+    async def run(self, order: SqliteOrderStore) -> None:
         number = 0
-        while self.left is None:
+        while self.state_at_crash is None:
             number += 1
             try:
-                await self._act(order, b"%d" % number)
+                await self._random_write(order, b"%d" % number)
             except Corrupt:
                 # A sync has failed. The process would exit, but may be killed first.
-                if self.left is None:
-                    self.end()
+                if self.state_at_crash is None:
+                    self.crash()
 
-    async def _act(self, order: SqliteOrderStore, new: bytes) -> None:
-        promised = self.promised
+    async def _random_write(self, order: SqliteOrderStore, new: bytes) -> None:
+        acked = self.acked
         match self._rng.randrange(8):
             case 0:
-                promised.doubtful_cells.append(new)
-                match await outcome(order.swap_cell("x", promised.cell, new)):
+                acked.pending_cells.append(new)
+                match await was_applied(order.swap_cell("x", acked.cell, new)):
                     case True:
-                        promised.cell = new
-                        promised.doubtful_cells.clear()
+                        acked.cell = new
+                        acked.pending_cells.clear()
                     case False:
-                        promised.doubtful_cells.remove(new)
+                        acked.pending_cells.remove(new)
             case 1:
-                below = self._rng.randint(promised.below, len(promised.entries))
-                promised.doubtful_below = max(below, promised.doubtful_below)
-                if await outcome(order.trim(Slot(below))):
-                    promised.below = below
+                below = self._rng.randint(acked.below, len(acked.entries))
+                acked.pending_below = max(below, acked.pending_below)
+                if await was_applied(order.trim(Slot(below))):
+                    acked.below = below
             case _:
                 size = self._rng.choice([1, 10, 20_000, 90_000])
-                was_doubtful = promised.doubtful_entry is not None
-                entry = promised.doubtful_entry or new + self._rng.randbytes(size)
-                promised.doubtful_entry = entry
-                match await outcome(order.append(Slot(len(promised.entries)), entry)):
+                was_pending = acked.pending_entry is not None
+                entry = acked.pending_entry or new + self._rng.randbytes(size)
+                acked.pending_entry = entry
+                match await was_applied(order.append(Slot(len(acked.entries)), entry)):
                     case True:
-                        promised.entries.append(entry)
-                        promised.doubtful_entry = None
-                    case False if not was_doubtful:
-                        promised.doubtful_entry = None
+                        acked.entries.append(entry)
+                        acked.pending_entry = None
+                    case False if not was_pending:
+                        acked.pending_entry = None
 
 
-async def outcome(call: Awaitable[object]) -> bool | None:
-    """Make a call; return whether it was applied, or None if that is unknown."""
+async def was_applied(call: Awaitable[object]) -> bool | None:
+    """Await a write, and return whether it was applied, or None if that is unknown."""
     try:
-        answer = await call
-        return None if isinstance(answer, Unsettled) else answer is not False
+        result = await call
+        return None if isinstance(result, Unsettled) else result is not False
     except Unavailable:
         return False
     except Indeterminate:
         return None
 
 
-async def check(order: SqliteOrderStore, promised: Promised) -> None:
+async def check_recovered(order: SqliteOrderStore, acked: Acknowledged) -> None:
     """Check the acknowledged state, and adopt the outcome of indeterminate writes."""
-    below = promised.below
+    below = acked.below
     while await order.read(Slot(below), 1) == Trimmed():
         below += 1
-    assert below <= max(promised.below, promised.doubtful_below)
-    promised.below = below
-    found = await order.read(Slot(below), 10_000)
-    assert not isinstance(found, Trimmed)
-    if len(found) > len(promised.entries) - below:
-        assert promised.doubtful_entry is not None
-        promised.entries.append(promised.doubtful_entry)
-    assert found == promised.entries[below:]
+    assert below <= max(acked.below, acked.pending_below)
+    acked.below = below
+    entries = await order.read(Slot(below), 10_000)
+    assert not isinstance(entries, Trimmed)
+    if len(entries) > len(acked.entries) - below:
+        assert acked.pending_entry is not None
+        acked.entries.append(acked.pending_entry)
+    assert entries == acked.entries[below:]
     cell = await order.read_cell("x")
-    assert cell in (promised.cell, *promised.doubtful_cells)
-    promised.cell = cell
-    promised.doubtful_entry = None
-    promised.doubtful_cells.clear()
+    assert cell in (acked.cell, *acked.pending_cells)
+    acked.cell = cell
+    acked.pending_entry = None
+    acked.pending_cells.clear()
 
 
 @pytest.mark.parametrize("seed", range(SEEDS))
@@ -166,20 +166,20 @@ def test_acknowledged_writes_survive_any_crash(
     direct_writes = DirectWrites() if seed % 2 else None
 
     async def main() -> None:
-        promised = Promised()
+        acked = Acknowledged()
         seen, kept = tmp_path / "seen", tmp_path / "kept"
         seen.mkdir()
         kept.mkdir()
-        for _ in range(LIVES):
+        for _ in range(PROCESS_COUNT):
             with lossy_disk(seen, kept) as disk:
                 order = SqliteOrderStore(
                     seen / "journal.sqlite", vfs=NAME, direct_writes=direct_writes
                 )
-                await check(order, promised)
-                life = Life(disk, promised, rng)
-                await life.live(order)
-                assert life.left is not None
-                promised = life.left
+                await check_recovered(order, acked)
+                process = CrashingProcess(disk, acked, rng)
+                await process.run(order)
+                assert process.state_at_crash is not None
+                acked = process.state_at_crash
                 await order.close()
             seen, kept = seen.with_name(f"{seen.name}+"), kept.with_name(f"{kept.name}+")
 

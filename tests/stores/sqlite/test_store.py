@@ -25,7 +25,7 @@ from tidings.stores.memory import MemoryBlobStore
 from tidings.stores.sqlite import SqliteOrderStore, connection, store, wal
 from tidings.types import Slot
 
-ALL = 10_000
+READ_ALL = 10_000
 
 
 @pytest.fixture
@@ -35,12 +35,12 @@ def path(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def disk() -> Iterator[FailingDisk]:
-    with failing_disk() as made:
-        yield made
+    with failing_disk() as failing:
+        yield failing
 
 
 @pytest.fixture
-def no_second_looks(monkeypatch: pytest.MonkeyPatch) -> None:
+def no_read_retries(monkeypatch: pytest.MonkeyPatch) -> None:
     """Disable read retries, for tests that hit the same damage repeatedly."""
     monkeypatch.setattr(store, "RECHECK_DELAYS_S", ())
 
@@ -63,15 +63,15 @@ def test_store_reports_free_disk_space(path: Path) -> None:
     run_real(main())
 
 
-def test_everything_survives_reopening(path: Path) -> None:
+def test_slots_trim_boundary_and_cells_survive_reopen(path: Path) -> None:
     async def main() -> None:
         async with opened(path) as order:
             await fill(order, [b"a", b"b", b"c"])
             await order.trim(Slot(1))
             await order.swap_cell("x", None, b"1")
         async with opened(path) as order:
-            assert await order.read(Slot(0), ALL) == Trimmed()
-            assert await order.read(Slot(1), ALL) == [b"b", b"c"]
+            assert await order.read(Slot(0), READ_ALL) == Trimmed()
+            assert await order.read(Slot(1), READ_ALL) == [b"b", b"c"]
             assert await order.append(Slot(0), b"late") == Trimmed()
             assert await order.append(Slot(2), b"late") == Occupied(b"c")
             assert await order.append(Slot(3), b"d") == Appended()
@@ -80,7 +80,7 @@ def test_everything_survives_reopening(path: Path) -> None:
     run_real(main())
 
 
-def test_append_beyond_the_end_breaks_the_contract(path: Path) -> None:
+def test_append_past_end_raises_assertion_error(path: Path) -> None:
     async def main() -> None:
         async with opened(path) as order:
             with pytest.raises(AssertionError, match="gap"):
@@ -88,12 +88,12 @@ def test_append_beyond_the_end_breaks_the_contract(path: Path) -> None:
             await fill(order, [b"a"])
             with pytest.raises(AssertionError, match="gap"):
                 await order.append(Slot(2), b"c")
-            assert await order.read(Slot(0), ALL) == [b"a"]
+            assert await order.read(Slot(0), READ_ALL) == [b"a"]
 
     run_real(main())
 
 
-def test_entry_that_is_too_large_is_refused(path: Path) -> None:
+def test_oversized_entry_is_rejected(path: Path) -> None:
     async def main() -> None:
         async with opened(path) as order:
             with pytest.raises(InvalidRequest, match="1048577"):
@@ -108,15 +108,15 @@ def test_q1_fully_trimmed_journal_accepts_appends(path: Path) -> None:
             await order.trim(Slot(5))
             await fill(order, [b"a", b"b"])
             await order.trim(Slot(99))
-            assert await order.read(Slot(1), ALL) == Trimmed()
-            assert await order.read(Slot(2), ALL) == []
+            assert await order.read(Slot(1), READ_ALL) == Trimmed()
+            assert await order.read(Slot(2), READ_ALL) == []
             await fill(order, [b"c"], start=2)
-            assert await order.read(Slot(2), ALL) == [b"c"]
+            assert await order.read(Slot(2), READ_ALL) == [b"c"]
 
     run_real(main())
 
 
-def test_q2_rows_left_below_the_boundary_by_a_crash_are_trimmed(path: Path) -> None:
+def test_q2_interrupted_trim_is_completed_by_next_trim(path: Path) -> None:
     async def main() -> None:
         async with opened(path) as order:
             await fill(order, [b"%d" % slot for slot in range(2 * store.TRIM_STEP_SLOTS + 9)])
@@ -133,16 +133,16 @@ def test_q2_rows_left_below_the_boundary_by_a_crash_are_trimmed(path: Path) -> N
 
 def slots_in(path: Path) -> list[int]:
     reader = connection.connect_reader(path)
-    found = [slot for (slot,) in reader.execute("SELECT slot FROM slot ORDER BY slot")]
+    slots = [slot for (slot,) in reader.execute("SELECT slot FROM slot ORDER BY slot")]
     reader.close()
-    return found
+    return slots
 
 
-def overlap_reads(path: Path, ended: Event) -> None:
-    """Keep read transactions overlapping until `ended` is set."""
+def overlap_reads(path: Path, stop: Event) -> None:
+    """Keep read transactions overlapping until `stop` is set."""
     readers = [connection.connect_reader(path) for _ in range(2)]
     assert readers[1].execute("BEGIN; SELECT count(*) FROM slot").get is not None
-    while not ended.wait(0.001):
+    while not stop.wait(0.001):
         assert readers[0].execute("BEGIN; SELECT count(*) FROM slot").get is not None
         readers[1].execute("COMMIT")
         readers.reverse()
@@ -150,26 +150,26 @@ def overlap_reads(path: Path, ended: Event) -> None:
         reader.close()
 
 
-def test_wal_stays_short_under_concurrent_reads(path: Path) -> None:
-    ended = Event()
+def test_wal_size_stays_bounded_under_concurrent_reads(path: Path) -> None:
+    stop = Event()
 
     async def main() -> None:
         async with opened(path) as order:
             longest = 0
-            reader = Thread(target=overlap_reads, args=(path, ended), daemon=True)
+            reader = Thread(target=overlap_reads, args=(path, stop), daemon=True)
             reader.start()
             for slot in range(100):
                 await order.append(Slot(slot), bytes(order.entry_bytes_max // 2))
                 longest = max(longest, path.with_name(f"{path.name}-wal").stat().st_size)
-            ended.set()
+            stop.set()
             reader.join()
         assert longest < 2 * connection.WAL_BYTES_MAX
 
     run_real(main())
 
 
-def test_wal_is_overwritten_when_it_restarts(path: Path) -> None:
-    """Truncating it would make the file system allocate its blocks again."""
+def test_wal_is_reused_instead_of_truncated(path: Path) -> None:
+    """Truncating the WAL would make the file system allocate its blocks again."""
 
     async def main() -> None:
         sizes = []
@@ -178,51 +178,51 @@ def test_wal_is_overwritten_when_it_restarts(path: Path) -> None:
                 await order.append(Slot(slot), bytes(order.entry_bytes_max // 2))
                 sizes.append(path.with_name(f"{path.name}-wal").stat().st_size)
         assert sizes == sorted(sizes)
-        assert sizes[-1] < 40 * order.entry_bytes_max // 2, "the log never began anew"
+        assert sizes[-1] < 40 * order.entry_bytes_max // 2, "the WAL never restarted"
 
     run_real(main())
 
 
-def test_wal_rarely_grows_during_a_transaction(path: Path) -> None:
+def test_wal_is_preallocated_for_most_commits(path: Path) -> None:
     """A sync takes twice as long if the file has grown."""
 
     async def main() -> None:
-        log = path.with_name(f"{path.name}-wal")
-        grown = 0
+        wal_path = path.with_name(f"{path.name}-wal")
+        growth_count = 0
         async with opened(path) as order:
             for slot in range(100):
-                before = log.stat().st_size
+                before = wal_path.stat().st_size
                 await order.append(Slot(slot), b"x")
-                # Space is preallocated between the response and the next call.
+                # Wait for the writer thread, which preallocates space after each response.
                 await order._writer.call(lambda: None)
                 end = wal.HEADER_BYTES + wal.frames_used(path) * (
                     wal.FRAME_HEADER_BYTES + connection.PAGE_BYTES
                 )
-                grown += end > before
-        assert grown < 10
+                growth_count += end > before
+        assert growth_count < 10
 
     run_real(main())
 
 
 @pytest.mark.parametrize(("version", "page_bytes"), [(1, 16 * 1024), (2, 4 * 1024)])
-def test_file_keeps_its_page_size_and_a_small_entry_writes_one_page(
+def test_existing_page_size_is_kept_and_small_entry_writes_one_page(
     path: Path, version: int, page_bytes: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def main() -> None:
-        with monkeypatch.context() as former:
+        with monkeypatch.context() as patch:
             if version == 1:
-                former.setattr(connection, "FORMAT_VERSION", version)
-                former.setattr(connection, "PAGE_BYTES", page_bytes)
+                patch.setattr(connection, "FORMAT_VERSION", version)
+                patch.setattr(connection, "PAGE_BYTES", page_bytes)
             async with opened(path) as order:
                 await fill(order, [b"a"])
         async with opened(path) as order:
             await fill(order, [b"b", b"c"], start=1)
             assert order._wal_bytes == 2 * page_bytes
-            # A failed write cuts the log to its last commit, which must survive that.
+            # A failed write truncates the WAL, which must keep the last commit.
             await order._writer.call(lambda: order._find_out(lambda: None, Unavailable("full")))
-            log_bytes = path.with_name(f"{path.name}-wal").stat().st_size
-            assert log_bytes >= wal.HEADER_BYTES + 2 * (wal.FRAME_HEADER_BYTES + page_bytes)
-            assert await order.read(Slot(0), ALL) == [b"a", b"b", b"c"]
+            wal_bytes = path.with_name(f"{path.name}-wal").stat().st_size
+            assert wal_bytes >= wal.HEADER_BYTES + 2 * (wal.FRAME_HEADER_BYTES + page_bytes)
+            assert await order.read(Slot(0), READ_ALL) == [b"a", b"b", b"c"]
 
     run_real(main())
 
@@ -259,18 +259,18 @@ def test_sqlite_version_with_a_corruption_bug_is_rejected(version: int, is_refus
         connection.refuse_damaging(version)
 
 
-# Disks that fail --------------------------------------------------------------------------------
+# Disk failures ----------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("mood", ["full", "broken"])
-def test_full_disk_refuses_appends_definitely_and_serves_reads(
-    path: Path, disk: FailingDisk, mood: str
+@pytest.mark.parametrize("failure", ["full", "broken"])
+def test_failing_disk_rejects_writes_but_serves_reads(
+    path: Path, disk: FailingDisk, failure: str
 ) -> None:
     async def main() -> None:
         order = SqliteOrderStore(path, vfs=NAME)
         await fill(order, [b"a"])
         await order.swap_cell("x", None, b"1")
-        disk.mood = mood
+        disk.mood = failure
         for _ in range(3):
             with pytest.raises(Unavailable, match="disk"):
                 await order.append(Slot(1), b"b" * 100_000)
@@ -278,27 +278,27 @@ def test_full_disk_refuses_appends_definitely_and_serves_reads(
                 await order.swap_cell("x", b"1", b"2")
             with pytest.raises(Unavailable, match="disk"):
                 await order.trim(Slot(1))
-        assert await order.read(Slot(0), ALL) == [b"a"]
+        assert await order.read(Slot(0), READ_ALL) == [b"a"]
         assert await order.read_cell("x") == b"1"
         disk.mood = ""
         await fill(order, [b"c"], start=1)
         assert await order.swap_cell("x", b"1", b"3")
-        assert await order.read(Slot(0), ALL) == [b"a", b"c"]
+        assert await order.read(Slot(0), READ_ALL) == [b"a", b"c"]
         await order.close()
-        async with opened(path) as again:
-            assert await again.read(Slot(0), ALL) == [b"a", b"c"]
+        async with opened(path) as reopened:
+            assert await reopened.read(Slot(0), READ_ALL) == [b"a", b"c"]
 
     run_real(main())
 
 
-def test_full_file_refuses_appends_and_takes_them_when_space_returns(path: Path) -> None:
+def test_appends_resume_after_database_full_error(path: Path) -> None:
     async def main() -> None:
         async with opened(path) as order:
             await fill(order, [b"a"])
             order._writer_connection.execute("PRAGMA max_page_count = 20")
             with pytest.raises(Unavailable, match="full"):
                 await order.append(Slot(1), bytes(order.entry_bytes_max))
-            assert await order.read(Slot(0), ALL) == [b"a"]
+            assert await order.read(Slot(0), READ_ALL) == [b"a"]
             order._writer_connection.execute("PRAGMA max_page_count = 1000000")
             await fill(order, [bytes(order.entry_bytes_max)], start=1)
 
@@ -313,7 +313,7 @@ def test_checkpoint_on_a_full_disk_loses_nothing(path: Path, disk: FailingDisk) 
         disk.mood = "full"
         await order._writer.call(order._checkpoint)
         disk.mood = ""
-        assert await order.read(Slot(0), ALL) == [b"a", b"b"]
+        assert await order.read(Slot(0), READ_ALL) == [b"a", b"b"]
         await fill(order, [b"c"], start=2)
         await order.close()
 
@@ -335,8 +335,8 @@ def test_q3_failed_sync_is_indeterminate_and_stops_all_writes(
             await order.swap_cell("x", None, b"1")
         assert (await order.read(Slot(0), 1)) == [b"a"]
         await order.close()
-        async with opened(path) as again:
-            assert await again.append(Slot(1), b"b") in (Appended(), Occupied(b"b"))
+        async with opened(path) as reopened:
+            assert await reopened.append(Slot(1), b"b") in (Appended(), Occupied(b"b"))
 
     run_real(main())
 
@@ -345,52 +345,48 @@ def test_q3_failed_sync_of_preallocated_space_stops_all_writes(
     path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fail(_file: int) -> None:
-        raise OSError(errno.EIO, "as the test says")
+        raise OSError(errno.EIO, "injected error")
 
     async def main() -> None:
         async with opened(path) as order:
             monkeypatch.setattr(os, "fsync", fail)
             await fill(order, [b"a"])
-            with pytest.raises(Corrupt, match="as the test says"):
+            with pytest.raises(Corrupt, match="injected error"):
                 await order.append(Slot(1), b"b")
             monkeypatch.undo()
-        async with opened(path) as again:
-            assert await again.read(Slot(0), ALL) == [b"a"]
+        async with opened(path) as reopened:
+            assert await reopened.read(Slot(0), READ_ALL) == [b"a"]
 
     run_real(main())
 
 
-def test_q3_journal_is_not_opened_while_the_disk_fails_to_sync(
-    path: Path, disk: FailingDisk
-) -> None:
+def test_q3_open_fails_while_sync_fails(path: Path, disk: FailingDisk) -> None:
     async def main() -> None:
-        await write_sample(path, keeps_log=True)
+        await write_sample(path, keep_wal=True)
         disk.mood = "sync"
         with pytest.raises(Unavailable, match="failed to sync"):
             SqliteOrderStore(path, vfs=NAME)
         disk.mood = ""
         order = SqliteOrderStore(path, vfs=NAME)
-        assert await order.read(Slot(2), ALL) == ENTRIES[2:]
+        assert await order.read(Slot(2), READ_ALL) == ENTRIES[2:]
         await order.close()
 
     run_real(main())
 
 
-def test_journal_is_opened_though_the_disk_cannot_read_for_a_moment(
-    path: Path, disk: FailingDisk
-) -> None:
+def test_open_retries_transient_read_error(path: Path, disk: FailingDisk) -> None:
     async def main() -> None:
-        await write_sample(path, keeps_log=False)
+        await write_sample(path, keep_wal=False)
         disk.read_errors = [apsw.CorruptError("once")]
         order = SqliteOrderStore(path, vfs=NAME)
         assert disk.read_errors == []
-        assert await order.read(Slot(2), ALL) == ENTRIES[2:]
+        assert await order.read(Slot(2), READ_ALL) == ENTRIES[2:]
         await order.close()
 
     run_real(main())
 
 
-def test_q3_swap_whose_sync_failed_is_indeterminate(path: Path, disk: FailingDisk) -> None:
+def test_q3_swap_is_indeterminate_if_sync_fails(path: Path, disk: FailingDisk) -> None:
     async def main() -> None:
         order = SqliteOrderStore(path, vfs=NAME)
         disk.mood = "sync"
@@ -402,7 +398,7 @@ def test_q3_swap_whose_sync_failed_is_indeterminate(path: Path, disk: FailingDis
     run_real(main())
 
 
-def test_q3_failed_sync_stops_the_log_with_the_reason(path: Path, disk: FailingDisk) -> None:
+def test_q3_failed_sync_stops_log_and_reports_cause(path: Path, disk: FailingDisk) -> None:
     async def main() -> None:
         order = SqliteOrderStore(path, vfs=NAME)
         storage = Stores(order, MemoryBlobStore(), "x")
@@ -421,10 +417,8 @@ def test_q3_failed_sync_stops_the_log_with_the_reason(path: Path, disk: FailingD
     run_real(main())
 
 
-def test_q4_transaction_that_failed_after_its_sync_does_not_reappear(
-    path: Path, tmp_path: Path
-) -> None:
-    """SQLite syncs, and then fails to grow its WAL index."""
+def test_q4_write_rejected_after_sync_stays_absent_after_crash(path: Path, tmp_path: Path) -> None:
+    """SQLite can fail after the sync, when it cannot grow its WAL index."""
 
     async def main() -> None:
         kept = tmp_path / "kept"
@@ -432,30 +426,30 @@ def test_q4_transaction_that_failed_after_its_sync_does_not_reappear(
         with lossy_disk(tmp_path, kept) as disk:
             order = SqliteOrderStore(path, vfs=LOSSY)
             await fill(order, [b"a"])
-            refuse_once_synced(disk)
-            with pytest.raises(Unavailable, match="as the test says"):
+            fail_after_next_sync(disk)
+            with pytest.raises(Unavailable, match="injected error"):
                 await order.swap_cell("x", None, b"1")
-            refuse_once_synced(disk)
-            with pytest.raises(Unavailable, match="as the test says"):
+            fail_after_next_sync(disk)
+            with pytest.raises(Unavailable, match="injected error"):
                 await order.append(Slot(1), b"b")
             killed = path.with_name("killed")
-            for end in ("", "-wal"):
-                shutil.copy(f"{path}{end}", f"{killed}{end}")
+            for suffix in ("", "-wal"):
+                shutil.copy(f"{path}{suffix}", f"{killed}{suffix}")
             await order.close()
-        async with opened(killed) as again:
-            assert await again.read(Slot(0), ALL) == [b"a"]
-            assert await again.read_cell("x") is None
+        async with opened(killed) as reopened:
+            assert await reopened.read(Slot(0), READ_ALL) == [b"a"]
+            assert await reopened.read_cell("x") is None
 
     run_real(main())
 
 
-def refuse_once_synced(disk: LossyDisk) -> None:
+def fail_after_next_sync(disk: LossyDisk) -> None:
     """Make one call fail after its data has been synced."""
 
-    def refuse(what: str) -> None:
-        if what == "synced":
+    def refuse(event: str) -> None:
+        if event == "synced":
             disk.tell = lambda _: None
-            error = apsw.IOError("as the test says")
+            error = apsw.IOError("injected error")
             error.extendedresult = apsw.SQLITE_IOERR_SHMSIZE  # type: ignore[attr-defined]
             raise error
 
@@ -463,32 +457,32 @@ def refuse_once_synced(disk: LossyDisk) -> None:
 
 
 @pytest.mark.parametrize("error", [apsw.IOError, apsw.NoMemError, apsw.CantOpenError])
-def test_read_that_fails_is_unavailable_and_the_next_one_is_answered(
+def test_read_error_raises_unavailable_and_next_read_succeeds(
     path: Path, disk: FailingDisk, error: type[apsw.Error]
 ) -> None:
     async def main() -> None:
         order = SqliteOrderStore(path, vfs=NAME)
         await fill(order, [bytes(90_000)] * 3)
         order._reader_connection.execute("PRAGMA shrink_memory")
-        disk.read_errors = [error("as the test says")]
+        disk.read_errors = [error("injected error")]
         with pytest.raises(Unavailable):
-            await order.read(Slot(0), ALL)
+            await order.read(Slot(0), READ_ALL)
         assert disk.read_errors == []
-        assert await order.read(Slot(0), ALL) == [bytes(90_000)] * 3
+        assert await order.read(Slot(0), READ_ALL) == [bytes(90_000)] * 3
         await order.close()
 
     run_real(main())
 
 
 def test_transient_read_error_is_not_reported_as_damage(path: Path, disk: FailingDisk) -> None:
-    """SQLite calls a file malformed when reading from it ends with EIO."""
+    """SQLite reports a file as malformed when a read fails with EIO."""
 
     async def main() -> None:
         order = SqliteOrderStore(path, vfs=NAME)
         await fill(order, [bytes(90_000)] * 3)
         order._reader_connection.execute("PRAGMA shrink_memory")
         disk.read_errors = [apsw.CorruptError("once")]
-        assert await order.read(Slot(0), ALL) == [bytes(90_000)] * 3
+        assert await order.read(Slot(0), READ_ALL) == [bytes(90_000)] * 3
         assert disk.read_errors == []
         order._writer_connection.execute("PRAGMA shrink_memory")
         disk.read_errors = [apsw.CorruptError("once")]
@@ -507,7 +501,7 @@ def test_checkpoint_is_postponed_when_memory_runs_out(path: Path, disk: FailingD
         await fill(order, entries)
         disk.mood = ""
         await fill(order, [b"x"], start=20)
-        assert await order.read(Slot(0), ALL) == [*entries, b"x"]
+        assert await order.read(Slot(0), READ_ALL) == [*entries, b"x"]
         await order.close()
 
     run_real(main())
@@ -520,25 +514,25 @@ ENTRIES = [Random(number).randbytes(size) for number, size in enumerate([9, 300,
 CELLS = {"checkpoint": b"page/4096", "y": b"2"}
 
 
-async def write_sample(path: Path, *, keeps_log: bool) -> None:
-    """Create a sample file with the WAL that a killed process leaves."""
+async def write_sample(path: Path, *, keep_wal: bool) -> None:
+    """Create a sample database. With `keep_wal`, leave its WAL as a killed process would."""
     async with opened(path.with_name("sample")) as order:
         await fill(order, ENTRIES)
         for name, value in CELLS.items():
             await order.swap_cell(name, None, value)
         await order.trim(Slot(2))
-        for end in ("", "-wal") if keeps_log else ():
-            shutil.copy(f"{path.with_name('sample')}{end}", f"{path}{end}")
-    if not keeps_log:
+        for suffix in ("", "-wal") if keep_wal else ():
+            shutil.copy(f"{path.with_name('sample')}{suffix}", f"{path}{suffix}")
+    if not keep_wal:
         shutil.copy(path.with_name("sample"), path)
 
 
 async def read_sample(path: Path) -> None:
     """Read everything back, or raise `Corrupt`."""
     async with opened(path) as order:
-        assert await order.read(Slot(2), ALL) == ENTRIES[2:]
-        assert await order.read(Slot(1), ALL) == Trimmed()
-        assert await order.read(Slot(len(ENTRIES)), ALL) == []
+        assert await order.read(Slot(2), READ_ALL) == ENTRIES[2:]
+        assert await order.read(Slot(1), READ_ALL) == Trimmed()
+        assert await order.read(Slot(len(ENTRIES)), READ_ALL) == []
         for name, value in CELLS.items():
             assert await order.read_cell(name) == value
 
@@ -547,23 +541,23 @@ FLIPS = 150
 HEAD_BYTES = 100
 
 
-@pytest.mark.usefixtures("no_second_looks")
-@pytest.mark.parametrize("end", ["", "-wal"])
-def test_flipped_bit_is_reported_or_changes_nothing(path: Path, end: str) -> None:
+@pytest.mark.usefixtures("no_read_retries")
+@pytest.mark.parametrize("damaged_suffix", ["", "-wal"])
+def test_bit_flip_is_reported_or_harmless(path: Path, damaged_suffix: str) -> None:
     async def main() -> None:
-        await write_sample(path, keeps_log=end == "-wal")
-        sound = {suffix: Path(f"{path}{suffix}") for suffix in ("", "-wal")}
-        contents = {name: file.read_bytes() for name, file in sound.items() if file.exists()}
-        rng = Random(f"flips{end}")
-        # The log ends with zeros that make room for later commits, and nothing reads those.
-        used_bytes = len(contents[end].rstrip(b"\0"))
+        await write_sample(path, keep_wal=damaged_suffix == "-wal")
+        paths = {suffix: Path(f"{path}{suffix}") for suffix in ("", "-wal")}
+        contents = {name: file.read_bytes() for name, file in paths.items() if file.exists()}
+        rng = Random(f"flips{damaged_suffix}")
+        # Skip the preallocated zeros at the end of the WAL, which are never read.
+        used_bytes = len(contents[damaged_suffix].rstrip(b"\0"))
         reported = 0
         for _ in range(FLIPS):
             for name, content in contents.items():
                 damaged = bytearray(content)
-                if name == end:
+                if name == damaged_suffix:
                     damaged[rng.randrange(used_bytes)] ^= 1 << rng.randrange(8)
-                sound[name].write_bytes(damaged)
+                paths[name].write_bytes(damaged)
             Path(f"{path}-shm").unlink(missing_ok=True)
             try:
                 await read_sample(path)
@@ -574,13 +568,13 @@ def test_flipped_bit_is_reported_or_changes_nothing(path: Path, end: str) -> Non
     run_real(main())
 
 
-@pytest.mark.usefixtures("no_second_looks")
-def test_flipped_bit_in_the_head_of_the_file_is_reported_or_changes_nothing(path: Path) -> None:
+@pytest.mark.usefixtures("no_read_retries")
+def test_bit_flip_in_file_header_is_reported_or_harmless(path: Path) -> None:
     async def main() -> None:
-        await write_sample(path, keeps_log=False)
-        sound = path.read_bytes()
+        await write_sample(path, keep_wal=False)
+        intact = path.read_bytes()
         for position in range(HEAD_BYTES):
-            damaged = bytearray(sound)
+            damaged = bytearray(intact)
             damaged[position] ^= 1 << position % 8
             path.write_bytes(damaged)
             with contextlib.suppress(Corrupt):
@@ -589,15 +583,15 @@ def test_flipped_bit_in_the_head_of_the_file_is_reported_or_changes_nothing(path
     run_real(main())
 
 
-def test_slots_hidden_by_a_damaged_row_count_are_detected(path: Path) -> None:
-    """No later row reveals the loss, so only the file's structure can."""
+def test_reduced_row_count_in_leaf_page_is_detected(path: Path) -> None:
+    """Losing the last row leaves no gap, so only a structural check can detect it."""
 
     async def main() -> None:
         async with opened(path) as order:
             await fill(order, [b"%d" % slot for slot in range(9)])
         damaged = bytearray(path.read_bytes())
         root = slot_root(path)
-        # A leaf page's header has its type, two more bytes, and the row count.
+        # The row count is at offset 3 of a leaf page's header.
         position = (root - 1) * connection.PAGE_BYTES + 3
         assert int.from_bytes(damaged[position : position + 2], "big") == 9
         damaged[position + 1] = 8
@@ -619,67 +613,69 @@ def test_torn_last_transaction_is_ignored(path: Path) -> None:
     """A power loss leaves a WAL that ends in the middle of a transaction."""
 
     async def main() -> None:
-        await write_sample(path, keeps_log=True)
-        log = Path(f"{path}-wal")
-        log.write_bytes(log.read_bytes()[:-100])
+        await write_sample(path, keep_wal=True)
+        wal_path = Path(f"{path}-wal")
+        wal_path.write_bytes(wal_path.read_bytes()[:-100])
         async with opened(path) as order:
             assert await order.read(Slot(2), 3) == ENTRIES[2:5]
 
     run_real(main())
 
 
-@pytest.mark.parametrize("is_cut_off", [True, False])
-def test_wal_torn_twice_is_not_damage(
-    path: Path, monkeypatch: pytest.MonkeyPatch, *, is_cut_off: bool
+@pytest.mark.parametrize("truncates_wal", [True, False])
+def test_repeated_torn_writes_to_wal_are_tolerated(
+    path: Path, monkeypatch: pytest.MonkeyPatch, *, truncates_wal: bool
 ) -> None:
-    """The remains of a torn transaction after the end of the WAL must be ignored later.
+    """Leftovers of a torn transaction beyond the end of the WAL are ignored.
 
-    Released versions did not truncate them.
+    They exist in files from released versions, which do not truncate the WAL.
     """
-    if not is_cut_off:
+    if not truncates_wal:
         monkeypatch.setattr(wal, "cut_off", lambda *_: None)
 
     async def main() -> None:
         torn = path
-        for life, on_its_way in enumerate((900_000, 100_000)):
+        for life, torn_entry_bytes in enumerate((900_000, 100_000)):
             async with opened(torn) as order:
-                assert await order.read(Slot(0), ALL) == [b"small"] * 5 * life
+                assert await order.read(Slot(0), READ_ALL) == [b"small"] * 5 * life
                 await fill(order, [b"small"] * 5, start=5 * life)
-                begin = wal.frames_used(torn)
-                await fill(order, [Random(1).randbytes(on_its_way)], start=5 * life + 5)
+                first_frame = wal.frames_used(torn)
+                await fill(order, [Random(1).randbytes(torn_entry_bytes)], start=5 * life + 5)
                 before, torn = torn, path.with_name(f"torn {life}")
-                for end in ("", "-wal"):
-                    shutil.copy(f"{before}{end}", f"{torn}{end}")
-            log = bytearray(Path(f"{torn}-wal").read_bytes())
-            frame = wal.HEADER_BYTES + begin * (wal.FRAME_HEADER_BYTES + connection.PAGE_BYTES)
-            log[frame + 100 : frame + 5000] = bytes(4900)
-            Path(f"{torn}-wal").write_bytes(log)
+                for suffix in ("", "-wal"):
+                    shutil.copy(f"{before}{suffix}", f"{torn}{suffix}")
+            wal_bytes = bytearray(Path(f"{torn}-wal").read_bytes())
+            frame = wal.HEADER_BYTES + first_frame * (
+                wal.FRAME_HEADER_BYTES + connection.PAGE_BYTES
+            )
+            wal_bytes[frame + 100 : frame + 5000] = bytes(4900)
+            Path(f"{torn}-wal").write_bytes(wal_bytes)
         async with opened(torn) as order:
-            assert await order.read(Slot(0), ALL) == [b"small"] * 10
+            assert await order.read(Slot(0), READ_ALL) == [b"small"] * 10
 
     run_real(main())
 
 
-@pytest.mark.parametrize("place", [0, 200_000])
-def test_damaged_wal_is_reported_at_every_start(path: Path, place: int) -> None:
-    """On close, SQLite deletes the WAL, including parts that it could not read."""
+@pytest.mark.parametrize("position", [0, 200_000])
+def test_damaged_wal_is_reported_on_every_open(path: Path, position: int) -> None:
+    """A normal close would delete the WAL, and with it the evidence of the damage."""
 
     async def main() -> None:
-        await write_sample(path, keeps_log=True)
-        log = Path(f"{path}-wal")
-        damaged = bytearray(log.read_bytes())
-        damaged[place : place + wal.HEADER_BYTES] = bytes(wal.HEADER_BYTES)
-        log.write_bytes(damaged)
+        await write_sample(path, keep_wal=True)
+        wal_path = Path(f"{path}-wal")
+        damaged = bytearray(wal_path.read_bytes())
+        damaged[position : position + wal.HEADER_BYTES] = bytes(wal.HEADER_BYTES)
+        wal_path.write_bytes(damaged)
         for _ in range(3):
             with pytest.raises(Corrupt, match="log"):
                 SqliteOrderStore(path)
-        assert log.read_bytes() == damaged
+        assert wal_path.read_bytes() == damaged
 
     run_real(main())
 
 
 @pytest.mark.parametrize("content", [b"not SQLite at all" * 1000, b"short"])
-def test_file_that_is_not_sqlite_is_refused(path: Path, content: bytes) -> None:
+def test_non_sqlite_file_is_rejected(path: Path, content: bytes) -> None:
     async def main() -> None:
         path.write_bytes(content)
         with pytest.raises(Corrupt, match="damaged"):
@@ -688,7 +684,7 @@ def test_file_that_is_not_sqlite_is_refused(path: Path, content: bytes) -> None:
     run_real(main())
 
 
-def test_file_of_another_program_is_refused_and_left_alone(path: Path) -> None:
+def test_foreign_sqlite_database_is_rejected_and_unchanged(path: Path) -> None:
     async def main() -> None:
         other = apsw.Connection(str(path))
         other.execute("CREATE TABLE t (x); INSERT INTO t VALUES (1)")
@@ -701,7 +697,7 @@ def test_file_of_another_program_is_refused_and_left_alone(path: Path) -> None:
     run_real(main())
 
 
-def test_file_of_a_later_version_is_refused(path: Path) -> None:
+def test_newer_file_format_is_rejected(path: Path) -> None:
     async def main() -> None:
         async with opened(path) as order:
             order._writer_connection.execute("PRAGMA user_version = 99")
