@@ -87,7 +87,7 @@ async def test_stale_compaction_cannot_overwrite_records_written_after_rollback(
     async with asyncio.timeout(60), asyncio.TaskGroup() as tasks:
         stale_task = tasks.create_task(run_until_corrupt(stale))
         await stale.append(A, b"kept", create_topic=True)
-        # A no-op that reserves blob numbers before the rollback.
+        # Reserve blob numbers before the rollback; the wrong topic id makes this a no-op.
         await lane.submit([extent_of([b"kept"], b"another topic")], ALL_IN_BLOB)
         await stale.append(A, b"lost")
         roll_back(store, 1)

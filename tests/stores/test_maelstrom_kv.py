@@ -71,7 +71,7 @@ def blobs_of(wire: Wire, client: str = "n0", life: int = 1) -> MaelstromBlobStor
 
 
 def write(wire: Wire, service: str, key: str, value: Json) -> None:
-    """Write as another client."""
+    """Write a key directly to the service, bypassing the store under test."""
     wire.handle_request("other-client", service, {"type": "write", "key": key, "value": value})
 
 

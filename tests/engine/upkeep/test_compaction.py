@@ -131,7 +131,7 @@ async def test_concurrent_compaction_on_several_nodes_loses_and_leaks_nothing() 
                 await log.barrier()
                 assert await latest_values(log) == latest
         for _ in range(4):
-            # Blobs of losing compactions are deleted with their page, so fill more pages.
+            # Fill more pages: a rejected compaction's blob is deleted only with its page.
             for _ in range(20):
                 await logs[0].create_topic("a")
             await asyncio.sleep(ROUND_S)

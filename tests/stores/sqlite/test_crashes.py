@@ -64,7 +64,7 @@ class CrashingProcess:
         if self._steps < 0 and self._crash_kind != "sync":
             self.crash()
         elif self._steps < 0 and operation == "sync":
-            # After this, the process writes nothing and is killed.
+            # Fail this sync. The store then refuses writes until the process is killed.
             self._steps = STEPS_MAX
             self._crash_kind = "kill"
             error = apsw.IOError("the disk failed to sync")
