@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Iterator, Sequence
 
 from tidings.inputs.config_type import Config, ConfigType, Treatment
-from tidings.inputs.topic_configs import TOPIC_CONFIGS
-from tidings.kafka.configs.broker_configs import BROKER_CONFIGS, TOPIC_CONFIG_OF
+from tidings.inputs.topic_configs import TOPIC_CONFIG_OF, TOPIC_CONFIGS
+from tidings.kafka.configs.broker_configs import BROKER_CONFIGS
 from tidings.kafka.configs.client_metrics import SUBSCRIPTION_CONFIGS
 from tidings.kafka.configs.group_configs import GROUP_CONFIGS
 
@@ -64,8 +64,7 @@ These can be changed too, but have no effect:
 ## Broker configs that are set at the start
 
 DescribeConfigs returns these as well, and the default of each group config, under its name with the
-prefix `group.`. Most are [settings](settings.md). Clients cannot change them, except for
-`log.cleaner.backoff.ms`, where a change has no effect.
+prefix `group.`. Most are [settings](settings.md). Clients cannot change them.
 
 | config | meaning |
 |---|---|

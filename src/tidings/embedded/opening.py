@@ -9,6 +9,7 @@ from pathlib import Path
 
 from tidings.clock import SystemClock
 from tidings.deployment.standalone import ENGINE, NoPeers, Storage, in_folder, in_memory
+from tidings.deployment.stored_configs import CONFIGS_CELL, decode_configs, topic_defaults_of
 from tidings.embedded.lifetime import Lifetime
 from tidings.embedded.log import EmbeddedLog
 from tidings.engine.log import Log
@@ -21,6 +22,18 @@ from tidings.topics.transactions.transaction_coordinator import TransactionCoord
 
 _NODE = "n1"
 """The node id. A broker that serves the same folder uses the same id."""
+
+_PROTECTING_CONFIGS = (
+    "cleanup.policy",
+    "delete.retention.ms",
+    "min.compaction.lag.ms",
+    "segment.bytes",
+    "segment.ms",
+)
+"""The topic defaults that the library takes over from a broker that has served the folder.
+
+Without them, it could remove records that the broker keeps.
+"""
 
 TIDY_S_MAX = 1.0
 """How long to wait on close for the first round of background upkeep.
@@ -76,6 +89,10 @@ async def running(storage: Storage, clock: Clock, rng: random.Random) -> AsyncIt
         rng=rng,
         settings=ENGINE,
         batch_format=KeyedBatches(),
+    )
+    defaults = topic_defaults_of(decode_configs(await storage.order.read_cell(CONFIGS_CELL)))
+    log.set_topic_defaults(
+        {name: defaults[name] for name in _PROTECTING_CONFIGS if name in defaults}
     )
     failure: Exception | None = None
     try:

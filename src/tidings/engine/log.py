@@ -121,6 +121,10 @@ class Log(TopicCalls, RecordCalls, GroupCalls, TransactionCalls, ReadCalls):
         """Set how long partitions remember an idle producer, if this node expires them."""
         self._parts.producer_expiry.set_expiration(expiration_ms)
 
+    def set_compaction_interval(self, interval_s: float | None) -> None:
+        """Set how often this node looks for partitions to compact. None restores the setting."""
+        self._parts.compactor.set_interval(interval_s)
+
     def hold_records(self, hold: Callable[[TopicPartition], Offset | None]) -> None:
         """Protect records that are still needed from retention and compaction on this node.
 

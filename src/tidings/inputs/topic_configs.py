@@ -439,6 +439,9 @@ OWN_CONFIGS: dict[str, Config] = {config.name: config for config in _OWN_ROWS}
 TOPIC_CONFIGS: dict[str, Config] = {config.name: config for config in _ROWS} | OWN_CONFIGS
 """Every topic config, by name."""
 
+TOPIC_CONFIG_OF = {row.broker_name: name for name, row in TOPIC_CONFIGS.items() if row.broker_name}
+"""Maps each broker config to the topic config whose default it sets."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TopicConfig:

@@ -203,6 +203,7 @@ class Broker:
     def _apply_configs(self, configs: ClusterConfigs) -> None:
         self.log.set_topic_defaults(configs.topic_defaults)
         self.log.set_producer_expiration(configs.producer_expiration_ms)
+        self.log.set_compaction_interval(configs.compaction_interval_s)
 
     @property
     def users(self) -> "Users":

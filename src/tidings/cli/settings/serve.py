@@ -32,10 +32,10 @@ from tidings.cli.settings.values import (
 from tidings.errors import InvalidRequest
 from tidings.inputs.config_type import ConfigType, InvalidConfig
 from tidings.inputs.quantities import MILLISECOND, MINUTE
+from tidings.inputs.topic_configs import TOPIC_CONFIG_OF
 from tidings.kafka.configs.broker_configs import (
     BROKER_CONFIGS,
     GROUP_SETTINGS,
-    TOPIC_CONFIG_OF,
     BrokerConfig,
     Unit,
 )

@@ -83,8 +83,10 @@ class Compactor:
         self._lane = lane
         self._topic_defaults = topic_defaults
         self._format = batch_format
-        self._preference = preference
         self._settings = settings
+        self._schedule = Schedule(
+            preference, settings.compaction_interval_s, is_alone=journal.store.is_exclusive
+        )
         self._chore: Chore[TopicPartition] = Chore("compacting")
         # Set after the first round.
         self.has_looked = asyncio.Event()
@@ -93,19 +95,18 @@ class Compactor:
         # See `Log.hold_records`.
         self.hold: Callable[[TopicPartition], Offset | None] = lambda _: None
 
+    def set_interval(self, interval_s: float | None) -> None:
+        """See `Log.set_compaction_interval`."""
+        self._schedule.set_interval(interval_s or self._settings.compaction_interval_s)
+
     async def run(self) -> None:
         """Compact partitions at intervals, until cancelled."""
         await self._journal.recovered.wait()
         if self._format is None or not self._journal.state.page_format.has_segments:
             self.has_looked.set()
             return
-        schedule = Schedule(
-            self._preference,
-            self._settings.compaction_interval_s,
-            is_alone=self._journal.store.is_exclusive,
-        )
         while True:
-            await schedule.next()
+            await self._schedule.next()
             if self._journal.state.level >= SHARED_LEVEL:
                 await self._chore.do(self._dirtiest(), self._compact)
             self.has_looked.set()

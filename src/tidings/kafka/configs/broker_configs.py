@@ -16,7 +16,7 @@ from typing import NamedTuple
 from tidings.core.membership.assignors import ASSIGNORS
 from tidings.inputs.addresses import write_address
 from tidings.inputs.config_type import Config, ConfigType, Treatment
-from tidings.inputs.topic_configs import TOPIC_CONFIGS
+from tidings.inputs.topic_configs import TOPIC_CONFIG_OF, TOPIC_CONFIGS
 from tidings.kafka.configs.connection_limits import read_overrides
 from tidings.kafka.configs.group_configs import (
     DEFAULT_SETTINGS,
@@ -40,6 +40,7 @@ MAX_CONNECTIONS_PER_IP = "max.connections.per.ip"
 CONNECTION_OVERRIDES = "max.connections.per.ip.overrides"
 CONNECTION_RATE = "max.connection.creation.rate"
 PRODUCER_EXPIRATION = "producer.id.expiration.ms"
+CLEANER_BACKOFF = "log.cleaner.backoff.ms"
 
 _INT_MAX = 2**31 - 1
 _LONG_MAX = 2**63 - 1
@@ -105,7 +106,6 @@ def _of_setting(
     choices: tuple[str, ...] = (),
     check: Callable[[str], object] | None = None,
     is_changeable: bool = False,
-    treatment: Treatment = Treatment.OBEYED,
 ) -> BrokerConfig:
     """Define a config that is backed by a `BrokerSettings` field."""
     is_number = kind in (ConfigType.INT, ConfigType.LONG)
@@ -113,7 +113,7 @@ def _of_setting(
         name=name,
         type=kind,
         default=_text(getattr(_DEFAULTS, field), unit),
-        treatment=treatment,
+        treatment=Treatment.OBEYED,
         broker_name=name,
         meaning=meaning,
         minimum=limits[0] if is_number else None,
@@ -309,14 +309,13 @@ _ROWS = (
         _protocols,
     ),
     _of_setting(
-        "log.cleaner.backoff.ms",
+        CLEANER_BACKOFF,
         "compaction_interval_ms",
         ConfigType.LONG,
         "Interval between checks for topics to compact.",
         limits=(0, _LONG_MAX),
         unit=Unit.MILLISECONDS,
         is_changeable=True,
-        treatment=Treatment.ACCEPTED,
     ),
     _of_setting(
         "log.retention.check.interval.ms",
@@ -590,9 +589,6 @@ _GROUP_ROWS = (
 
 GROUP_SETTINGS = sorted(row.name for row in _GROUP_ROWS if row.field)
 """The configs of consumer, share and streams groups that are options of `tidings serve`."""
-
-TOPIC_CONFIG_OF = {row.broker_name: name for name, row in TOPIC_CONFIGS.items() if row.broker_name}
-"""Maps each broker config to the topic config whose default it sets."""
 
 BROKER_CONFIGS: dict[str, BrokerConfig] = {
     row.name: row

@@ -13,13 +13,17 @@ import logging
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 
-import msgspec
-
-from tidings.deployment.cells import CONFIGS_CELL
-from tidings.errors import Corrupt, Indeterminate, TidingsError, Unavailable
+from tidings.deployment.stored_configs import (
+    CONFIGS_CELL,
+    decode_configs,
+    encode_configs,
+    topic_defaults_of,
+)
+from tidings.errors import Indeterminate, TidingsError, Unavailable
 from tidings.inputs.config_type import InvalidConfig
 from tidings.kafka.configs.broker_configs import (
     AUTO_CREATE_TOPICS,
+    CLEANER_BACKOFF,
     CLUSTER_CONFIGS,
     CONNECTION_OVERRIDES,
     CONNECTION_RATE,
@@ -28,7 +32,6 @@ from tidings.kafka.configs.broker_configs import (
     NUM_PARTITIONS,
     PRODUCER_EXPIRATION,
     REPLICATION_FACTOR,
-    TOPIC_CONFIG_OF,
 )
 from tidings.kafka.configs.connection_limits import ConnectionLimits, read_overrides
 from tidings.kafka.settings import BrokerSettings
@@ -55,15 +58,6 @@ def parse_cluster_configs(configs: Mapping[str, str]) -> dict[str, str]:
         hint = ". To change a certificate, replace its file; the broker reloads it" * is_tls
         raise InvalidConfig(f"Cannot update these configs dynamically: {', '.join(fixed)}{hint}")
     return {name: CLUSTER_CONFIGS[name].parse(value) for name, value in configs.items()}
-
-
-class _Document(msgspec.Struct, frozen=True, array_like=True):
-    """The contents of the cell. Fields may be added at the end, with defaults."""
-
-    configs: dict[str, str]
-
-
-_decoder = msgspec.msgpack.Decoder(_Document)
 
 
 class ClusterConfigs:
@@ -112,6 +106,12 @@ class ClusterConfigs:
         changed = int(self.changed.get(PRODUCER_EXPIRATION, 0))
         return changed or self._settings.producer_id_expiration_ms
 
+    @property
+    def compaction_interval_s(self) -> float | None:
+        """The time between two checks for partitions to compact, if a client has set it."""
+        changed = self.changed.get(CLEANER_BACKOFF)
+        return None if changed is None else max(int(changed), 1) / 1000
+
     def check(self, configs: Mapping[str, str | None]) -> None:
         """Check a complete set of dynamic configs, in which None means not set.
 
@@ -146,7 +146,7 @@ class ClusterConfigs:
             Unavailable: The order store did not respond.
             Corrupt: The cell's contents are invalid.
         """
-        self._take(_decode(await self._order.read_cell(CONFIGS_CELL)))
+        self._take(decode_configs(await self._order.read_cell(CONFIGS_CELL)))
 
     async def load(self) -> None:
         """Read the configs at startup. If the order store is down, `run` reads them later.
@@ -177,7 +177,7 @@ class ClusterConfigs:
         """
         for _ in range(SWAP_TRIES_MAX):
             cell = await self._order.read_cell(CONFIGS_CELL)
-            present = _decode(cell)
+            present = decode_configs(cell)
             changes = plan(present)
             merged = {**present, **changes}
             configs = {name: value for name, value in merged.items() if value is not None}
@@ -186,9 +186,7 @@ class ClusterConfigs:
                 return
             # The next read shows whether the swap happened.
             with suppress(Indeterminate):
-                await self._order.swap_cell(
-                    CONFIGS_CELL, cell, msgspec.msgpack.encode(_Document(configs))
-                )
+                await self._order.swap_cell(CONFIGS_CELL, cell, encode_configs(configs))
         raise Unavailable("the cluster's configs are being changed concurrently; try again")
 
     def _take(self, configs: Mapping[str, str]) -> None:
@@ -198,23 +196,10 @@ class ClusterConfigs:
         if supported == self.changed:
             return
         self.changed = supported
-        self.changed_topic_defaults = {
-            TOPIC_CONFIG_OF[name]: value
-            for name, value in supported.items()
-            if name in TOPIC_CONFIG_OF
-        }
+        self.changed_topic_defaults = topic_defaults_of(supported)
         self.topic_defaults = {**dict(self._settings.topic_defaults), **self.changed_topic_defaults}
         self.connection_limits = self._connection_limits(supported)
         logger.info(
             "the cluster's configs: %s", supported, extra={"fields": {"configs": supported}}
         )
         self._on_change(self)
-
-
-def _decode(cell: bytes | None) -> dict[str, str]:
-    if cell is None:
-        return {}
-    try:
-        return _decoder.decode(cell).configs
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise Corrupt(f"the cell {CONFIGS_CELL} does not contain valid configs: {error}") from error

@@ -21,9 +21,9 @@ import msgspec
 
 from tidings.core.blob_names import CheckpointName, named_checkpoint
 from tidings.core.pages import IN_SEGMENTS, PageFormat
-from tidings.deployment.cells import CONFIGS_CELL
 from tidings.deployment.identity import decode_identity
 from tidings.deployment.ownership import CLAIM_CELL
+from tidings.deployment.stored_configs import CONFIGS_CELL
 from tidings.engine.journal import CHECKPOINT_CELL
 from tidings.errors import Conflict, Corrupt, InvalidRequest, Unavailable
 from tidings.maintenance.copy.blobs import BlobCopier, Failures

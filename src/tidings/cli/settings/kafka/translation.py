@@ -16,7 +16,8 @@ from tidings.cli.settings.kafka.topics import CREATE_TOPICS, translate_topics
 from tidings.cli.settings.resolution import ResolvedValue
 from tidings.cli.settings.serve import FIELDS
 from tidings.inputs.config_type import InvalidConfig
-from tidings.kafka.configs.broker_configs import BROKER_CONFIGS, TOPIC_CONFIG_OF, Unit
+from tidings.inputs.topic_configs import TOPIC_CONFIG_OF
+from tidings.kafka.configs.broker_configs import BROKER_CONFIGS, Unit
 from tidings.kafka.settings import DeclaredTopic
 
 _MINUTE_MS = 60_000
