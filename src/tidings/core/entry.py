@@ -533,6 +533,8 @@ def _extra_size(operation: Operation) -> int:
             names = _names_size([name for name, _ in offsets]) + COMMITTED_BYTES * len(offsets)
             claim = _claim_size(transaction) if transaction else 0
             return _text_size(group) + texts + names + _ids_size(topic_ids) + claim
+        case SaveGroup(group, _, document):
+            return _text_size(group) + len(document)
         case CreateTopic(topic, configs=configs) | AlterTopic(topic, configs):
             return _text_size(topic) + sum(
                 2 * TEXT_BYTES + _text_size(key) + _text_size(value or "")
@@ -562,8 +564,6 @@ def _extra_size(operation: Operation) -> int:
             return _text_size(partition.topic)
         case DeleteTopic(name) | CreatePartitions(name) | DeleteGroup(name):
             return _text_size(name)
-        case SaveGroup(group, _, document):
-            return _text_size(group) + len(document)
         case RegisterProducer(name):
             return _text_size(name)
         case ForgetTransactionalIds(producers):

@@ -103,6 +103,8 @@ def is_within_limits(operation: Operation) -> bool:
                 and len(details) in (0, len(offsets))
                 and all(-1 <= epoch <= LEADER_EPOCH_MAX for epoch, _ in details)
             )
+        case SaveGroup(_, version):
+            return version <= GROUP_VERSION_MAX
         case CreateTopic(topic, partition_count, topic_id):
             return (
                 topic != ""
@@ -113,8 +115,6 @@ def is_within_limits(operation: Operation) -> bool:
             return partition_count <= TOPIC_PARTITIONS_MAX
         case DeleteRecords(_, before_offset, before_bytes):
             return 0 <= before_offset <= OFFSET_MAX and 0 <= before_bytes <= BYTES_MAX
-        case SaveGroup(_, version):
-            return version <= GROUP_VERSION_MAX
         case DeleteOffsets(version=version) | DeleteGroup(version=version):
             return _is_version(version)
         case MarkPagesDurable(page):

@@ -179,6 +179,8 @@ class State(Contents):
                 if operation.transaction is not None:
                     return commit_in_transaction(self, operation, operation.transaction, now_ms)
                 return self.group_table.commit(operation, now_ms)
+            case SaveGroup():
+                return self.group_table.save(operation, may_amend=self.level >= AMENDED_LEVEL)
             case MarkPagesDurable():
                 return mark_durable(self, operation)
             case DeleteRecords():
@@ -199,8 +201,6 @@ class State(Contents):
             case SaveDocuments():
                 slot, _, _ = place
                 return INVALID if self.level < SHARED_LEVEL else self.shared.save(operation, slot)
-            case SaveGroup():
-                return self.group_table.save(operation, may_amend=self.level >= AMENDED_LEVEL)
             case DeleteOffsets():
                 if not self.are_meant(operation.topic_ids):
                     return UNKNOWN

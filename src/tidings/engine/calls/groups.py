@@ -16,6 +16,7 @@ from tidings.core.groups import NO_DETAIL
 from tidings.core.levels import FIRST_LEVEL, STRICT_LEVEL, TRANSACTIONS_LEVEL
 from tidings.core.results import Done, GroupSaved
 from tidings.engine.calls.base import Calls
+from tidings.engine.calls.outcomes import taken
 from tidings.types import Offset, TopicPartition
 
 
@@ -32,13 +33,14 @@ class GroupCalls(Calls):
         version: int = ANY_VERSION,
         transaction: InTransaction | None = None,
         topic_ids: Mapping[str, bytes] | None = None,
+        first_document: bytes | None = None,
     ) -> None:
         """Commit a group's offsets. Each offset is the next one to read in its partition.
 
         Unless `may_move_back` is true, an offset below the committed offset is ignored. `details`
         holds the leader epoch and the metadata that a client sent with an offset. With a
         `transaction`, the offsets take effect when the transaction commits. `topic_ids` maps topic
-        names to ids.
+        names to ids. `first_document` is saved with the offsets, unless the group has a document.
 
         Raises:
             UnknownProducer, ProducerFenced, NoTransaction: The transaction is not open.
@@ -52,18 +54,15 @@ class GroupCalls(Calls):
                 # Adding groups is not required until all nodes support that operation.
                 transaction = replace(transaction, joins=True)
         in_order = [details.get(name, NO_DETAIL) for name in offsets] if details else []
-        await self._do(
-            CommitOffsets(
-                group,
-                list(offsets.items()),
-                may_move_back,
-                in_order,
-                version,
-                topic_ids,
-                transaction,
-            ),
-            Done,
+        commit = CommitOffsets(
+            group, list(offsets.items()), may_move_back, in_order, version, topic_ids, transaction
         )
+        if first_document is None:
+            await self._do(commit, Done)
+        else:
+            save = SaveGroup(group, 1, first_document)
+            result, _ = await self._submitter.submit_in_parts([commit, save])
+            taken(result, Done)
 
     async def committed_offsets(
         self, group: str, names: Sequence[TopicPartition]

@@ -135,6 +135,8 @@ class RequestQueue:
     def take_submission(self) -> list[Waiting]:
         """Remove what the next submission may contain: requests, and at most one stored upload."""
         taken: list[Waiting] = []
+        if not (self._head or self._tail):
+            return taken
         # The keys of everything that stays, which nothing may overtake.
         blocked: set[Hashable] = set()
         operations_max = self._settings.submission_operations_max

@@ -302,9 +302,7 @@ class GroupCoordinator:
             if refusal is not GroupError.NONE:
                 return refusal
             version = self._groups.version(group_id)
-            if self._groups.is_new_and_uncontested(group_id):
-                # The save starts after the commit is queued, so both share one journal entry.
-                self._groups.claim(group_id)
+            is_new = self._groups.is_new_and_uncontested(group_id)
             try:
                 await self._log.commit_offsets(
                     group_id,
@@ -314,9 +312,11 @@ class GroupCoordinator:
                     version=version,
                     transaction=transaction,
                     topic_ids={name.topic: topic_ids[name.topic] for name in offsets},
+                    first_document=self._groups.empty_document() if is_new else None,
                 )
             except Fenced:
-                if self._groups.has_saved_since(group_id, version):
+                # A new group may have been created by a concurrent commit.
+                if is_new or self._groups.has_saved_since(group_id, version):
                     continue
                 return self._groups.drop_fenced(group_id)
             return GroupError.NONE

@@ -109,6 +109,7 @@ class GroupLog(Protocol):
         version: int = ...,
         transaction: InTransaction | None = ...,
         topic_ids: Mapping[str, bytes] | None = ...,
+        first_document: bytes | None = ...,
     ) -> None:
         """Commit offsets, provided that the group's document is still at `version`."""
 

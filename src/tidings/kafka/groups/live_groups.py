@@ -311,6 +311,10 @@ class LiveGroups:
             self._has_rivals or group_id in self._log.state.groups or group_id in self._live
         )
 
+    def empty_document(self) -> bytes:
+        """Return the document of a group that is created by an offset commit."""
+        return encode_group(msgspec.structs.replace(NO_DOCUMENT, saved_ms=self._clock.now_ms()))
+
     def _saved_last(self, group_id: str) -> bool:
         """Whether this coordinator saved the latest known document of a group."""
         version = self._stored_version(group_id)
