@@ -9,7 +9,7 @@ from confluent_kafka import KafkaError, Producer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
 from tests.support.virtual_time import on_virtual_time
-from tidings.deployment.cells import CONFIGS_CELL
+from tidings.deployment.stored_configs import CONFIGS_CELL
 from tidings.errors import Corrupt, Indeterminate, Unavailable
 from tidings.kafka.configs.cluster_configs import REFRESH_S, ClusterConfigs
 from tidings.kafka.settings import BrokerSettings

@@ -106,3 +106,22 @@ async def test_concurrent_joins_are_decoded_over_several_loop_iterations(monkeyp
         for joining in joins:
             assert (await joining).error_code is ErrorCode.member_id_required
         running.cancel()
+
+
+@pytest.mark.parametrize("delay_turns", range(8))
+@on_virtual_time
+async def test_member_can_join_during_the_first_commit(delay_turns) -> None:
+    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+        running = tasks.create_task(broker.run())
+        await broker.log.create_topic("a")
+        await asyncio.sleep(1)
+        offsets = topics(committed_offset=1)
+        commit = tasks.create_task(call(broker, "offset_commit", 8, group_id="g", topics=offsets))
+        for _ in range(delay_turns):
+            await asyncio.sleep(0)
+        pending = await join(broker)
+        joined = await join(broker, member_id=pending.member_id)
+        assert joined.error_code is ErrorCode.none
+        assert (await commit).topics[0].partitions[0].error_code is ErrorCode.none
+        assert broker.log.state.groups["g"].committed
+        running.cancel()

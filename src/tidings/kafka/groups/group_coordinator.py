@@ -302,21 +302,23 @@ class GroupCoordinator:
             if refusal is not GroupError.NONE:
                 return refusal
             version = self._groups.version(group_id)
-            is_new = self._groups.is_new_and_uncontested(group_id)
+            commit = partial(
+                self._log.commit_offsets,
+                group_id,
+                offsets,
+                may_move_back=True,
+                details=details,
+                version=version,
+                transaction=transaction,
+                topic_ids={name.topic: topic_ids[name.topic] for name in offsets},
+            )
             try:
-                await self._log.commit_offsets(
-                    group_id,
-                    offsets,
-                    may_move_back=True,
-                    details=details,
-                    version=version,
-                    transaction=transaction,
-                    topic_ids={name.topic: topic_ids[name.topic] for name in offsets},
-                    first_document=self._groups.empty_document() if is_new else None,
-                )
+                if self._groups.is_new_and_uncontested(group_id):
+                    await self._groups.create(group_id, commit)
+                else:
+                    await commit()
             except Fenced:
-                # A new group may have been created by a concurrent commit.
-                if is_new or self._groups.has_saved_since(group_id, version):
+                if self._groups.has_saved_since(group_id, version):
                     continue
                 return self._groups.drop_fenced(group_id)
             return GroupError.NONE

@@ -5,7 +5,7 @@ H1, H2 and H3 are in `tidings.kafka.groups.group_coordinator`.
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from typing import Any, TypeVar, cast
 
@@ -100,6 +100,8 @@ class LiveGroups:
         self._turnstile = Turnstile()
         # The version that this coordinator gave the document of each group that it saved.
         self._own_versions: dict[str, int] = {}
+        # The groups whose first commit is in progress. Bounded by the requests in flight.
+        self._creations: dict[str, asyncio.Event] = {}
         # Runs the saves. None unless `run` is running.
         self._tasks: asyncio.TaskGroup | None = None
         self._is_running = asyncio.Event()
@@ -144,6 +146,8 @@ class LiveGroups:
         if not self._is_running.is_set():
             await self._is_running.wait()
         if not self._has_rivals:
+            while (created := self._creations.get(group_id)) is not None:
+                await created.wait()
             return True
         is_known = group_id in self._live or (trusts_own_save and self._saved_last(group_id))
         if not is_known and self.is_own(group_id):
@@ -311,9 +315,18 @@ class LiveGroups:
             self._has_rivals or group_id in self._log.state.groups or group_id in self._live
         )
 
-    def empty_document(self) -> bytes:
-        """Return the document of a group that is created by an offset commit."""
-        return encode_group(msgspec.structs.replace(NO_DOCUMENT, saved_ms=self._clock.now_ms()))
+    async def create(self, group_id: str, commit: Callable[..., Awaitable[None]]) -> None:
+        """Run the first offset commit of a new and uncontested group, with an empty document.
+
+        The group is not loaded. Its other requests wait in `is_coordinated_here`.
+        """
+        document = msgspec.structs.replace(NO_DOCUMENT, saved_ms=self._clock.now_ms())
+        created = self._creations[group_id] = asyncio.Event()
+        try:
+            await commit(first_document=encode_group(document))
+        finally:
+            del self._creations[group_id]
+            created.set()
 
     def _saved_last(self, group_id: str) -> bool:
         """Whether this coordinator saved the latest known document of a group."""
