@@ -22,6 +22,9 @@ def _violations(history: History, **fields: object) -> list[tuple[str, int]]:
 
 
 KEPT = {
+    "rejoined member commits an older record": (
+        History().ask(1, 2).fetch(0, 1).answer(1, 2).commit(2, member="a").commit(1, member="b")
+    ),
     "in order": History().ask(1, 2).answer(1).commit(1).answer(2).commit(2),
     "no orders": History(),
     "duplicate ids in the input": History().ask(1, 1, 1).answer(1, 1, 1),
@@ -139,6 +142,10 @@ BROKEN = {
     ),
     "committed the last offset instead of the next": (
         History().ask(1, 2).fetch(0, 1).answer(1).commit(0).answer(2).commit(1),
+        [("committed late", 1)],
+    ),
+    "moved its own commit backwards": (
+        History().ask(1, 2).fetch(0, 1).answer(1, 2).commit(2, member="a").commit(1, member="a"),
         [("committed late", 1)],
     ),
 }

@@ -39,7 +39,7 @@ def judge_commits(flow: Flow, source: str, group: str, verdict: Verdict) -> None
         processed.sort(key=lambda entry: entry.record.offset)
         if commits.get(partition):
             _judge_early(flow.promise, flow.events, processed, commits[partition], verdict)
-            _judge_late(flow.promise, flow.events, processed, commits[partition][-1], verdict)
+            _judge_late(flow.promise, flow.events, processed, commits[partition], verdict)
 
 
 def judge_removals(flow: Flow, source: str, verdict: Verdict) -> None:
@@ -100,16 +100,20 @@ def _judge_late(
     promise: Promise,
     events: Sequence[Event],
     processed: Sequence[_Processed],
-    last: Commit,
+    commits: Sequence[Commit],
     verdict: Verdict,
 ) -> None:
     """Find records that were processed before the last commit, but that it does not cover.
 
     The application is not to blame for a record that was delivered again since its output, nor if
     it tried to commit the record later and failed, nor if its process ended before it could.
+    Nor is it late if another member has committed the record: a member that rejoins its group may
+    still finish and commit older records, which only causes redeliveries.
     """
+    last = commits[-1]
     committed = events[last.event]
-    attempted = last.offset
+    of_others = [other for other in commits if events[other.event].member != committed.member]
+    attempted = max(commit.offset for commit in (last, *of_others))
     for event in events[last.event :]:
         if event.what is What.RESTARTED:
             return
