@@ -20,3 +20,6 @@ class ConfiguredLog:
 
     def set_producer_expiration(self, expiration_ms: int) -> None:
         del expiration_ms
+
+    def set_compaction_interval(self, interval_s: float | None) -> None:
+        del interval_s
