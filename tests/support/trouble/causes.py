@@ -10,11 +10,13 @@ from collections.abc import Callable
 from contextlib import suppress
 
 import aiokafka
+from kio.schema.errors import ErrorCode
 
 from tests.support.kafka.broker_in_memory import read_response, request_frame
 from tests.support.trouble.copying import ORDERS
+from tests.support.trouble.raw_client import batch_of
 from tidings.kafka.apis import API_OF_KEY
-from tidings.protocol.wire.codec import PRODUCE_KEY, decode
+from tidings.protocol.wire.codec import PRODUCE_KEY, decode, read_client_id
 from tidings.protocol.wire.schema import Entity
 
 HIT = 2
@@ -119,29 +121,51 @@ class JoinCut(Cause):
 
 
 class LosesReplica(Cause):
-    """Raises `min.insync.replicas` for one write, so that Kafka rejects it."""
+    """Leaves the sink with too few in-sync replicas for one write."""
 
     async def before(self, frame: bytes, node: "Proxy") -> None:
         del frame
-        await self._set_min_isr(2, node)
+        await lose_replica(node)
 
     async def after(self, node: "Proxy") -> None:
-        await self._set_min_isr(1, node)
+        await regain_replica(node)
 
-    async def _set_min_isr(self, replicas: int, node: "Proxy") -> None:
-        config = {
-            "name": "min.insync.replicas",
-            "config_operation": SET_CONFIG,
-            "value": str(replicas),
-        }
-        resource = {
-            "resource_type": TOPIC_RESOURCE,
-            "resource_name": "invoices",
-            "configs": [config],
-        }
-        request = {"resources": [resource], "validate_only": False}
-        await node.ask("incremental_alter_configs", 1, request)
-        await asyncio.sleep(CONFIG_PAUSE_S)
+
+async def lose_replica(node: "Proxy") -> None:
+    """Make `invoices` require a second replica that cannot catch up.
+
+    Raising `min.insync.replicas` is not enough: Kafka caps it at the replication factor.
+    """
+    node.stage.may_replicate.clear()
+    query = {"topics": [{"name": "invoices"}], "allow_auto_topic_creation": False}
+    (topic,) = (await node.ask("metadata", 4, query)).topics
+    leader_id = topic.partitions[0].leader_id
+    partition = {"partition_index": 0, "replicas": [leader_id, 3 - leader_id]}
+    topics = [{"name": "invoices", "partitions": [partition]}]
+    await node.ask(
+        "alter_partition_reassignments", 0, {"timeout": MOVE_TIMEOUT_MS, "topics": topics}
+    )
+    await set_sink_config(node, "min.insync.replicas", 2)
+    # A rejected probe leaves no record.
+    data = [{"name": "invoices", "partition_data": [{"index": 0, "records": batch_of(b"probe")}]}]
+    leader = node.stage.nodes[leader_id]
+    response = await leader.ask("produce", 8, {"acks": -1, "timeout": 1000, "topic_data": data})
+    assert response.responses[0].partition_responses[0].error_code is ErrorCode.not_enough_replicas
+
+
+async def regain_replica(node: "Proxy") -> None:
+    """Let the second replica of `invoices` catch up."""
+    node.stage.may_replicate.set()
+    await asyncio.sleep(CONFIG_PAUSE_S)
+
+
+async def set_sink_config(node: "Proxy", name: str, value: int) -> None:
+    """Set a config of the topic `invoices`, and wait until Kafka applies it."""
+    config = {"name": name, "config_operation": SET_CONFIG, "value": str(value)}
+    resource = {"resource_type": TOPIC_RESOURCE, "resource_name": "invoices", "configs": [config]}
+    request = {"resources": [resource], "validate_only": False}
+    await node.ask("incremental_alter_configs", 1, request)
+    await asyncio.sleep(CONFIG_PAUSE_S)
 
 
 CAUSES: dict[str, Callable[[], Cause]] = {
@@ -168,6 +192,10 @@ class Stage:
     """The cause of the current run, shared by the proxies of all nodes."""
 
     def __init__(self) -> None:
+        self.nodes: dict[int, Proxy] = {}
+        self.may_replicate = asyncio.Event()
+        """While this is clear, the proxies hold back the fetches of followers."""
+        self.may_replicate.set()
         self.begin(None)
 
     def begin(self, cause: Cause | None, observe: Callable[[bytes], None] = lambda _: None) -> None:
@@ -198,7 +226,8 @@ class Proxy:
         self.server = server
         host, _, server_port = server.partition(":")
         self._server = host, int(server_port)
-        self._stage = stage
+        self.stage = stage
+        stage.nodes[node_id] = self
         self._clients: dict[asyncio.StreamWriter, None] = {}
 
     async def ask(self, module: str, version: int, values: dict[str, object]) -> Entity:
@@ -222,7 +251,9 @@ class Proxy:
         with suppress(EOFError, OSError, asyncio.CancelledError):
             while True:
                 frame = await _read(reader)
-                cause = self._stage.cause_for(frame)
+                if "-fetcher-" in read_client_id(frame):
+                    await self.stage.may_replicate.wait()
+                cause = self.stage.cause_for(frame)
                 if cause is not None:
                     await cause.before(frame, self)
                     if cause.cuts:

@@ -14,18 +14,28 @@ from pathlib import Path
 from typing import NamedTuple
 
 import aiokafka
-from confluent_kafka import Consumer
+from confluent_kafka import Consumer, Producer
 from kio.schema.errors import ErrorCode
 
-from tests.support.trouble.causes import Cause, MovesLeader, Proxy, Stage
+from tests.support.trouble.causes import (
+    Cause,
+    MovesLeader,
+    Proxy,
+    Stage,
+    lose_replica,
+    regain_replica,
+    set_sink_config,
+)
 from tests.support.trouble.copying import ORDERS, TIMEOUT_S
 from tests.support.trouble.forcing import forced, kind_named
 from tests.support.trouble.raw_client import call
+from tidings.clock import SystemClock
 from tidings.testing.real_broker import RunningBroker
 from tidings.testing.trouble.input_writer import Input
 from tidings.testing.trouble.moments import At
 from tidings.testing.trouble.plan import Plan
 from tidings.testing.trouble.promises import promise
+from tidings.testing.trouble.scope import Scope
 from tidings.testing.trouble.supervision.application import Application
 from tidings.testing.trouble.supervision.commands import CommandRunner, Task
 
@@ -87,8 +97,8 @@ async def read_invoices(address: str) -> Counter[bytes]:
     return counts
 
 
-def _start(kafka: RunningBroker) -> str:
-    kafka.begin_trouble(Plan(1))
+def _start(kafka: RunningBroker, outage_s: float = 0) -> str:
+    kafka.begin_trouble(Plan(1), scope=Scope(outage_s=outage_s))
     kafka.reset()
     kafka.create_topic("orders")
     kafka.append("orders", ORDERS)
@@ -119,6 +129,59 @@ async def _loss_with_kafka(cluster: KafkaCluster) -> object:
     cluster.stage.begin(Cause("produce", 2, cuts=True))
     await _send_without_acks(cluster.address)
     return await read_invoices(cluster.address)
+
+
+# Outage and failed delivery: one record fails permanently, and the producer recovers afterwards.
+
+
+def _idempotent_producer(address: str) -> Producer:
+    settings = {"enable.idempotence": True, "message.timeout.ms": 5000, "log_level": 0}
+    return Producer({"bootstrap.servers": address, **settings})
+
+
+def _deliver(producer: Producer, value: bytes) -> str:
+    """Send a record whose timestamp is a minute old, and return its delivery report."""
+    errors = []
+    producer.produce(
+        "invoices",
+        value,
+        timestamp=SystemClock().now_ms() - 60_000,
+        on_delivery=lambda error, _: errors.append(error),
+    )
+    producer.flush()
+    return errors[0].name() if errors[0] else "delivered"
+
+
+_Change = Callable[[Proxy], Awaitable[None]]
+
+
+def _max_age(age_ms: int) -> _Change:
+    return lambda node: set_sink_config(node, "message.timestamp.before.max.ms", age_ms)
+
+
+def _lasting_failure(kind: str, begin: _Change, end: _Change) -> Scenario:
+    """Compare a kind of trouble with Kafka, which rejects writes between two changes."""
+
+    def with_tidings(kafka: RunningBroker) -> object:
+        with forced(kind_named(kind)):
+            producer = _idempotent_producer(_start(kafka, outage_s=TIMEOUT_S))
+            cluster = kafka.thread.trouble.cluster
+            # A delivery fails only if a supervisor could restart the application.
+            cluster.interrupt = lambda *_: None
+            first = _deliver(producer, ORDERS[0])
+            cluster.interrupt = None
+            kafka.thread.call(cluster.outages.end_all)
+            return first, _deliver(producer, ORDERS[1]), _invoices(kafka)
+
+    async def with_kafka(cluster: KafkaCluster) -> object:
+        producer = _idempotent_producer(cluster.address)
+        reports = []
+        for change, order in zip((begin, end), ORDERS, strict=False):
+            await change(cluster.proxies[0])
+            reports.append(await in_thread(_deliver, producer, order))
+        return *reports, await read_invoices(cluster.address)
+
+    return Scenario(with_tidings, with_kafka)
 
 
 # Refused commit: a loading coordinator rejects a commit, and then accepts the same one.
@@ -294,6 +357,8 @@ def _restart_with_kafka(*, is_killed: bool) -> Callable[[KafkaCluster], Awaitabl
 
 SCENARIOS = {
     "unnoticed loss": Scenario(_loss_with_tidings, _loss_with_kafka),
+    "outage": _lasting_failure("outage", lose_replica, regain_replica),
+    "failed delivery": _lasting_failure("failed delivery", _max_age(1000), _max_age(3_600_000)),
     "refused commit": Scenario(
         _refusal_with_tidings, lambda cluster: while_loading(cluster, _last_two_results)
     ),
