@@ -54,7 +54,7 @@ def two_brokers() -> Iterator[list[Endpoints]]:
         brokers, ports = [], []
         for _ in range(2):
             ports.append(free_port())
-            listen = ["--listen", f"outside=0.0.0.0:{ports[-1]}"]
+            listen = ["--listen", f"outside={OUTSIDE}:{ports[-1]}"]
             advertise = ["--advertise", f"outside={OUTSIDE}:{ports[-1]}"]
             brokers.append(member(stack, [*options, *listen, *advertise]))
         for broker in brokers:

@@ -18,6 +18,7 @@ from tests.support.kafka.secure_broker import (
     in_time,
     secure_broker,
 )
+from tests.support.servers.private_network import private_network
 from tidings.deployment.standalone import new_memory
 from tidings.errors import Unavailable
 from tidings.kafka.security import authenticator, login
@@ -307,6 +308,7 @@ def test_expired_session_cannot_produce_on_the_fast_path(run: Run, reauth_ms_max
     ("host", "mechanism", "is_logged"),
     [("0.0.0.0", "PLAIN", True), ("0.0.0.0", SCRAM, False), ("127.0.0.1", "PLAIN", False)],
 )
+@private_network()
 def test_plain_without_tls_on_a_public_listener_logs_a_warning(
     host: str, mechanism: str, is_logged: bool, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -333,7 +333,7 @@ async def test_request_quota_time_excludes_awaits():
         await asyncio.sleep(10)
         return "done"
 
-    timed = Timed(work())
+    timed = Timed(work(), asyncio.get_running_loop().time)
 
     async def main() -> str:
         return await timed
@@ -344,7 +344,7 @@ async def test_request_quota_time_excludes_awaits():
         task.cancel()
         assert await task == "done"
     assert steps == ["cancelled"]
-    assert 0 < timed.busy_s < 5
+    assert timed.busy_s == 0
 
 
 # Admin requests ---------------------------------------------------------------------------------

@@ -15,6 +15,7 @@ import pytest
 
 from tests.support.batch_builders import MadeRecord, batch_of
 from tests.support.kafka.broker_in_memory import request_frame
+from tests.support.servers.private_network import private_network
 from tidings.deployment.standalone import new_memory
 from tidings.engine.log import Log
 from tidings.kafka import serve
@@ -184,6 +185,7 @@ def test_close_reaches_the_client_despite_a_forked_socket_copy(
     run_on_loop(main())
 
 
+@private_network()
 def test_ipv6_wildcard_listener_accepts_ipv4() -> None:
     try:
         (listener,) = open_listeners(BrokerSettings(host="::", port=0))
