@@ -10,7 +10,7 @@ _BEFORE = """\
 ApiVersions and dispatches requests. With ACLs, a client needs the [rights](acls.md) that concern
 its request.
 
-The highest versions are those of Apache Kafka 4.4, except for the two APIs of streams groups. The
+The highest versions are those of Apache Kafka 4.4. The
 lowest include versions that Kafka 4 removed and [older clients](clients.md) still send.
 
 | API | key | versions | rights |

@@ -254,7 +254,7 @@ def test_systemd_unit_passes_systemd_analyze(tmp_path: Path) -> None:
         ["systemd-analyze", "verify", str(unit)], capture_output=True, text=True, check=False
     )
     warnings = [line for line in process.stderr.splitlines() if line.startswith("tidings.service")]
-    assert warnings == []
+    assert (process.returncode, warnings) == (0, [])
 
 
 # Local cluster ----------------------------------------------------------------------------------

@@ -182,9 +182,17 @@ def test_slow_clients_do_not_block_others(initial_bytes: bytes) -> None:
                     await reader.readline()
             assert (await exchange(address, get("/hello"))).endswith(b"hello None\n")
             # The newest slow client is still connected.
-            assert not reader.at_eof()
+            assert not is_closed_by_peer(writer)
 
     asyncio.run(main())
+
+
+def is_closed_by_peer(writer: asyncio.StreamWriter) -> bool:
+    with writer.get_extra_info("socket").dup() as duplicate:
+        try:
+            return not duplicate.recv(1, socket.MSG_PEEK)
+        except BlockingIOError:
+            return False
 
 
 def test_connection_with_active_request_is_not_evicted() -> None:

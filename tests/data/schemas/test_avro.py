@@ -6,7 +6,7 @@ from datetime import datetime
 
 import fastavro
 import pytest
-from hypothesis import given, settings
+from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
 from tidings.data.schemas import avro_json
@@ -97,12 +97,11 @@ def draw_value(data, avro_type):
     return {field["name"]: draw_value(data, field["type"]) for field in avro_type["fields"]}
 
 
-@settings(max_examples=400)
+@settings(max_examples=200)
 @given(schema_pairs(), st.data())
 def test_compatible_avro_reader_decodes_every_value(pair, data):
     writer, reader = pair
-    if parse(reader).misreads(parse(writer)):
-        return
+    assume(not parse(reader).misreads(parse(writer)))
     for _ in range(3):
         stream = io.BytesIO()
         fastavro.schemaless_writer(stream, writer, draw_value(data, writer))

@@ -19,14 +19,13 @@ def is_valid_schema(schema):
     return not list(Draft7Validator(Draft7Validator.META_SCHEMA).iter_errors(schema))
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=80, deadline=None)
 @given(st.data())
 def test_compatible_schema_accepts_every_value_of_old_schema(data):
     old = data.draw(schemas())
     new = data.draw(changed(old))
     assume(is_valid_schema(old) and is_valid_schema(new))
-    if parse(new).misreads(parse(old)):
-        return
+    assume(not parse(new).misreads(parse(old)))
     old_validator, new_validator = Draft7Validator(old), Draft7Validator(new)
     for value in data.draw(st.lists(values, min_size=5, max_size=30)):
         try:

@@ -3,8 +3,6 @@
 import asyncio
 import random
 
-import pytest
-
 from tests.kafka.groups.test_simulated_groups import TROUBLE_S, disturb_and_settle
 from tests.support.kafka import simulated_coordinators
 from tests.support.kafka.simulated_coordinators import Coordinators
@@ -47,15 +45,9 @@ async def simulate(seed: int) -> dict[str, int]:
     return world.seen.counts
 
 
-@pytest.mark.parametrize("seed", SEEDS)
-def test_group_stabilizes_and_fences_commits_of_old_generations(
-    seed: int,
-) -> None:
-    run(simulate(seed))
-
-
-def test_seeds_cover_all_required_coordinator_events() -> None:
+def test_group_stabilizes_and_fences_commits_of_old_generations() -> None:
     event_counts: dict[str, int] = {}
     for seed in SEEDS:
+        print(f"seed {seed}")  # noqa: T201 -- shown if the run fails
         event_counts |= run(simulate(seed))
     assert [event for event in REQUIRED_EVENTS if event not in event_counts] == []

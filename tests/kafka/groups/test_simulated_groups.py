@@ -3,8 +3,6 @@
 import asyncio
 import random
 
-import pytest
-
 from tests.support.kafka.simulated_group import (
     GROUP,
     HEARTBEAT_S,
@@ -103,13 +101,9 @@ def check_settled(world: World, alive: dict[Consumer, asyncio.Task[None]]) -> No
     assert GROUP in world.log.state.groups
 
 
-@pytest.mark.parametrize("seed", SEEDS)
-def test_group_stabilizes_and_never_double_assigns_a_partition(seed: int) -> None:
-    run(simulate(seed))
-
-
-def test_seeds_cover_all_required_events() -> None:
+def test_group_stabilizes_and_never_double_assigns_a_partition() -> None:
     event_counts: dict[str, int] = {}
     for seed in SEEDS:
+        print(f"seed {seed}")  # noqa: T201 -- shown if the run fails
         event_counts |= run(simulate(seed))
     assert [event for event in REQUIRED_EVENTS if event not in event_counts] == []

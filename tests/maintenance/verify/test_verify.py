@@ -379,7 +379,7 @@ def test_torn_referenced_blob_is_damage(path: Path) -> None:
 
 
 def test_bit_flip_is_reported_or_harmless(path: Path) -> None:
-    """An unreported flip must leave the journal's rows unchanged."""
+    """An unreported flip must leave the journal's rows and all blobs unchanged."""
     rng = random.Random("flips")
     files = [item for item in sorted(path.rglob("*")) if item.is_file() and item.name != "lock"]
     for _ in range(40):
@@ -389,21 +389,22 @@ def test_bit_flip_is_reported_or_harmless(path: Path) -> None:
         damaged[rng.randrange(len(intact))] ^= 1 << rng.randrange(8)
         file.write_bytes(damaged)
         if verify_folder(path).is_sound:
-            assert journal_rows(path) == journal_rows(path, file, intact)
+            assert stored_data(path) == stored_data(path, file, intact)
         file.write_bytes(intact)
         for leftover in path.glob("journal.sqlite-*"):
             leftover.unlink()
 
 
-def journal_rows(path: Path, file: Path | None = None, replacement: bytes = b"") -> list[object]:
+def stored_data(path: Path, file: Path | None = None, replacement: bytes = b"") -> list[object]:
     if file is not None:
         file.write_bytes(replacement)
-    connection = apsw.Connection(str(path / "journal.sqlite"))
-    with contextlib.closing(connection):
+    connection, blobs = apsw.Connection(str(path / "journal.sqlite")), BlobFiles(path / "blobs")
+    with contextlib.closing(connection), contextlib.closing(blobs):
         return [
             *connection.execute("SELECT * FROM slot ORDER BY slot"),
             *connection.execute("SELECT * FROM cell ORDER BY name"),
             *connection.execute("SELECT * FROM boundary"),
+            *(blobs.get(blobs.check(place)) for place in blobs.places()),
         ]
 
 

@@ -19,6 +19,7 @@ import avro.schema
 import pytest
 from click.testing import CliRunner
 
+from tests.support.cluster.real_cluster import until
 from tidings.cli import main
 
 pytestmark = pytest.mark.real
@@ -149,6 +150,24 @@ def test_avro_is_produced_with_schema_text_or_schema_id(proxy: Proxy) -> None:
         "members", {"name": "c", "age": None}, format_="avro", **by_text
     )
     assert other_subject["value_schema_id"] == result["value_schema_id"]
+
+
+def test_two_instances_share_the_partitions(proxy: Proxy) -> None:
+    create = ["topics", "create", "halved", "--partitions", "2", "--broker", proxy.broker]
+    assert CliRunner().invoke(main, create).exit_code == 0
+    instances = [proxy.consumer("pair", name, "halved") for name in ("first", "second")]
+
+    def partitions_of(instance: str) -> list[int]:
+        proxy.request("GET", f"{instance}/records?timeout=50")
+        assignment = proxy.request("GET", f"{instance}/assignments").body
+        return [entry["partition"] for entry in assignment["partitions"]]
+
+    until(lambda: sorted(map(partitions_of, instances)) == [[0], [1]])
+    for partition in range(2):
+        records = {"records": [{"value": partition}]}
+        proxy.request("POST", f"/topics/halved/partitions/{partition}", records, "json")
+    values = [[record["value"] for record in proxy.read(instance)] for instance in instances]
+    assert sorted(values) == [[0], [1]]
 
 
 def test_new_instance_resumes_from_committed_offset(proxy: Proxy) -> None:

@@ -249,10 +249,13 @@ def test_blob_can_be_deleted_during_concurrent_reads(tmp_path: Path) -> None:
     for reader in readers:
         reader.start()
     try:
+        while not results:
+            stop.wait(0.001)
         files.delete("x")
     finally:
         stop.set()
         for reader in readers:
             reader.join()
+    assert results[0] == DATA
     assert all(data in (None, DATA) for data in results)
     assert files.get("x") is None
