@@ -14,7 +14,7 @@ run: install  ## Run a broker on 127.0.0.1:9092, with its data in ./tidings-data
 help:  ## List the targets.
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | expand -t 16
 
-# This takes half a minute. Later options win: make challenge OPTIONS="--design gossip".
+# This takes half a minute. OPTIONS override these defaults: make challenge OPTIONS="--design gossip".
 CHALLENGE := --node-count 5 --concurrency 2n --rate 100 --time-limit 20 --latency 10 \
   --nemesis partition --nemesis-interval 5
 
@@ -46,7 +46,7 @@ fuzz: setup  ## Fuzz the broker's connection and its record batch parser.
 	$(BIN)/python -m tests.programs.fuzz.batches -runs=$(FUZZ_INPUTS)
 	$(BIN)/python -m tests.programs.fuzz.produce -runs=$(FUZZ_INPUTS)
 
-matrix: setup  ## Run every correct design under every latency and fault (half an hour).
+matrix: setup  ## Run every correct Maelstrom design under every latency and fault (half an hour).
 	$(BIN)/python benchmarks/matrix.py $(OPTIONS)
 
 bench: setup  ## Benchmark the engine, checker, workbench, designs, simulator and broker.
@@ -88,7 +88,7 @@ kafka-tests: setup  ## Run Apache Kafka's integration tests against Tidings; OPT
 software: setup  ## Test Kafka frameworks against Tidings, and update docs/clients.md.
 	$(BIN)/python -m tests.programs.clients.run_software
 
-trouble: setup  ## Run trouble on known bugs, and update docs/trouble-results.md.
+trouble: setup  ## Run `tidings trouble` on known bugs, and update docs/trouble-results.md.
 	$(BIN)/python -m tests.programs.trouble.services.run_services $(OPTIONS)
 	$(BIN)/python -m tests.programs.trouble.applications.run_collection $(OPTIONS)
 	$(BIN)/python -m tests.programs.trouble.bugs.run_bugs $(OPTIONS)
@@ -112,7 +112,7 @@ restores: setup  ## Test the documented backups, restores and upgrade on real st
 sim-mutants: setup  ## Check that every planted bug is caught.
 	$(BIN)/python benchmarks/planted_bugs.py $(OPTIONS)
 
-batch-orders: setup  ## Enumerate all orders in which a producer's first batches can be rejected (a few minutes).
+batch-orders: setup  ## Model-check producer ordering after rejected batches (a few minutes).
 	$(BIN)/python -m tests.programs.batch_orders $(OPTIONS)
 
 PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
@@ -133,7 +133,7 @@ $(VENV)/.done: requirements/dev.lock pyproject.toml $(COMPILED)
 	@echo "Installing Tidings and the development tools into $(VENV): about 870 MB, once"
 	$(call install_checkout,all requirements/dev.lock)
 
-# A broker may be running from the environment, so it is recreated only for another Python.
+# A broker may be running from the environment, so it is recreated only if the Python version changes.
 VERSION := import sys; print(sys.version)
 
 define install_checkout
@@ -225,7 +225,7 @@ IMAGE ?= tidings
 image: setup  ## Build IMAGE, and test it with Compose and Testcontainers (needs Docker, or root on Debian).
 	$(BIN)/python -m tests.programs.image.run $(IMAGE) $(OPTIONS)
 
-EXTRAS := etcd oauth postgres registry s3 # the extras of the small image
+EXTRAS := etcd oauth postgres registry s3 # the extras in the image without tables
 
 lock:  ## Update requirements/*.lock (needs uv).
 	uv pip compile --universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-header \

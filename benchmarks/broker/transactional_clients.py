@@ -109,9 +109,9 @@ def copy(address: str, source: str, target: str, count: int, *, partitions: int)
             remaining -= len(records)
         elif time.perf_counter() - started > WAIT_TIMEOUT_S:
             raise MeasurementError(f"{remaining} of {count} records were not copied")
-    latencies_s = time.perf_counter() - started
+    elapsed_s = time.perf_counter() - started
     consumer.close()
-    return latencies_s
+    return elapsed_s
 
 
 COPY_TRANSACTION_RECORDS = 100

@@ -19,28 +19,28 @@ MIB = 1024 * 1024
 DISK_BYTES = 32 * MIB
 BALLAST_BYTES = 16 * MIB
 SMALL, LARGE = 200, 200_000
-"""Value sizes that are stored in the journal and in a blob."""
+"""Value sizes in bytes. Small values are stored in the journal, and large ones in blobs."""
 
 TOPIC = "full"
-HERE = TopicPartition(TOPIC, 0)
+PARTITION = TopicPartition(TOPIC, 0)
 
 
 @pytest.fixture
 def disk(tmp_path: Path) -> Iterator[Path]:
     """Mount a small file system, or skip the test if that is not possible."""
-    place = tmp_path / "disk"
-    place.mkdir()
+    mount_point = tmp_path / "disk"
+    mount_point.mkdir()
     mount = shutil.which("mount")
     if os.geteuid() != 0 or mount is None:
-        pytest.skip("only root can mount a small disk")
-    command = [mount, "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "tmpfs", str(place)]
-    mounted = subprocess.run(command, capture_output=True, text=True, check=False)
-    if mounted.returncode != 0:
-        pytest.skip(f"no small disk can be mounted here: {mounted.stderr.strip()}")
+        pytest.skip("mounting a tmpfs requires root")
+    command = [mount, "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "tmpfs", str(mount_point)]
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    if result.returncode != 0:
+        pytest.skip(f"cannot mount a tmpfs: {result.stderr.strip()}")
     try:
-        yield place
+        yield mount_point
     finally:
-        subprocess.run(["umount", "--lazy", str(place)], check=True)
+        subprocess.run(["umount", "--lazy", str(mount_point)], check=True)
 
 
 @pytest.fixture
@@ -57,48 +57,46 @@ def broker(disk: Path, tmp_path: Path) -> Iterator[FolderBroker]:
 
 def fill(path: Path, size_bytes: int | None = None) -> None:
     """Write a file of the given size, or until the disk is full."""
-    step = bytes(4096)
+    block = bytes(4096)
     try:
         with path.open("wb", buffering=0) as file:
             while size_bytes is None or file.tell() < size_bytes:
-                file.write(step)
+                file.write(block)
     except OSError:
         assert size_bytes is None, "the disk is too small for this test"
 
 
-class Tried:
+class NonRetryingProducer:
     """A producer without retries."""
 
     def __init__(self, address: str) -> None:
-        settings = {"message.send.max.retries": 0, "message.timeout.ms": 1000 * int(WAIT_TIMEOUT_S)}
-        self._producer = Producer({"bootstrap.servers": address, **settings})
+        config = {"message.send.max.retries": 0, "message.timeout.ms": 1000 * int(WAIT_TIMEOUT_S)}
+        self._producer = Producer({"bootstrap.servers": address, **config})
         self.acknowledged: list[bytes] = []
         """The acknowledged values, in order."""
 
-    def error_of(self, value: bytes) -> str:
-        """Produce one record; return the error name, or an empty result if it was acknowledged."""
-        answers: list[Any] = []
-        self._producer.produce(
-            TOPIC, value, partition=0, on_delivery=lambda e, _: answers.append(e)
-        )
+    def try_produce(self, value: bytes) -> str:
+        """Produce one record; return the error name, or an empty string if it was acknowledged."""
+        errors: list[Any] = []
+        self._producer.produce(TOPIC, value, partition=0, on_delivery=lambda e, _: errors.append(e))
         self._producer.flush(WAIT_TIMEOUT_S)
-        (error,) = answers
+        (error,) = errors
         if error is None:
             self.acknowledged.append(value)
             return ""
         name: str = error.name()
         return name
 
-    def fill_up(self, size_bytes: int) -> str:
+    def produce_until_rejected(self, size_bytes: int) -> str:
         """Produce records until one is rejected; return the error name."""
         for number in range(DISK_BYTES // SMALL):
-            if error := self.error_of(b"%d " % number + bytes(size_bytes)):
+            if error := self.try_produce(b"%d " % number + bytes(size_bytes)):
                 return error
-        pytest.fail("the disk does not get full")
+        pytest.fail("the disk never became full")
 
 
 def read_all(address: str, count: int) -> list[bytes | None]:
-    """Return the values of the first records."""
+    """Return the values of the first `count` records."""
     consumer = open_consumer(address, "readers", {})
     consumer.assign([TopicPartition(TOPIC, 0, 0)])
     values: list[bytes | None] = []
@@ -111,61 +109,61 @@ def read_all(address: str, count: int) -> list[bytes | None]:
     return values
 
 
-def test_full_disk_refuses_produces_serves_reads_and_recovers(
+def test_full_disk_rejects_writes_serves_reads_and_recovers(
     disk: Path, broker: FolderBroker
 ) -> None:
     fill(disk / "ballast", BALLAST_BYTES)
-    producer = Tried(broker.address)
-    assert producer.fill_up(LARGE) == "KAFKA_STORAGE_ERROR"
+    producer = NonRetryingProducer(broker.address)
+    assert producer.produce_until_rejected(LARGE) == "KAFKA_STORAGE_ERROR"
     fill(disk / "rest")
-    assert producer.fill_up(SMALL) == "KAFKA_STORAGE_ERROR"
-    held = list(producer.acknowledged)
-    assert read_all(broker.address, len(held)) == held
+    assert producer.produce_until_rejected(SMALL) == "KAFKA_STORAGE_ERROR"
+    stored_values = list(producer.acknowledged)
+    assert read_all(broker.address, len(stored_values)) == stored_values
 
     (disk / "ballast").unlink()
-    assert producer.error_of(b"again") == ""
-    assert producer.error_of(b"large" + bytes(LARGE)) == ""
-    assert read_all(broker.address, len(held) + 2) == producer.acknowledged
+    assert producer.try_produce(b"again") == ""
+    assert producer.try_produce(b"large" + bytes(LARGE)) == ""
+    assert read_all(broker.address, len(stored_values) + 2) == producer.acknowledged
 
     broker.kill()
     assert broker.verify()[0]
     broker.start()
     assert broker.is_ready_within(START_TIMEOUT_S)
-    assert read_all(broker.address, len(held) + 2) == producer.acknowledged
+    assert read_all(broker.address, len(stored_values) + 2) == producer.acknowledged
 
 
 def test_broker_started_on_a_full_disk_serves_reads_and_recovers(
     disk: Path, broker: FolderBroker
 ) -> None:
     fill(disk / "ballast", BALLAST_BYTES)
-    producer = Tried(broker.address)
-    assert producer.error_of(b"large" + bytes(LARGE)) == ""
+    producer = NonRetryingProducer(broker.address)
+    assert producer.try_produce(b"large" + bytes(LARGE)) == ""
     fill(disk / "rest")
-    assert producer.fill_up(SMALL) == "KAFKA_STORAGE_ERROR"
+    assert producer.produce_until_rejected(SMALL) == "KAFKA_STORAGE_ERROR"
     broker.kill()
     broker.start()
     assert broker.is_ready_within(START_TIMEOUT_S)
     assert read_all(broker.address, len(producer.acknowledged)) == producer.acknowledged
-    assert producer.error_of(b"still") == "KAFKA_STORAGE_ERROR"
+    assert producer.try_produce(b"still") == "KAFKA_STORAGE_ERROR"
 
     (disk / "ballast").unlink()
-    assert producer.error_of(b"again") == ""
+    assert producer.try_produce(b"again") == ""
     assert read_all(broker.address, len(producer.acknowledged)) == producer.acknowledged
 
 
 def test_full_disk_rejects_commits_until_space_is_freed(disk: Path, broker: FolderBroker) -> None:
-    producer = Tried(broker.address)
-    assert producer.error_of(b"first") == ""
+    producer = NonRetryingProducer(broker.address)
+    assert producer.try_produce(b"first") == ""
     consumer = open_consumer(broker.address, "group", {})
     fill(disk / "ballast")
-    assert producer.fill_up(SMALL) == "KAFKA_STORAGE_ERROR"
+    assert producer.produce_until_rejected(SMALL) == "KAFKA_STORAGE_ERROR"
     with pytest.raises(KafkaException):
         consumer.commit(offsets=[TopicPartition(TOPIC, 0, 1)], asynchronous=False)
 
     (disk / "ballast").unlink()
     consumer.commit(offsets=[TopicPartition(TOPIC, 0, 1)], asynchronous=False)
-    (told,) = consumer.committed([HERE], WAIT_TIMEOUT_S)
-    assert told.offset == 1
+    (committed_offset,) = consumer.committed([PARTITION], WAIT_TIMEOUT_S)
+    assert committed_offset.offset == 1
     consumer.close()
 
 
@@ -176,14 +174,14 @@ def test_idempotent_producer_resumes_when_space_is_freed(disk: Path, broker: Fol
     producer.produce(TOPIC, b"first", partition=0)
     assert producer.flush(WAIT_TIMEOUT_S) == 0
     fill(disk / "ballast")
-    tried = Tried(broker.address)
-    assert tried.fill_up(SMALL) == "KAFKA_STORAGE_ERROR"
+    filler = NonRetryingProducer(broker.address)
+    assert filler.produce_until_rejected(SMALL) == "KAFKA_STORAGE_ERROR"
     for value in values:
         producer.produce(TOPIC, value, partition=0, on_delivery=lambda e, _: errors.append(e))
-    assert producer.flush(1.0) == len(values), "nothing is acknowledged while the disk is full"
+    assert producer.flush(1.0) == len(values), "a record was acknowledged on a full disk"
 
     (disk / "ballast").unlink()
     assert producer.flush(WAIT_TIMEOUT_S) == 0
     assert errors == [None] * len(values)
-    expected = [b"first", *tried.acknowledged, *values]
+    expected = [b"first", *filler.acknowledged, *values]
     assert read_all(broker.address, len(expected)) == expected

@@ -19,7 +19,7 @@ needs_namespaces = pytest.mark.skipif(bool(why_not()), reason=str(why_not()))
 
 def run(*arguments: str) -> list[list[str]]:
     """Run the program in a new network namespace; return its output as words per line."""
-    done = subprocess.run(
+    result = subprocess.run(
         alone([sys.executable, str(PROGRAM), *arguments]),
         env={"PYTHONPATH": str(ROOT), "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"},
         capture_output=True,
@@ -27,36 +27,36 @@ def run(*arguments: str) -> list[list[str]]:
         timeout=WAIT_TIMEOUT_S,
         check=False,
     )
-    assert done.returncode == 0, done.stderr
-    return [line.split() for line in done.stdout.splitlines()]
+    assert result.returncode == 0, result.stderr
+    return [line.split() for line in result.stdout.splitlines()]
 
 
 @pytest.mark.real
 @needs_namespaces
-def test_network_cut_in_one_direction_loses_only_packets_in_that_direction() -> None:
-    whole, cut, mended = run("ways")
-    everybody = ["here-one", "here-two", "one-here", "one-two", "two-here", "two-one"]
-    assert whole == ["whole", *everybody]
+def test_one_way_cut_blocks_round_trips_only_between_its_two_hosts() -> None:
+    before, cut, after = run("ways")
+    all_links = ["here-one", "here-two", "one-here", "one-two", "two-here", "two-one"]
+    assert before == ["whole", *all_links]
     # A request and its response need both directions, so neither side can reach the other.
     assert cut == ["cut", "here-one", "here-two", "one-here", "two-here"]
-    assert mended == ["mended", *everybody]
+    assert after == ["mended", *all_links]
 
 
 @pytest.mark.real
 @needs_namespaces
-def test_network_cut_is_silent_and_tcp_resends_after_it() -> None:
+def test_cut_drops_packets_silently_and_tcp_retransmits_after_healing() -> None:
     assert run("silence") == [["silence"], ["x"]]
 
 
 @pytest.mark.real
 @needs_namespaces
 def test_network_is_removed_when_its_program_exits(tmp_path: Path) -> None:
-    note = tmp_path / "lock"
-    run("left", str(note))
-    assert Path(f"{note}.hosts").read_text() == "far"
+    lock_file = tmp_path / "lock"
+    run("left", str(lock_file))
+    assert Path(f"{lock_file}.hosts").read_text() == "far"
     # The lock is free only if the sleeping process has died.
-    taken = subprocess.run(["flock", "--timeout", "60", note, "true"], check=False)
-    assert taken.returncode == 0
+    locking = subprocess.run(["flock", "--timeout", "60", lock_file, "true"], check=False)
+    assert locking.returncode == 0
     assert not Path("/run/netns/far").exists()
 
 

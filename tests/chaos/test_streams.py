@@ -38,17 +38,17 @@ KILLS = 2
 MEMBER_TIMEOUT_S = 120
 """The timeout for a member to start and receive its tasks."""
 
-SETTINGS = (
+APPLICATION_CONFIGS = (
     "processing.guarantee=exactly_once_v2",
-    # Every count is sent, not only the newest at each commit.
+    # Disable the cache, so that every update of a count is produced.
     "statestore.cache.max.bytes=0",
     "num.stream.threads=1",
 )
 
-CLASSIC = ("consumer.session.timeout.ms=6000", "consumer.heartbeat.interval.ms=500")
+CLASSIC_CONFIGS = ("consumer.session.timeout.ms=6000", "consumer.heartbeat.interval.ms=500")
 """A short session timeout frees a killed member's tasks quickly."""
 
-STREAMS = {
+STREAMS_GROUP_CONFIGS = {
     "streams.session.timeout.ms": "6000",
     "streams.heartbeat.interval.ms": "500",
     "streams.num.standby.replicas": "1",
@@ -57,14 +57,16 @@ STREAMS = {
 
 
 @contextmanager
-def application(address: str, folder: Path, *settings: str) -> Iterator[None]:
-    """Run the word count, and kill it."""
+def application(address: str, folder: Path, *configs: str) -> Iterator[None]:
+    """Run the word count application, and kill it when the block ends."""
     folder.mkdir(exist_ok=True)
     jars = fetched.software_jars()
     command = fetched.java("-Xmx300m", "-cp", f"{jars}/*:{jars}")
     command += ["StreamsWords", address, str(folder / "state")]
     with (folder / "streams.log").open("ab") as log:
-        process = subprocess.Popen([*command, *SETTINGS, *settings], stdout=log, stderr=log)
+        process = subprocess.Popen(
+            [*command, *APPLICATION_CONFIGS, *configs], stdout=log, stderr=log
+        )
     try:
         yield
     finally:
@@ -81,8 +83,8 @@ def await_member(address: str, client_id: str) -> None:
             while True:
                 for name, kind in (await admin.groups(cluster)).items():
                     group = await admin.describe_group(cluster, name, kind)
-                    is_in = any(member.startswith(client_id) for member in group.members)
-                    if is_in and group.state == "Stable" and len(group.members) == 2:
+                    has_joined = any(member.startswith(client_id) for member in group.members)
+                    if has_joined and group.state == "Stable" and len(group.members) == 2:
                         return
                 await asyncio.sleep(0.5)
 
@@ -91,8 +93,8 @@ def await_member(address: str, client_id: str) -> None:
 
 def produce(address: str, rng: Random, stop: threading.Event, pause_s: float) -> None:
     """Produce each line once, spread over the duration of the kills."""
-    settings = {"bootstrap.servers": address, "enable.idempotence": True, "log_level": 0}
-    producer = Producer({**settings, "message.timeout.ms": 600_000})
+    configs = {"bootstrap.servers": address, "enable.idempotence": True, "log_level": 0}
+    producer = Producer({**configs, "message.timeout.ms": 600_000})
     for number in range(LINES):
         producer.produce("lines", " ".join(rng.choices(WORDS, k=3)), partition=number % PARTITIONS)
         producer.poll(0)
@@ -108,24 +110,24 @@ class Counts:
         self._consumer: Consumer = open_consumer(
             address, "readers", {"isolation.level": "read_committed"}
         )
-        places = [TopicPartition("word-counts", n, OFFSET_BEGINNING) for n in range(PARTITIONS)]
-        self._consumer.assign(places)
+        partitions = [TopicPartition("word-counts", n, OFFSET_BEGINNING) for n in range(PARTITIONS)]
+        self._consumer.assign(partitions)
 
     def wait_for(self, total: int) -> bool:
         """Read until the given number of counts has arrived; return False on timeout."""
-        silence = 0
-        while sum(map(len, self.by_word.values())) < total and silence < WAIT_TIMEOUT_S:
+        idle_s = 0
+        while sum(map(len, self.by_word.values())) < total and idle_s < WAIT_TIMEOUT_S:
             records = self._consumer.consume(1000, 1.0)
-            silence = 0 if records else silence + 1
+            idle_s = 0 if records else idle_s + 1
             for record in records:
                 assert record.error() is None, record.error()
                 self.by_word[record.key().decode()].append(int(record.value()))
-        return silence < WAIT_TIMEOUT_S
+        return idle_s < WAIT_TIMEOUT_S
 
     def check(self) -> None:
         """Assert that the counts of each word are consecutive from 1 and complete."""
-        for word, seen in self.by_word.items():
-            assert seen == list(range(1, len(seen) + 1)), word
+        for word, word_counts in self.by_word.items():
+            assert word_counts == list(range(1, len(word_counts) + 1)), word
         assert sum(map(len, self.by_word.values())) == 3 * LINES
 
 
@@ -133,7 +135,7 @@ def configure_group(address: str) -> None:
     """Set the configs of the application's group."""
     entries = [
         ConfigEntry(name, value, incremental_operation=AlterConfigOpType.SET)
-        for name, value in STREAMS.items()
+        for name, value in STREAMS_GROUP_CONFIGS.items()
     ]
     resource = ConfigResource(ResourceType.GROUP, "word-count", incremental_configs=entries)
     client = AdminClient({"bootstrap.servers": address})
@@ -152,19 +154,21 @@ def test_streams_counts_each_word_once_despite_kills(protocol: str, tmp_path: Pa
     rng, stop = Random(1), threading.Event()
     # A new member gets its tasks only after the killed member's session expires.
     pause_s = 0.07 if protocol == "streams" else 0.02
-    words = threading.Thread(target=produce, args=[broker.address, Random(2), stop, pause_s])
-    words.start()
-    settings: tuple[str, ...] = CLASSIC
-    lasting = ExitStack()
+    producer_thread = threading.Thread(
+        target=produce, args=[broker.address, Random(2), stop, pause_s]
+    )
+    producer_thread.start()
+    configs: tuple[str, ...] = CLASSIC_CONFIGS
+    long_lived_member = ExitStack()
     if protocol == "streams":
-        settings = ("group.protocol=streams",)
+        configs = ("group.protocol=streams",)
         configure_group(broker.address)
         # Tasks move between this member and the one that is killed.
-        lasting.enter_context(application(broker.address, tmp_path / "lasting", *settings))
+        long_lived_member.enter_context(application(broker.address, tmp_path / "lasting", *configs))
     try:
         for kill in range(1, KILLS + 1):
             name = f"killed-{kill}"
-            with application(broker.address, tmp_path / "killed", f"client.id={name}", *settings):
+            with application(broker.address, tmp_path / "killed", f"client.id={name}", *configs):
                 if protocol == "streams":
                     await_member(broker.address, name)
                 # New counts show that the application is running.
@@ -173,13 +177,13 @@ def test_streams_counts_each_word_once_despite_kills(protocol: str, tmp_path: Pa
                 broker.start()
                 assert broker.is_ready_within(START_TIMEOUT_S)
                 assert counts.wait_for(kill * LINES // 2 + rng.randrange(1, 100))
-        with application(broker.address, tmp_path / "killed", *settings):
-            words.join()
+        with application(broker.address, tmp_path / "killed", *configs):
+            producer_thread.join()
             assert counts.wait_for(3 * LINES)
     finally:
-        lasting.close()
+        long_lived_member.close()
         stop.set()
-        words.join()
+        producer_thread.join()
         broker.terminate()
     counts.check()
 
@@ -190,9 +194,9 @@ def coordinator_of(address: str) -> str:
     async def find() -> str:
         host, port = address.split(":")
         connection = await connect(host, int(port))
-        found = await connection.ask("find_coordinator", key="word-count", key_type=0)
+        response = await connection.ask("find_coordinator", key="word-count", key_type=0)
         connection.close()
-        return f"{found.host}:{found.port}"
+        return f"{response.host}:{response.port}"
 
     return asyncio.run(find())
 
@@ -212,11 +216,11 @@ def test_streams_group_continues_when_its_coordinator_is_killed(tmp_path: Path) 
         configure_group(address)
         counts, stop = Counts(address), threading.Event()
         for name in ("first", "second"):
-            settings = ("group.protocol=streams", f"client.id={name}")
-            stack.enter_context(application(address, tmp_path / name, *settings))
+            configs = ("group.protocol=streams", f"client.id={name}")
+            stack.enter_context(application(address, tmp_path / name, *configs))
         await_member(brokers[0].address, "second")
-        words = threading.Thread(target=produce, args=[address, Random(3), stop, 0.05])
-        words.start()
+        producer_thread = threading.Thread(target=produce, args=[address, Random(3), stop, 0.05])
+        producer_thread.start()
         try:
             assert counts.wait_for(LINES // 2)
             (coordinator,) = [
@@ -228,5 +232,5 @@ def test_streams_group_continues_when_its_coordinator_is_killed(tmp_path: Path) 
             assert counts.wait_for(3 * LINES)
         finally:
             stop.set()
-            words.join()
+            producer_thread.join()
     counts.check()

@@ -1,4 +1,4 @@
-"""The comparison of results with expectations, and the checked-in list itself."""
+"""Comparing the results of Kafka's tests with the expected failures in expectations.toml."""
 
 import json
 import re
@@ -52,29 +52,29 @@ def results_with(folder: Path, **has_passed: bool) -> Results:
         ({}, ["INCOMPLETE"]),
     ],
 )
-def test_only_the_expected_results_are_accepted(tmp_path, has_passed, problems) -> None:
+def test_results_differing_from_expectations_are_reported(tmp_path, has_passed, problems) -> None:
     lines = load(tmp_path).problems(NAME, results_with(tmp_path, **has_passed))
     assert [line.split()[0] for line in lines] == problems
 
 
-def test_listed_test_must_fail_with_the_listed_error(tmp_path) -> None:
+def test_expected_failure_must_match_its_error_text(tmp_path) -> None:
     methods = results_with(tmp_path, listed=False).of(NAME)
     assert load(tmp_path, FAILURE + 'error = "message"').unexpected(NAME, methods) == []
     assert load(tmp_path, FAILURE + 'error = "another"').unexpected(NAME, methods) == ["listed"]
 
 
-def test_listed_test_that_depends_on_timing_may_pass(tmp_path) -> None:
+def test_expected_failure_with_may_pass_is_allowed_to_pass(tmp_path) -> None:
     expectations = load(tmp_path, FAILURE + "may_pass = true")
     assert expectations.unexpected(NAME, {"listed": []}) == []
 
 
-def test_forgetting_a_result_leaves_the_others_and_reopens_the_class(tmp_path) -> None:
+def test_forget_removes_one_result_and_marks_class_incomplete(tmp_path) -> None:
     results = results_with(tmp_path, listed=False, other=False)
     results.forget(NAME, load(tmp_path).unexpected(NAME, results.of(NAME)))
     assert (list(results.of(NAME)), results.is_complete(NAME)) == (["listed"], False)
 
 
-def test_summary_counts_each_test_that_reaches_a_broker(tmp_path) -> None:
+def test_summary_excludes_tests_without_broker_requests(tmp_path) -> None:
     results = results_with(tmp_path, listed=False, other=True, broken=False, offline=True)
     rows = summary_table([NAME], results, load(tmp_path)).splitlines()
     assert rows[-1] == "| total | 3 | 1 | 1 |  |  |  | 1 |"
@@ -83,16 +83,20 @@ def test_summary_counts_each_test_that_reaches_a_broker(tmp_path) -> None:
 @pytest.mark.parametrize(
     "failures", [FAILURE * 2, FAILURE.replace("design", "luck"), FAILURE.replace("ATest", "BTest")]
 )
-def test_invalid_list_is_rejected(tmp_path, failures) -> None:
+def test_invalid_expectations_are_rejected(tmp_path, failures) -> None:
     with pytest.raises(LookupError):
         load(tmp_path, failures)
 
 
-def test_page_of_differences_counts_the_listed_failures() -> None:
+def test_differences_page_totals_match_expected_failures() -> None:
     expectations = Expectations.load(ROOT / "tests/programs/kafka_suite/expectations.toml")
     page = (ROOT / "docs" / "differences.md").read_text()
     (total,) = re.findall(r"^\| total \|(.*)\|$", page, re.MULTILINE)
     tests, passed, *failed = (int(cell.strip() or 0) for cell in total.split("|"))
-    kinds = [failure.kind for of in expectations.failures.values() for failure in of.values()]
+    kinds = [
+        failure.kind
+        for by_method in expectations.failures.values()
+        for failure in by_method.values()
+    ]
     assert failed == [kinds.count(kind) for kind in KINDS]
     assert f"{passed} of {tests} tests" in page

@@ -15,7 +15,7 @@ TESTS = ROOT / "tests"
 PYTEST = ("-m", "pytest", "-q", "-p", "no:cacheprovider", "--assert=plain")
 
 
-def run_imitated(platform: str, *command: str) -> subprocess.CompletedProcess[str]:
+def run_emulated(platform: str, *command: str) -> subprocess.CompletedProcess[str]:
     environment = {
         **os.environ,
         "IMITATED": platform,
@@ -37,24 +37,24 @@ def run_imitated(platform: str, *command: str) -> subprocess.CompletedProcess[st
     ("platform", "suite"),
     [("macos", "stores"), ("macos", "library"), *(("windows", suite) for suite in SUITES)],
 )
-def test_tests_pass_on_the_emulated_platform(platform: str, suite: str) -> None:
-    found = run_imitated(platform, *PYTEST, *SUITES[suite])
-    assert found.returncode == 0, found.stdout
+def test_portable_suite_passes_on_emulated_platform(platform: str, suite: str) -> None:
+    result = run_emulated(platform, *PYTEST, *SUITES[suite])
+    assert result.returncode == 0, result.stdout
 
 
 @pytest.mark.parametrize("command", [["challenge"], ["maelstrom"]])
-def test_commands_that_need_posix_say_so_on_windows(command: list[str]) -> None:
-    found = run_imitated("windows", "-m", "tidings", *command)
-    assert found.returncode == 2
-    assert "WSL" in found.stdout
+def test_posix_only_commands_suggest_wsl_on_windows(command: list[str]) -> None:
+    result = run_emulated("windows", "-m", "tidings", *command)
+    assert result.returncode == 2
+    assert "WSL" in result.stdout
 
 
 def test_every_command_can_be_imported_on_windows() -> None:
-    found = run_imitated("windows", "-c", EVERY_COMMAND)
-    assert found.returncode == 0, found.stdout
+    result = run_emulated("windows", "-c", IMPORT_ALL_COMMANDS)
+    assert result.returncode == 0, result.stdout
 
 
-EVERY_COMMAND = """
+IMPORT_ALL_COMMANDS = """
 import click
 from tidings.cli import main
 with click.Context(main) as context:

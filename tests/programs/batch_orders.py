@@ -1,4 +1,4 @@
-"""Checks guarantee 13 in all orders of up to five batches: `make batch-orders`."""
+"""Model-checks producer ordering (guarantee 13) for up to five batches: `make batch-orders`."""
 
 import argparse
 
@@ -6,7 +6,7 @@ from tests.support.engine.batch_orders import explore
 from tests.support.engine.producer_models import Library
 
 SIZES = ((5, 0), (3, 1), (2, 2))
-"""The number of batches, and of the faults that come on top of refused first transmissions."""
+"""Pairs of a batch count and the number of faults in addition to rejected first attempts."""
 
 
 def main() -> None:
@@ -17,7 +17,7 @@ def main() -> None:
         for library in Library:
             state_count = explore(library, batch_count, faults_max)
             print(  # noqa: T201 -- the result
-                f"{library.value:12} {batch_count} batches, {faults_max} further faults: "
+                f"{library.value:12} {batch_count} batches, {faults_max} additional faults: "
                 f"{state_count:9,} states",
                 flush=True,
             )

@@ -1,4 +1,4 @@
-"""Runs Biome on the JavaScript: `python -m tests.programs.biome check`. See biome.json.
+"""Lints JavaScript with Biome: `python -m tests.programs.biome check`. See biome.json.
 
 Biome comes from npm. Without npm, the check is skipped with a notice, or fails if CI=true.
 """
@@ -11,7 +11,7 @@ from tests.support.servers.fetched import Missing, biome
 
 
 def main() -> int:
-    """Return the status of Biome."""
+    """Run Biome and return its exit status."""
     try:
         program = biome()
     except Missing as missing:

@@ -37,16 +37,16 @@ from tests.support.servers.ports import free_port
 from tidings.cli.output import say
 
 BATCHES = 9000
-"""More than an index page holds."""
+"""More batches than fit in one index page."""
 
 LARGE_BYTES = 200_000
 
 PREVIOUS_RELEASE = "c6c2f1be"
 
 
-def fill(address: str, word: str) -> Records:
+def fill(address: str, prefix: str) -> Records:
     """Write a segment's worth of small batches, and some that go to data blobs."""
-    return write(address, word, 3, LARGE_BYTES) | write(address, word, BATCHES)
+    return write(address, prefix, 3, LARGE_BYTES) | write(address, prefix, BATCHES)
 
 
 def run_ok(*arguments: str) -> None:
@@ -54,20 +54,20 @@ def run_ok(*arguments: str) -> None:
     assert status == 0, output
 
 
-def check_goes_on(stores: Sequence[str], backed_up: Records) -> None:
+def check_restored(stores: Sequence[str], backed_up: Records) -> None:
     """Write to restored stores, restart, and compare every record."""
     run_ok("verify", *stores)
     with serving(stores) as broker:
         expected = backed_up | fill(broker.address, "new")
     with serving(stores) as broker:
         records = read(broker.address)
-    wrong = [offset for offset in expected if records.get(offset) != expected[offset]]
-    assert not wrong, f"{len(wrong)} records differ, the first at offset {wrong[0]}"
+    mismatches = [offset for offset in expected if records.get(offset) != expected[offset]]
+    assert not mismatches, f"{len(mismatches)} records differ, the first at offset {mismatches[0]}"
     run_ok("verify", *stores)
 
 
 def back_up_between_writes(stores: Sequence[str], back_up: Callable[[], None]) -> Records:
-    """Back up a running broker's stores, and go on writing; return the records in the backup."""
+    """Back up a running broker's stores, then write more; return the records in the backup."""
     with serving(stores) as broker:
         records = fill(broker.address, "old")
         back_up()
@@ -94,7 +94,7 @@ def restored_etcd(snapshot: Path, address: str) -> Iterator[None]:
 
 
 def etcd_snapshot(folder: Path, postgres: Server) -> None:
-    """The order goes back, and PostgreSQL keeps the blobs of the lost history."""
+    """Restore the order store from an etcd snapshot, while PostgreSQL keeps the newer blobs."""
     with databases.etcd() as etcd:
         stores = ["--order", f"etcd://{etcd.address}", "--blobs", new_database(postgres, "blobs")]
         snapshot = folder / "order.db"
@@ -103,11 +103,11 @@ def etcd_snapshot(folder: Path, postgres: Server) -> None:
             lambda: etcdctl(f"--endpoints={etcd.address}", "snapshot", "save", str(snapshot)),
         )
     with restored_etcd(snapshot, etcd.address):
-        check_goes_on(stores, records)
+        check_restored(stores, records)
 
 
 def dump_with_bucket(folder: Path, postgres: Server) -> None:
-    """The order is restored into another database, which must adopt the bucket."""
+    """Restore the order store into another database, which must adopt the bucket."""
     with databases.s3() as s3:
         blobs, dump = ["--blobs", databases.s3_url(s3.address)], str(folder / "order.dump")
         records = back_up_between_writes(
@@ -121,11 +121,11 @@ def dump_with_bucket(folder: Path, postgres: Server) -> None:
         run_ok("adopt", *stores)
         with serving(stores) as broker:
             assert "deletes no blobs" not in printed(broker)
-        check_goes_on(stores, records)
+        check_restored(stores, records)
 
 
 def base_backup(_folder: Path, _postgres: Server) -> None:
-    """One database holds both stores, and a physical backup takes its place."""
+    """Replace the database that holds both stores with a physical backup."""
     with databases.postgres() as primary, contextlib.ExitStack() as stack:
         backups: list[Server] = []
 
@@ -135,11 +135,11 @@ def base_backup(_folder: Path, _postgres: Server) -> None:
 
         stores = ["--store", databases.postgres_url(primary.address)]
         records = back_up_between_writes(stores, back_up)
-        check_goes_on(["--store", databases.postgres_url(backups[0].address)], records)
+        check_restored(["--store", databases.postgres_url(backups[0].address)], records)
 
 
 def only_blobs_restored(folder: Path, postgres: Server) -> None:
-    """The blobs go back: `verify` lists what is lost, and everything else is served."""
+    """Restore only the blobs: `verify` lists the lost offsets, and the others stay readable."""
     order, blobs = new_database(postgres, "newer"), new_database(postgres, "older")
     stores, dump = ["--order", order, "--blobs", blobs], str(folder / "blobs.dump")
     with serving(stores) as broker:
@@ -154,16 +154,16 @@ def only_blobs_restored(folder: Path, postgres: Server) -> None:
         records |= fill(broker.address, "new")
     with serving(stores) as broker:
         assert read(broker.address, timeout_s=5).items() < records.items()
-        rest = {offset: value for offset, value in records.items() if offset >= lost_end}
-        assert read(broker.address, lost_end) == rest
+        surviving = {offset: value for offset, value in records.items() if offset >= lost_end}
+        assert read(broker.address, lost_end) == surviving
         run_ok(
             "topics", "purge", "orders", "--before", str(lost_end), "--yes", "-b", broker.address
         )
-    check_goes_on(stores, rest)
+    check_restored(stores, surviving)
 
 
 def copy_through_a_folder(folder: Path, postgres: Server) -> None:
-    """`tidings copy` backs a cluster up, and restores it into new stores."""
+    """Back up a cluster with `tidings copy`, and restore it into new stores."""
     source, backup = new_database(postgres, "source"), str(folder / "backup")
     records = back_up_between_writes(
         ["--store", source],
@@ -175,11 +175,11 @@ def copy_through_a_folder(folder: Path, postgres: Server) -> None:
     status, output = tidings("serve", "--port", "0", "--order", destination, "--blobs", source)
     assert status != 0, output
     assert "another copy of its data" in output, output
-    check_goes_on(["--store", destination], records)
+    check_restored(["--store", destination], records)
 
 
 def rolling_upgrade(folder: Path, postgres: Server) -> None:
-    """A broker of the previous release runs beside a new one, and both read what both wrote."""
+    """Run the previous release alongside this one; each must read all records."""
     archive = subprocess.check_output(["git", "archive", PREVIOUS_RELEASE, "src"], cwd=ROOT)
     with tarfile.open(fileobj=BytesIO(archive)) as files:
         files.extractall(folder, filter="data")
@@ -192,13 +192,13 @@ def rolling_upgrade(folder: Path, postgres: Server) -> None:
         records = fill(old.address, "old")
         new.start()
         until(lambda: all_know([old, new], 2))
-        for word in ("mix", "mux", "max", "mex"):
-            records |= fill(new.address, word)
-        for stopped, left in ((old, new), (new, old)):
+        for prefix in ("mix", "mux", "max", "mex"):
+            records |= fill(new.address, prefix)
+        for stopped, survivor in ((old, new), (new, old)):
             stopped.stop()
-            left.stop()
-            left.start()
-            assert read(left.address) == records
+            survivor.stop()
+            survivor.start()
+            assert read(survivor.address) == records
             stopped.start()
         old.stop()
         new.stop()
@@ -209,11 +209,11 @@ def rolling_upgrade(folder: Path, postgres: Server) -> None:
                     or (write(broker.address, "wait", 1) and journal_level(postgres) > 8)
                 )
             )
-            for word in ("one", "two", "six", "ten"):
-                records |= fill(broker.address, word)
+            for prefix in ("one", "two", "six", "ten"):
+                records |= fill(broker.address, prefix)
         old.begin_start()
         until(lambda: "needs format level 9" in printed(old))
-        check_goes_on(stores, records)
+        check_restored(stores, records)
 
 
 def journal_level(postgres: Server) -> int:

@@ -1,7 +1,7 @@
 """confluent-kafka clients for chaos runs, each in its own thread.
 
-Each runs until it is stopped, and records its operations and their results. A record's value
-identifies its message, and reveals corruption.
+Each client runs until it is stopped, and records its operations and their results. A record's value
+contains its message number and a checksum.
 """
 
 import logging
@@ -23,64 +23,64 @@ from tidings.types import Json
 WAIT_TIMEOUT_S = 120.0
 """The timeout for operations that must succeed while the broker is up."""
 
-ANSWER_MS = 120_000
+REQUEST_TIMEOUT_MS = 120_000
 """The request timeout. It is long so that a slow machine does not cause failures."""
 
 PARTITIONS = 2
 """Partitions per topic."""
 
-SLOTS = 20
+IN_FLIGHT_MAX = 20
 """The maximum number of in-flight records per producer."""
 
-LARGE_SHARE = 0.02
+LARGE_FRACTION = 0.02
 """The fraction of records that are large enough to be stored in blobs."""
 LARGE_BYTES = 150_000
 
 POLL_RECORDS_MAX = 200
 
-_quiet = logging.getLogger("chaos.librdkafka")
-_quiet.addHandler(logging.NullHandler())
-_quiet.propagate = False
+_null_logger = logging.getLogger("chaos.librdkafka")
+_null_logger.addHandler(logging.NullHandler())
+_null_logger.propagate = False
 
-_CLIENT: dict[str, Any] = {
+_COMMON_CONFIG: dict[str, Any] = {
     "reconnect.backoff.ms": 20,
     "reconnect.backoff.max.ms": 200,
     "retry.backoff.ms": 20,
     "log.connection.close": False,
-    "logger": _quiet,
+    "logger": _null_logger,
     "error_cb": lambda _: None,
 }
 
-_NEVER_GIVE_UP = {
+_UNLIMITED_RETRIES = {
     "message.timeout.ms": 600_000,
     "message.send.max.retries": 1_000_000,
 }
 
-_PRODUCERS: dict[str, dict[str, Any]] = {
-    IDEMPOTENT: {**_NEVER_GIVE_UP, "enable.idempotence": True},
-    RETRYING: {**_NEVER_GIVE_UP, "enable.idempotence": False},
+_PRODUCER_CONFIGS: dict[str, dict[str, Any]] = {
+    IDEMPOTENT: {**_UNLIMITED_RETRIES, "enable.idempotence": True},
+    RETRYING: {**_UNLIMITED_RETRIES, "enable.idempotence": False},
     ONCE: {"enable.idempotence": False, "message.send.max.retries": 0, "message.timeout.ms": 5000},
 }
 """The producer configuration of each topic."""
 
-TOPICS = tuple(_PRODUCERS)
+TOPICS = tuple(_PRODUCER_CONFIGS)
 
 Key = tuple[str, int]
-"""A partition: its topic and number."""
+"""A topic and a partition number."""
 
 KEYS: tuple[Key, ...] = tuple(
     (topic, partition) for topic in TOPICS for partition in range(PARTITIONS)
 )
 
 
-class Work(NamedTuple):
-    """The settings that all clients share."""
+class ClientContext(NamedTuple):
+    """The state that all clients of a run share."""
 
     address: str
     """Comma-separated `HOST:PORT` addresses."""
     recorder: Recorder
     stop: threading.Event
-    answer_ms: int = ANSWER_MS
+    request_timeout_ms: int = REQUEST_TIMEOUT_MS
     """The request timeout, after which the connection is closed."""
 
 
@@ -100,7 +100,7 @@ def to_message(value: bytes | None) -> Json:
     """Return the message in a value. A corrupt value gives a message that was never sent."""
     checksum, _, text = (value or b"").partition(b" ")
     if checksum != b"%08x" % zlib.crc32(text):
-        return f"damaged: {value!r:.60}"
+        return f"corrupt: {value!r:.60}"
     return int(text.partition(b" ")[0])
 
 
@@ -109,25 +109,25 @@ class ProducerClient:
 
     def __init__(
         self,
-        work: Work,
+        context: ClientContext,
         topic: str,
         rng: Random,
         rate: float,
-        life_s: float,
+        lifetime_s: float,
         *,
-        open_: Callable[[Work, str, int], Any] | None = None,
+        open_: Callable[[ClientContext, str, int], Any] | None = None,
     ) -> None:
-        """Send about `rate` records per second, replacing the producer after `life_s`.
+        """Send about `rate` records per second, replacing the producer after `lifetime_s`.
 
         `open_` creates producers, like `open_producer`.
         """
         self._open = open_ or open_producer
-        self._work = work
+        self._work = context
         self._topic = topic
         self._rng = rng
         self._rate = rate
-        self._life_s = life_s
-        self._idle = [work.recorder.new_process() for _ in range(SLOTS)]
+        self._life_s = lifetime_s
+        self._idle_processes = [context.recorder.new_process() for _ in range(IN_FLIGHT_MAX)]
 
     def run(self) -> None:
         """Produce until stopped, then flush."""
@@ -135,50 +135,54 @@ class ProducerClient:
             producer = self._open(self._work, self._topic, self._rng.choice([0, 5]))
             self._produce(producer, time.perf_counter() + self._life_s * self._rng.random() * 2)
             producer.flush(WAIT_TIMEOUT_S)
-            if len(self._idle) < SLOTS:
-                self._work.recorder.complain(f"a producer to {self._topic} got no answer")
+            if len(self._idle_processes) < IN_FLIGHT_MAX:
+                self._work.recorder.report_violation(f"a producer to {self._topic} did not drain")
                 return
 
     def _produce(self, producer: Any, end_s: float) -> None:
         while not self._work.stop.is_set() and time.perf_counter() < end_s:
-            for _ in range(self._rng.randint(1, max(1, len(self._idle)))):
-                if self._idle:
+            for _ in range(self._rng.randint(1, max(1, len(self._idle_processes)))):
+                if self._idle_processes:
                     self._send(producer)
             # This produces bursts, which share a batch, separated by pauses.
-            pause_s = self._rng.expovariate(self._rate / (SLOTS / 4))
+            pause_s = self._rng.expovariate(self._rate / (IN_FLIGHT_MAX / 4))
             resume_s = time.perf_counter() + min(pause_s, 1.0)
             while producer.poll(0.005) or time.perf_counter() < resume_s:
                 pass
 
     def _send(self, producer: Any) -> None:
         recorder = self._work.recorder
-        process, message = self._idle.pop(), recorder.new_message()
+        process, message = self._idle_processes.pop(), recorder.new_message()
         partition = self._rng.randrange(PARTITIONS)
         key = key_of(self._topic, partition)
-        size = LARGE_BYTES if self._rng.random() < LARGE_SHARE else self._rng.randint(10, 400)
+        size = LARGE_BYTES if self._rng.random() < LARGE_FRACTION else self._rng.randint(10, 400)
 
-        def delivered(error: Any, record: Any) -> None:
+        def on_delivery(error: Any, record: Any) -> None:
             if error is None:
                 value: Json = [["send", key, [record.offset(), message]]]
-                recorder.note("ok", process, "send", value)
-                self._idle.append(process)
+                recorder.record_event("ok", process, "send", value)
+                self._idle_processes.append(process)
             else:
                 # After an indeterminate result, the client continues as a new process.
-                recorder.note("info", process, "send", [["send", key, message]], str(error))
-                self._idle.append(recorder.new_process())
+                recorder.record_event("info", process, "send", [["send", key, message]], str(error))
+                self._idle_processes.append(recorder.new_process())
 
-        recorder.note("invoke", process, "send", [["send", key, message]])
+        recorder.record_event("invoke", process, "send", [["send", key, message]])
         value = to_value(message, size)
-        producer.produce(self._topic, value, partition=partition, on_delivery=delivered)
+        producer.produce(self._topic, value, partition=partition, on_delivery=on_delivery)
 
 
-def open_producer(work: Work, topic: str, linger_ms: int) -> Producer:
+def open_producer(context: ClientContext, topic: str, linger_ms: int) -> Producer:
     """Return a producer with this topic's configuration."""
-    settings = {**_settings(work), **_PRODUCERS[topic], "request.timeout.ms": work.answer_ms}
-    return Producer({**settings, "linger.ms": linger_ms})
+    config = {
+        **_client_config(context),
+        **_PRODUCER_CONFIGS[topic],
+        "request.timeout.ms": context.request_timeout_ms,
+    }
+    return Producer({**config, "linger.ms": linger_ms})
 
 
-class _Polls:
+class _PollRecorder:
     """Records one consumer's polls as a sequence of processes."""
 
     def __init__(self, recorder: Recorder) -> None:
@@ -186,24 +190,24 @@ class _Polls:
         self._polled: dict[str, Json] = {}
         self._is_open = False
         self.process = recorder.new_process()
-        self.next: dict[Key, int] = {}
+        self.positions: dict[Key, int] = {}
         """The offset after the last polled record."""
 
-    def become_another(self, f: str, partitions: Sequence[Any]) -> None:
-        """Continue as a new process, starting with an assignment."""
+    def start_process(self, f: str, partitions: Sequence[Any]) -> None:
+        """Continue as a new process of the history, and record its assignment as `f`."""
         was_open = self._is_open
         self.end()
         self.process = self._recorder.new_process()
-        self.next = {}
-        keys: Json = [key_of(each.topic, each.partition) for each in partitions]
-        self._recorder.note("invoke", self.process, f, keys)
-        self._recorder.note("ok", self.process, f, keys)
+        self.positions = {}
+        keys: Json = [key_of(partition.topic, partition.partition) for partition in partitions]
+        self._recorder.record_event("invoke", self.process, f, keys)
+        self._recorder.record_event("ok", self.process, f, keys)
         if was_open:
             self.begin()
 
     def begin(self) -> None:
         """Record the start of a poll."""
-        self._recorder.note("invoke", self.process, "poll", [["poll"]])
+        self._recorder.record_event("invoke", self.process, "poll", [["poll"]])
         self._polled, self._is_open = {}, True
 
     def add(self, record: Any) -> None:
@@ -211,18 +215,24 @@ class _Polls:
         if record.error() is None:
             records = self._polled.setdefault(key_of(record.topic(), record.partition()), [])
             records.append([record.offset(), to_message(record.value())])
-            self.next[record.topic(), record.partition()] = record.offset() + 1
-        elif record.error().name() in _NEVER:
-            self._recorder.complain(f"a consumer was told {record.error()}")
+            self.positions[record.topic(), record.partition()] = record.offset() + 1
+        elif record.error().name() in _UNEXPECTED_ERRORS:
+            self._recorder.report_violation(f"a consumer received {record.error()}")
 
     def end(self) -> None:
         """Record the completion of a poll."""
         if self._is_open:
-            self._recorder.note("ok", self.process, "poll", [["poll", self._polled]])
+            self._recorder.record_event("ok", self.process, "poll", [["poll", self._polled]])
         self._is_open = False
 
 
-_NEVER = ("_AUTO_OFFSET_RESET", "OFFSET_OUT_OF_RANGE", "CORRUPT_MESSAGE", "_BAD_MSG", "_FATAL")
+_UNEXPECTED_ERRORS = (
+    "_AUTO_OFFSET_RESET",
+    "OFFSET_OUT_OF_RANGE",
+    "CORRUPT_MESSAGE",
+    "_BAD_MSG",
+    "_FATAL",
+)
 """Errors that no broker failure should cause."""
 
 
@@ -231,17 +241,17 @@ class ReaderClient:
 
     def __init__(
         self,
-        work: Work,
+        context: ClientContext,
         rng: Random,
-        life_s: float,
-        open_: Callable[[Work], Any] | None = None,
+        lifetime_s: float,
+        open_: Callable[[ClientContext], Any] | None = None,
     ) -> None:
         """`open_` creates consumers, like `open_reader`."""
         self._open = open_ or open_reader
-        self._work = work
+        self._work = context
         self._rng = rng
-        self._life_s = life_s
-        self._polls = _Polls(work.recorder)
+        self._life_s = lifetime_s
+        self._polls = _PollRecorder(context.recorder)
 
     def run(self) -> None:
         """Read until stopped."""
@@ -250,10 +260,10 @@ class ReaderClient:
 
     def _read(self, end_s: float) -> None:
         consumer = self._open(self._work)
-        starts = {key: self._rng.randint(0, self._polls.next.get(key, 0)) for key in KEYS}
-        places = [TopicPartition(*key, start) for key, start in starts.items()]
-        consumer.assign(places)
-        self._polls.become_another("assign", places)
+        starts = {key: self._rng.randint(0, self._polls.positions.get(key, 0)) for key in KEYS}
+        partitions = [TopicPartition(*key, start) for key, start in starts.items()]
+        consumer.assign(partitions)
+        self._polls.start_process("assign", partitions)
         while not self._work.stop.is_set() and time.perf_counter() < end_s:
             self._polls.begin()
             for record in consumer.consume(POLL_RECORDS_MAX, 0.2):
@@ -262,41 +272,41 @@ class ReaderClient:
         consumer.close()
 
 
-def open_reader(work: Work) -> Consumer:
+def open_reader(context: ClientContext) -> Consumer:
     """Return a consumer for manual assignment."""
-    return _open(work, "readers", {"auto.offset.reset": "error"})
+    return _open(context, "readers", {"auto.offset.reset": "error"})
 
 
 class MemberClient:
     """A group member that commits what it has polled, and occasionally leaves."""
 
-    def __init__(self, work: Work, rng: Random, life_s: float) -> None:
-        self._work = work
+    def __init__(self, context: ClientContext, rng: Random, lifetime_s: float) -> None:
+        self._work = context
         self._rng = rng
-        self._life_s = life_s
-        self._polls = _Polls(work.recorder)
+        self._life_s = lifetime_s
+        self._polls = _PollRecorder(context.recorder)
 
     def run(self) -> None:
         """Consume until stopped."""
         while not self._work.stop.is_set():
-            settings = {"session.timeout.ms": 6000, "heartbeat.interval.ms": 500}
-            consumer = _open(self._work, GROUP, settings)
-            consumer.subscribe(list(TOPICS), on_assign=self._assigned, on_revoke=self._revoked)
+            config = {"session.timeout.ms": 6000, "heartbeat.interval.ms": 500}
+            consumer = _open(self._work, GROUP, config)
+            consumer.subscribe(list(TOPICS), on_assign=self._on_assign, on_revoke=self._on_revoke)
             end_s = time.perf_counter() + self._life_s * self._rng.random() * 2
             while not self._work.stop.is_set() and time.perf_counter() < end_s:
                 self._poll(consumer)
                 if self._rng.random() < 0.5:
                     self._commit(consumer)
-            _leave(consumer)
+            _leave_group(consumer)
             consumer.close()
 
-    def _assigned(self, consumer: Any, partitions: Sequence[Any]) -> None:
+    def _on_assign(self, consumer: Any, partitions: Sequence[Any]) -> None:
         del consumer
-        self._polls.become_another("subscribe", partitions)
+        self._polls.start_process("subscribe", partitions)
 
-    def _revoked(self, consumer: Any, partitions: Sequence[Any]) -> None:
+    def _on_revoke(self, consumer: Any, partitions: Sequence[Any]) -> None:
         del consumer, partitions
-        self._polls.next = {}
+        self._polls.positions = {}
 
     def _poll(self, consumer: Consumer) -> None:
         self._polls.begin()
@@ -308,27 +318,30 @@ class MemberClient:
         self._polls.end()
 
     def _commit(self, consumer: Consumer) -> None:
-        places = [TopicPartition(*key, offset) for key, offset in self._polls.next.items()]
-        if not places:
+        partitions = [TopicPartition(*key, offset) for key, offset in self._polls.positions.items()]
+        if not partitions:
             return
-        value: Json = {key_of(place.topic, place.partition): place.offset for place in places}
+        value: Json = {
+            key_of(partition.topic, partition.partition): partition.offset
+            for partition in partitions
+        }
         process, recorder = self._polls.process, self._work.recorder
-        recorder.note("invoke", process, "commit", value)
+        recorder.record_event("invoke", process, "commit", value)
         try:
-            done = consumer.commit(offsets=places, asynchronous=False)
-            failed = [str(place.error) for place in done if place.error is not None]
+            results = consumer.commit(offsets=partitions, asynchronous=False)
+            errors = [str(partition.error) for partition in results if partition.error is not None]
         except KafkaException as error:
-            failed = [str(error)]
-        recorder.note(
-            "info" if failed else "ok", process, "commit", value, "; ".join(failed) or None
+            errors = [str(error)]
+        recorder.record_event(
+            "info" if errors else "ok", process, "commit", value, "; ".join(errors) or None
         )
 
 
-def _leave(consumer: Consumer) -> None:
+def _leave_group(consumer: Consumer) -> None:
     """Leave the group before the consumer is closed.
 
-    To close librdkafka's consumer while it has an assignment that was not taken yet never ends, and
-    holds Python's lock: https://github.com/confluentinc/librdkafka/issues/4884
+    Closing a librdkafka consumer with a pending assignment hangs while it holds the GIL:
+    https://github.com/confluentinc/librdkafka/issues/4884
     """
     consumer.unsubscribe()
     while consumer.poll(0) is not None or consumer.assignment():
@@ -338,55 +351,60 @@ def _leave(consumer: Consumer) -> None:
 class ObserverClient:
     """Polls the group's committed offsets."""
 
-    def __init__(self, work: Work) -> None:
-        self._work = work
+    def __init__(self, context: ClientContext) -> None:
+        self._work = context
 
     def run(self) -> None:
         """Poll until stopped."""
         consumer = _open(self._work, GROUP)
         while not self._work.stop.wait(0.2):
-            ask_committed(self._work.recorder, consumer, 2.0)
+            fetch_committed(self._work.recorder, consumer, 2.0)
         consumer.close()
 
 
-def ask_committed(recorder: Recorder, consumer: Consumer, patience_s: float) -> bool:
+def fetch_committed(recorder: Recorder, consumer: Consumer, timeout_s: float) -> bool:
     """Fetch the offsets once, as a new process; return whether that succeeded."""
     process = recorder.new_process()
     keys: Json = dict.fromkeys((key_of(*key) for key in KEYS), 0)
-    recorder.note("invoke", process, "committed", keys)
+    recorder.record_event("invoke", process, "committed", keys)
     try:
-        told = consumer.committed([TopicPartition(*key) for key in KEYS], patience_s)
+        offsets = consumer.committed([TopicPartition(*key) for key in KEYS], timeout_s)
     except KafkaException as error:
-        recorder.note("fail", process, "committed", None, str(error))
+        recorder.record_event("fail", process, "committed", None, str(error))
         return False
-    if any(place.error is not None for place in told):
-        recorder.note("fail", process, "committed", None, str([place.error for place in told]))
+    if any(partition.error is not None for partition in offsets):
+        recorder.record_event(
+            "fail", process, "committed", None, str([partition.error for partition in offsets])
+        )
         return False
-    value: Json = {key_of(place.topic, place.partition): max(place.offset, 0) for place in told}
-    recorder.note("ok", process, "committed", value)
+    value: Json = {
+        key_of(partition.topic, partition.partition): max(partition.offset, 0)
+        for partition in offsets
+    }
+    recorder.record_event("ok", process, "committed", value)
     return True
 
 
-def read_everything(work: Work) -> None:
+def read_all_partitions(context: ClientContext) -> None:
     """Read all partitions from their beginning to their end, as a new process."""
-    recorder = work.recorder
-    consumer = open_reader(work)
-    places = [TopicPartition(*key, OFFSET_BEGINNING) for key in KEYS]
+    recorder = context.recorder
+    consumer = open_reader(context)
+    partitions = [TopicPartition(*key, OFFSET_BEGINNING) for key in KEYS]
     ends = {key: end_offset(consumer, key) for key in KEYS}
-    consumer.assign(places)
-    polls = _Polls(recorder)
-    polls.become_another("assign", places)
+    consumer.assign(partitions)
+    polls = _PollRecorder(recorder)
+    polls.start_process("assign", partitions)
     end_s = time.perf_counter() + WAIT_TIMEOUT_S
-    while any(polls.next.get(key, 0) < end for key, end in ends.items()):
+    while any(polls.positions.get(key, 0) < end for key, end in ends.items()):
         if time.perf_counter() > end_s:
-            recorder.complain(f"the end could not be reached: got to {polls.next} of {ends}")
+            recorder.report_violation(f"the final read stopped at {polls.positions}, before {ends}")
             break
         polls.begin()
         for record in consumer.consume(POLL_RECORDS_MAX, 1.0):
             polls.add(record)
         polls.end()
-    if not ask_committed(recorder, _open(work, GROUP), WAIT_TIMEOUT_S):
-        recorder.complain("nobody tells what the group has committed")
+    if not fetch_committed(recorder, _open(context, GROUP), WAIT_TIMEOUT_S):
+        recorder.report_violation("the group's committed offsets could not be fetched")
     consumer.close()
 
 
@@ -407,40 +425,40 @@ def end_offset(consumer: Consumer, key: Key) -> int:
 
 
 def create_topics(address: str, names: Sequence[str], partition_count: int) -> None:
-    """Create topics; returns when that is acknowledged."""
-    admin = AdminClient({**_CLIENT, "bootstrap.servers": address})
+    """Create topics and wait for the response."""
+    admin = AdminClient({**_COMMON_CONFIG, "bootstrap.servers": address})
     topics = [NewTopic(name, num_partitions=partition_count) for name in names]
-    for created in admin.create_topics(topics).values():
-        created.result(WAIT_TIMEOUT_S)
+    for future in admin.create_topics(topics).values():
+        future.result(WAIT_TIMEOUT_S)
 
 
 GROUP = "members"
 
 
-def open_consumer(address: str, group: str, settings: dict[str, Any]) -> Consumer:
+def open_consumer(address: str, group: str, config: dict[str, Any]) -> Consumer:
     """Return a consumer without auto-commit."""
     return Consumer(
         {
-            **_CLIENT,
-            "socket.timeout.ms": ANSWER_MS,
+            **_COMMON_CONFIG,
+            "socket.timeout.ms": REQUEST_TIMEOUT_MS,
             "bootstrap.servers": address,
             "group.id": group,
             "enable.auto.commit": False,
             "auto.offset.reset": "earliest",
             "fetch.wait.max.ms": 100,
-            **settings,
+            **config,
         }
     )
 
 
-def _open(work: Work, group: str, settings: dict[str, Any] | None = None) -> Consumer:
-    return open_consumer(work.address, group, {**_settings(work), **(settings or {})})
+def _open(context: ClientContext, group: str, config: dict[str, Any] | None = None) -> Consumer:
+    return open_consumer(context.address, group, {**_client_config(context), **(config or {})})
 
 
-def _settings(work: Work) -> dict[str, Any]:
+def _client_config(context: ClientContext) -> dict[str, Any]:
     return {
-        **_CLIENT,
-        "bootstrap.servers": work.address,
-        "socket.timeout.ms": work.answer_ms,
-        "socket.connection.setup.timeout.ms": min(work.answer_ms, 30_000),
+        **_COMMON_CONFIG,
+        "bootstrap.servers": context.address,
+        "socket.timeout.ms": context.request_timeout_ms,
+        "socket.connection.setup.timeout.ms": min(context.request_timeout_ms, 30_000),
     }

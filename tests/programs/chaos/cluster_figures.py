@@ -18,13 +18,13 @@ from tidings.challenge.checker.operations import read_operations
 
 START, STOP = "start-fault", "stop-fault"
 
-SILENCE_S = 1.0
+OUTAGE_S_MIN = 1.0
 """The shortest gap between acknowledgements that counts as an outage."""
 
-SHOWN = 5
+LONGEST_COUNT = 5
 """The number of longest periods to print."""
 
-_NS = 1e9
+_NS_PER_S = 1e9
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +33,7 @@ class Period:
 
     begin_s: float
     end_s: float
-    what: str
+    label: str
 
     @property
     def length_s(self) -> float:
@@ -48,28 +48,32 @@ class Period:
 def faults(history: Sequence[Event]) -> list[Period]:
     """Return the fault periods and their kinds. Open faults end with the history."""
     starts: dict[int, Event] = {}
-    found = []
+    periods = []
     for event in history:
         if event.process == NEMESIS and event.f == START:
             starts[event.value["number"]] = event
         elif event.process == NEMESIS and event.f == STOP:
             start = starts.pop(event.value["number"])
-            found.append(Period(start.time / _NS, event.time / _NS, start.value["kind"]))
-    found += [
-        Period(start.time / _NS, history[-1].time / _NS, start.value["kind"])
+            periods.append(
+                Period(start.time / _NS_PER_S, event.time / _NS_PER_S, start.value["kind"])
+            )
+    periods += [
+        Period(start.time / _NS_PER_S, history[-1].time / _NS_PER_S, start.value["kind"])
         for start in starts.values()
     ]
-    return sorted(found, key=lambda period: period.begin_s)
+    return sorted(periods, key=lambda period: period.begin_s)
 
 
-def silences(history: Sequence[Event]) -> list[Period]:
+def outages(history: Sequence[Event]) -> list[Period]:
     """Return the periods without any acknowledgement, with the faults active during each."""
-    wrong = faults(history)
-    times_s = [event.time / _NS for event in history if event.f == "send" and event.type == "ok"]
+    fault_periods = faults(history)
+    times_s = [
+        event.time / _NS_PER_S for event in history if event.f == "send" and event.type == "ok"
+    ]
     return [
-        Period(begin_s, end_s, _names(wrong, begin_s, end_s))
+        Period(begin_s, end_s, _active_fault_names(fault_periods, begin_s, end_s))
         for begin_s, end_s in pairwise(times_s)
-        if end_s - begin_s > SILENCE_S
+        if end_s - begin_s > OUTAGE_S_MIN
     ]
 
 
@@ -79,19 +83,23 @@ def recoveries(history: Sequence[Event]) -> list[Period]:
     Recovery is complete when every key has acknowledged a send that started after that point.
     Recoveries that a new fault interrupts are omitted.
     """
-    wrong = faults(history)
+    fault_periods = faults(history)
     sends = _sends(history)
-    found = []
-    for begin_s in _calms(wrong):
-        calm_until_s = min((each.begin_s for each in wrong if each.begin_s > begin_s), default=inf)
-        end_s = max((_first_end(its, begin_s) for its in sends.values()), default=inf)
-        if end_s < calm_until_s:
-            found.append(Period(begin_s, end_s, _names(wrong, begin_s, begin_s)))
-    return found
+    periods = []
+    for begin_s in _healing_times(fault_periods):
+        next_fault_s = min(
+            (fault.begin_s for fault in fault_periods if fault.begin_s > begin_s), default=inf
+        )
+        end_s = max((_first_end(key_sends, begin_s) for key_sends in sends.values()), default=inf)
+        if end_s < next_fault_s:
+            periods.append(
+                Period(begin_s, end_s, _active_fault_names(fault_periods, begin_s, begin_s))
+            )
+    return periods
 
 
 _Sends = tuple[list[float], list[float]]
-"""Sorted start times of sends, and for each the earliest completion of it or a later send."""
+"""The sorted start times of sends, and the earliest completion from each position onward."""
 
 
 def _sends(history: Sequence[Event]) -> dict[str, _Sends]:
@@ -99,13 +107,13 @@ def _sends(history: Sequence[Event]) -> dict[str, _Sends]:
     times: dict[str, list[tuple[float, float]]] = {}
     for operation in read_operations(history):
         if operation.type == "ok":
-            time_s = operation.invocation.time / _NS, operation.completion.time / _NS
+            time_s = operation.invocation.time / _NS_PER_S, operation.completion.time / _NS_PER_S
             for key in operation.sends:
                 times.setdefault(key, []).append(time_s)
-    return {key: _in_order(its) for key, its in times.items()}
+    return {key: _index_sends(key_sends) for key, key_sends in times.items()}
 
 
-def _in_order(times: list[tuple[float, float]]) -> _Sends:
+def _index_sends(times: list[tuple[float, float]]) -> _Sends:
     ascending = sorted(times)
     ends_s = [end_s for _, end_s in ascending]
     return [begin_s for begin_s, _ in ascending], list(accumulate(reversed(ends_s), min))[::-1]
@@ -113,41 +121,41 @@ def _in_order(times: list[tuple[float, float]]) -> _Sends:
 
 def _first_end(sends: _Sends, after_s: float) -> float:
     begins_s, first_ends_s = sends
-    place = bisect_right(begins_s, after_s)
-    return first_ends_s[place] if place < len(begins_s) else inf
+    index = bisect_right(begins_s, after_s)
+    return first_ends_s[index] if index < len(begins_s) else inf
 
 
-def _calms(wrong: Sequence[Period]) -> Iterator[float]:
+def _healing_times(fault_periods: Sequence[Period]) -> Iterator[float]:
     """Yield the times at which the last active fault ended."""
-    for each in wrong:
-        if not any(other.begin_s <= each.end_s < other.end_s for other in wrong):
-            yield each.end_s
+    for fault in fault_periods:
+        if not any(other.begin_s <= fault.end_s < other.end_s for other in fault_periods):
+            yield fault.end_s
 
 
-def _names(wrong: Sequence[Period], begin_s: float, end_s: float) -> str:
-    names = dict.fromkeys(each.what for each in wrong if each.overlaps(begin_s, end_s))
+def _active_fault_names(fault_periods: Sequence[Period], begin_s: float, end_s: float) -> str:
+    names = dict.fromkeys(fault.label for fault in fault_periods if fault.overlaps(begin_s, end_s))
     return ", ".join(names) or "no fault"
 
 
 def lines(history: Sequence[Event]) -> Iterator[str]:
     """Summarize the faults, outages and recovery times."""
-    wrong = faults(history)
-    counts = Counter(each.what for each in wrong)
-    yield f"faults      {len(wrong):9,}"
+    fault_periods = faults(history)
+    counts = Counter(fault.label for fault in fault_periods)
+    yield f"faults      {len(fault_periods):9,}"
     for kind, count in sorted(counts.items()):
         yield f"            {count:9,}  {kind}"
-    quiet = silences(history)
-    total_s = sum(period.length_s for period in quiet)
-    count = len(quiet)
-    yield f"silences    {count:9,}  over {SILENCE_S:g} s without a send, {total_s:.1f} s in all"
-    yield from _longest(quiet)
-    found = recoveries(history)
-    if found:
-        usual_s = median(period.length_s for period in found)
-        yield f"recoveries  {len(found):9,}  until all take sends, median {usual_s:.1f} s"
-        yield from _longest(found)
+    outage_periods = outages(history)
+    total_s = sum(period.length_s for period in outage_periods)
+    count = len(outage_periods)
+    yield f"outages     {count:9,}  gaps of over {OUTAGE_S_MIN:g} s, {total_s:.1f} s in total"
+    yield from _longest(outage_periods)
+    periods = recoveries(history)
+    if periods:
+        median_s = median(period.length_s for period in periods)
+        yield f"recoveries  {len(periods):9,}  until writes succeed, median {median_s:.1f} s"
+        yield from _longest(periods)
 
 
 def _longest(periods: Sequence[Period]) -> Iterator[str]:
-    for period in sorted(periods, key=lambda period: -period.length_s)[:SHOWN]:
-        yield f"            {period.length_s:7.1f} s  at {period.begin_s:.0f} s: {period.what}"
+    for period in sorted(periods, key=lambda period: -period.length_s)[:LONGEST_COUNT]:
+        yield f"            {period.length_s:7.1f} s  at {period.begin_s:.0f} s: {period.label}"

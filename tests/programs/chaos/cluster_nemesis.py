@@ -19,21 +19,23 @@ from tests.support.servers.hosts import Host
 S3_LATENCY_S = 0.1
 HANGING_SHARE = 0.3
 
-LOOK_EVERY_S = 0.2
+CHECK_INTERVAL_S = 0.2
 """The interval between checks for brokers that have exited."""
 
 
 class Nemesis:
     """Injects faults into a cluster."""
 
-    def __init__(self, cluster: Cluster, recorder: Recorder, say: Callable[[str], None]) -> None:
-        """`say` is called at the start and end of each fault."""
+    def __init__(
+        self, cluster: Cluster, recorder: Recorder, print_line: Callable[[str], None]
+    ) -> None:
+        """`print_line` is called at the start and end of each fault."""
         self._cluster = cluster
         self._recorder = recorder
-        self._say = say
+        self._print_line = print_line
         # The brokers that are down on purpose, by name.
         self._down: dict[str, None] = {}
-        self._carry_out: dict[str, Callable[[Fault], AbstractContextManager[str]]] = {
+        self._injectors: dict[str, Callable[[Fault], AbstractContextManager[str]]] = {
             kinds.KILL_BROKERS: self._kill_brokers,
             kinds.PAUSE_BROKERS: self._pause_brokers,
             kinds.STOP_BROKERS: self._stop_brokers,
@@ -53,42 +55,42 @@ class Nemesis:
     def run(self, plan: Sequence[Fault]) -> None:
         """Execute a plan. All faults are healed when this returns or raises."""
         numbered = list(enumerate(plan))
-        steps = [(fault.begin_s, number, fault) for number, fault in numbered]
+        starts = [(fault.begin_s, number, fault) for number, fault in numbered]
         ends = [(fault.end_s, number, fault) for number, fault in numbered]
         begin_s = time.perf_counter()
-        with contextlib.ExitStack() as at_last:
-            suffered: dict[int, contextlib.ExitStack] = {}
-            for at_s, number, fault in sorted(steps + ends, key=lambda step: step[:2]):
-                self._look_after_brokers_until(begin_s + at_s)
-                if number in suffered:
-                    suffered.pop(number).close()
+        with contextlib.ExitStack() as cleanup:
+            active: dict[int, contextlib.ExitStack] = {}
+            for at_s, number, fault in sorted(starts + ends, key=lambda step: step[:2]):
+                self._supervise_until(begin_s + at_s)
+                if number in active:
+                    active.pop(number).close()
                 else:
-                    suffered[number] = at_last.enter_context(contextlib.ExitStack())
-                    suffered[number].enter_context(self._suffer(number, fault))
+                    active[number] = cleanup.enter_context(contextlib.ExitStack())
+                    active[number].enter_context(self._inject(number, fault))
 
     @contextmanager
-    def _suffer(self, number: int, fault: Fault) -> Iterator[None]:
-        with self._carry_out[fault.kind](fault) as on:
-            value = {"number": number, "kind": fault.kind, "on": on}
-            self._recorder.note("info", NEMESIS, START, value)
-            self._say(f"begins  {fault.kind}: {on}")
+    def _inject(self, number: int, fault: Fault) -> Iterator[None]:
+        with self._injectors[fault.kind](fault) as target:
+            value = {"number": number, "kind": fault.kind, "on": target}
+            self._recorder.record_event("info", NEMESIS, START, value)
+            self._print_line(f"start   {fault.kind}: {target}")
             yield
-        self._recorder.note("info", NEMESIS, STOP, value)
-        self._say(f"ends    {fault.kind}: {on}")
+        self._recorder.record_event("info", NEMESIS, STOP, value)
+        self._print_line(f"stop    {fault.kind}: {target}")
 
-    def _look_after_brokers_until(self, end_s: float) -> None:
-        while (left_s := end_s - time.perf_counter()) > 0:
-            self.look_after_brokers()
-            time.sleep(min(left_s, LOOK_EVERY_S))
+    def _supervise_until(self, end_s: float) -> None:
+        while (remaining_s := end_s - time.perf_counter()) > 0:
+            self.restart_exited_brokers()
+            time.sleep(min(remaining_s, CHECK_INTERVAL_S))
 
-    def look_after_brokers(self) -> None:
+    def restart_exited_brokers(self) -> None:
         """Restart brokers that have exited, and report those that had been ready."""
         for member in self._cluster.members:
             status = member.broker.exit_status()
             if member.name not in self._down and status is not None:
                 if member.broker.is_ready_within(0.0):
-                    self._recorder.complain(
-                        f"{member.name} ended by itself, with {status}: see its log"
+                    self._recorder.report_violation(
+                        f"{member.name} exited unexpectedly with status {status}; see its log"
                     )
                 member.broker.start()
 
@@ -99,10 +101,12 @@ class Nemesis:
         self._cluster.blobs.await_ready()
         end_s = time.perf_counter() + START_TIMEOUT_S
         for member in self._cluster.members:
-            while not member.broker.is_ready_within(LOOK_EVERY_S):
-                self.look_after_brokers()
+            while not member.broker.is_ready_within(CHECK_INTERVAL_S):
+                self.restart_exited_brokers()
                 if time.perf_counter() > end_s:
-                    self._recorder.complain(f"{member.name} was not ready in {START_TIMEOUT_S} s")
+                    self._recorder.report_violation(
+                        f"{member.name} was not ready in {START_TIMEOUT_S} s"
+                    )
                     break
 
     def _brokers(self, fault: Fault) -> list[Member]:
@@ -124,11 +128,11 @@ class Nemesis:
         brokers = self._brokers(fault)
         self._down |= dict.fromkeys(_names(brokers))
         for member in brokers:
-            # Until a process has begun to listen for the signal, it ends by it.
-            may_end_by_it = not member.broker.is_ready_within(0)
+            # SIGTERM kills a broker that has not installed its signal handler yet.
+            is_starting = not member.broker.is_ready_within(0)
             status = member.broker.terminate()
-            if status != 0 and not (may_end_by_it and status == -signal.SIGTERM):
-                self._recorder.complain(f"{member.name} ended with {status} after SIGTERM")
+            if status != 0 and not (is_starting and status == -signal.SIGTERM):
+                self._recorder.report_violation(f"{member.name} exited with {status} after SIGTERM")
         yield " ".join(_names(brokers))
         self._start(brokers)
 
@@ -158,21 +162,21 @@ class Nemesis:
     # Network
 
     @contextmanager
-    def _cut(self, ways: Sequence[tuple[Host, Host]], on: str) -> Iterator[str]:
-        for sender, receiver in ways:
+    def _cut(self, links: Sequence[tuple[Host, Host]], target: str) -> Iterator[str]:
+        for sender, receiver in links:
             self._cluster.network.cut(sender, receiver)
-        yield on
-        for sender, receiver in ways:
+        yield target
+        for sender, receiver in links:
             self._cluster.network.mend(sender, receiver)
 
     def _cut_from(self, fault: Fault, others: Sequence[Host]) -> AbstractContextManager[str]:
         """Disconnect brokers from the given other hosts."""
         brokers = self._brokers(fault)
-        ways = [(member.host, other) for member in brokers for other in others]
-        ways = [(sender, receiver) for sender, receiver in ways if sender != receiver]
+        links = [(member.host, other) for member in brokers for other in others]
+        links = [(sender, receiver) for sender, receiver in links if sender != receiver]
         if not fault.one_way:
-            ways += [(receiver, sender) for sender, receiver in ways]
-        return self._cut(ways, " ".join(_names(brokers)) + (" one way" if fault.one_way else ""))
+            links += [(receiver, sender) for sender, receiver in links]
+        return self._cut(links, " ".join(_names(brokers)) + (" one way" if fault.one_way else ""))
 
     def _cut_brokers(self, fault: Fault) -> AbstractContextManager[str]:
         return self._cut_from(fault, [member.host for member in self._cluster.members])
@@ -191,9 +195,9 @@ class Nemesis:
         leader = self._cluster.order_leader()
         others = [server.host for server in self._cluster.order if server is not leader]
         others += [member.host for member in self._cluster.members]
-        ways = [(leader.host, other) for other in others]
-        ways += [(receiver, sender) for sender, receiver in ways]
-        return self._cut(ways, leader.address)
+        links = [(leader.host, other) for other in others]
+        links += [(receiver, sender) for sender, receiver in links]
+        return self._cut(links, leader.address)
 
     # Stores
 

@@ -1,8 +1,7 @@
 """Generates a cluster's fault schedule from a seed.
 
-Faults come in bouts of up to three overlapping faults of different scopes, followed by a rest in
-which everything must recover. Faults of one scope never overlap, so healing one cannot heal
-another.
+Faults come in bursts of up to three, each followed by a quiet period in which the cluster must
+recover. Only faults of different scopes overlap, so healing one fault cannot heal another.
 """
 
 from collections.abc import Iterator, Sequence
@@ -35,7 +34,7 @@ _SCOPES = {
     SHIFT_CLOCKS: "clocks",
     KILL_ORDER: "order store",
     PAUSE_ORDER: "order store",
-    # It cuts the same links as CUT_ORDER, among others.
+    # This fault includes the links of CUT_ORDER, so the two must not overlap.
     ISOLATE_ORDER: "to the order store",
     KILL_BLOBS: "blob store",
     PAUSE_BLOBS: "blob store",
@@ -44,7 +43,7 @@ _SCOPES = {
 
 KINDS = tuple(_SCOPES)
 
-KINDS_OF_ONE_STORE = tuple(
+SINGLE_STORE_KINDS = tuple(
     kind
     for kind in KINDS
     if kind not in (ISOLATE_ORDER, CUT_BLOBS, KILL_BLOBS, PAUSE_BLOBS, HANG_PUTS)
@@ -56,7 +55,7 @@ FAULT_S = (1.0, 12.0)
 
 REST_S = (4.0, 8.0)
 LONG_REST_S = 15.0
-"""The longer rest, taken every `LONG_REST_EVERY` bouts so that sessions can expire."""
+"""A longer quiet period after every `LONG_REST_EVERY` bursts, so that sessions can expire."""
 LONG_REST_EVERY = 4
 
 SHIFT_S_MAX = 600
@@ -84,34 +83,36 @@ def plan(
 ) -> list[Fault]:
     """Generate the faults of a run in start order, with all kinds about equally frequent."""
     faults: list[Fault] = []
-    bag = _bag(rng, kinds)
+    kind_sequence = _shuffled_forever(rng, kinds)
     begin_s = rng.uniform(*REST_S)
-    bout_number = 0
+    burst_number = 0
     while begin_s < duration_s:
-        bout_number += 1
-        bout = _bout(rng, begin_s, broker_count, bag)
-        faults += bout
-        end_s = max(fault.end_s for fault in bout)
-        is_long = bout_number % LONG_REST_EVERY == 0
+        burst_number += 1
+        burst = _burst(rng, begin_s, broker_count, kind_sequence)
+        faults += burst
+        end_s = max(fault.end_s for fault in burst)
+        is_long = burst_number % LONG_REST_EVERY == 0
         begin_s = end_s + (LONG_REST_S if is_long else rng.uniform(*REST_S))
     return sorted(faults, key=lambda fault: fault.begin_s)
 
 
-def _bag(rng: Random, kinds: Sequence[str]) -> Iterator[str]:
+def _shuffled_forever(rng: Random, kinds: Sequence[str]) -> Iterator[str]:
     """Yield all kinds in random order, repeatedly."""
     while True:
         yield from rng.sample(kinds, len(kinds))
 
 
-def _bout(rng: Random, begin_s: float, broker_count: int, bag: Iterator[str]) -> list[Fault]:
+def _burst(
+    rng: Random, begin_s: float, broker_count: int, kind_sequence: Iterator[str]
+) -> list[Fault]:
     faults: list[Fault] = []
     for _ in range(rng.choices([1, 2, 3], [5, 3, 2])[0]):
-        kind = next(bag)
-        first_s = max(
+        kind = next(kind_sequence)
+        earliest_s = max(
             (fault.end_s for fault in faults if _SCOPES[fault.kind] == _SCOPES[kind]),
             default=begin_s,
         )
-        fault_begin_s = first_s + rng.uniform(0, 3)
+        fault_begin_s = earliest_s + rng.uniform(0, 3)
         faults.append(_fault(rng, kind, fault_begin_s, broker_count))
     return faults
 
@@ -121,16 +122,16 @@ def _fault(rng: Random, kind: str, begin_s: float, broker_count: int) -> Fault:
         kind=kind,
         begin_s=begin_s,
         end_s=begin_s + rng.uniform(*FAULT_S),
-        brokers=_brokers(rng, broker_count) if kind.endswith(_OF_BROKERS) else (),
+        brokers=_brokers(rng, broker_count) if kind.endswith(_BROKER_KINDS) else (),
         one_way=kind in (CUT_BROKERS, CUT_ORDER, CUT_BLOBS) and rng.random() < 0.25,
         shift_s=rng.randint(-SHIFT_S_MAX, SHIFT_S_MAX) if kind == SHIFT_CLOCKS else 0,
     )
 
 
-_OF_BROKERS = tuple(kind for kind in KINDS if "brokers" in kind)
+_BROKER_KINDS = tuple(kind for kind in KINDS if "brokers" in kind)
 
 
 def _brokers(rng: Random, broker_count: int) -> tuple[int, ...]:
-    """Choose usually one broker, and sometimes several or all."""
+    """Choose the affected brokers: usually one, sometimes all but one, or all."""
     count = rng.choices([1, max(1, broker_count - 1), broker_count], [6, 2, 2])[0]
     return tuple(sorted(rng.sample(range(broker_count), count)))

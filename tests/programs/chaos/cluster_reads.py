@@ -16,70 +16,78 @@ from tidings.client.consumer import consume
 from tidings.errors import TidingsError
 from tidings.types import Json
 
-Given = dict[str, list[tuple[int, Json]]]
+RecordsByKey = dict[str, list[tuple[int, Json]]]
 """The offsets and messages of all records, by key."""
 
 
-def read_from(name: str, address: str, recorder: Recorder) -> None:
+def read_through_broker(name: str, address: str, recorder: Recorder) -> None:
     """Read everything from one broker as a new process, and report missing records."""
     try:
-        given = asyncio.run(_patiently(address))
+        returned = asyncio.run(_read_all_topics(address))
     except (TidingsError, TimeoutError) as error:
-        recorder.complain(f"not everything could be read from {name}: {error!r}")
+        recorder.report_violation(f"the final read from {name} failed: {error!r}")
         return
     process = recorder.new_process()
-    keys: Json = list(given)
-    records: Json = {key: [list(record) for record in told] for key, told in given.items() if told}
+    keys: Json = list(returned)
+    records: Json = {
+        key: [list(record) for record in key_records]
+        for key, key_records in returned.items()
+        if key_records
+    }
     for f, value in (("assign", keys), ("poll", [["poll", records]])):
-        recorder.note("invoke", process, f, value if f == "assign" else [["poll"]])
-        recorder.note("ok", process, f, value)
-    for text in missing(recorder.events(), given):
-        recorder.complain(f"{name} {text}")
+        recorder.record_event("invoke", process, f, value if f == "assign" else [["poll"]])
+        recorder.record_event("ok", process, f, value)
+    for text in missing(recorder.events(), returned):
+        recorder.report_violation(f"{name} {text}")
 
 
-async def _patiently(address: str) -> Given:
+async def _read_all_topics(address: str) -> RecordsByKey:
     async with asyncio.timeout(WAIT_TIMEOUT_S):
         host, _, port = address.rpartition(":")
         async with join((host, int(port))) as cluster:
-            given: Given = {}
+            returned: RecordsByKey = {}
             for topic in TOPICS:
-                given |= await _read(cluster, topic, (host, int(port)))
-            return given
+                returned |= await _read(cluster, topic, (host, int(port)))
+            return returned
 
 
-async def _read(cluster: Cluster, topic: str, place: tuple[str, int]) -> Given:
+async def _read(cluster: Cluster, topic: str, address: tuple[str, int]) -> RecordsByKey:
     metadata = await cluster.metadata([topic])
-    (node_id,) = (one.node_id for one in metadata.brokers if (one.host, one.port) == place)
-    (found,) = metadata.topics
-    leaders = {one.partition_index: node_id for one in found.partitions}
+    (node_id,) = (item.node_id for item in metadata.brokers if (item.host, item.port) == address)
+    (topic_metadata,) = metadata.topics
+    leaders = {item.partition_index: node_id for item in topic_metadata.partitions}
     ends = await admin.offsets(cluster, topic, leaders, admin.LATEST)
-    given: Given = {key_of(topic, partition): [] for partition in leaders}
+    returned: RecordsByKey = {key_of(topic, partition): [] for partition in leaders}
     positions = dict.fromkeys(leaders, 0)
     async for record in consume(cluster, topic, leaders, positions, ends):
-        given[key_of(topic, record.partition)].append(
+        returned[key_of(topic, record.partition)].append(
             (record.offset, to_message(record.fields.value))
         )
-    return given
+    return returned
 
 
-def missing(history: Sequence[Event], given: Mapping[str, Sequence[tuple[int, Json]]]) -> list[str]:
+def missing(
+    history: Sequence[Event], returned: Mapping[str, Sequence[tuple[int, Json]]]
+) -> list[str]:
     """Describe the acknowledged records that a broker did not return, by key."""
     lost: dict[str, list[Json]] = {}
-    records = {key: set(told) for key, told in given.items()}
-    messages = {key: {message for _, message in told} for key, told in given.items()}
+    records = {key: set(key_records) for key, key_records in returned.items()}
+    messages = {
+        key: {message for _, message in key_records} for key, key_records in returned.items()
+    }
     for operation in read_operations(history):
         if operation.type == "ok":
             for key, batch in operation.sends.items():
                 offset, message = batch.offsets[0], batch.messages[0]
                 # A producer may infer an acknowledgement from that of a later batch.
-                is_given = (
+                is_returned = (
                     message in messages.get(key, ())
                     if offset == UNKNOWN_OFFSET
                     else (offset, message) in records.get(key, ())
                 )
-                if not is_given:
+                if not is_returned:
                     lost.setdefault(key, []).append(message)
     return [
-        f"does not give {len(its)} acknowledged records of {key}, such as message {its[0]}"
-        for key, its in lost.items()
+        f"is missing {len(missed)} acknowledged records of {key}, such as message {missed[0]}"
+        for key, missed in lost.items()
     ]

@@ -23,18 +23,30 @@ from confluent_kafka import KafkaException
 
 from tests.programs.chaos import cluster_figures
 from tests.programs.chaos import copies as chaos_copies
-from tests.programs.chaos.clients import PARTITIONS, TOPICS, Work, create_topics, read_everything
+from tests.programs.chaos.clients import (
+    PARTITIONS,
+    TOPICS,
+    ClientContext,
+    create_topics,
+    read_all_partitions,
+)
 from tests.programs.chaos.cluster_nemesis import Nemesis
-from tests.programs.chaos.cluster_plan import KINDS, KINDS_OF_ONE_STORE, plan
-from tests.programs.chaos.cluster_reads import read_from
-from tests.programs.chaos.cluster_servers import ETCD, STORES, Cluster, cluster, wrong_clock
-from tests.programs.chaos.command import IMPOSSIBLE, carry_out, outcomes, say, verdict
+from tests.programs.chaos.cluster_plan import KINDS, SINGLE_STORE_KINDS, plan
+from tests.programs.chaos.cluster_reads import read_through_broker
+from tests.programs.chaos.cluster_servers import (
+    ETCD,
+    STORES,
+    Cluster,
+    clock_skew_environment,
+    cluster,
+)
+from tests.programs.chaos.command import CANNOT_RUN, outcomes, print_line, run_in_folder, verdict
 from tests.programs.chaos.copier import COPIES
 from tests.programs.chaos.copies import PYTHON_COPIER, copiers, finish
 from tests.programs.chaos.history import Recorder
 from tests.programs.chaos.java_clients import java_clients, java_command, java_copier
 from tests.programs.chaos.judge import Judgement, judge
-from tests.programs.chaos.load import Load, at_work, wait_for_commit
+from tests.programs.chaos.load import Load, running_clients, wait_for_commit
 from tests.support.servers import fetched
 from tests.support.servers.fetched import Missing
 from tests.support.servers.hosts import Network, alone, why_not
@@ -42,13 +54,13 @@ from tidings.challenge.checker.history import save_history
 
 BROKERS = 3
 
-ANSWER_MS = 10_000
+REQUEST_TIMEOUT_MS = 10_000
 """The request timeout, which detects requests lost in a partition."""
 
-COPIER_LIFE_S = 20.0
-"""The approximate time between kills of the application. Java takes a while to start."""
+COPIER_LIFETIME_S = 20.0
+"""The mean time between kills of a copier, which allows for JVM startup."""
 
-_ALONE = "--alone"
+_ISOLATED_FLAG = "--alone"
 _TRACEBACK = "Traceback (most recent call last)"
 
 
@@ -62,21 +74,21 @@ class Settings:
     load: Load
     store: str = ETCD
     has_java: bool = True
-    """Whether the Java client and franz-go take part."""
+    """Whether to run the Java client and franz-go too."""
 
     @property
     def kinds(self) -> Sequence[str]:
         """The faults that apply to this kind of cluster."""
-        return KINDS if self.store == ETCD else KINDS_OF_ONE_STORE
+        return KINDS if self.store == ETCD else SINGLE_STORE_KINDS
 
 
-def obtain(store: str, *, has_java: bool = True) -> None:
+def install_dependencies(store: str, *, has_java: bool = True) -> None:
     """Install the servers and clients that a run needs.
 
     Raises:
         Missing: One of them cannot be installed.
     """
-    wrong_clock(Path())
+    clock_skew_environment(Path())
     if has_java:
         java_command()
         go_copier()
@@ -97,9 +109,9 @@ def go_copier() -> list[str]:
 class ClusterChaos:
     """One run. The program must have been started with `hosts.alone`."""
 
-    def __init__(self, settings: Settings, say: Callable[[str], None]) -> None:
+    def __init__(self, settings: Settings, print_line: Callable[[str], None]) -> None:
         self._settings = settings
-        self._say = say
+        self._print_line = print_line
         self._recorder = Recorder()
         seed = settings.load.seed
         self._plan = plan(Random(f"{seed}/faults"), settings.seconds, BROKERS, settings.kinds)
@@ -108,56 +120,58 @@ class ClusterChaos:
         """Execute the run and check its history."""
         settings = self._settings
         with cluster(settings.folder, Network(), settings.store, BROKERS) as servers:
-            self._trouble(servers)
-            self._end(servers)
+            self._run_under_faults(servers)
+            self._shut_down(servers)
         return self._judge()
 
-    def _trouble(self, servers: Cluster) -> None:
-        nemesis = Nemesis(servers, self._recorder, self._say_when)
+    def _run_under_faults(self, servers: Cluster) -> None:
+        nemesis = Nemesis(servers, self._recorder, self._print_progress)
         for member in servers.members:
             member.broker.start()
         nemesis.await_all()
         create_topics(servers.address, [*TOPICS, COPIES], PARTITIONS)
-        work = Work(servers.address, self._recorder, threading.Event(), ANSWER_MS)
+        context = ClientContext(
+            servers.address, self._recorder, threading.Event(), REQUEST_TIMEOUT_MS
+        )
         load = self._settings.load
-        java = list(java_clients(work, load, self._settings.folder / "java.log"))
-        others = java if self._settings.has_java else []
+        java = list(java_clients(context, load, self._settings.folder / "java.log"))
+        extra_clients = java if self._settings.has_java else []
         compiled = [java_copier(), go_copier()] if self._settings.has_java else [PYTHON_COPIER]
-        application = copiers(work, load.seed, COPIER_LIFE_S, [PYTHON_COPIER, *compiled])
-        with at_work(work, load, [*others, *application]):
+        copier_clients = copiers(context, load.seed, COPIER_LIFETIME_S, [PYTHON_COPIER, *compiled])
+        with running_clients(context, load, [*extra_clients, *copier_clients]):
             try:
                 nemesis.run(self._plan)
             except KeyboardInterrupt:
-                self._say_when("interrupted: what happened until now is judged")
+                self._print_progress("interrupted; checking the history so far")
             nemesis.await_all()
             wait_for_commit(self._recorder)
-        self._say_when("nothing is wrong any more; everything is read from every broker")
-        finish(work, application)
+        self._print_progress("all faults healed; reading all records from every broker")
+        finish(context, copier_clients)
         try:
-            read_everything(work)
+            read_all_partitions(context)
         except KafkaException as error:
-            self._recorder.complain(f"not everything could be read: {error}")
+            self._recorder.report_violation(f"the final read failed: {error}")
         for member in servers.members:
-            read_from(member.name, member.broker.address, self._recorder)
+            read_through_broker(member.name, member.broker.address, self._recorder)
 
-    def _say_when(self, line: str) -> None:
+    def _print_progress(self, line: str) -> None:
         events = self._recorder.events()
-        self._say(f"{events[-1].time / 1e9:8.1f} s  {len(events):9,} events  {line}")
+        self._print_line(f"{events[-1].time / 1e9:8.1f} s  {len(events):9,} events  {line}")
 
-    def _end(self, servers: Cluster) -> None:
+    def _shut_down(self, servers: Cluster) -> None:
         for member in servers.members:
             status = member.broker.exit_status()
             status = member.broker.terminate() if status is None else status
             if status != 0:
-                self._recorder.complain(f"{member.name} ended with {status}")
+                self._recorder.report_violation(f"{member.name} exited with {status}")
             if _TRACEBACK in member.broker.log.read_text(errors="replace"):
-                self._recorder.complain(f"a traceback is in {member.broker.log}")
+                self._recorder.report_violation(f"traceback in {member.broker.log}")
 
     def _judge(self) -> Judgement:
-        judgement = judge(self._recorder.events(), ANSWER_MS / 1000)
+        judgement = judge(self._recorder.events(), REQUEST_TIMEOUT_MS / 1000)
         save_history(self._settings.folder / "history.jsonl.gz", judgement.history)
         for line in self._summary(judgement):
-            self._say(line)
+            self._print_line(line)
         return judgement
 
     def _summary(self, judgement: Judgement) -> Iterator[str]:
@@ -168,31 +182,29 @@ class ClusterChaos:
         yield from verdict(judgement)
 
 
-def _arguments() -> argparse.Namespace:
+def _parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--minutes", type=float, default=60, help="how long there are faults")
-    parser.add_argument("--store", choices=STORES, default=ETCD, help="the stores")
-    parser.add_argument("--seed", type=int, default=1, help="other faults")
-    parser.add_argument("--rate", type=float, default=15, help="records a second, each producer")
-    parser.add_argument(
-        "--no-java", action="store_true", help="leave out the clients in Java and Go"
-    )
-    parser.add_argument("--keep", type=Path, help="use this new folder, and keep it")
-    parser.add_argument(_ALONE, action="store_true", help=argparse.SUPPRESS)
+    parser.add_argument("--minutes", type=float, default=60, help="duration of the faults")
+    parser.add_argument("--store", choices=STORES, default=ETCD, help="the kind of cluster")
+    parser.add_argument("--seed", type=int, default=1, help="seed of the fault plan")
+    parser.add_argument("--rate", type=float, default=15, help="records/s per producer")
+    parser.add_argument("--no-java", action="store_true", help="skip the Java and Go clients")
+    parser.add_argument("--keep", type=Path, help="run in this new folder and keep it")
+    parser.add_argument(_ISOLATED_FLAG, action="store_true", help=argparse.SUPPRESS)
     return parser.parse_args()
 
 
 def main() -> int:
     """Execute one run; return the exit status."""
-    arguments = _arguments()
+    arguments = _parse_arguments()
     if not arguments.alone:
-        reason = why_impossible(arguments.store, has_java=not arguments.no_java)
+        reason = unsupported_reason(arguments.store, has_java=not arguments.no_java)
         if reason is not None:
-            say(reason)
-            return IMPOSSIBLE
-        command = alone([sys.executable, "-m", __spec__.name, *sys.argv[1:], _ALONE])
+            print_line(reason)
+            return CANNOT_RUN
+        command = alone([sys.executable, "-m", __spec__.name, *sys.argv[1:], _ISOLATED_FLAG])
         os.execvp(command[0], command)
 
     def run(folder: Path) -> Judgement:
@@ -203,15 +215,15 @@ def main() -> int:
             store=arguments.store,
             has_java=not arguments.no_java,
         )
-        return ClusterChaos(settings, say).run()
+        return ClusterChaos(settings, print_line).run()
 
-    return carry_out(arguments.keep, run)
+    return run_in_folder(arguments.keep, run)
 
 
-def why_impossible(store: str, *, has_java: bool) -> str | None:
+def unsupported_reason(store: str, *, has_java: bool) -> str | None:
     """Return why this machine cannot run a cluster, or None."""
     try:
-        obtain(store, has_java=has_java)
+        install_dependencies(store, has_java=has_java)
     except Missing as missing:
         return str(missing)
     return why_not()

@@ -19,13 +19,13 @@ BROKER_PORT = 9092
 ETCD, POSTGRES = "etcd", "postgres"
 STORES = (ETCD, POSTGRES)
 
-ANSWER_S = 2.0
+STATUS_TIMEOUT_S = 2.0
 """The timeout for an etcd member's status request."""
 
 
 @dataclass(slots=True)
 class Member:
-    """A broker, and the host it is on."""
+    """A broker and its host."""
 
     name: str
     host: Host
@@ -53,14 +53,14 @@ class Cluster:
     def order_leader(self) -> Server:
         """Return the order store's current leader."""
         for server in self.order:
-            if len(self.order) == 1 or _leads(server):
+            if len(self.order) == 1 or _is_leader(server):
                 return server
         return self.order[0]
 
 
-def _leads(server: Server) -> bool:
-    """Whether a member of etcd says that it leads."""
-    connection = http.client.HTTPConnection(server.address, timeout=ANSWER_S)
+def _is_leader(server: Server) -> bool:
+    """Whether an etcd member reports itself as the leader."""
+    connection = http.client.HTTPConnection(server.address, timeout=STATUS_TIMEOUT_S)
     try:
         connection.request("POST", "/v3/maintenance/status", "{}")
         status = json.loads(connection.getresponse().read())
@@ -108,30 +108,30 @@ def etcd_url(servers: Sequence[Server]) -> str:
 def _member(folder: Path, network: Network, name: str, options: Sequence[str]) -> Member:
     host = network.add(name)
     address = f"{host.address}:{BROKER_PORT}"
-    own = ["--host", host.address, "--port", str(BROKER_PORT), "--no-auto-create"]
+    listener_options = ["--host", host.address, "--port", str(BROKER_PORT), "--no-auto-create"]
     clock = folder / f"{name}.clock"
     clock.write_text("+0")
     broker = BrokerProcess(
         address,
-        [*own, *options],
+        [*listener_options, *options],
         folder / f"{name}.log",
         enter=host.enter,
-        environment=databases.S3_ENVIRONMENT | wrong_clock(clock),
+        environment=databases.S3_ENVIRONMENT | clock_skew_environment(clock),
     )
     return Member(name, host, broker, clock)
 
 
-def wrong_clock(clock: Path) -> dict[str, str]:
+def clock_skew_environment(clock: Path) -> dict[str, str]:
     """Return the environment that makes a process read its clock skew from a file.
 
     Raises:
         Missing: libfaketime is not installed.
     """
-    found = sorted(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
-    if not found:
-        raise Missing("libfaketime is not installed (Debian has it in faketime)")
+    libraries = sorted(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
+    if not libraries:
+        raise Missing("libfaketime is not installed (Debian package: faketime)")
     return {
-        "LD_PRELOAD": str(found[0]),
+        "LD_PRELOAD": str(libraries[0]),
         "FAKETIME_TIMESTAMP_FILE": str(clock),
         # Deadlines and sessions use the monotonic clock, which never jumps.
         "FAKETIME_DONT_FAKE_MONOTONIC": "1",

@@ -1,7 +1,7 @@
 """A read-process-write application that chaos runs kill: `python copier.py ADDRESS NAME`.
 
-It writes the position of each input record, and commits its offsets in the same transaction. It
-exits at the first persistent error, and its supervisor restarts it.
+For each input record it produces that record's offset, and commits its position in the same
+transaction. It exits at the first non-retriable error, and its supervisor restarts it.
 """
 
 import sys
@@ -11,7 +11,7 @@ from typing import Any
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 SOURCE = "idempotent"
-"""This topic has no duplicates."""
+"""The input topic. Its producers are idempotent, so it has no duplicates."""
 
 COPIES = "copies"
 
@@ -24,7 +24,7 @@ WAIT_TIMEOUT_S = 60.0
 
 
 def copy(address: str, name: str) -> None:
-    """Copy until something fails."""
+    """Copy records until a non-retriable error occurs."""
     common = {"bootstrap.servers": address, "log_level": 0, "reconnect.backoff.max.ms": 200}
     consumer = Consumer(
         {
@@ -46,23 +46,25 @@ def copy(address: str, name: str) -> None:
     producer.init_transactions(WAIT_TIMEOUT_S)
     consumer.subscribe([SOURCE])
     while True:
-        records = [each for each in consumer.consume(RECORDS_MAX, 0.2) if each.error() is None]
+        records = [
+            record for record in consumer.consume(RECORDS_MAX, 0.2) if record.error() is None
+        ]
         if records:
             _copy(producer, records, consumer.consumer_group_metadata())
 
 
-def _copy(producer: Producer, records: Sequence[Any], member: object) -> None:
+def _copy(producer: Producer, records: Sequence[Any], group_metadata: object) -> None:
     producer.begin_transaction()
     offsets: dict[int, int] = {}
     for record in records:
         producer.produce(COPIES, b"%d" % record.offset(), partition=record.partition())
         offsets[record.partition()] = record.offset() + 1
-    places = [TopicPartition(SOURCE, *place) for place in offsets.items()]
-    _surely(lambda: producer.send_offsets_to_transaction(places, member, WAIT_TIMEOUT_S))
-    _surely(lambda: producer.commit_transaction(WAIT_TIMEOUT_S))
+    positions = [TopicPartition(SOURCE, *item) for item in offsets.items()]
+    _retry(lambda: producer.send_offsets_to_transaction(positions, group_metadata, WAIT_TIMEOUT_S))
+    _retry(lambda: producer.commit_transaction(WAIT_TIMEOUT_S))
 
 
-def _surely(request: Callable[[], None]) -> None:
+def _retry(request: Callable[[], None]) -> None:
     while True:
         try:
             request()

@@ -1,17 +1,17 @@
 """Records the operations of clients and the injected faults in one history.
 
-The events of clients are those of `tidings.challenge.checker.history`, with a key for each
-partition ("topic/0"). What the checker has no word for it passes over:
+Client events have the format of `tidings.challenge.checker.history`, with one key per partition
+("topic/0"). The checker ignores these additional events:
 
-    f          process         value
-    commit     a client's      {key: offset}; its outcome is the event's type
-    committed  a client's      when ok: {key: offset}, as a client was told
-    kill       "nemesis"       the time; see `run`
-    start-fault, stop-fault    as `cluster_figures` has it
-    complaint  "nemesis"       what no client should ever see
+    f                        process  value
+    commit                   client   {key: offset}; the event type is the outcome
+    committed                client   {key: offset}, as OffsetFetch returned it
+    kill                     nemesis  the phase in which the broker was killed; see `run`
+    start-fault, stop-fault  nemesis  see `cluster_figures`
+    complaint                nemesis  the description of a violation
 
-A member of a group is another process after each assignment, which it notes as `subscribe`; one
-that reads where it likes notes `assign`.
+A consumer continues as a new process after each assignment. A group member records the assignment
+as `subscribe`, and a manually assigned consumer as `assign`.
 """
 
 import itertools
@@ -44,7 +44,7 @@ class Recorder:
         """Return a new message number."""
         return next(self._messages)
 
-    def note(
+    def record_event(
         self,
         type_: EventType,
         process: int | str,
@@ -52,7 +52,7 @@ class Recorder:
         value: Json = None,
         error: str | None = None,
     ) -> None:
-        """Add an event that is happening now."""
+        """Append an event with the current time."""
         with self._lock:
             self._events.append(
                 Event(
@@ -66,9 +66,9 @@ class Recorder:
                 )
             )
 
-    def complain(self, text: str) -> None:
+    def report_violation(self, text: str) -> None:
         """Record a violation."""
-        self.note("info", NEMESIS, "complaint", text)
+        self.record_event("info", NEMESIS, "complaint", text)
 
     def events(self) -> list[Event]:
         """Return the events so far."""

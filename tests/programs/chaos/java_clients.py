@@ -19,28 +19,28 @@ from typing import Any, NamedTuple
 from tests.programs.chaos.clients import (
     POLL_RECORDS_MAX,
     TOPICS,
+    ClientContext,
     ProducerClient,
     ReaderClient,
-    Work,
 )
 from tests.programs.chaos.judge import IDEMPOTENT, ONCE, RETRYING
 from tests.programs.chaos.load import Load
 from tests.support.servers import fetched
 
-_PRODUCERS: dict[str, dict[str, Any]] = {
-    # Java's defaults, but without a delivery timeout.
+_PRODUCER_CONFIGS: dict[str, dict[str, Any]] = {
+    # Java's defaults, with a delivery timeout longer than any fault.
     IDEMPOTENT: {"enable.idempotence": True, "delivery.timeout.ms": 600_000},
     RETRYING: {"enable.idempotence": False, "acks": "all", "delivery.timeout.ms": 600_000},
     ONCE: {"enable.idempotence": False, "acks": "all", "retries": 0},
 }
 
-LIFE_S = 60.0
-"""The approximate lifetime of a client, which takes a while to start."""
+LIFETIME_S = 60.0
+"""The mean lifetime of a client, which allows for JVM startup."""
 
 CLOSE_TIMEOUT_S = 15.0
 """The timeout for closing a client."""
 
-Delivered = Callable[[Any, Any], None]
+DeliveryCallback = Callable[[Any, Any], None]
 
 
 def java_command() -> list[str]:
@@ -50,8 +50,8 @@ def java_command() -> list[str]:
         Missing: Java is not installed, or the registry is unreachable.
     """
     path = f"{fetched.java_client()}:{fetched.kafka_jars()}/*"
-    quiet = "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"
-    return fetched.java("-Xmx128m", quiet, "-cp", path, "Remote")
+    log_level = "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"
+    return fetched.java("-Xmx128m", log_level, "-cp", path, "Remote")
 
 
 def java_copier() -> list[str]:
@@ -62,28 +62,28 @@ def java_copier() -> list[str]:
 class JavaRecord(NamedTuple):
     """A record or an error, with confluent-kafka's interface."""
 
-    place: tuple[str, int, int]
+    position: tuple[str, int, int]
     data: bytes = b""
-    why: "JavaError | None" = None
+    failure: "JavaError | None" = None
 
     def error(self) -> "JavaError | None":
         """Return the error, if any."""
-        return self.why
+        return self.failure
 
     def topic(self) -> str:
-        """Its topic."""
-        return self.place[0]
+        """Return the topic."""
+        return self.position[0]
 
     def partition(self) -> int:
-        """Its partition."""
-        return self.place[1]
+        """Return the partition."""
+        return self.position[1]
 
     def offset(self) -> int:
-        """Its offset."""
-        return self.place[2]
+        """Return the offset."""
+        return self.position[2]
 
     def value(self) -> bytes:
-        """Its value."""
+        """Return the value."""
         return self.data
 
 
@@ -103,41 +103,41 @@ class JavaError(NamedTuple):
 class _Process:
     """A client process. Its output is read continuously so that the pipe does not fill."""
 
-    def __init__(self, kind: str, settings: Mapping[str, Any], errors: Path) -> None:
-        words = [f"{name}={value}" for name, value in settings.items()]
-        with errors.open("ab") as log:
+    def __init__(self, kind: str, config: Mapping[str, Any], error_log: Path) -> None:
+        arguments = [f"{name}={value}" for name, value in config.items()]
+        with error_log.open("ab") as log:
             self._process = subprocess.Popen(
-                [*java_command(), kind, *words],
+                [*java_command(), kind, *arguments],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=log,
                 text=True,
             )
-        self.answers: queue.SimpleQueue[str] = queue.SimpleQueue()
+        self.replies: queue.SimpleQueue[str] = queue.SimpleQueue()
         self._reader = threading.Thread(target=self._read, daemon=True)
         self._reader.start()
 
     def _read(self) -> None:
         assert self._process.stdout is not None
         for line in self._process.stdout:
-            self.answers.put(line.rstrip("\n"))
+            self.replies.put(line.rstrip("\n"))
         # Wake any caller that waits for a reply.
-        self.answers.put("error nothing more: the client has ended")
+        self.replies.put("error stdout closed: the client exited")
 
-    def tell(self, line: str) -> None:
+    def send(self, line: str) -> None:
         """Send a command line."""
         assert self._process.stdin is not None
         with contextlib.suppress(BrokenPipeError):
             self._process.stdin.write(f"{line}\n")
             self._process.stdin.flush()
 
-    def end(self, patience_s: float) -> bool:
-        """Close its stdin and wait for it to exit; kill it on timeout."""
+    def close(self, timeout_s: float) -> bool:
+        """Close stdin and wait for the exit, killing on timeout; return whether it succeeded."""
         assert self._process.stdin is not None
         with contextlib.suppress(BrokenPipeError):
             self._process.stdin.close()
         try:
-            self._process.wait(patience_s)
+            self._process.wait(timeout_s)
         except subprocess.TimeoutExpired:
             self._process.kill()
         with self._process:
@@ -146,110 +146,117 @@ class _Process:
 
 
 class JavaProducer:
-    """A `KafkaProducer`."""
+    """A Java `KafkaProducer` with confluent-kafka's interface."""
 
-    def __init__(self, settings: Mapping[str, Any], errors: Path) -> None:
-        """`settings` are Java client properties. The client's stderr goes to `errors`."""
-        self._process = _Process("producer", settings, errors)
-        self._waiting: dict[str, Delivered] = {}
+    def __init__(self, config: Mapping[str, Any], error_log: Path) -> None:
+        """`config` has Java client properties. The client's stderr goes to `error_log`."""
+        self._process = _Process("producer", config, error_log)
+        self._pending: dict[str, DeliveryCallback] = {}
         self._count = 0
 
-    def produce(self, topic: str, value: bytes, partition: int, on_delivery: Delivered) -> None:
+    def produce(
+        self, topic: str, value: bytes, partition: int, on_delivery: DeliveryCallback
+    ) -> None:
         """Send a record; `poll` and `flush` deliver the result."""
         token = str(self._count)
         self._count += 1
-        self._waiting[token] = on_delivery
+        self._pending[token] = on_delivery
         encoded = base64.b64encode(value).decode()
-        self._process.tell(f"{token} {topic} {partition} {encoded}")
+        self._process.send(f"{token} {topic} {partition} {encoded}")
 
     def poll(self, seconds: float) -> int:
         """Wait for delivery reports and run their callbacks; return their number."""
         try:
-            self._take(self._process.answers.get(timeout=seconds))
+            self._handle_reply(self._process.replies.get(timeout=seconds))
         except queue.Empty:
             return 0
         return 1
 
-    def _take(self, answer: str) -> None:
-        outcome, token, told = answer.split(" ", 2)
-        delivered = self._waiting.pop(token, None)
-        if delivered is None:
+    def _handle_reply(self, reply: str) -> None:
+        outcome, token, detail = reply.split(" ", 2)
+        on_delivery = self._pending.pop(token, None)
+        if on_delivery is None:
             return
         if outcome == "ok":
-            delivered(None, JavaRecord(("", 0, int(told))))
+            on_delivery(None, JavaRecord(("", 0, int(detail))))
         else:
-            delivered(JavaError(told), None)
+            on_delivery(JavaError(detail), None)
 
     def flush(self, seconds: float) -> None:
         """Wait for all delivery reports, and stop the process."""
         end_s = time.perf_counter() + seconds
-        while self._waiting and (left_s := end_s - time.perf_counter()) > 0:
-            self.poll(left_s)
-        self._process.end(CLOSE_TIMEOUT_S)
+        while self._pending and (remaining_s := end_s - time.perf_counter()) > 0:
+            self.poll(remaining_s)
+        self._process.close(CLOSE_TIMEOUT_S)
 
 
 class JavaConsumer:
-    """A `KafkaConsumer` with manual assignment."""
+    """A manually assigned Java `KafkaConsumer` with confluent-kafka's interface."""
 
-    def __init__(self, settings: Mapping[str, Any], errors: Path) -> None:
-        """`settings` are Java client properties. The client's stderr goes to `errors`."""
-        self._process = _Process("consumer", settings, errors)
+    def __init__(self, config: Mapping[str, Any], error_log: Path) -> None:
+        """`config` has Java client properties. The client's stderr goes to `error_log`."""
+        self._process = _Process("consumer", config, error_log)
 
-    def assign(self, places: Sequence[Any]) -> None:
-        """Read these partitions, from their offsets on."""
-        words = [f"{place.topic}:{place.partition}:{place.offset}" for place in places]
-        self._process.tell(f"assign {' '.join(words)}")
+    def assign(self, partitions: Sequence[Any]) -> None:
+        """Assign partitions, each with its start offset."""
+        arguments = [
+            f"{partition.topic}:{partition.partition}:{partition.offset}"
+            for partition in partitions
+        ]
+        self._process.send(f"assign {' '.join(arguments)}")
 
     def consume(self, count: int, seconds: float) -> list[JavaRecord]:
-        """Poll once; `count` is a setting of the Java client."""
+        """Poll once. `count` is ignored, because max.poll.records sets the limit."""
         del count
-        self._process.tell(f"poll {seconds * 1000:.0f}")
-        return list(self._answers())
+        self._process.send(f"poll {seconds * 1000:.0f}")
+        return list(self._read_records())
 
-    def _answers(self) -> Iterator[JavaRecord]:
-        while (answer := self._process.answers.get()) != "done":
-            what, rest = answer.split(" ", 1)
-            if what == "error":
-                yield JavaRecord(("", 0, 0), why=JavaError(rest))
+    def _read_records(self) -> Iterator[JavaRecord]:
+        while (reply := self._process.replies.get()) != "done":
+            kind, rest = reply.split(" ", 1)
+            if kind == "error":
+                yield JavaRecord(("", 0, 0), failure=JavaError(rest))
                 return
             topic, partition, offset, value = rest.split(" ")
-            place = topic, int(partition), int(offset)
-            yield JavaRecord(place, base64.b64decode(value))
+            position = topic, int(partition), int(offset)
+            yield JavaRecord(position, base64.b64decode(value))
 
     def close(self) -> None:
         """Stop the process."""
-        self._process.end(CLOSE_TIMEOUT_S)
+        self._process.close(CLOSE_TIMEOUT_S)
 
 
-def open_java_producer(errors: Path, work: Work, topic: str, linger_ms: int) -> JavaProducer:
+def open_java_producer(
+    error_log: Path, context: ClientContext, topic: str, linger_ms: int
+) -> JavaProducer:
     """Return a Java producer for a topic, like `clients.open_producer`."""
-    settings: dict[str, Any] = {
-        **_settings(work),
-        **_PRODUCERS[topic],
+    config: dict[str, Any] = {
+        **_client_config(context),
+        **_PRODUCER_CONFIGS[topic],
         "linger.ms": linger_ms,
         "max.block.ms": 600_000,
     }
-    # The Java client rejects a lower value.
-    settings.setdefault("delivery.timeout.ms", work.answer_ms + linger_ms)
-    return JavaProducer(settings, errors)
+    # The Java client requires at least request.timeout.ms + linger.ms.
+    config.setdefault("delivery.timeout.ms", context.request_timeout_ms + linger_ms)
+    return JavaProducer(config, error_log)
 
 
-def open_java_reader(errors: Path, work: Work) -> JavaConsumer:
+def open_java_reader(error_log: Path, context: ClientContext) -> JavaConsumer:
     """Return a Java consumer, like `clients.open_reader`."""
-    settings = {
-        **_settings(work),
+    config = {
+        **_client_config(context),
         "auto.offset.reset": "none",
         "enable.auto.commit": False,
         "max.poll.records": POLL_RECORDS_MAX,
         "default.api.timeout.ms": 600_000,
     }
-    return JavaConsumer(settings, errors)
+    return JavaConsumer(config, error_log)
 
 
-def _settings(work: Work) -> dict[str, Any]:
+def _client_config(context: ClientContext) -> dict[str, Any]:
     return {
-        "bootstrap.servers": work.address,
-        "request.timeout.ms": work.answer_ms,
+        "bootstrap.servers": context.address,
+        "request.timeout.ms": context.request_timeout_ms,
         "reconnect.backoff.ms": 20,
         "reconnect.backoff.max.ms": 200,
         "retry.backoff.ms": 20,
@@ -258,10 +265,12 @@ def _settings(work: Work) -> dict[str, Any]:
     }
 
 
-def java_clients(work: Work, load: Load, errors: Path) -> Iterator[ProducerClient | ReaderClient]:
+def java_clients(
+    context: ClientContext, load: Load, error_log: Path
+) -> Iterator[ProducerClient | ReaderClient]:
     """Yield a Java producer for each topic and a reader, in addition to the clients of `load`."""
-    producer, reader = partial(open_java_producer, errors), partial(open_java_reader, errors)
+    producer, reader = partial(open_java_producer, error_log), partial(open_java_reader, error_log)
     for topic in TOPICS:
         rng = Random(f"{load.seed}/java/{topic}")
-        yield ProducerClient(work, topic, rng, load.rate, LIFE_S, open_=producer)
-    yield ReaderClient(work, Random(f"{load.seed}/java/reader"), LIFE_S, reader)
+        yield ProducerClient(context, topic, rng, load.rate, LIFETIME_S, open_=producer)
+    yield ReaderClient(context, Random(f"{load.seed}/java/reader"), LIFETIME_S, reader)

@@ -1,15 +1,14 @@
 """Checks a chaos history with the project's checker, and with additional rules.
 
-- A producer that is not idempotent but tries again may store a record more than once. Each copy is
-  an attempt of which the producer was not told, and enters the history as a send whose outcome is
-  unknown. An attempt is lost only with the broker: there are no more copies than kills. Or, in a
-  cluster, with a fault: there are copies only of what was on its way then, or shortly after. An
-  answer that takes too long, as on a busy machine, is such a fault.
-- An offset that was committed does not go back: neither as clients are told, nor as the members of
-  the group begin to read.
-- Every send of a producer that does not give up is acknowledged in the end.
-- A record is at the offset that its delivery report names. librdkafka names none if it infers the
-  delivery from the success of a later batch. Such a record must be stored all the same.
+- A non-idempotent producer that retries may store a record more than once. Each duplicate is added
+  to the history as a send with an unknown outcome. A send may have one duplicate for each kill
+  while it was in flight. In a cluster, duplicates are also allowed during and shortly after a
+  fault. A request timeout, as on a busy machine, counts as a fault.
+- Committed offsets never decrease, neither in OffsetFetch responses nor in the positions at which
+  group members resume.
+- Every send of a producer with unlimited retries is eventually acknowledged.
+- Each record is at the offset in its delivery report. librdkafka reports no offset if it infers
+  delivery from the success of a later batch; such a record must still be stored.
 """
 
 from collections import Counter, defaultdict
@@ -47,9 +46,9 @@ class Judgement:
     history: list[Event]
     """The checked history, including the inferred duplicate sends."""
     verdict: Verdict
-    findings: list[str]
+    violations: list[str]
     """Violations of the additional rules."""
-    copy_count: int
+    duplicate_count: int
     """The number of inferred duplicate sends."""
     inferred_count: int = 0
     """Delivery reports without an offset."""
@@ -57,7 +56,7 @@ class Judgement:
     @property
     def is_valid(self) -> bool:
         """Whether there are no violations."""
-        return self.verdict.valid and not self.findings
+        return self.verdict.valid and not self.violations
 
     def lines(self) -> Iterator[str]:
         """Describe the violations."""
@@ -65,33 +64,33 @@ class Judgement:
             yield f"{name}: {self.verdict.anomaly_counts[name]}"
             for anomaly in self.verdict.anomalies[name][:5]:
                 yield f"  {anomaly.sentence}; events {anomaly.event_indexes[:8]}"
-        yield from self.findings
+        yield from self.violations
 
 
-def judge(history: Sequence[Event], answer_s: float = inf) -> Judgement:
-    """Check a history. `answer_s` is the clients' request timeout."""
-    findings = [
+def judge(history: Sequence[Event], request_timeout_s: float = inf) -> Judgement:
+    """Check a history. `request_timeout_s` is the clients' request timeout."""
+    violations = [
         f"{event.f}: {event.value}"
         for event in history
         if event.process == NEMESIS and event.f == "complaint"
     ]
-    inferred_count = sum(offset is None for *_, offset in _reports(history))
+    inferred_count = sum(offset is None for *_, offset in _delivery_reports(history))
     history, misreported = _check_reports(history)
     operations = read_operations(history)
-    findings += misreported
-    findings += _unanswered(operations)
-    findings += _judge_commits(operations)
-    copies = _copies(operations)
-    disturbances = [*faults(history), *_slow_answers(operations, answer_s)]
-    attempts, unexplained = _explain_copies(history, operations, copies, disturbances)
-    explained = list(_with_attempts(history, attempts, copies))
-    copy_count = sum(map(len, attempts.values()))
+    violations += misreported
+    violations += _unacknowledged(operations)
+    violations += _check_commits(operations)
+    duplicates = _find_duplicates(operations)
+    fault_periods = [*faults(history), *_timed_out_sends(operations, request_timeout_s)]
+    attempts, unexplained = _explain_duplicates(history, operations, duplicates, fault_periods)
+    explained = list(_with_attempts(history, attempts, duplicates))
+    duplicate_count = sum(map(len, attempts.values()))
     return Judgement(
-        explained, check(explained), findings + unexplained, copy_count, inferred_count
+        explained, check(explained), violations + unexplained, duplicate_count, inferred_count
     )
 
 
-def _reports(history: Sequence[Event]) -> Iterator[tuple[int, str, Message, int | None]]:
+def _delivery_reports(history: Sequence[Event]) -> Iterator[tuple[int, str, Message, int | None]]:
     """Yield the position, key, message and offset of each successful delivery report."""
     for position, event in enumerate(history):
         if event.f == "send" and event.type == "ok":
@@ -101,7 +100,7 @@ def _reports(history: Sequence[Event]) -> Iterator[tuple[int, str, Message, int 
 
 def _check_reports(history: Sequence[Event]) -> tuple[list[Event], list[str]]:
     """Return the history with the missing offsets filled in, and the reports that are wrong."""
-    read_at: dict[Place, set[int]] = defaultdict(set)
+    read_at: dict[MessageId, set[int]] = defaultdict(set)
     message_at: dict[tuple[str, int], Message] = {}
     for event in history:
         if event.f == "poll" and event.type == "ok":
@@ -110,81 +109,83 @@ def _check_reports(history: Sequence[Event]) -> tuple[list[Event], list[str]]:
                     read_at[key, message].add(offset)
                     message_at[key, offset] = message
     completed = list(history)
-    findings = []
-    for position, key, message, offset in _reports(history):
+    violations = []
+    for position, key, message, offset in _delivery_reports(history):
         event, offsets = history[position], sorted(read_at[key, message])
         if offset is None and offsets:
             value = [["send", key, [offsets[0], message]]]
             completed[position] = replace(event, value=value)
         elif offset is None:
-            findings.append(f"lost: message {message} of {key} was reported as delivered")
+            violations.append(f"lost: message {message} of {key} was reported as delivered")
             completed[position] = replace(event, type="info", value=[["send", key, message]])
         elif offsets and offset not in offsets and (key, offset) in message_at:
-            findings.append(
+            violations.append(
                 f"reported offset: message {message} of {key} is at {offsets}, not at {offset}"
             )
-    return completed, findings
+    return completed, violations
 
 
-def _unanswered(operations: Sequence[Operation]) -> list[str]:
+def _unacknowledged(operations: Sequence[Operation]) -> list[str]:
     return [
-        f"unanswered: {operation.completion.value} of process {operation.process} ended with "
-        f"{operation.completion.error or 'nothing'}"
+        f"unacknowledged: {operation.completion.value} of process {operation.process}: "
+        f"{operation.completion.error or 'no result'}"
         for operation in operations
         if operation.type != "ok"
         and any(key.startswith((IDEMPOTENT, RETRYING)) for key in operation.sends)
     ]
 
 
-Place = tuple[str, Message]
-"""A key, and a message in it."""
+MessageId = tuple[str, Message]
+"""Identifies a message across all partitions."""
 
 
-def _slow_answers(operations: Sequence[Operation], answer_s: float) -> Iterator[Period]:
-    """Yield the periods in which a send timed out, so that its client resent all requests."""
+def _timed_out_sends(operations: Sequence[Operation], request_timeout_s: float) -> Iterator[Period]:
+    """Yield the periods of timed-out sends, after which a client resends all its requests."""
     for operation in operations:
         begin_s, end_s = operation.invocation.time / 1e9, operation.completion.time / 1e9
-        if operation.sends and end_s - begin_s >= answer_s:
-            yield Period(begin_s, end_s, "slow answer")
+        if operation.sends and end_s - begin_s >= request_timeout_s:
+            yield Period(begin_s, end_s, "request timeout")
 
 
-def _explain_copies(
+def _explain_duplicates(
     history: Sequence[Event],
     operations: Sequence[Operation],
-    copies: dict[Place, dict[int, str]],
-    disturbances: Sequence[Period],
+    duplicates: dict[MessageId, dict[int, str]],
+    fault_periods: Sequence[Period],
 ) -> tuple[dict[int, list[str]], list[str]]:
     """Return the inferred duplicates by the position of their send, and any violations."""
-    kills = [place for place, event in enumerate(history) if event.f == "kill"]
-    findings = []
+    kills = [position for position, event in enumerate(history) if event.f == "kill"]
+    violations = []
     attempts: dict[int, list[str]] = {}
     for operation in operations:
         for key, batch in operation.sends.items():
-            names = copies.get((key, batch.messages[0]))
-            if names is None:
+            labels = duplicates.get((key, batch.messages[0]))
+            if labels is None:
                 continue
-            attempts[operation.invoked_at] = [name for name in names.values() if name]
-            times = sum(operation.invoked_at < kill < operation.completed_at for kill in kills)
-            if len(names) > 1 + times and not _is_disturbed(operation, disturbances):
-                findings.append(
-                    f"copies: message {batch.messages[0]} of {key} is at {len(names)} offsets, "
-                    f"{', '.join(map(str, names))}, with {times} kills between"
+            attempts[operation.invoked_at] = [name for name in labels.values() if name]
+            kill_count = sum(operation.invoked_at < kill < operation.completed_at for kill in kills)
+            if len(labels) > 1 + kill_count and not _overlaps_fault(operation, fault_periods):
+                violations.append(
+                    f"duplicates: message {batch.messages[0]} of {key} is at offsets "
+                    f"{', '.join(map(str, labels))}, with {kill_count} kills while in flight"
                 )
-    return attempts, findings
+    return attempts, violations
 
 
-def _is_disturbed(operation: Operation, disturbances: Sequence[Period]) -> bool:
+def _overlaps_fault(operation: Operation, fault_periods: Sequence[Period]) -> bool:
     """Whether a cluster fault was active during a send or shortly before it."""
     begin_s = operation.invocation.time / 1e9 - RECOVERY_S
-    return any(each.overlaps(begin_s, operation.completion.time / 1e9) for each in disturbances)
+    return any(
+        period.overlaps(begin_s, operation.completion.time / 1e9) for period in fault_periods
+    )
 
 
-def _copies(operations: Sequence[Operation]) -> dict[Place, dict[int, str]]:
+def _find_duplicates(operations: Sequence[Operation]) -> dict[MessageId, dict[int, str]]:
     """Return a label for each offset of a duplicated message, by key and message.
 
     The acknowledged offset, or else the first one, has the empty label.
     """
-    offsets_of: dict[Place, dict[int, None]] = defaultdict(dict)
+    offsets_of: dict[MessageId, dict[int, None]] = defaultdict(dict)
     for operation in operations:
         if operation.type != "ok":
             continue
@@ -211,7 +212,7 @@ def _copies(operations: Sequence[Operation]) -> dict[Place, dict[int, str]]:
 def _with_attempts(
     history: Sequence[Event],
     attempts: dict[int, list[str]],
-    copies: dict[Place, dict[int, str]],
+    duplicates: dict[MessageId, dict[int, str]],
 ) -> Iterator[Event]:
     """Yield the history with the inferred sends added, and polls relabeled to match."""
     process = 1 + max(
@@ -219,24 +220,28 @@ def _with_attempts(
     )
     index = 0
     for position, event in enumerate(history):
-        value = _rename(event, copies) if event.f == "poll" and event.type == "ok" else event.value
-        yield _changed(event, index, event.process, value)
+        value = (
+            _relabel_poll(event, duplicates)
+            if event.f == "poll" and event.type == "ok"
+            else event.value
+        )
+        yield _copy_event(event, index, event.process, value)
         index += 1
         for name in attempts.get(position, ()):
             ((_, key, _),) = event.value
-            yield _changed(event, index, process, [["send", key, name]])
+            yield _copy_event(event, index, process, [["send", key, name]])
             process += 1
             index += 1
 
 
-def _rename(event: Event, copies: dict[Place, dict[int, str]]) -> Json:
+def _relabel_poll(event: Event, duplicates: dict[MessageId, dict[int, str]]) -> Json:
     ((_, polled),) = event.value
     return [
         [
             "poll",
             {
                 key: [
-                    [offset, copies.get((key, message), {}).get(offset, "") or message]
+                    [offset, duplicates.get((key, message), {}).get(offset, "") or message]
                     for offset, message in records
                 ]
                 for key, records in polled.items()
@@ -245,7 +250,7 @@ def _rename(event: Event, copies: dict[Place, dict[int, str]]) -> Json:
     ]
 
 
-def _changed(event: Event, index: int, process: int | str, value: Json) -> Event:
+def _copy_event(event: Event, index: int, process: int | str, value: Json) -> Event:
     return Event(
         index=index,
         time=event.time,
@@ -258,70 +263,72 @@ def _changed(event: Event, index: int, process: int | str, value: Json) -> Event
 
 
 @dataclass(slots=True)
-class _Commits:
+class _CommitBounds:
     """The bounds on the committed offset of one key at a point in the history."""
 
     acknowledged: int = 0
     """The lowest offset that may still be returned or resumed from."""
-    tried: int = 0
+    attempted: int = 0
     """The highest offset that any client tried to commit."""
-    floor_of: dict[int, int] = field(default_factory=dict)
-    """The value of `acknowledged` when each process began its request or assignment."""
+    floors: dict[int, int] = field(default_factory=dict)
+    """By process: the value of `acknowledged` at the start of its request or assignment."""
 
 
-def _judge_commits(operations: Sequence[Operation]) -> list[str]:
+def _check_commits(operations: Sequence[Operation]) -> list[str]:
     """Check commits and fetched offsets in history order."""
-    findings: list[str] = []
-    commits: dict[str, _Commits] = defaultdict(_Commits)
+    violations: list[str] = []
+    commits: dict[str, _CommitBounds] = defaultdict(_CommitBounds)
     for event, operation in _in_order(operations):
-        is_end = event is not operation.invocation
+        is_completion = event is not operation.invocation
         match operation.f:
             case "commit":
                 for key, offset in operation.invocation.value.items():
-                    commits[key].tried = max(commits[key].tried, offset)
-                    if is_end and event.type == "ok":
+                    commits[key].attempted = max(commits[key].attempted, offset)
+                    if is_completion and event.type == "ok":
                         commits[key].acknowledged = max(commits[key].acknowledged, offset)
-            case "committed" if is_end and event.type == "ok":
+            case "committed" if is_completion and event.type == "ok":
                 for key, offset in event.value.items():
-                    findings += _misplaced("was told", operation, key, offset, commits[key])
+                    violations += _check_bounds("fetched", operation, key, offset, commits[key])
                     commits[key].acknowledged = max(commits[key].acknowledged, offset)
-            case "committed" | "subscribe" if not is_end:
+            case "committed" | "subscribe" if not is_completion:
                 for key in operation.invocation.value:
-                    commits[key].floor_of[operation.process] = commits[key].acknowledged
-            case "poll" if is_end:
+                    commits[key].floors[operation.process] = commits[key].acknowledged
+            case "poll" if is_completion:
                 for key, batch in operation.polls.items():
-                    if operation.process in commits[key].floor_of:
+                    if operation.process in commits[key].floors:
                         first = batch.offsets[0]
-                        findings += _misplaced("began at", operation, key, first, commits[key])
-                        del commits[key].floor_of[operation.process]
-    return findings
+                        violations += _check_bounds(
+                            "resumed at", operation, key, first, commits[key]
+                        )
+                        del commits[key].floors[operation.process]
+    return violations
 
 
 def _in_order(operations: Sequence[Operation]) -> list[tuple[Event, Operation]]:
     """Return the invocations and completions in history order."""
-    ends = [(operation.invoked_at, operation.invocation, operation) for operation in operations]
-    ends += [
+    events = [(operation.invoked_at, operation.invocation, operation) for operation in operations]
+    events += [
         (operation.completed_at, operation.completion, operation)
         for operation in operations
         if operation.completion is not operation.invocation
     ]
-    return [(event, operation) for _, event, operation in sorted(ends, key=lambda end: end[0])]
+    return [(event, operation) for _, event, operation in sorted(events, key=lambda item: item[0])]
 
 
-def _misplaced(
-    what: str, operation: Operation, key: str, offset: int, commits: _Commits
+def _check_bounds(
+    action: str, operation: Operation, key: str, offset: int, commits: _CommitBounds
 ) -> Iterator[str]:
-    floor = commits.floor_of[operation.process]
-    if not floor <= offset <= commits.tried:
+    floor = commits.floors[operation.process]
+    if not floor <= offset <= commits.attempted:
         yield (
-            f"committed offset: process {operation.process} {what} {offset} of {key}, where "
-            f"{floor} was committed before and {commits.tried} is the highest that was tried; "
+            f"committed offset: process {operation.process} {action} {offset} of {key}, "
+            f"outside the range from {floor} (acknowledged) to {commits.attempted} (attempted); "
             f"event {operation.completion.index}"
         )
 
 
 def tally(history: Sequence[Event]) -> Counter[tuple[str, str]]:
-    """Count how the operations ended, by kind and outcome; sends by their topic."""
+    """Count operations by kind and outcome. The kind of a send is its topic."""
     return Counter(
         (next(iter(operation.sends)).partition("/")[0] if operation.sends else operation.f, kind)
         for operation in read_operations(history)

@@ -10,11 +10,11 @@ from random import Random
 from tests.programs.chaos.clients import (
     TOPICS,
     WAIT_TIMEOUT_S,
+    ClientContext,
     MemberClient,
     ObserverClient,
     ProducerClient,
     ReaderClient,
-    Work,
 )
 from tests.programs.chaos.copies import CopierClient
 from tests.programs.chaos.history import Recorder
@@ -32,46 +32,48 @@ class Load:
     producers: int = 2
     """Producers per topic."""
     members: int = 2
-    life_s: float = 15.0
+    lifetime_s: float = 15.0
     """The approximate lifetime of a client."""
 
 
 @contextmanager
-def at_work(work: Work, load: Load, others: Sequence[Client] = ()) -> Iterator[None]:
+def running_clients(
+    context: ClientContext, load: Load, extra_clients: Sequence[Client] = ()
+) -> Iterator[None]:
     """Run the standard clients and any others until the block ends, then wait for them to stop."""
     threads = [
-        threading.Thread(target=_let_work, args=[client, work.recorder], daemon=True)
-        for client in (*_clients(work, load), *others)
+        threading.Thread(target=_run_client, args=[client, context.recorder], daemon=True)
+        for client in (*_clients(context, load), *extra_clients)
     ]
     for thread in threads:
         thread.start()
     try:
         yield
     finally:
-        work.stop.set()
+        context.stop.set()
         end_s = time.perf_counter() + WAIT_TIMEOUT_S
         for thread in threads:
             thread.join(max(0.0, end_s - time.perf_counter()))
     if any(thread.is_alive() for thread in threads):
-        work.recorder.complain(f"a client did not end within {WAIT_TIMEOUT_S} s")
+        context.recorder.report_violation(f"a client did not stop within {WAIT_TIMEOUT_S} s")
 
 
-def _clients(work: Work, load: Load) -> Iterator[Client]:
+def _clients(context: ClientContext, load: Load) -> Iterator[Client]:
     for topic in TOPICS:
         for number in range(load.producers):
             rng = Random(f"{load.seed}/{topic}/{number}")
-            yield ProducerClient(work, topic, rng, load.rate, load.life_s)
-    yield ReaderClient(work, Random(f"{load.seed}/reader"), load.life_s)
+            yield ProducerClient(context, topic, rng, load.rate, load.lifetime_s)
+    yield ReaderClient(context, Random(f"{load.seed}/reader"), load.lifetime_s)
     for number in range(load.members):
-        yield MemberClient(work, Random(f"{load.seed}/member/{number}"), load.life_s)
-    yield ObserverClient(work)
+        yield MemberClient(context, Random(f"{load.seed}/member/{number}"), load.lifetime_s)
+    yield ObserverClient(context)
 
 
-def _let_work(client: Client, recorder: Recorder) -> None:
+def _run_client(client: Client, recorder: Recorder) -> None:
     try:
         client.run()
-    except Exception as error:  # noqa: BLE001 -- whatever ends a client is a finding
-        recorder.complain(f"a client gave up: {error!r}")
+    except Exception as error:  # noqa: BLE001 -- any client failure is a violation
+        recorder.report_violation(f"a client failed: {error!r}")
 
 
 def wait_for_commit(recorder: Recorder) -> None:
@@ -82,4 +84,4 @@ def wait_for_commit(recorder: Recorder) -> None:
         time.sleep(0.2)
         if any(event.f == "commit" and event.type == "ok" for event in recorder.events()[begin:]):
             return
-    recorder.complain(f"the group did not go on within {WAIT_TIMEOUT_S} s")
+    recorder.report_violation(f"the group did not commit within {WAIT_TIMEOUT_S} s")

@@ -26,29 +26,35 @@ from confluent_kafka import KafkaException
 
 from tests.programs.chaos import copies as chaos_copies
 from tests.programs.chaos.broker import SMALL_PAGES, START_TIMEOUT_S, TIDINGS, FolderBroker
-from tests.programs.chaos.clients import PARTITIONS, TOPICS, Work, create_topics, read_everything
-from tests.programs.chaos.command import carry_out, outcomes, say, verdict
+from tests.programs.chaos.clients import (
+    PARTITIONS,
+    TOPICS,
+    ClientContext,
+    create_topics,
+    read_all_partitions,
+)
+from tests.programs.chaos.command import outcomes, print_line, run_in_folder, verdict
 from tests.programs.chaos.copier import COPIES
 from tests.programs.chaos.copies import PYTHON_COPIER, copiers, finish
 from tests.programs.chaos.history import NEMESIS, Recorder
 from tests.programs.chaos.judge import Judgement, judge
-from tests.programs.chaos.load import Load, at_work, wait_for_commit
+from tests.programs.chaos.load import Load, running_clients, wait_for_commit
 from tidings.challenge.checker.history import save_history
 
-AT_WORK, WHEN_READY, STARTING = "at work", "when ready", "starting"
+UNDER_LOAD, WHEN_READY, STARTING = "under load", "when ready", "starting"
 
-KILLS_A_VERIFY = 20
+KILLS_PER_VERIFY = 20
 """The number of kills between runs of `tidings verify`."""
 
-KILLS_A_REST = 10
+KILLS_PER_REST = 10
 REST_S = 8.0
 """An occasional longer uptime, which lets a dead member's session expire.
 
 As in Kafka, sessions restart with the broker.
 """
 
-COPIER_LIFE_S = 4.0
-"""The approximate time between kills of the application."""
+COPIER_LIFETIME_S = 4.0
+"""The mean time between kills of a copier."""
 
 _TRACEBACK = "Traceback (most recent call last)"
 
@@ -60,7 +66,7 @@ class Settings:
     kills: int
     folder: Path
     load: Load
-    work_s: float = 1.0
+    uptime_s: float = 1.0
     """The approximate uptime before a kill under load."""
     small_pages: bool = False
     """Whether to use small pages, so that upkeep runs constantly."""
@@ -69,120 +75,120 @@ class Settings:
 class Chaos:
     """One chaos run."""
 
-    def __init__(self, settings: Settings, say: Callable[[str], None]) -> None:
+    def __init__(self, settings: Settings, print_line: Callable[[str], None]) -> None:
         self._settings = settings
-        self._say = say
+        self._print_line = print_line
         self._rng = Random(f"{settings.load.seed}/kills")
         self._recorder = Recorder()
         self._log = settings.folder / "broker.log"
         self._broker = FolderBroker(
             settings.folder / "data", self._log, SMALL_PAGES if settings.small_pages else TIDINGS
         )
-        self._starts_s: list[float] = []
-        self._verified = 0
-        self._said = ""
+        self._startup_times_s: list[float] = []
+        self._verify_count = 0
+        self._verify_output = ""
 
     def run(self) -> Judgement:
         """Execute the run and check its history."""
         self._start()
         create_topics(self._broker.address, [*TOPICS, COPIES], PARTITIONS)
-        work = Work(self._broker.address, self._recorder, threading.Event())
+        context = ClientContext(self._broker.address, self._recorder, threading.Event())
         seed = self._settings.load.seed
-        application = copiers(work, seed, COPIER_LIFE_S, [PYTHON_COPIER] * 2)
-        with at_work(work, self._settings.load, application):
+        copier_clients = copiers(context, seed, COPIER_LIFETIME_S, [PYTHON_COPIER] * 2)
+        with running_clients(context, self._settings.load, copier_clients):
             try:
-                self._kill_again_and_again()
+                self._kill_repeatedly()
             except KeyboardInterrupt:
-                self._say("interrupted: what happened until now is judged")
+                self._print_line("interrupted; checking the history so far")
                 self._broker.kill()
             self._start()
             wait_for_commit(self._recorder)
-        finish(work, application)
+        finish(context, copier_clients)
         try:
-            read_everything(work)
+            read_all_partitions(context)
         except KafkaException as error:
-            self._recorder.complain(f"not everything could be read: {error}")
-        self._end()
+            self._recorder.report_violation(f"the final read failed: {error}")
+        self._shut_down()
         return self._judge()
 
-    def _kill_again_and_again(self) -> None:
+    def _kill_repeatedly(self) -> None:
         for number in range(1, self._settings.kills + 1):
             self._kill(number)
-            if number % KILLS_A_VERIFY == 0 or number == self._settings.kills:
+            if number % KILLS_PER_VERIFY == 0 or number == self._settings.kills:
                 self._verify()
-            if number % KILLS_A_VERIFY == 0:
-                self._say(f"{number} kills, {len(self._recorder.events()):,} events")
+            if number % KILLS_PER_VERIFY == 0:
+                self._print_line(f"{number} kills, {len(self._recorder.events()):,} events")
 
     def _kill(self, number: int) -> None:
-        """Start the broker if it does not run, let it run for a while, and kill it."""
-        when = self._rng.choices([AT_WORK, WHEN_READY, STARTING], [6, 2, 2])[0]
-        is_after_rest = number % KILLS_A_REST == 0
+        """Start the broker if it is down, and kill it in a randomly chosen phase."""
+        phase = self._rng.choices([UNDER_LOAD, WHEN_READY, STARTING], [6, 2, 2])[0]
+        is_after_rest = number % KILLS_PER_REST == 0
         if is_after_rest:
-            when = AT_WORK
+            phase = UNDER_LOAD
         if number > 1:
-            if when == STARTING:
+            if phase == STARTING:
                 self._broker.start()
-                usual_s = median(self._starts_s)
-                self._broker.is_ready_within(self._rng.uniform(0, 1.2 * usual_s))
+                median_s = median(self._startup_times_s)
+                self._broker.is_ready_within(self._rng.uniform(0, 1.2 * median_s))
             else:
                 self._start()
-        if when == AT_WORK:
+        if phase == UNDER_LOAD:
             rest_s = REST_S if is_after_rest else 0.0
-            time.sleep(rest_s + self._rng.uniform(0.1, 1.9) * self._settings.work_s)
-        elif when == WHEN_READY:
+            time.sleep(rest_s + self._rng.uniform(0.1, 1.9) * self._settings.uptime_s)
+        elif phase == WHEN_READY:
             time.sleep(self._rng.uniform(0, 0.1))
-        self._note_unless_alive()
+        self._report_unexpected_exit()
         self._broker.kill()
-        self._recorder.note("info", NEMESIS, "kill", when)
+        self._recorder.record_event("info", NEMESIS, "kill", phase)
 
     def _start(self) -> None:
         begin_s = time.perf_counter()
         self._broker.start()
         if not self._broker.is_ready_within(START_TIMEOUT_S):
-            self._recorder.complain(f"the broker was not ready within {START_TIMEOUT_S} s")
-        self._starts_s.append(time.perf_counter() - begin_s)
+            self._recorder.report_violation(f"the broker was not ready within {START_TIMEOUT_S} s")
+        self._startup_times_s.append(time.perf_counter() - begin_s)
 
-    def _note_unless_alive(self) -> None:
+    def _report_unexpected_exit(self) -> None:
         status = self._broker.exit_status()
         if status is not None:
-            self._recorder.complain(f"the broker ended by itself, with {status}: see {self._log}")
+            self._recorder.report_violation(f"the broker exited with {status}; see {self._log}")
 
     def _verify(self) -> None:
-        is_sound, said = self._broker.verify()
-        self._verified += 1
-        self._said = said
-        if not is_sound:
-            self._recorder.complain(f"tidings verify found: {said}")
+        is_intact, output = self._broker.verify()
+        self._verify_count += 1
+        self._verify_output = output
+        if not is_intact:
+            self._recorder.report_violation(f"tidings verify failed: {output}")
 
-    def _end(self) -> None:
-        self._note_unless_alive()
+    def _shut_down(self) -> None:
+        self._report_unexpected_exit()
         status = self._broker.terminate()
         if status != 0:
-            self._recorder.complain(f"the broker ended with {status} after SIGTERM")
+            self._recorder.report_violation(f"the broker exited with {status} after SIGTERM")
         self._verify()
         if _TRACEBACK in self._log.read_text(errors="replace"):
-            self._recorder.complain(f"a traceback is in {self._log}")
+            self._recorder.report_violation(f"traceback in {self._log}")
 
     def _judge(self) -> Judgement:
         judgement = judge(self._recorder.events())
         save_history(self._settings.folder / "history.jsonl.gz", judgement.history)
         for line in self._summary(judgement):
-            self._say(line)
+            self._print_line(line)
         return judgement
 
     def _summary(self, judgement: Judgement) -> Iterator[str]:
         events = self._recorder.events()
         kills = Counter(event.value for event in events if event.f == "kill")
         yield f"kills       {kills.total():9,}  " + ", ".join(
-            f"{count} {when}" for when, count in sorted(kills.items())
+            f"{count} {phase}" for phase, count in sorted(kills.items())
         )
-        starts = sorted(self._starts_s)
+        starts = sorted(self._startup_times_s)
         times = f"median {median(starts):.2f} s, slowest {starts[-1]:.2f} s"
         yield f"starts      {len(starts):9,}  {times}"
-        yield f"verified    {self._verified:9,}  times"
+        yield f"verified    {self._verify_count:9,}  times"
         yield from outcomes(events, judgement)
         yield from chaos_copies.lines(events)
-        yield from self._said.splitlines()
+        yield from self._verify_output.splitlines()
         yield from verdict(judgement)
 
 
@@ -192,13 +198,13 @@ def main() -> int:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--kills", type=int, default=200, help="number of kills")
-    parser.add_argument("--seed", type=int, default=1, help="another plan")
-    parser.add_argument("--rate", type=float, default=60, help="records a second, each producer")
-    parser.add_argument("--keep", type=Path, help="use this new folder, and keep it")
+    parser.add_argument("--seed", type=int, default=1, help="seed of the kill schedule")
+    parser.add_argument("--rate", type=float, default=60, help="records/s per producer")
+    parser.add_argument("--keep", type=Path, help="run in this new folder and keep it")
     parser.add_argument(
         "--small-pages",
         action="store_true",
-        help="very small index pages: checkpoints and trims all the time",
+        help="use tiny index pages, so that the broker constantly checkpoints and trims",
     )
     arguments = parser.parse_args()
 
@@ -209,9 +215,9 @@ def main() -> int:
             load=Load(seed=arguments.seed, rate=arguments.rate),
             small_pages=arguments.small_pages,
         )
-        return Chaos(settings, say).run()
+        return Chaos(settings, print_line).run()
 
-    return carry_out(arguments.keep, run)
+    return run_in_folder(arguments.keep, run)
 
 
 if __name__ == "__main__":

@@ -2,8 +2,8 @@
 
     python -m tests.programs.clients.capture_batches
 
-Each library produces the same records, once with each compression, to a broker of its own; a Fetch
-asks for the bytes. They are as they were sent, but for the partition leader epoch.
+Each library produces the same records once per compression type, and a raw Fetch request reads them
+back. The broker changes only the partition leader epoch.
 """
 
 import socket
@@ -35,9 +35,9 @@ def fetch(address: str, topic: str) -> bytes:
     host, port = address.split(":")
     with socket.create_connection((host, int(port))) as connection:
         connection.sendall(len(frame).to_bytes(4, "big") + frame)
-        with connection.makefile("rb") as answers:
-            size = answers.read(4)
-            data = size + answers.read(int.from_bytes(size, "big"))
+        with connection.makefile("rb") as stream:
+            size = stream.read(4)
+            data = size + stream.read(int.from_bytes(size, "big"))
     response = read_response("fetch", VERSION, data)
     records: bytes = response.responses[0].partitions[0].records
     return records

@@ -104,10 +104,10 @@ def _cells(release: Release, results: Results) -> str:
     ]
     ran = [name for name, line in results.tidings.items() if "unsupported" not in line]
     failed = failures(release, results.tidings)
-    shared = [name for name in failed if fails_on_kafka(release, results, name)]
+    failed_on_both = [name for name in failed if fails_on_kafka(release, results, name)]
     not_run = [name for name in applicable if name not in ran]
-    only_here = [name for name in failed if name not in shared]
-    return " | ".join(map(_ranges, (not_run, shared, only_here)))
+    failed_on_tidings = [name for name in failed if name not in failed_on_both]
+    return " | ".join(map(_ranges, (not_run, failed_on_both, failed_on_tidings)))
 
 
 def _faults(stored: Mapping[str, Results]) -> str:

@@ -26,7 +26,7 @@ RESULTS = ROOT / "build" / "clients"
 PAGE = ROOT / "docs" / "clients.md"
 
 KAFKA_ATTEMPTS = 10
-"""Kafka may not know a topic just after creating it, so a different failure there is retried."""
+"""Kafka may briefly report a new topic as unknown, so a failure that differs is retried."""
 
 
 def main() -> None:

@@ -27,7 +27,7 @@ DOCUMENT = ROOT / "docs" / "clients.md"
 TIMEOUT_S = 180.0
 """The time limit for each program, generous enough for a busy machine."""
 
-TRANSACTION_MS = 30_000
+TRANSACTION_TIMEOUT_MS = 30_000
 """The transaction timeout. A new Connect worker waits for a killed one's open transaction."""
 
 SECTION = """\
@@ -48,7 +48,7 @@ class Software(NamedTuple):
 
     name: str
     version: str
-    work: str
+    task: str
     run: Callable[[str], Json]
     """Takes the broker's address; returns the result."""
     expected: Json
@@ -66,8 +66,8 @@ def main() -> None:
 
 
 def section() -> str:
-    """Return the section of the page. It is valid only if every program has passed."""
-    rows = [f"| {item.name} | {item.version} | {item.work} |\n" for item in SOFTWARE]
+    """Return the section for docs/clients.md, which assumes that every program has passed."""
+    rows = [f"| {item.name} | {item.version} | {item.task} |\n" for item in SOFTWARE]
     return SECTION.format(rows="".join(rows))
 
 
@@ -99,10 +99,10 @@ def program(name: str, package: str) -> Callable[[str], Json]:
 
 
 @contextlib.contextmanager
-def java(*words: str) -> Iterator[None]:
+def java(*arguments: str) -> Iterator[None]:
     """Run a Java program until the block ends."""
     jars = fetched.software_jars()
-    command = fetched.java("-Xmx500m", "-cp", f"{jars}/*:{jars}", *words)
+    command = fetched.java("-Xmx500m", "-cp", f"{jars}/*:{jars}", *arguments)
     with (
         tempfile.TemporaryFile() as output,
         subprocess.Popen(command, stdout=output, stderr=subprocess.STDOUT) as process,
@@ -127,9 +127,9 @@ def poll_until(probe: Callable[[], Json], is_accepted: Callable[[Json], bool]) -
         time.sleep(0.5)
 
 
-def tidings(*words: str, text: str | None = None) -> list[str]:
+def tidings(*arguments: str, text: str | None = None) -> list[str]:
     """Run a `tidings` command; return the lines of its output."""
-    command = [sys.executable, "-m", "tidings", *words]
+    command = [sys.executable, "-m", "tidings", *arguments]
     process = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
     return process.stdout.splitlines()
 
@@ -165,7 +165,7 @@ def connect(address: str) -> Json:
 
 @contextlib.contextmanager
 def connect_worker(address: str, folder: Path) -> Iterator[str]:
-    """Run Connect, and kill it; yield the URL of its connectors, which it keeps in the cluster."""
+    """Run a distributed Connect worker until the block ends; yield its connectors URL."""
     port = brokers.free_port()
     topics = ("config", "offset", "status")
     settings = {
@@ -175,7 +175,7 @@ def connect_worker(address: str, folder: Path) -> Iterator[str]:
         "value.converter": "org.apache.kafka.connect.storage.StringConverter",
         "offset.flush.interval.ms": 1000,
         "exactly.once.source.support": "enabled",
-        "producer.transaction.timeout.ms": TRANSACTION_MS,
+        "producer.transaction.timeout.ms": TRANSACTION_TIMEOUT_MS,
         # Reassign a killed worker's tasks quickly.
         "session.timeout.ms": 6000,
         "heartbeat.interval.ms": 500,
@@ -191,7 +191,7 @@ def connect_worker(address: str, folder: Path) -> Iterator[str]:
 
 
 def source_of(folder: Path) -> dict[str, str]:
-    """Return the connector that copies `in.txt` to the topic `files`, each line once."""
+    """Return the config of an exactly-once source connector from `in.txt` to `files`."""
     file = str(folder / "in.txt")
     return {"file": file, "topic": "files", "exactly.once.support": "required"}
 
@@ -204,24 +204,24 @@ def add_connector(connectors: str, kind: str, config: dict[str, str]) -> None:
 
 
 def mirror(address: str) -> Json:
-    """Copy a topic to another broker; return its lines, a config and a group's offset there."""
+    """Mirror a topic to another broker with MirrorMaker; return the mirrored state."""
     tidings("topics", "create", "files", "--config", "retention.ms=8d", "-b", address)
     tidings("produce", "files", "-b", address, text="one\ntwo\nthree\n")
     tidings("consume", "files", "--group", "readers", "-b", address)
-    with brokers.tidings() as other, tempfile.TemporaryDirectory() as name:
+    with brokers.tidings() as target, tempfile.TemporaryDirectory() as name:
         internal_topics = ("checkpoints.topic", "heartbeats.topic", "offset-syncs.topic")
         internal_topics += ("offset.storage", "status.storage", "config.storage")
         settings = {
             "clusters": "one,two",
             "one.bootstrap.servers": address,
-            "two.bootstrap.servers": other.address,
+            "two.bootstrap.servers": target.address,
             "one->two.enabled": "true",
             "one->two.topics": "files",
             "two->one.enabled": "false",
             "replication.policy.class": f"{MIRROR}.IdentityReplicationPolicy",
             "sync.topic.acls.enabled": "false",
             "sync.group.offsets.enabled": "true",
-            # A minute each by default.
+            # Both intervals default to one minute.
             "sync.group.offsets.interval.seconds": 1,
             "emit.checkpoints.interval.seconds": 1,
             "offset.lag.max": 0,
@@ -230,11 +230,11 @@ def mirror(address: str) -> Json:
         }
         properties = _properties(Path(name), settings)
         with java(f"{MIRROR}.MirrorMaker", properties):
-            return poll_until(lambda: _mirrored(other.address), lambda result: result == MIRRORED)
+            return poll_until(lambda: _mirrored(target.address), lambda result: result == MIRRORED)
 
 
 def _mirrored(address: str) -> Json:
-    """Return the mirrored state: the lines, a config of their topic, a group's offset."""
+    """Return the mirrored state: the records, the topic's retention and a group's offsets."""
     topic, group = (
         json.loads("".join(tidings(kind, "describe", name, "--json", "-b", address)) or "{}")
         for kind, name in (("topics", "files"), ("groups", "readers"))
@@ -265,7 +265,7 @@ def _plugins(folder: Path, name: str) -> str:
 def _post(url: str, body: Json) -> bool:
     headers = {"Content-Type": "application/json"}
     request = urllib.request.Request(url, json.dumps(body).encode(), headers)
-    # A proxy does not know this machine's loopback.
+    # Bypass any HTTP proxy, which cannot reach this machine's loopback interface.
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     try:
         with opener.open(request, timeout=TIMEOUT_S):

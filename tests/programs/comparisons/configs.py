@@ -1,9 +1,9 @@
 """Compares every broker, topic and group config with Apache Kafka's. Part of `make clients`.
 
 Both brokers describe their configs, and validate the same values: those around either side's
-bounds, special values such as -1, and malformed ones. Values that a broker takes at startup go to
-Kafka's validators and to `tidings serve`. configs.toml lists the expected differences; the exit
-status is 1 if there is another one, or if a listed one is gone.
+bounds, special values such as -1, and malformed ones. Startup configs are checked with Kafka's
+validators and with `tidings serve`. configs.toml lists the expected differences. The exit status is
+1 if a difference is not listed, or if a listed one no longer exists.
 """
 
 # ruff: noqa: T201 -- a command
@@ -60,7 +60,7 @@ VALUES = {
 VALUES[ConfigType.LONG] = VALUES[ConfigType.INT]
 
 
-class Described(NamedTuple):
+class Description(NamedTuple):
     type: int
     default: str
     is_changeable: bool
@@ -73,14 +73,14 @@ class Difference(NamedTuple):
     detail: str = ""
 
 
-async def describe(connection: Connection, kind: str) -> dict[str, Described]:
+async def describe(connection: Connection, kind: str) -> dict[str, Description]:
     resource_type, name = RESOURCES[kind]
     resource = {"resource_type": resource_type, "resource_name": name, "configuration_keys": None}
     response = await connection.ask("describe_configs", resources=[resource], include_synonyms=True)
     (result,) = response.results
     assert result.configs, result
     return {
-        config.name: Described(config.config_type, config.value or "", not config.read_only)
+        config.name: Description(config.config_type, config.value or "", not config.read_only)
         for config in result.configs
     }
 
@@ -95,14 +95,14 @@ async def accepts(connection: Connection, kind: str, name: str, value: str) -> b
     return not response.responses[0].error_code
 
 
-def ask_validators(lines: Sequence[str]) -> list[str]:
+def run_kafka_validators(lines: Sequence[str]) -> list[str]:
     jars = fetched.kafka_jars()
     classes = fetched.java_classes(HERE / "StartupConfigs.java", jars)
     command = [*fetched.java(), "-cp", f"{classes}:{jars}/*", "StartupConfigs"]
-    done = subprocess.run(
+    result = subprocess.run(
         command, input="\n".join(lines), capture_output=True, text=True, check=True
     )
-    return done.stdout.splitlines()
+    return result.stdout.splitlines()
 
 
 def values_of(config: Config, valid_in_kafka: str = "") -> list[str]:
@@ -118,16 +118,16 @@ def values_of(config: Config, valid_in_kafka: str = "") -> list[str]:
 
 
 def compare_values(
-    config: str, when: str, verdicts: Sequence[tuple[str, bool, bool]]
+    config: str, source: str, verdicts: Sequence[tuple[str, bool, bool]]
 ) -> Iterator[Difference]:
     """`verdicts` has each value, whether Kafka accepts it, and whether Tidings does."""
     for verb, verdict in ("refuses", (True, False)), ("accepts", (False, True)):
-        if values := [repr(value) for value, *both in verdicts if tuple(both) == verdict]:
-            yield Difference(config, f"{verb} {when}", " ".join(values))
+        if values := [repr(value) for value, *accepted in verdicts if tuple(accepted) == verdict]:
+            yield Difference(config, f"{verb} {source}", " ".join(values))
 
 
 def compare_descriptions(
-    config: str, theirs: Described | None, ours: Described | None
+    config: str, theirs: Description | None, ours: Description | None
 ) -> Iterator[Difference]:
     if theirs is None or ours is None:
         is_dynamic = config.startswith("broker") and theirs is not None and theirs.is_changeable
@@ -146,13 +146,13 @@ def compare_startup(validators: Mapping[str, str]) -> Iterator[Difference]:
     names = [name for name in validators if BROKER_CONFIGS[name].field or name in TOPIC_CONFIG_OF]
     values = {name: values_of(BROKER_CONFIGS[name], validators[name]) for name in names}
     lines = [f"{name}={value}" for name in names for value in values[name]]
-    theirs = dict(zip(lines, ask_validators(lines), strict=True))
+    theirs = dict(zip(lines, run_kafka_validators(lines), strict=True))
     assert "valid" in theirs.values(), "Kafka's other properties must be valid"
     with pytest.MonkeyPatch.context() as patch, tempfile.TemporaryDirectory() as folder:
         serve = Command(patch, Path(folder, "server.properties"))
         for name in names:
             verdicts = []
-            # An empty property counts as not set, as in Kafka's images.
+            # An empty property counts as unset, as in Kafka's Docker images.
             for value in filter(None, values[name]):
                 line = f"{name}={value}"
                 if theirs[line] == "conflict":
@@ -183,8 +183,8 @@ async def compare(kafka: Connection, tidings: Connection) -> tuple[int, list[Dif
         shared = [name for name in ours if name in theirs]
         count += len(shared)
         if kind == "broker":
-            # Both brokers were started with some values, so the defaults come from the definitions.
-            for name, line in zip(shared, ask_validators(shared), strict=True):
+            # The running brokers override some configs, so take the defaults from the definitions.
+            for name, line in zip(shared, run_kafka_validators(shared), strict=True):
                 default, validators[name] = line.split("\t")
                 theirs[name] = theirs[name]._replace(default=default)
                 ours[name] = ours[name]._replace(default=table[name].default)
@@ -205,7 +205,7 @@ async def compare(kafka: Connection, tidings: Connection) -> tuple[int, list[Dif
 
 
 def problems(differences: Iterable[Difference]) -> Iterator[str]:
-    """Yield a line for each difference that is not listed, and for each listed one that is gone."""
+    """Yield a line for each difference that is not listed, and for each stale list entry."""
     entries = tomllib.loads((HERE / "configs.toml").read_text())["differences"]
     listed = [
         (config, aspect)
@@ -234,7 +234,7 @@ async def run(*addresses: str) -> tuple[int, list[Difference]]:
 
 
 def main() -> int:
-    # The defaults of both, which `brokers` changes for other tests.
+    # Use the same retention on both brokers; the test helpers change Kafka's default.
     settings = ["log.retention.ms=604800000"]
     with (
         brokers.kafka(settings=settings, is_measured=False) as kafka,

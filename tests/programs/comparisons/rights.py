@@ -1,9 +1,9 @@
-"""Compares rights with Apache Kafka's. Part of `make clients`.
+"""Compares authorization with Apache Kafka's. Part of `make clients`.
 
-First a client without rights sends the requests of test_rights.py to Apache Kafka, which must
-refuse them with the same errors. Then a client with one right after the other sends them to both
-brokers. At last both get the same random ACLs, and must say the same of what a client may do with
-each topic.
+1. A client without ACLs sends the requests of test_rights.py to Kafka, which must return the errors
+   that those tests expect.
+2. A client with a single ACL sends them to both brokers, for each ACL in turn.
+3. Both brokers get the same random ACLs, and must report the same authorized topic operations.
 """
 
 import asyncio
@@ -30,13 +30,13 @@ from tidings.protocol.security.acls import (
 USERS = {"admin": "a", "alice": "b"}
 WAIT_TIMEOUT_S = 20.0
 ROUNDS = 10
-ACLS_A_ROUND = 25
+ACLS_PER_ROUND = 25
 
-UNANSWERED = ("describe_user_scram_credentials",)
-"""Apache Kafka 4.2 refuses this one in its log only, and the client waits."""
+SKIPPED_APIS = ("describe_user_scram_credentials",)
+"""Apache Kafka 4.2 logs the authorization failure of these requests, but never responds."""
 
 TOPICS = ["".join(name) for length in (1, 2, 3) for name in product("ab", repeat=length)]
-ANYTHING = {
+MATCH_ALL_FILTER = {
     "resource_type_filter": 1,
     "resource_name_filter": None,
     "pattern_type_filter": 1,
@@ -47,7 +47,7 @@ ANYTHING = {
 }
 
 
-def say(line: str) -> None:
+def print_line(line: str) -> None:
     sys.stdout.write(f"{line}\n")
 
 
@@ -59,23 +59,23 @@ async def log_in(address: str, user: str) -> Client:
             client = Client(*await asyncio.open_connection(host, int(port)))
             await client.ask("sasl_handshake", 1, mechanism="PLAIN")
             message = f"\0{user}\0{USERS[user]}".encode()
-            answer = await client.ask("sasl_authenticate", 2, auth_bytes=message)
-            if answer.error_code == ErrorCode.none:
+            response = await client.ask("sasl_authenticate", 2, auth_bytes=message)
+            if response.error_code == ErrorCode.none:
                 return client
             await asyncio.sleep(0.2)
 
 
-async def insist(client: Client, module: str, version: int, **values: Any) -> Any:
-    """Retry a request until it succeeds, since a new broker needs a moment."""
+async def send_until_success(client: Client, module: str, version: int, **values: Any) -> Any:
+    """Retry a request until it succeeds, since a new broker may not be ready."""
     async with asyncio.timeout(WAIT_TIMEOUT_S):
         while True:
-            answer = await client.ask(module, version, **values)
-            if set(codes(answer)) <= {ErrorCode.none, ErrorCode.topic_already_exists}:
-                return answer
+            response = await client.ask(module, version, **values)
+            if set(codes(response)) <= {ErrorCode.none, ErrorCode.topic_already_exists}:
+                return response
             await asyncio.sleep(0.2)
 
 
-async def create(admin: Client, *names: str) -> None:
+async def create_topics(admin: Client, *names: str) -> None:
     for name in names:
         topic = {
             "name": name,
@@ -84,16 +84,20 @@ async def create(admin: Client, *names: str) -> None:
             "assignments": [],
             "configs": [],
         }
-        await insist(admin, "create_topics", 5, topics=[topic], timeout=5000, validate_only=False)
+        await send_until_success(
+            admin, "create_topics", 5, topics=[topic], timeout=5000, validate_only=False
+        )
 
 
-async def fill(admin: Client) -> None:
-    """Create the resources that the requests name, if they are missing."""
-    await create(admin, TOPIC)
+async def create_resources(admin: Client) -> None:
+    """Create the topic, group and transactional id that the requests use, if missing."""
+    await create_topics(admin, TOPIC)
     for kind, name in enumerate((GROUP, TRANSACTION)):
-        await insist(admin, "find_coordinator", 4, key_type=kind, coordinator_keys=[name])
+        await send_until_success(
+            admin, "find_coordinator", 4, key_type=kind, coordinator_keys=[name]
+        )
     producer = {"transactional_id": TRANSACTION, "transaction_timeout": 1000}
-    await insist(admin, "init_producer_id", 0, **producer)
+    await send_until_success(admin, "init_producer_id", 0, **producer)
     # The commit fails if the group has members, but then the group exists.
     await admin.ask("offset_commit", 8, **commit(generation_id_or_member_epoch=-1))
 
@@ -126,34 +130,36 @@ async def set_acls(admin: Client, *rules: Rule) -> None:
         "permission_type",
     )
     creations = [dict(zip(names, rule, strict=True)) for rule in rules]
-    await insist(admin, "delete_acls", 1, filters=[ANYTHING])
-    await insist(admin, "create_acls", 1, creations=creations)
+    await send_until_success(admin, "delete_acls", 1, filters=[MATCH_ALL_FILTER])
+    await send_until_success(admin, "create_acls", 1, creations=creations)
     async with asyncio.timeout(WAIT_TIMEOUT_S):
         while True:
-            found = (await admin.ask("describe_acls", 1, **ANYTHING)).resources
-            if {rule_of(each, acl) for each in found for acl in each.acls} == set(rules):
+            resources = (await admin.ask("describe_acls", 1, **MATCH_ALL_FILTER)).resources
+            if {rule_of(resource, acl) for resource in resources for acl in resource.acls} == set(
+                rules
+            ):
                 return
             await asyncio.sleep(0.1)
 
 
 async def compare_refusals(address: str) -> int:
     """Return the number of differing responses to a client without permissions."""
-    await fill(await log_in(address, "admin"))
+    await create_resources(await log_in(address, "admin"))
     count = 0
     for module, version, values, expected in REQUESTS:
-        if module in UNANSWERED:
+        if module in SKIPPED_APIS:
             continue
         client = await log_in(address, "alice")
         async with asyncio.timeout(WAIT_TIMEOUT_S):
-            found = set(codes(await client.ask(module, version, **values)))
-        if found != expected:
+            actual = set(codes(await client.ask(module, version, **values)))
+        if actual != expected:
             count += 1
-            say(f"{module}: Apache Kafka says {found}, and {expected} is expected")
-    say(f"{len(REQUESTS)} requests without rights: {count} are answered otherwise")
+            print_line(f"{module}: Apache Kafka returned {actual}, expected {expected}")
+    print_line(f"{len(REQUESTS)} requests without ACLs: {count} responses differ")
     return count
 
 
-NO_ANSWER = ("no answer",)
+NO_RESPONSE = ("no response",)
 
 GRANTS = [
     *((ResourceType.TOPIC, TOPIC, operation) for operation in (3, 4, 5, 6, 7, 8, 10, 11)),
@@ -163,30 +169,32 @@ GRANTS = [
 ]
 
 
-def told(answer: object) -> Iterator[str]:
+def strings_in(response: object) -> Iterator[str]:
     """Yield the names in a response, excluding error messages."""
-    if isinstance(answer, tuple):
-        for item in answer:
-            yield from told(item)
-    elif isinstance(answer, str):
-        yield answer
+    if isinstance(response, tuple):
+        for item in response:
+            yield from strings_in(item)
+    elif isinstance(response, str):
+        yield response
     else:
-        for name in getattr(answer, "__dataclass_fields__", ()):
+        for name in getattr(response, "__dataclass_fields__", ()):
             if name != "error_message":
-                yield from told(getattr(answer, name))
+                yield from strings_in(getattr(response, name))
 
 
 async def outcome(client: Client, module: str, version: int, **values: Any) -> tuple[str, ...]:
     """Return a response's authorization errors, and the names it reveals beyond the request's."""
     try:
         async with asyncio.timeout(WAIT_TIMEOUT_S):
-            answer = await client.ask(module, version, **values)
+            response = await client.ask(module, version, **values)
     except (TimeoutError, asyncio.IncompleteReadError):
-        return NO_ANSWER
-    refusals = {code for code in codes(answer) if ErrorCode(code).name.endswith("ation_failed")}
-    asked = repr(values)
-    names = {name for name in (TOPIC, GROUP, TRANSACTION) if f"'{name}'" not in asked}
-    return *sorted(ErrorCode(code).name for code in refusals), *sorted(names & set(told(answer)))
+        return NO_RESPONSE
+    errors = {code for code in codes(response) if ErrorCode(code).name.endswith("ation_failed")}
+    request_text = repr(values)
+    names = {name for name in (TOPIC, GROUP, TRANSACTION) if f"'{name}'" not in request_text}
+    return *sorted(ErrorCode(code).name for code in errors), *sorted(
+        names & set(strings_in(response))
+    )
 
 
 async def compare_grants(kafka: str, tidings: str) -> int:
@@ -197,19 +205,19 @@ async def compare_grants(kafka: str, tidings: str) -> int:
     alices = [await log_in(address, "alice") for address in addresses]
     for kind, name, operation in GRANTS:
         for admin in admins:
-            await fill(admin)
+            await create_resources(admin)
             await set_acls(admin, (kind, name, 3, "User:alice", "*", operation, 3))
         for module, version, values, _ in REQUESTS:
-            if module in UNANSWERED:
+            if module in SKIPPED_APIS:
                 continue
             theirs, ours = [await outcome(alice, module, version, **values) for alice in alices]
-            if NO_ANSWER in (theirs, ours):
+            if NO_RESPONSE in (theirs, ours):
                 alices = [await log_in(address, "alice") for address in addresses]
             if theirs != ours:
                 count += 1
-                right = f"{Operation(operation).name} on {kind.name}"
-                say(f"{module} with {right}: Apache Kafka {theirs}, Tidings {ours}")
-    say(f"{len(GRANTS) * len(REQUESTS)} requests with one right each: {count} differ")
+                grant = f"{Operation(operation).name} on {kind.name}"
+                print_line(f"{module} with {grant}: Apache Kafka {theirs}, Tidings {ours}")
+    print_line(f"{len(GRANTS) * len(REQUESTS)} requests with one ACL each: {count} differ")
     return count
 
 
@@ -228,13 +236,17 @@ def random_rule(rng: random.Random) -> Rule:
 
 async def operations(client: Client) -> dict[str, set[str] | ErrorCode]:
     """Return a client's authorized operations on each topic, or the error."""
-    asked: dict[str, Any] = {"topics": [{"name": name} for name in TOPICS]}
-    asked["allow_auto_topic_creation"] = False
-    answer = await client.ask("metadata", 9, **asked, include_topic_authorized_operations=True)
+    request: dict[str, Any] = {"topics": [{"name": name} for name in TOPICS]}
+    request["allow_auto_topic_creation"] = False
+    response = await client.ask("metadata", 9, **request, include_topic_authorized_operations=True)
     return {
         topic.name: topic.error_code
-        or {each.name for each in Operation if topic.topic_authorized_operations >> each & 1}
-        for topic in answer.topics
+        or {
+            operation.name
+            for operation in Operation
+            if topic.topic_authorized_operations >> operation & 1
+        }
+        for topic in response.topics
     }
 
 
@@ -244,18 +256,20 @@ async def compare_matching(kafka: str, tidings: str) -> int:
     admins = [await log_in(address, "admin") for address in (kafka, tidings)]
     alices = [await log_in(address, "alice") for address in (kafka, tidings)]
     for admin in admins:
-        await create(admin, *TOPICS)
+        await create_topics(admin, *TOPICS)
     for seed in range(ROUNDS):
         rng = random.Random(seed)
-        rules = [random_rule(rng) for _ in range(ACLS_A_ROUND)]
+        rules = [random_rule(rng) for _ in range(ACLS_PER_ROUND)]
         for admin in admins:
             await set_acls(admin, *rules)
         theirs, ours = [await operations(alice) for alice in alices]
         for name in TOPICS:
             if theirs[name] != ours[name]:
                 count += 1
-                say(f"seed {seed}, {name}: Apache Kafka {theirs[name]}, Tidings {ours[name]}")
-    say(f"{ROUNDS * len(TOPICS)} topics under random ACLs: {count} differ")
+                print_line(
+                    f"seed {seed}, {name}: Apache Kafka {theirs[name]}, Tidings {ours[name]}"
+                )
+    print_line(f"{ROUNDS * len(TOPICS)} topics under random ACLs: {count} differ")
     return count
 
 
@@ -272,13 +286,13 @@ def tidings() -> Iterator[str]:
 
 def main() -> None:
     """Compare; exit with status 1 if anything differs."""
-    known = " ".join(f'user_{name}="{password}"' for name, password in USERS.items())
+    user_options = " ".join(f'user_{name}="{password}"' for name, password in USERS.items())
     module = "org.apache.kafka.common.security.plain.PlainLoginModule"
     protocols = "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT"
     settings = [
         f"listener.security.protocol.map={protocols}",
         "sasl.enabled.mechanisms=PLAIN",
-        f"listener.name.sasl_plaintext.plain.sasl.jaas.config={module} required {known};",
+        f"listener.name.sasl_plaintext.plain.sasl.jaas.config={module} required {user_options};",
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users=User:admin;User:ANONYMOUS",
     ]

@@ -1,4 +1,4 @@
-"""Makes the mistakes of transaction_mistakes.py on Tidings and on Apache Kafka.
+"""Runs the invalid transactions of transaction_mistakes.py on Tidings and on Apache Kafka.
 
 It prints the error codes that differ. The exit status is 1 if there are any.
 """

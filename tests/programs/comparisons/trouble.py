@@ -1,9 +1,10 @@
-"""Causes the same trouble with Apache Kafka: `python -m tests.programs.comparisons.trouble`.
+"""Checks that each kind of trouble has the same effect as the real fault on Apache Kafka.
 
-`make clients` runs it too. An application copies records with each kind of trouble in `causes`, and
-must write the same records, with the same duplicates, as with Tidings. Two kinds only change what a
-consumer receives. `scenarios` and `wire_scenarios` have the other kinds. An optional argument is a
-regular expression that selects kinds.
+    python -m tests.programs.comparisons.trouble [PATTERN]
+
+For each kind in `causes`, an application must write the same records and duplicates on both
+brokers. Two kinds only change what a consumer receives, and the remaining ones are in `scenarios`
+and `wire_scenarios`. PATTERN is a regular expression that selects kinds. Part of `make clients`.
 """
 
 import asyncio
@@ -36,8 +37,8 @@ from tidings.testing.trouble.plan import Plan
 
 PRICES = [(b"apples", b"1"), (b"apples", b"2"), (b"apples", b"3"), (b"pears", b"4")]
 
-SMALLEST = {"fetch_max_bytes": 1, "max_partition_fetch_bytes": 1}
-"""A consumer with these limits gets one batch at a time, as all do with `small batches`."""
+MINIMAL_FETCH = {"fetch_max_bytes": 1, "max_partition_fetch_bytes": 1}
+"""With these limits, each fetch returns one batch, which is what `small batches` simulates."""
 
 CLUSTER_ID = "AAAAAAAAAAAAAAAAAAAAAA"
 """The cluster id that `brokers.kafka` uses."""
@@ -51,16 +52,16 @@ def _settings(kind: str) -> dict[str, object]:
 
 
 async def _polls(address: str, **limits: int) -> list[list[int]]:
-    """Return the offsets that each poll of a consumer gets, from the beginning to the end."""
+    """Consume `prices` from the beginning, and return the offsets of each poll."""
     consumer = aiokafka.AIOKafkaConsumer(
         "prices", bootstrap_servers=address, auto_offset_reset="earliest", **limits
     )
-    found: list[list[int]] = [[]]
+    polls: list[list[int]] = [[]]
     async with consumer:
-        while found[-1][-1:] != [len(PRICES) - 1]:
+        while polls[-1][-1:] != [len(PRICES) - 1]:
             for records in (await consumer.getmany(timeout_ms=1000)).values():
-                found += [[record.offset for record in records]]
-    return found[1:]
+                polls += [[record.offset for record in records]]
+    return polls[1:]
 
 
 # Tidings ----------------------------------------------------------------------------------------
@@ -75,10 +76,10 @@ def _copy_with_tidings(name: str, kafka: RunningBroker) -> Counts:
     return Counter(record.value for record in kafka.records("invoices", committed=False))
 
 
-def _reading_from_tidings(
+def _polls_with_tidings(
     kafka: RunningBroker, name: str, configs: dict[str, str]
 ) -> list[list[int]]:
-    """Return what a consumer gets with a kind of trouble."""
+    """Return the offsets of each poll under one kind of trouble."""
     with forced(kind_named(name)):
         kafka.begin_trouble(Plan(1))
         kafka.reset()
@@ -109,26 +110,26 @@ async def _copy_with_kafka(name: str, cluster: KafkaCluster) -> Counts:
     return await read_invoices(cluster.address)
 
 
-async def _fill(address: str, configs: dict[str, str]) -> None:
+async def _produce_prices(address: str, configs: dict[str, str]) -> None:
     await create_topics(address, {"prices": configs})
     async with aiokafka.AIOKafkaProducer(bootstrap_servers=address) as producer:
         for key, value in PRICES:
             await producer.send_and_wait("prices", value, key)
-            await asyncio.sleep(LATER_S)
+            await asyncio.sleep(SEGMENT_GAP_S)
 
 
-async def _once_compacted(address: str) -> list[int]:
+async def _await_compaction(address: str) -> list[int]:
     """Return the offsets that are left when Kafka has compacted all but the active segment."""
-    before: list[int] = []
+    previous: list[int] = []
     while True:
-        found = list(chain.from_iterable(await _polls(address)))
-        if len(found) < len(PRICES) and found == before:
-            return found
-        before = found
+        offsets = list(chain.from_iterable(await _polls(address)))
+        if len(offsets) < len(PRICES) and offsets == previous:
+            return offsets
+        previous = offsets
         await asyncio.sleep(CONFIG_PAUSE_S)
 
 
-LATER_S = 0.01
+SEGMENT_GAP_S = 0.01
 """The delay that puts each record into its own segment, as `COMPACTED` requires."""
 
 
@@ -150,13 +151,13 @@ async def create_topics(address: str, topics: dict[str, dict[str, str]]) -> None
 
 @contextmanager
 def _second_node(first: Path, advertise: str) -> Iterator[brokers.Broker]:
-    """Run another node of the cluster whose first one has its properties in this folder."""
+    """Run a second Kafka node. `first` is the folder with the first node's properties."""
     port = free_port()
-    known = dict(
+    configs = dict(
         line.split("=", 1) for line in (first / "server.properties").read_text().splitlines()
     )
     with tempfile.TemporaryDirectory(prefix="tidings-kafka-") as folder:
-        known |= {
+        configs |= {
             "process.roles": "broker",
             "node.id": "2",
             "listeners": f"PLAINTEXT://127.0.0.1:{port}",
@@ -164,11 +165,11 @@ def _second_node(first: Path, advertise: str) -> Iterator[brokers.Broker]:
             "log.dirs": f"{folder}/data",
         }
         properties = Path(folder) / "server.properties"
-        properties.write_text("".join(f"{name}={value}\n" for name, value in known.items()))
+        properties.write_text("".join(f"{name}={value}\n" for name, value in configs.items()))
         java = fetched.java(brokers.HEAP, "-cp", f"{fetched.kafka_jars()}/*")
-        formatting = ["format", "--cluster-id", CLUSTER_ID, "--config", str(properties)]
+        format_arguments = ["format", "--cluster-id", CLUSTER_ID, "--config", str(properties)]
         subprocess.run(
-            [*java, "kafka.tools.StorageTool", *formatting], check=True, capture_output=True
+            [*java, "kafka.tools.StorageTool", *format_arguments], check=True, capture_output=True
         )
         with brokers._running([*java, "kafka.Kafka", str(properties)], port) as node:
             yield node
@@ -205,18 +206,18 @@ async def kafka_cluster() -> AsyncIterator[KafkaCluster]:
 
 
 async def _small_batches_with_kafka(cluster: KafkaCluster) -> object:
-    await _fill(cluster.address, {})
-    return await _polls(cluster.address, **SMALLEST)
+    await _produce_prices(cluster.address, {})
+    return await _polls(cluster.address, **MINIMAL_FETCH)
 
 
 def _compaction_with_tidings(kafka: RunningBroker) -> object:
-    polls = _reading_from_tidings(kafka, "just compacted", {"cleanup.policy": "compact"})
+    polls = _polls_with_tidings(kafka, "just compacted", {"cleanup.policy": "compact"})
     return list(chain.from_iterable(polls))
 
 
 async def _compaction_with_kafka(cluster: KafkaCluster) -> object:
-    await _fill(cluster.address, COMPACTED)
-    return await _once_compacted(cluster.address)
+    await _produce_prices(cluster.address, COMPACTED)
+    return await _await_compaction(cluster.address)
 
 
 ALL_SCENARIOS = {
@@ -225,7 +226,7 @@ ALL_SCENARIOS = {
         for name in CAUSES
     },
     "small batches": Scenario(
-        lambda kafka: _reading_from_tidings(kafka, "small batches", {}), _small_batches_with_kafka
+        lambda kafka: _polls_with_tidings(kafka, "small batches", {}), _small_batches_with_kafka
     ),
     "just compacted": Scenario(_compaction_with_tidings, _compaction_with_kafka),
     **SCENARIOS,

@@ -1,4 +1,4 @@
-"""`make dist`: builds the distributions into dist/, checks them, and tries each as a user would.
+"""`make dist`: builds the distributions into dist/, checks them, and installs and runs each.
 
 They are the sdist, a pure-Python wheel, and a wheel with the extension modules for this platform.
 Windows uses the pure wheel.
@@ -25,7 +25,7 @@ sys.exit(found != [sys.argv[1] == "True"] * 2 and f"extension modules: {found}")
 
 
 def build(scratch):
-    """Build the wheels from the sdist, which proves that it is complete."""
+    """Build the wheels from the sdist, which proves that the sdist is complete."""
     shutil.rmtree(DIST, ignore_errors=True)
     uv_build = [
         TOOLS / "uv",

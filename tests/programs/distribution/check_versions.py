@@ -1,6 +1,6 @@
 """`make versions`: runs tests with the lowest or the newest dependencies that we allow.
 
-Usage: check_versions.py lowest|newest PYTHON [ARGUMENTS OF PYTEST]
+Usage: check_versions.py lowest|newest PYTHON [PYTEST_ARGUMENTS]
 """
 
 import sys
@@ -29,10 +29,10 @@ NEED_EXTENSIONS = [
     "test_released_table.py::test_released_table_grows_joins_and_gets_integers",
     "test_same_rows.py::test_query_table_and_export_agree_with_the_records",
 ]
-"""They read tables with DuckDB's extensions, whose packages fit only the locked DuckDB."""
+"""Tests that need DuckDB extensions, whose packages work only with the locked DuckDB version."""
 
 NEED_LOCKED_CLICK = ["test_outline_completes_the_same_words"]
-"""The outline was written with the locked click. Others may spell choices differently."""
+"""The help outline was generated with the locked click; other versions may differ."""
 
 
 def main(versions, python, *arguments):
@@ -42,18 +42,18 @@ def main(versions, python, *arguments):
     pins = folder / "pins.txt"
     compile_options = ["--quiet", "--no-header", "--no-annotate", "--only-binary", ":all:"]
     if versions == "newest":
-        # Its wheels follow a new Python late, and its one compiled module is small.
+        # PyIceberg's wheels lag behind new Python versions, and it is quick to compile.
         compile_options += ["--no-binary", "pyiceberg"]
     run(
         *(TOOLS / "uv", "pip", "compile", *compile_options, "--python", folder),
         *("--resolution", resolution, "--all-extras", ROOT / "pyproject.toml", "-o", pins),
     )
-    # The test tools get the newest versions that go with the pinned dependencies.
+    # The test tools get the newest versions that are compatible with the pinned dependencies.
     group = tomllib.loads((ROOT / "pyproject.toml").read_text())["dependency-groups"]["dev"]
     tools = [requirement for requirement in group if isinstance(requirement, str)]
     tools = [name for name in tools if not name.startswith(("duckdb", "mypy", "ruff", "types-"))]
     install(programs, "--requirement", pins, "--editable", ROOT, *tools)
-    # Old packages on a new Python, and new packages, warn of deprecations that users do not see.
+    # Unlocked versions emit deprecation warnings, which Python hides from users by default.
     warnings = ["-W", "ignore::DeprecationWarning", "-W", "ignore::PendingDeprecationWarning"]
     run(
         programs / "python",

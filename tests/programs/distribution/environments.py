@@ -1,4 +1,4 @@
-"""Virtual environments outside the checkout, made with uv."""
+"""Virtual environments outside the checkout, created with uv."""
 
 import os
 import subprocess

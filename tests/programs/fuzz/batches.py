@@ -47,19 +47,19 @@ DECOMPRESSED_BYTES_MAX = 256 * 1024
 
 def try_batch(data: bytes) -> None:
     """Check a batch both unchanged and with a corrected header."""
-    see(data)
+    check_batch(data)
     if len(data) >= HEADER_BYTES:
-        see(mended(data))
+        check_batch(with_valid_header(data))
 
 
-def mended(data: bytes) -> bytes:
+def with_valid_header(data: bytes) -> bytes:
     """Return a batch with a correct base offset, length, magic and checksum."""
     covered = data[21:]
     head = struct.pack(">qi4sbI", 0, len(data) - 12, data[12:16], 2, crc32c(covered))
     return head + covered
 
 
-def see(data: bytes) -> None:
+def check_batch(data: bytes) -> None:
     """Assert that a batch is either rejected, or accepted and readable."""
     for rules in RULES:
         outcome = accept(data, rules, produce_version=PRODUCE_VERSION, now_ms=NOW_MS)
@@ -68,11 +68,11 @@ def see(data: bytes) -> None:
             read(outcome.data, outcome.header.record_count)
         plain = accept_plain(TopicPartition("a", 0), data, rules, NOW_MS)
         if plain is not None:
-            assert isinstance(outcome, Accepted), f"{plain} was taken, but {outcome}"
+            assert isinstance(outcome, Accepted), f"only the fast path accepted {plain}: {outcome}"
             assert outcome.data == plain.data
     for limits in (NO_LIMITS, (0, NOW_MS, True)):
-        found = [walk(data, 0, len(data), 0, limits) for walk in (walk_records, walk_in_python)]
-        assert found[0] == found[1], f"{found[0]} in C, {found[1]} in Python"
+        results = [walk(data, 0, len(data), 0, limits) for walk in (walk_records, walk_in_python)]
+        assert results[0] == results[1], f"{results[0]} in C, {results[1]} in Python"
 
 
 def read(data: bytes, record_count: int) -> None:
@@ -82,7 +82,7 @@ def read(data: bytes, record_count: int) -> None:
 
 
 def main() -> None:
-    """Fuzz with libFuzzer's options; begin with real batches, or try the named file."""
+    """Run libFuzzer on a corpus of real batches, or replay the given input file."""
     decompress.__defaults__ = (DECOMPRESSED_BYTES_MAX,)
     options = [*sys.argv, f"-max_len={INPUT_BYTES_MAX}"]
     if not any(Path(argument).is_file() for argument in sys.argv[1:]):

@@ -1,6 +1,6 @@
 """Coverage-guided fuzzing of a broker's connection: `make fuzz`.
 
-An input is the bytes of one client. The broker may respond or close the connection. An unexpected
+Each input is a client's byte stream. The broker may respond or close the connection. An unexpected
 error or a leaked resource ends the run, and saves the input to a file. Brokers are reused across
 inputs.
 """
@@ -30,13 +30,13 @@ class Target:
         if self._input_count % INPUTS_PER_WORLD == 0:
             self._world.close()
             self._world = HostileWorld()
-        # In two pieces, so that a frame may begin in one and end in the other.
+        # Split the input, so that a frame can span two reads.
         middle = len(data) // 2
         self._world.send([data[:middle], data[middle:]])
 
 
 def main() -> None:
-    """Fuzz with libFuzzer's options; begin with one request of each kind, or try the named file."""
+    """Run libFuzzer on a corpus with one request per API, or replay the given input file."""
     if any(Path(argument).is_file() for argument in sys.argv[1:]):
         atheris.Setup(sys.argv, Target())
         atheris.Fuzz()

@@ -1,8 +1,8 @@
-"""Hostile Produce requests, guided by coverage: `make fuzz`.
+"""Coverage-guided fuzzing of the Produce codecs: `make fuzz`.
 
-Whatever the compiled codec accepts, the one in Python reads and answers alike. Nearly every altered
-byte of a batch fails its checksum, so each input is also tried as the batch of a valid request,
-with a length and a checksum that fit.
+For any request that the compiled codec accepts, the Python codec must give the same result and
+response. Nearly every mutation of a batch fails its checksum, so each input is also tried as the
+batch of a valid request, with a corrected length and checksum.
 """
 
 import sys
@@ -12,7 +12,7 @@ from pathlib import Path
 import atheris
 
 with atheris.instrument_imports(include=["tidings"]):
-    from tests.programs.fuzz.batches import DECOMPRESSED_BYTES_MAX, mended
+    from tests.programs.fuzz.batches import DECOMPRESSED_BYTES_MAX, with_valid_header
     from tests.support.kafka.produce_requests import BATCHES, compare, produce_frame
     from tidings.kafka.handlers.produce_codec import VERSIONS
     from tidings.protocol.batches.compression import decompress
@@ -20,14 +20,14 @@ with atheris.instrument_imports(include=["tidings"]):
 
 
 def try_input(data: bytes) -> None:
-    """Compare the codecs on some bytes: as a request, and as a batch."""
+    """Compare the codecs on the input, both as a request and as a batch."""
     compare(data)
     if len(data) >= HEADER_BYTES:
-        compare(produce_frame(9, [("a", [(0, mended(data))])]))
+        compare(produce_frame(9, [("a", [(0, with_valid_header(data))])]))
 
 
 def main() -> None:
-    """Fuzz with libFuzzer's options; begin with valid requests, or try the named file."""
+    """Run libFuzzer on a corpus of valid requests, or replay the given input file."""
     decompress.__defaults__ = (DECOMPRESSED_BYTES_MAX,)
     with tempfile.TemporaryDirectory() as corpus:
         options = list(sys.argv)

@@ -7,12 +7,12 @@ import pytest
 from tests.programs.image.docker import cluster_at, consume, produce
 from tests.support.cli.compose_files import COMPOSE_FILES, warned_settings
 
-SINGLE = [param for param in COMPOSE_FILES if "listeners" in param.values[0]["expected"]]
-OTHERS = [param for param in COMPOSE_FILES if param not in SINGLE]
+SUPPORTED = [param for param in COMPOSE_FILES if "listeners" in param.values[0]["expected"]]
+UNSUPPORTED = [param for param in COMPOSE_FILES if param not in SUPPORTED]
 
 
 def service_of(case, folder):
-    """Return the service as its author wrote it, but with ports on the loopback interface."""
+    """Return a case's original service definition, with its ports bound to loopback."""
     service = {
         "hostname": case.get("hostname", case["service"]),
         "environment": case["environment"],
@@ -33,8 +33,8 @@ def service_of(case, folder):
     return service
 
 
-@pytest.mark.parametrize("case", SINGLE)
-def test_single_broker_serves_as_its_author_meant(project, tmp_path_factory, case):
+@pytest.mark.parametrize("case", SUPPORTED)
+def test_single_broker_compose_file_works_unchanged(project, tmp_path_factory, case):
     name, expected = case["service"], case["expected"]
     project.write({name: service_of(case, tmp_path_factory.mktemp("mounts"))})
     project.up()
@@ -51,7 +51,7 @@ def test_single_broker_serves_as_its_author_meant(project, tmp_path_factory, cas
         produce(reachable[0], b"one")
         assert consume(reachable[0]) == [b"one"]
     else:
-        # The author's clients run in containers.
+        # No listener is reachable from the host, so run the clients in the container.
         address = next(iter(expected["listeners"].values()))
         script = (
             f"tidings topics create checks -b {address}; echo one | tidings produce checks -b "
@@ -64,8 +64,8 @@ def is_bound_to_loopback(case, port):
     return f"://localhost:{port}" in case["environment"].get("KAFKA_LISTENERS", "")
 
 
-@pytest.mark.parametrize("case", OTHERS)
-def test_broker_that_cannot_work_as_meant_says_so(project, tmp_path, case):
+@pytest.mark.parametrize("case", UNSUPPORTED)
+def test_unsupported_compose_file_causes_error_or_warning(project, tmp_path, case):
     name, expected = case["service"], case["expected"]
     idle = {"entrypoint": ["sleep", "infinity"], "healthcheck": {"disable": True}}
     siblings = dict.fromkeys(case.get("siblings", []), idle)

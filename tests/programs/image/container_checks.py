@@ -17,19 +17,19 @@ def check_record_survives_a_new_container(project):
     project.up()
     produce(ADDRESS, b"kept")
     project("stop")
-    assert project.exit_status("kafka") == 0, "SIGTERM ends the broker, not SIGKILL"
+    assert project.exit_status("kafka") == 0, "the broker did not exit cleanly on SIGTERM"
     project("down")
     project.up()
     assert consume(ADDRESS) == [b"kept"]
 
 
 @pytest.mark.parametrize("volume", ["/data", *VOLUMES])
-def test_volume_keeps_the_data_with_a_read_only_root(project, volume):
+def test_volume_persists_data_with_read_only_root_filesystem(project, volume):
     project.write({"kafka": BROKER | HARDENED | {"volumes": [f"records:{volume}"]}})
     check_record_survives_a_new_container(project)
 
 
-def test_data_in_the_working_directory_is_found_beside_a_new_volume(project):
+def test_existing_data_volume_is_preferred_to_a_new_empty_volume(project):
     project.write({"kafka": BROKER | {"volumes": ["records:/data"]}})
     project.up()
     produce(ADDRESS, b"kept")
@@ -41,7 +41,7 @@ def test_data_in_the_working_directory_is_found_beside_a_new_volume(project):
 
 @pytest.fixture
 def bind_mount(tmp_path):
-    """Return a function that mounts a private folder of a user."""
+    """Return a function that creates a bind mount accessible only to a given uid."""
 
     def mount(uid, target):
         folder = tmp_path / "bind"
@@ -66,7 +66,7 @@ def test_broker_runs_as_the_owner_of_a_bind_mount(project, bind_mount, uid, targ
 
 
 @pytest.mark.parametrize(("uid", "options"), [(0, {}), (1234, {}), (1000, HARDENED)])
-def test_other_owner_gets_an_error_whose_advice_works(project, bind_mount, uid, options):
+def test_bind_mount_permission_error_suggests_a_working_user(project, bind_mount, uid, options):
     service = BROKER | options | bind_mount(uid, "/kafka")
     project.write({"kafka": service})
     assert f'`user: "{uid}"`' in project("run", "--rm", "kafka", status=2)
@@ -75,7 +75,7 @@ def test_other_owner_gets_an_error_whose_advice_works(project, bind_mount, uid, 
     produce(ADDRESS, b"one")
 
 
-def test_host_and_containers_are_each_sent_to_an_address_that_they_reach(project):
+def test_advertised_address_is_reachable_from_host_and_containers(project):
     script = """
         kafka-topics --bootstrap-server kafka:9092 --create --topic checks
         kafka-configs --bootstrap-server kafka:9092 --alter --topic checks \\
@@ -92,21 +92,21 @@ def test_host_and_containers_are_each_sent_to_an_address_that_they_reach(project
     assert consume(ADDRESS) == [b"inside"]
 
 
-@pytest.mark.skipif(IMAGE != "tidings", reason="the examples name this image")
+@pytest.mark.skipif(IMAGE != "tidings", reason="the examples use the image `tidings`")
 @pytest.mark.parametrize(
-    ("name", "ports", "inside"),
+    ("name", "ports", "service"),
     [("compose-single.yaml", [9092], "kafka"), ("compose.yaml", [9092, 9093, 9094], "broker-2")],
 )
-def test_example_keeps_its_records(name, ports, inside):
+def test_example_compose_file_keeps_records_across_recreation(name, ports, service):
     project = Project(ROOT / "examples" / name)
     try:
         project.up()
-        project.shell(inside, f"cub kafka-ready -b {inside}:19092 {len(ports)} 60")
+        project.shell(service, f"cub kafka-ready -b {service}:19092 {len(ports)} 60")
         assert [int(address[-4:]) for address in cluster_at(ADDRESS)[0]] == ports
         produce(ADDRESS, b"kept")
         project("down")
         project.up()
         assert consume(f"127.0.0.1:{ports[-1]}") == [b"kept"]
-        assert project.shell(inside, f"tidings consume checks -b {inside}:19092") == "kept\n"
+        assert project.shell(service, f"tidings consume checks -b {service}:19092") == "kept\n"
     finally:
         project("down", "--volumes", "--timeout=0")

@@ -40,12 +40,12 @@ class Project:
     file: Path
 
     def __call__(self, *arguments: str, status: int | None = 0, stdin: str = "") -> str:
-        """Run a command of Compose."""
+        """Run a Compose command."""
         options = ["--project-name=tidings-checks", f"--file={self.file}"]
         return run(*COMPOSE, *options, *arguments, status=status, stdin=stdin)
 
     def write(self, services: Mapping[str, Mapping[str, object]]) -> None:
-        """Write the file. Services get the image, and may use the volume `records`."""
+        """Write the Compose file. Services use the tested image, and may mount `records`."""
         with_image = {name: {"image": IMAGE, **service} for name, service in services.items()}
         self.file.write_text(json.dumps({"services": with_image, "volumes": {"records": {}}}))
 
@@ -58,7 +58,7 @@ class Project:
             raise
 
     def exit_status(self, service: str) -> int:
-        """Wait until a service has ended, and return its exit status."""
+        """Wait until a service has exited, and return its exit status."""
         return int(run("docker", "wait", self("ps", "--all", "--quiet", service).strip()))
 
     def shell(self, service: str, script: str) -> str:

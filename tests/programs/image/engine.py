@@ -1,4 +1,4 @@
-"""Runs a private Docker engine, for machines that have none and can reach no image registry.
+"""Runs a private Docker engine, for machines without Docker or access to an image registry.
 
 This needs root on Debian, and micromamba for Compose, because Debian's is too old.
 """
@@ -64,7 +64,7 @@ def _build_base(programs: Path, folder: Path) -> None:
             *(f"--include={','.join(_BASE_PACKAGES)}", release, str(root), mirror),
         ]
     )
-    # With no sources, `apt-get install` succeeds offline for the packages that are there.
+    # With no sources, `apt-get install` succeeds offline for packages that are already installed.
     (root / "etc/apt/sources.list").write_text("")
     version = (root / "usr/bin/python3").readlink().name.removeprefix("python")
     download = [
@@ -90,11 +90,15 @@ def private_engine(programs: Path, base: Path) -> Iterator[dict[str, str]]:
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     # The engine and containerd write to fixed paths. Keep those changes in this namespace.
     subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)
-    for fixed in ("etc", "opt"):
+    for directory in ("etc", "opt"):
         for layer in ("upper", "work"):
-            Path(f"/run/{fixed}-{layer}").mkdir()
-        layers = f"lowerdir=/{fixed},upperdir=/run/{fixed}-upper,workdir=/run/{fixed}-work"
-        subprocess.run(["mount", "-t", "overlay", "-o", layers, "overlay", f"/{fixed}"], check=True)
+            Path(f"/run/{directory}-{layer}").mkdir()
+        layers = (
+            f"lowerdir=/{directory},upperdir=/run/{directory}-upper,workdir=/run/{directory}-work"
+        )
+        subprocess.run(
+            ["mount", "-t", "overlay", "-o", layers, "overlay", f"/{directory}"], check=True
+        )
     with tempfile.TemporaryDirectory() as folder:
         compose = fetched.conda_programs("docker-compose")
         libraries = next(programs.glob("usr/lib/*/xtables"))
@@ -108,8 +112,8 @@ def private_engine(programs: Path, base: Path) -> Iterator[dict[str, str]]:
             *(f"--data-root={base.parent}/engine", f"--exec-root={folder}/state"),
             *("--default-ulimit=nofile=4096:4096", "--log-level=error"),
         ]
-        own = {"LD_LIBRARY_PATH": str(libraries.parent), "XTABLES_LIBDIR": str(libraries)}
-        with subprocess.Popen(command, env=environment | own) as engine:
+        library_paths = {"LD_LIBRARY_PATH": str(libraries.parent), "XTABLES_LIBDIR": str(libraries)}
+        with subprocess.Popen(command, env=environment | library_paths) as engine:
             try:
                 _wait_for(engine, environment)
                 _add_images(base, environment)
@@ -133,6 +137,6 @@ def _wait_for(engine: subprocess.Popen[bytes], environment: dict[str, str]) -> N
 def _add_images(base: Path, environment: dict[str, str]) -> None:
     if not _succeeds(environment, "docker", "image", "inspect", BASE_IMAGE):
         subprocess.run(["docker", "import", str(base), BASE_IMAGE], env=environment, check=True)
-    # Only this engine knows the stand-in by the name that examples/compose.yaml uses.
+    # Tag our substitute with the name that examples/compose.yaml uses. No other engine sees it.
     build = ["docker", "build", "--quiet", "--tag=postgres:17", "-"]
     subprocess.run(build, input=_POSTGRES.read_bytes(), env=environment, check=True)

@@ -1,6 +1,6 @@
 """Builds the image, and runs the checks in this folder on a real Docker engine.
 
-    python -m tests.programs.image.run IMAGE [OPTIONS OF PYTEST]
+    python -m tests.programs.image.run IMAGE [PYTEST_OPTIONS]
 
 If the machine has no engine, a private one runs in new network and mount namespaces.
 """

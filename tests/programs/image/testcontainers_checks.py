@@ -24,7 +24,7 @@ OFFLINE = {
 
 
 @contextlib.contextmanager
-def started(library, *arguments):
+def running_container(library, *arguments):
     run("docker", "tag", IMAGE, TAGGED)
     command = [*fetched.testcontainers_programs()[library], TAGGED, *arguments]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
@@ -48,8 +48,8 @@ def started(library, *arguments):
         ),
     ],
 )
-def test_module_starts_a_broker_that_the_host_can_use(library, mode):
-    with started(library, mode) as address:
+def test_testcontainers_broker_is_usable_from_the_host(library, mode):
+    with running_container(library, mode) as address:
         produce(address, b"one")
         assert consume(address) == [b"one"]
 
@@ -64,6 +64,6 @@ def test_node_module_creates_its_scram_user(mode):
         # The certificate is not for 127.0.0.1.
         "enable.ssl.certificate.verification": "false",
     }
-    with started("node-12", mode, str(KEYSTORE)) as address:
+    with running_container("node-12", mode, str(KEYSTORE)) as address:
         produce(address, b"one", security)
         assert consume(address, security) == [b"one"]

@@ -56,13 +56,13 @@ MAPPING_RULES = {
         f"{_SERVER_RULES},RULE:^O=A .*,CN=client$/client/,RULE:^.*$/ANONYMOUS/"
     ),
 }
-"""The equivalent of a test's principal builder for certificates, by its class."""
+"""The principal mapping rules that replace each test's principal builder class."""
 
 _SETTING_OF_FIELD = {field: setting for setting, field in FIELDS.items()}
 
 
 def settings_of(specification) -> dict[str, str]:
-    """Return the settings for a broker, by their name in a settings file, without its store."""
+    """Return a broker's settings by name, except for its store."""
     properties, listeners = specification["properties"], specification["listeners"]
     settings = {
         "node_id": properties["node.id"],

@@ -125,7 +125,7 @@ def run_class(process: subprocess.Popen[str], name: str, results: Results) -> bo
 
 def run_classes(names: list[str], results: Results) -> None:
     """Run the classes that no other worker has claimed. The caller is in a new namespace."""
-    # A file system in memory that only this namespace sees: syncs are free, and nothing is left.
+    # A tmpfs private to this namespace makes syncs cheap, and needs no cleanup.
     folder = Path("/dev/shm")
     subprocess.run(["mount", "-t", "tmpfs", "none", str(folder)], check=True)
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
@@ -159,14 +159,14 @@ def run_workers(names: list[str], results: Results, jobs: int) -> None:
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("classes", nargs="*", help="Ends of class names. Default: all classes.")
+    parser.add_argument("classes", nargs="*", help="Class name suffixes. Default: all classes.")
     parser.add_argument(
         "--results",
         type=Path,
         default=ROOT / "build" / "kafka-tests",
         help="The folder for results and logs.",
     )
-    parser.add_argument("--jobs", type=int, default=3, help="Classes that run at once.")
+    parser.add_argument("--jobs", type=int, default=3, help="Number of parallel workers.")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--resume", action="store_true", help="Run only tests without a result.")
     mode.add_argument("--retry", action="store_true", help="Resume, and repeat unexpected results.")

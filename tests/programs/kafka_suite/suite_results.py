@@ -71,8 +71,10 @@ class Results:
     def forget(self, name: str, methods: Collection[str]) -> None:
         """Remove the results of methods, so that they run again."""
         if methods:
-            kept = [line for line in self._lines(name) if json.loads(line)["method"] not in methods]
-            self.path(name).write_text("".join(f"{line}\n" for line in kept))
+            remaining = [
+                line for line in self._lines(name) if json.loads(line)["method"] not in methods
+            ]
+            self.path(name).write_text("".join(f"{line}\n" for line in remaining))
             self._marker(name).unlink(missing_ok=True)
 
     def clear(self, name: str) -> None:
@@ -84,7 +86,7 @@ class Failure(NamedTuple):
     kind: str
     reason: str
     error: str
-    """A text that each stack trace must contain."""
+    """A substring that each stack trace must contain."""
     may_pass: bool
 
 
@@ -117,7 +119,7 @@ class Expectations:
         return expectations
 
     def select(self, suffixes: Sequence[str]) -> list[str]:
-        """Return the classes with these last components; all if there are none.
+        """Return the classes that match these name suffixes, or all if none are given.
 
         Raises:
             LookupError: A name matches no class, or several.
@@ -131,7 +133,7 @@ class Expectations:
         return selected or self.classes
 
     def unexpected(self, name: str, methods: Mapping[str, list[str]]) -> list[str]:
-        """Return the methods that passed but are listed, or failed in a way that is not."""
+        """Return the methods whose result differs from the expectation."""
 
         def is_expected(method: str, traces: list[str]) -> bool:
             failure = self.failures[name].get(method)

@@ -12,7 +12,7 @@ from pathlib import Path
 from urllib.error import URLError
 
 from tests import ROOT
-from tests.support.servers.fetched import Missing, _kept, _run, java, spark, trino
+from tests.support.servers.fetched import Missing, java, kept, run, spark, trino
 from tests.support.servers.ports import free_port
 
 HERE = Path(__file__).parent
@@ -21,7 +21,7 @@ PAGE = ROOT / "docs" / "tables.md"
 
 WAIT_TIMEOUT_S = 1200.0
 
-ANSWER_S = 30.0
+REQUEST_TIMEOUT_S = 30.0
 """Trino responds at least once per second, with the URL of the next result page."""
 
 STARTING = "SERVER_STARTING_UP"
@@ -44,14 +44,14 @@ print(connection.query(sys.argv[2], "CSV"))
 Row = Sequence[object]
 
 
-def lines_for(language: str, having: str, catalog: str) -> str:
-    """Return the lines of docs/tables.md that contain a word, adapted to this catalog."""
-    found = re.findall(rf"```{language}\n(.*?)```", PAGE.read_text(), re.DOTALL)
-    (text,) = [each for each in found if having in each]
+def documented_config(language: str, marker: str, catalog: str) -> str:
+    """Return the code block of docs/tables.md that contains `marker`, with this catalog's URL."""
+    blocks = re.findall(rf"```{language}\n(.*?)```", PAGE.read_text(), re.DOTALL)
+    (text,) = [block for block in blocks if marker in block]
     return str(text.replace("http://127.0.0.1:8181", catalog))
 
 
-def ask_spark(catalog: str, question: str) -> Row:
+def query_spark(catalog: str, query: str) -> Row:
     """Return the first row of a Spark query.
 
     Raises:
@@ -59,17 +59,17 @@ def ask_spark(catalog: str, question: str) -> Row:
     """
     java()
     packages, jars = spark()
-    settings = lines_for("py", "spark.conf.set", catalog)
-    done = subprocess.run(
-        [sys.executable, HERE / "spark_reader.py", jars, settings, question],
+    settings = documented_config("py", "spark.conf.set", catalog)
+    result = subprocess.run(
+        [sys.executable, HERE / "spark_reader.py", jars, settings, query],
         env={**os.environ, "PYTHONPATH": str(packages), "SPARK_LOCAL_IP": "127.0.0.1"},
         capture_output=True,
         text=True,
         timeout=WAIT_TIMEOUT_S,
         check=False,
     )
-    assert done.returncode == 0, done.stderr[-3000:]
-    row: Row = json.loads(done.stdout.splitlines()[-1])
+    assert result.returncode == 0, result.stderr[-3000:]
+    row: Row = json.loads(result.stdout.splitlines()[-1])
     return row
 
 
@@ -78,34 +78,34 @@ def clickhouse() -> Path:
 
     def install(folder: Path) -> None:
         options = ["--quiet", "--no-deps", "--target", str(folder), CHDB]
-        _run([sys.executable, "-m", "pip", "install", *options])
+        run([sys.executable, "-m", "pip", "install", *options])
 
-    return _kept("clickhouse", [CHDB], install)
+    return kept("clickhouse", [CHDB], install)
 
 
-def ask_clickhouse(catalog: str, question: str) -> Row:
-    """Return the first row of a result of ClickHouse, whose cells must be integers."""
-    setup = lines_for("sql", "DataLakeCatalog", catalog)
-    question = re.sub(r"tidings\.(topics\.\w+)", r"tidings.`\1`", question)
-    done = subprocess.run(
-        [sys.executable, "-c", CLICKHOUSE_READER, setup, question],
+def query_clickhouse(catalog: str, query: str) -> Row:
+    """Return the first row of a ClickHouse query, whose columns must be integers."""
+    setup = documented_config("sql", "DataLakeCatalog", catalog)
+    query = re.sub(r"tidings\.(topics\.\w+)", r"tidings.`\1`", query)
+    result = subprocess.run(
+        [sys.executable, "-c", CLICKHOUSE_READER, setup, query],
         env={**os.environ, "PYTHONPATH": str(clickhouse()), "AWS_EC2_METADATA_DISABLED": "true"},
         capture_output=True,
         text=True,
         timeout=WAIT_TIMEOUT_S,
         check=False,
     )
-    assert done.returncode == 0, done.stderr[-3000:]
-    return [int(cell) for cell in done.stdout.strip().split(",")]
+    assert result.returncode == 0, result.stderr[-3000:]
+    return [int(cell) for cell in result.stdout.strip().split(",")]
 
 
-def ask_trino(catalog: str, question: str, folder: Path) -> Row:
+def query_trino(catalog: str, query: str, folder: Path) -> Row:
     """Return the first row of a Trino query. Trino keeps its files in the folder.
 
     Raises:
         Missing: Trino cannot be installed.
     """
-    home = _home_of_java(TRINO_JAVA_MIN)
+    home = _java_home(TRINO_JAVA_MIN)
     server, port = trino(), free_port()
     settings: Mapping[str, str] = {
         "node.properties": f"node.environment=test\nnode.id=tidings\nnode.data-dir={folder}/data\n"
@@ -113,7 +113,7 @@ def ask_trino(catalog: str, question: str, folder: Path) -> Row:
         "config.properties": "coordinator=true\nnode-scheduler.include-coordinator=true\n"
         f"http-server.http.port={port}\ndiscovery.uri=http://127.0.0.1:{port}\n",
         "jvm.config": "-server\n-Xmx2G\n-XX:+UseSerialGC\n-XX:TieredStopAtLevel=1\n",
-        "catalog/tidings.properties": lines_for("properties", "connector.name", catalog),
+        "catalog/tidings.properties": documented_config("properties", "connector.name", catalog),
     }
     for name, text in settings.items():
         file = folder / "etc" / name
@@ -121,7 +121,7 @@ def ask_trino(catalog: str, question: str, folder: Path) -> Row:
         file.write_text(text)
     command = [server / "bin" / "launcher", "run", f"--etc-dir={folder}/etc"]
     with (folder / "trino.log").open("wb") as log:
-        # The launcher becomes the server, so that this ends it.
+        # The launcher execs the server, so terminating this process stops Trino.
         process = subprocess.Popen(
             command,
             stdout=log,
@@ -130,42 +130,42 @@ def ask_trino(catalog: str, question: str, folder: Path) -> Row:
         )
     with process:
         try:
-            return _answer_of_trino(f"http://127.0.0.1:{port}", question, process)
+            return _run_trino_query(f"http://127.0.0.1:{port}", query, process)
         finally:
             process.terminate()
 
 
-def _home_of_java(least: int) -> Path:
+def _java_home(version_min: int) -> Path:
     """Return the home folder of this Java version or a newer one."""
-    named = [Path(os.environ["JAVA_HOME"])] if "JAVA_HOME" in os.environ else []
-    for home in [*named, *sorted(Path("/usr/lib/jvm").glob("*"))]:
+    configured = [Path(os.environ["JAVA_HOME"])] if "JAVA_HOME" in os.environ else []
+    for home in [*configured, *sorted(Path("/usr/lib/jvm").glob("*"))]:
         release = home / "release"
-        found = release.exists() and re.search(r'JAVA_VERSION="(\d+)', release.read_text())
-        if found and int(found[1]) >= least:
+        match = release.exists() and re.search(r'JAVA_VERSION="(\d+)', release.read_text())
+        if match and int(match[1]) >= version_min:
             return home
-    raise Missing(f"Trino needs Java {least} or newer: set JAVA_HOME")
+    raise Missing(f"Trino needs Java {version_min} or newer: set JAVA_HOME")
 
 
-def _answer_of_trino(address: str, question: str, process: subprocess.Popen[bytes]) -> Row:
+def _run_trino_query(address: str, query: str, process: subprocess.Popen[bytes]) -> Row:
     deadline_s = time.perf_counter() + WAIT_TIMEOUT_S
-    first = urllib.request.Request(
-        f"{address}/v1/statement", question.encode(), {"X-Trino-User": "tidings"}
+    first_request = urllib.request.Request(
+        f"{address}/v1/statement", query.encode(), {"X-Trino-User": "tidings"}
     )
-    request, rows = first, list[Row]()
+    request, rows = first_request, list[Row]()
     while time.perf_counter() < deadline_s:
-        assert process.poll() is None, "Trino has ended: see its log"
+        assert process.poll() is None, "Trino exited; see its log"
         try:
-            with urllib.request.urlopen(request, timeout=ANSWER_S) as answer:
-                told = json.load(answer)
+            with urllib.request.urlopen(request, timeout=REQUEST_TIMEOUT_S) as response:
+                page = json.load(response)
         except (URLError, TimeoutError):
-            told = {"error": {"errorName": STARTING}}
-        rows += told.get("data", [])
-        if "error" in told:
-            assert told["error"]["errorName"] == STARTING, told["error"]["message"]
+            page = {"error": {"errorName": STARTING}}
+        rows += page.get("data", [])
+        if "error" in page:
+            assert page["error"]["errorName"] == STARTING, page["error"]["message"]
             time.sleep(1)
-            request, rows = first, []
-        elif "nextUri" in told:
-            request = urllib.request.Request(told["nextUri"])
+            request, rows = first_request, []
+        elif "nextUri" in page:
+            request = urllib.request.Request(page["nextUri"])
         else:
             return rows[0]
-    raise TimeoutError(f"Trino gave no answer in {WAIT_TIMEOUT_S:g} s")
+    raise TimeoutError(f"Trino returned no result within {WAIT_TIMEOUT_S:g} s")

@@ -1,10 +1,10 @@
-"""Writes the table of a topic while its broker is killed again and again, and lets others read it.
+"""Writes an Iceberg table under repeated kills, and checks it with external query engines.
 
     make lakehouse OPTIONS="--records 10000000 --kills 30 --seed 1"
 
-Records are produced over the whole time. SIGKILL ends the broker, or the process that writes the
-table, at random moments. Then Spark, ClickHouse and Trino join it with a second table and count the
-rows. Exits with 1 unless each record is there once, and names any reader that is not available.
+While records are produced, the broker or the table writer gets SIGKILL at random times. Then Spark,
+ClickHouse and Trino join the table with a second one and count the rows. The exit status is 1
+unless each record appears exactly once. Unavailable engines are reported and skipped.
 """
 
 import argparse
@@ -24,29 +24,29 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from tests.programs.chaos.broker import START_TIMEOUT_S, BrokerProcess
-from tests.programs.chaos.command import say
-from tests.programs.lakehouse.readers import Row, ask_clickhouse, ask_spark, ask_trino
+from tests.programs.chaos.command import print_line
+from tests.programs.lakehouse.readers import Row, query_clickhouse, query_spark, query_trino
 from tests.support.servers.fetched import Missing
 from tests.support.servers.ports import free_port
 
 PARTITIONS = 4
 
-LIFE_S = (1.0, 12.0)
+LIFETIME_S = (1.0, 12.0)
 """The range of lifetimes of a broker or table writer. A large commit takes several seconds."""
 
 TABLE_TIMEOUT_S = 600.0
 """The timeout for new rows after the last kill."""
 
 PAYMENTS = 10
-"""The first orders have a record in a second table."""
+"""The number of orders that have a matching row in the table `payments`."""
 
-QUESTION = """
+QUERY = """
 select count(*), count(distinct o.value.id), sum(o.value.id), count(p.value.order_id)
 from tidings.topics.orders o left join tidings.topics.payments p on p.value.order_id = o.value.id
 """
 
 
-class Orders(threading.Thread):
+class OrderProducer(threading.Thread):
     """Produces all records at an even rate, retrying until each is acknowledged."""
 
     def __init__(self, address: str, count: int, duration_s: float) -> None:
@@ -66,23 +66,25 @@ class Orders(threading.Thread):
         self.failures: list[str] = []
 
     def run(self) -> None:
-        began_s = time.perf_counter()
+        started_s = time.perf_counter()
         for number in range(self._count):
             order = {"id": number, "total": number / 2, "customer": {"city": f"c{number % 100}"}}
             value = json.dumps(order)
             while True:
                 try:
-                    self._producer.produce("orders", value, on_delivery=self._note)
+                    self._producer.produce("orders", value, on_delivery=self._on_delivery)
                     break
                 except BufferError:
                     self._producer.poll(0.1)
             if number % 1000 == 0:
                 self._producer.poll(0)
-                ahead_s = number / self._count * self._duration_s - (time.perf_counter() - began_s)
+                ahead_s = number / self._count * self._duration_s - (
+                    time.perf_counter() - started_s
+                )
                 time.sleep(max(ahead_s, 0))
         self._producer.flush()
 
-    def _note(self, error: object, _message: object) -> None:
+    def _on_delivery(self, error: object, _message: object) -> None:
         if error is not None:
             self.failures.append(str(error))
 
@@ -91,8 +93,8 @@ def create_topics(address: str) -> None:
     configs = {"table.enable": "true", "table.interval": "1s"}
     topics = [NewTopic(name, PARTITIONS, 1, config=configs) for name in ("orders", "payments")]
     client = AdminClient({"bootstrap.servers": address})
-    for creation in client.create_topics(topics).values():
-        creation.result(START_TIMEOUT_S)
+    for future in client.create_topics(topics).values():
+        future.result(START_TIMEOUT_S)
     producer = Producer({"bootstrap.servers": address})
     for number in range(PAYMENTS):
         producer.produce("payments", json.dumps({"order_id": number, "coupons": []}))
@@ -103,9 +105,9 @@ class Broker(BrokerProcess):
     """A broker whose child processes can be listed."""
 
     def table_writers(self) -> list[int]:
-        """Return the processes that write tables."""
-        number = self._running().pid
-        children = Path(f"/proc/{number}/task/{number}/children").read_text().split()
+        """Return the process ids of the table writers."""
+        pid = self._started_process().pid
+        children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
         return [
             int(child)
             for child in children
@@ -114,10 +116,10 @@ class Broker(BrokerProcess):
         ]
 
 
-def kill_again_and_again(broker: Broker, kills: int, rng: Random) -> None:
+def kill_repeatedly(broker: Broker, kills: int, rng: Random) -> None:
     counts = {"broker": 0, "writer": 0}
     for _ in range(kills):
-        time.sleep(rng.uniform(*LIFE_S))
+        time.sleep(rng.uniform(*LIFETIME_S))
         writers = broker.table_writers()
         if writers and rng.random() < 0.5:
             os.kill(writers[0], signal.SIGKILL)
@@ -125,16 +127,18 @@ def kill_again_and_again(broker: Broker, kills: int, rng: Random) -> None:
             continue
         broker.kill()
         broker.start()
-        assert broker.is_ready_within(START_TIMEOUT_S), f"the broker hangs: {broker.log}"
+        assert broker.is_ready_within(START_TIMEOUT_S), (
+            f"the broker did not start; see {broker.log}"
+        )
         counts["broker"] += 1
-    say(f"killed: the broker {counts['broker']} times, the writer of tables {counts['writer']}")
+    print_line(f"kills: {counts['broker']} of the broker, {counts['writer']} of the table writer")
 
 
-def rows_of(catalog: str, topic: str) -> int:
+def row_count(catalog: str, topic: str) -> int:
     """Return the row count of the newest snapshot, or 0 without a table."""
     try:
-        with urllib.request.urlopen(f"{catalog}/v1/namespaces/topics/tables/{topic}") as answer:
-            snapshots = json.load(answer)["metadata"]["snapshots"]
+        with urllib.request.urlopen(f"{catalog}/v1/namespaces/topics/tables/{topic}") as response:
+            snapshots = json.load(response)["metadata"]["snapshots"]
     except HTTPError as error:
         error.close()
         return 0
@@ -144,16 +148,16 @@ def rows_of(catalog: str, topic: str) -> int:
 def wait_for_rows(catalog: str, topic: str, count: int) -> None:
     rows, since_s = 0, time.perf_counter()
     while rows < count:
-        found = rows_of(catalog, topic)
-        if found > rows:
-            rows, since_s = found, time.perf_counter()
+        current = row_count(catalog, topic)
+        if current > rows:
+            rows, since_s = current, time.perf_counter()
         assert time.perf_counter() < since_s + TABLE_TIMEOUT_S, f"the table stopped at {rows} rows"
         time.sleep(1)
 
 
-def is_right(row: Row, count: int) -> bool:
+def check_result(row: Row, count: int) -> bool:
     rows, ids, total, paid = row
-    say(f"  {rows} rows, {ids} different ids, their sum {total}, {paid} paid")
+    print_line(f"  {rows} rows, {ids} distinct ids, sum {total}, {paid} paid")
     return (rows, ids, total, paid) == (count, count, count * (count - 1) // 2, PAYMENTS)
 
 
@@ -162,7 +166,7 @@ def main() -> int:
     parser.add_argument("--records", type=int, default=10_000_000)
     parser.add_argument("--kills", type=int, default=30)
     parser.add_argument("--seed", type=int, default=1)
-    wanted = parser.parse_args()
+    arguments = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="tidings-lakehouse-") as name:
         folder = Path(name)
         port, tables_port = free_port(), free_port()
@@ -176,26 +180,28 @@ def main() -> int:
         try:
             assert broker.is_ready_within(START_TIMEOUT_S), "the broker is not ready"
             create_topics(broker.address)
-            orders = Orders(broker.address, wanted.records, wanted.kills * sum(LIFE_S) / 2)
+            orders = OrderProducer(
+                broker.address, arguments.records, arguments.kills * sum(LIFETIME_S) / 2
+            )
             orders.start()
-            kill_again_and_again(broker, wanted.kills, Random(wanted.seed))
+            kill_repeatedly(broker, arguments.kills, Random(arguments.seed))
             orders.join()
             assert not orders.failures, orders.failures[:3]
-            say(f"{wanted.records} records are acknowledged")
-            wait_for_rows(catalog, "orders", wanted.records)
+            print_line(f"{arguments.records} records are acknowledged")
+            wait_for_rows(catalog, "orders", arguments.records)
             wait_for_rows(catalog, "payments", PAYMENTS)
-            say("the table has them")
+            print_line("the table has all records")
             results = []
-            for reader, ask in (
-                ("Spark", lambda: ask_spark(catalog, QUESTION)),
-                ("ClickHouse", lambda: ask_clickhouse(catalog, QUESTION)),
-                ("Trino", lambda: ask_trino(catalog, QUESTION, folder / "trino")),
+            for reader, run_query in (
+                ("Spark", lambda: query_spark(catalog, QUERY)),
+                ("ClickHouse", lambda: query_clickhouse(catalog, QUERY)),
+                ("Trino", lambda: query_trino(catalog, QUERY, folder / "trino")),
             ):
                 try:
-                    say(f"{reader}:")
-                    results.append(is_right(ask(), wanted.records))
+                    print_line(f"{reader}:")
+                    results.append(check_result(run_query(), arguments.records))
                 except Missing as error:
-                    say(f"  not available: {error}")
+                    print_line(f"  not available: {error}")
         finally:
             broker.terminate()
     return 0 if results and all(results) else 1

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from pyspark.sql import SparkSession
 
-jars, settings, question = sys.argv[1:]
+jars, settings, query = sys.argv[1:]
 builder = SparkSession.builder.master("local[2]")
 for name, value in {
     "spark.jars": ",".join(map(str, sorted(Path(jars).glob("*.jar")))),
@@ -21,5 +21,5 @@ for name, value in {
     builder = builder.config(name, value)
 spark = builder.getOrCreate()
 exec(settings, {"spark": spark})
-sys.stdout.write(json.dumps(list(spark.sql(question).first())) + "\n")
+sys.stdout.write(json.dumps(list(spark.sql(query).first())) + "\n")
 spark.stop()

@@ -1,7 +1,7 @@
-"""Runs applications with many seeds each, in parallel, and resumes where it was interrupted.
+"""Runs each application with many seeds, in parallel. An interrupted run can be resumed.
 
-Each series has a folder with its seeds, one line for each finished run, and the history of each
-failed run. Delete the folder to start the series again.
+A series is the runs of one application. Its folder has the seeds, one line per finished run, and
+the history of each failed run. Delete the folder to restart the series.
 """
 
 import argparse
@@ -61,7 +61,7 @@ class Series(NamedTuple):
 
     name: str
     start: Callable[[], AbstractContextManager[Runner]]
-    """Starts a broker and provides a runner for it. It is sent to other processes."""
+    """Starts a broker and provides a runner for it. It must be picklable."""
     is_faulty: bool
     """Whether a failure is expected. The series then ends at the first one."""
 
@@ -106,15 +106,15 @@ def parse_options(description: str | None, runs: int = 200) -> argparse.Namespac
     """Parse the command line of a script that runs series."""
     parser = argparse.ArgumentParser(description=description)
     parser.add_argument("--runs", type=int, default=runs, help="runs of each correct application")
-    parser.add_argument("--mistake-runs", type=int, default=20, help="most runs of a faulty one")
-    parser.add_argument("--jobs", type=int, default=4, help="applications that run at once")
+    parser.add_argument("--mistake-runs", type=int, default=20, help="maximum for a faulty one")
+    parser.add_argument("--jobs", type=int, default=4, help="number of parallel processes")
     parser.add_argument("--only", default="", help="a regular expression, such as 'sarama 1.31'")
-    parser.add_argument("--resume", action="store_true", help="keep the runs that are done")
+    parser.add_argument("--resume", action="store_true", help="skip finished runs")
     return parser.parse_args()
 
 
 def run_all(all_series: Sequence[Series], options: argparse.Namespace) -> list[Series]:
-    """Run the series that the options select, and return those."""
+    """Run the series that the options select, and return them."""
     counts = {
         series: options.mistake_runs if series.is_faulty else options.runs
         for series in all_series
@@ -166,8 +166,8 @@ def _run_baseline(series: Series, run_count: int) -> list[int]:
 
 def _turns(series: Series, seeds: Sequence[int]) -> list[tuple[Series, list[tuple[int, int]]]]:
     """Divide the remaining runs, each a number and a seed, into turns."""
-    done = {outcome.number for outcome in series.outcomes()}
-    runs = [(number, seed) for number, seed in enumerate(seeds, 2) if number not in done]
+    finished = {outcome.number for outcome in series.outcomes()}
+    runs = [(number, seed) for number, seed in enumerate(seeds, 2) if number not in finished]
     size = max(1, len(runs)) if series.is_faulty else RUNS_PER_TURN
     return [(series, runs[start : start + size]) for start in range(0, len(runs), size)]
 

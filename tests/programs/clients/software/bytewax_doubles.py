@@ -27,6 +27,6 @@ consumer = Consumer(
     {"bootstrap.servers": SERVERS, "group.id": "look", "auto.offset.reset": "earliest"}
 )
 consumer.subscribe(["doubles"])
-found = [message.value().decode() for message in consumer.consume(COUNT, timeout=30)]
+values = [message.value().decode() for message in consumer.consume(COUNT, timeout=30)]
 consumer.close()
-sys.stdout.write("\n" + json.dumps(found) + "\n")
+sys.stdout.write("\n" + json.dumps(values) + "\n")

@@ -16,13 +16,13 @@ app = Celery(
 
 
 @app.task
-def add(one, other):
-    return one + other
+def add(x, y):
+    return x + y
 
 
 result = add.delay(2, 3)
 with start_worker(app, perform_ping_check=False, pool="solo"):
     sys.stdout.write("\n" + json.dumps(result.get(timeout=60)) + "\n")
     sys.stdout.flush()
-    # The worker's transport waits for more.
+    # A normal shutdown would block in the transport's poll.
     os._exit(0)

@@ -1,4 +1,4 @@
-"""FastStream: a subscriber of orders publishes invoices, which another one reads."""
+"""FastStream: one subscriber turns orders into invoices, and another consumes them."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""Faust: counts words in a table, grouped through another topic."""
+"""Faust: counts words in a table, with a repartition topic."""
 
 import json
 import os
@@ -25,7 +25,7 @@ async def count(stream):
     async for word in stream.group_by(lambda word: word, name="word", partitions=1):
         counts[word] += 1
         if sum(counts.values()) == len(WORDS):
-            # The worker shows its standard output as lines of its log.
+            # The worker redirects sys.stdout to its log.
             sys.__stdout__.write("\n" + json.dumps(dict(counts.items())) + "\n")
             sys.__stdout__.flush()
             os._exit(0)

@@ -14,7 +14,7 @@ import org.apache.kafka.common.utils.Utils;
 import org.apache.kafka.server.metrics.KafkaMetricsGroup;
 import org.apache.kafka.server.metrics.KafkaYammerMetrics;
 
-/** Presents a broker's Prometheus metrics under the names at which Kafka's tests look for the same facts. */
+/** Exposes a broker's Prometheus metrics under the metric names that Kafka's tests read. */
 public final class BrokerMetrics {
     private static final String SUCCEEDED = "tidings_logins_total{outcome=\"succeeded\"}";
     private static final String FAILED = "tidings_logins_total{outcome=\"failed\"}";

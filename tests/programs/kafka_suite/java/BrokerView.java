@@ -35,7 +35,7 @@ import org.apache.kafka.server.quota.ClientQuotaManager;
 import org.apache.kafka.storage.internals.log.UnifiedLog;
 import scala.Option;
 
-/** Presents a broker's responses as the objects in which Kafka's tests look up the same facts. */
+/** Builds the internal objects that Kafka's tests inspect from a broker's responses. */
 public final class BrokerView {
     private final BrokerProcess broker;
     private volatile MetadataResponseData latest = new MetadataResponseData();
@@ -44,7 +44,7 @@ public final class BrokerView {
         this.broker = broker;
     }
 
-    /** The current metadata. A stopped broker keeps the last that it returned. */
+    /** The current metadata. For a stopped broker, the last metadata that it returned. */
     public MetadataResponseData metadata() {
         if (broker.isRunning()) {
             latest = broker.<MetadataResponse>send(MetadataRequest.Builder.allTopics().build()).data();
@@ -100,7 +100,7 @@ public final class BrokerView {
         return Option.apply(new PartitionView(broker, name, metadata().topics().find(name.topic()).topicId()).log());
     }
 
-    /** The quotas of client ids: their own, or else the default. */
+    /** Quota managers that return a client id's quota, or else the default quota. */
     public QuotaManagers quotas() {
         return new QuotaManagers(
                 quota(ClientQuotaManager.class, "consumer_byte_rate"),

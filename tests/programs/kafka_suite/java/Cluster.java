@@ -36,7 +36,7 @@ public final class Cluster {
         return CLUSTERS.computeIfAbsent(server.clusterId(), clusterId -> new Cluster());
     }
 
-    /** Stops the brokers that a test, or with `includesShared` its class, left running. */
+    /** Stops the brokers that a test left running. `includesShared` also stops class-level brokers. */
     static void stopAll(boolean includesShared) {
         CLUSTERS.values().removeIf(cluster -> {
             if (cluster.isShared && !includesShared) return false;

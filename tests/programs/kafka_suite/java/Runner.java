@@ -32,7 +32,7 @@ import org.junit.platform.launcher.core.LauncherDiscoveryRequestBuilder;
 import org.junit.platform.launcher.core.LauncherFactory;
 
 /**
- * Runs the test classes that run_suite.py requests, and appends a JSON line per method to a file.
+ * Runs the test classes that run.py requests, and appends a JSON line per method to a file.
  *
  * <p>Each line of stdin is a {@link Request}. The reply is "continue", or "restart" if the class left
  * client threads behind, which would fail Kafka's checks in the next class.

@@ -1,4 +1,4 @@
-"""The applications: right ones, and ones with the usual mistakes."""
+"""The catalog of applications: correct ones, and ones with common mistakes."""
 
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -10,14 +10,14 @@ from tests.programs.trouble.applications import (
 )
 from tests.programs.trouble.applications.trying import (
     Application,
-    InKeptProcess,
-    InProcess,
-    InThread,
-    Running,
+    ProcessApplication,
+    ReusedProcessApplication,
+    RunningApplication,
+    ThreadApplication,
 )
 from tests.support.servers import fetched
 
-ONCE = {
+EXACTLY_ONCE = {
     "exactly_once",
     "exactlyOnce",
     "readsUncommitted",
@@ -25,7 +25,7 @@ ONCE = {
     "is_too_slow_for_its_group",
     "sendsWithoutIdempotence",
 }
-"""Those that promise exactly one invoice. The others promise one at least."""
+"""The applications that promise exactly-once output. The others promise at-least-once."""
 
 
 def _in_python(client: str, *functions: Callable[..., None]) -> list[Application]:
@@ -34,18 +34,18 @@ def _in_python(client: str, *functions: Callable[..., None]) -> list[Application
             "Python",
             client,
             function.__name__,
-            partial(InThread, function),
-            once=function.__name__ in ONCE,
+            partial(ThreadApplication, function),
+            once=function.__name__ in EXACTLY_ONCE,
             mistake=_mistake(function.__doc__ or ""),
         )
         for function in functions
     ]
 
 
-def _mistake(told: str) -> str:
-    """Return what is wrong with an application, by its docstring; nothing if it is right."""
-    kind, _, what = told.partition(": ")
-    return what[:1].upper() + what[1:].rstrip(".") if kind == "Mistake" else ""
+def _mistake(docstring: str) -> str:
+    """Return the mistake that an application's docstring describes, or "" if it is correct."""
+    kind, _, description = docstring.partition(": ")
+    return description[:1].upper() + description[1:].rstrip(".") if kind == "Mistake" else ""
 
 
 PYTHON = (
@@ -93,13 +93,13 @@ def _javascript() -> list[str]:
 def _as_processes(
     language: str, client: str, command: Callable[[], Sequence[str]], mistakes: dict[str, str]
 ) -> list[Application]:
-    def start(name: str, servers: str) -> Running:
-        kind = InKeptProcess if language == "Java" else InProcess
+    def start(name: str, servers: str) -> RunningApplication:
+        kind = ReusedProcessApplication if language == "Java" else ProcessApplication
         return kind([*command(), name], servers)
 
     return [
         Application(
-            language, client, name, partial(start, name), once=name in ONCE, mistake=mistake
+            language, client, name, partial(start, name), once=name in EXACTLY_ONCE, mistake=mistake
         )
         for name, mistake in mistakes.items()
     ]
@@ -114,10 +114,10 @@ OTHERS = (
             "commitsAfterProcessing": "",
             "exactlyOnce": "",
             "readsUncommitted": "Orders of aborted transactions get invoices",
-            "commitsWhatItHasOnlyReceived": "`commitSync()` commits all that `poll` returned",
-            "handsRecordsToOtherThreads": "`poll` commits what other threads still work on",
-            "commitsTheOffsetOfTheRecord": "The offset to commit is that of the next record",
-            "sendsWithoutIdempotence": "A write that is sent again comes later, or twice",
+            "commitsWhatItHasOnlyReceived": "`commitSync()` commits the whole polled batch",
+            "handsRecordsToOtherThreads": "`poll` commits records that are still in progress",
+            "commitsTheOffsetOfTheRecord": "The committed offset is one too low",
+            "sendsWithoutIdempotence": "Retries reorder or duplicate records",
         },
     ),
     *_as_processes(
@@ -127,10 +127,10 @@ OTHERS = (
         {
             "commitsAfterProcessing": "",
             "exactlyOnce": "",
-            "doesNotWaitForItsGoroutines": "The offset is committed while a goroutine still works",
-            "ignoresFailedDeliveries": "Nobody looks whether the invoice was written",
-            "skipsWhatFails": "An order whose price is not known is logged, and forgotten",
-            "commitsWhateverIsDone": "Workers commit past records that others still work on",
+            "doesNotWaitForItsGoroutines": "The offset is committed before the goroutine finishes",
+            "ignoresFailedDeliveries": "Delivery errors are ignored",
+            "skipsWhatFails": "An order is skipped if its price lookup fails",
+            "commitsWhateverIsDone": "Workers commit past records that are still in progress",
         },
     ),
     *_as_processes(
@@ -139,10 +139,10 @@ OTHERS = (
         _javascript,
         {
             "commitsAfterProcessing": "",
-            "forgetsToAwait": "Nothing waits for the invoice",
-            "skipsWhatFails": "An order whose price is not known is logged, and forgotten",
+            "forgetsToAwait": "The send is not awaited",
+            "skipsWhatFails": "An order is skipped if its price lookup fails",
             "resolvesTooEarly": "The offset is resolved before the invoice is written",
-            "retriesAfterTheOthers": "A second attempt comes after later orders of the customer",
+            "retriesAfterTheOthers": "A retry comes after the customer's later orders",
         },
     ),
 )

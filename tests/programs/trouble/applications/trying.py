@@ -1,7 +1,7 @@
-"""Runs an application against a broker that causes trouble, and judges it.
+"""Runs an application against a broker that injects faults, and checks its output.
 
-Each run is that of a small shop: some orders are there when the application starts, others come
-while it works. It is stopped as a deployment would stop it, and started again when it crashes.
+Half of the orders exist when the application starts, and the rest arrive while it runs. The
+application is restarted if it crashes, and stopped gracefully at the end.
 """
 
 import logging
@@ -31,7 +31,7 @@ START_TIMEOUT_S = 300.0
 STOP_TIMEOUT_S = 20.0
 
 
-class Running(Protocol):
+class RunningApplication(Protocol):
     """A running application."""
 
     def stop(self) -> None:
@@ -44,90 +44,92 @@ class Application(NamedTuple):
     language: str
     client: str
     name: str
-    start: Callable[[str], Running]
+    start: Callable[[str], RunningApplication]
     """Starts it, given the bootstrap servers."""
     once: bool = False
-    """Whether it promises exactly one invoice, and not at least one."""
+    """Whether it promises exactly-once output instead of at-least-once."""
     mistake: str = ""
     """A description of its bug; empty if it is correct."""
 
 
-class InThread:
-    """An application in Python, in a thread of this process."""
+class ThreadApplication:
+    """A Python application that runs in a thread of this process."""
 
     def __init__(self, function: Callable[[str, threading.Event], None], servers: str) -> None:
         self._function = function
         self._servers = servers
-        self._is_over = threading.Event()
+        self._is_stopped = threading.Event()
         self._thread = threading.Thread(target=self._run, name=function.__name__, daemon=True)
         self._thread.start()
 
     def _run(self) -> None:
-        while not self._is_over.is_set():
+        while not self._is_stopped.is_set():
             try:
-                self._function(self._servers, self._is_over)
-            except Exception as error:  # noqa: BLE001 -- it crashed, and is started again
+                self._function(self._servers, self._is_stopped)
+            except Exception as error:  # noqa: BLE001 -- restart after any crash
                 logger.warning("%s crashed: %r", self._function.__name__, error)
 
     def stop(self) -> None:
-        """See `Running`."""
-        self._is_over.set()
+        """Stop the application gracefully."""
+        self._is_stopped.set()
         self._thread.join(STOP_TIMEOUT_S)
 
 
-class InProcess:
-    """An application in any language, as a process."""
+class ProcessApplication:
+    """An application that runs as a child process."""
 
     def __init__(self, command: Sequence[str], servers: str) -> None:
         self._command = [*command, servers]
-        self._is_over = threading.Event()
-        self._process = self._begin()
-        self._thread = threading.Thread(target=self._watch, name=command[-1], daemon=True)
+        self._is_stopped = threading.Event()
+        self._process = self._start()
+        self._thread = threading.Thread(
+            target=self._restart_on_crash, name=command[-1], daemon=True
+        )
         self._thread.start()
 
-    def _begin(self) -> "subprocess.Popen[bytes]":
+    def _start(self) -> "subprocess.Popen[bytes]":
         return subprocess.Popen(self._command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
-    def _watch(self) -> None:
-        while self._process.wait() and not self._is_over.is_set():
-            self._process = self._begin()
+    def _restart_on_crash(self) -> None:
+        while self._process.wait() and not self._is_stopped.is_set():
+            self._process = self._start()
 
     def stop(self) -> None:
-        """See `Running`."""
-        self._is_over.set()
+        """Stop the application gracefully."""
+        self._is_stopped.set()
         self._process.send_signal(signal.SIGTERM)
         self._thread.join(STOP_TIMEOUT_S)
         self._process.kill()
 
 
-class InKeptProcess:
-    """An application in a process that is kept for the next run, because it starts slowly."""
+class ReusedProcessApplication:
+    """An application whose process is reused across runs, because it starts slowly."""
 
-    _kept: ClassVar[dict[tuple[str, ...], "subprocess.Popen[str]"]] = {}
+    _processes: ClassVar[dict[tuple[str, ...], "subprocess.Popen[str]"]] = {}
 
     def __init__(self, command: Sequence[str], servers: str) -> None:
-        process = self._kept.get(tuple(command))
+        process = self._processes.get(tuple(command))
         if process is None:
             pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
             process = subprocess.Popen(command, text=True, stderr=subprocess.DEVNULL, **pipes)
-            self._kept[tuple(command)] = process
+            self._processes[tuple(command)] = process
         self._process = process
-        self._tell(servers)
+        self._send_line(servers)
 
-    def _tell(self, line: str) -> None:
+    def _send_line(self, line: str) -> None:
         assert self._process.stdin is not None
         self._process.stdin.write(f"{line}\n")
         self._process.stdin.flush()
 
     def stop(self) -> None:
-        """See `Running`."""
-        self._tell("")
+        """Stop the application gracefully."""
+        self._send_line("")
         assert self._process.stdout is not None
-        assert self._process.stdout.readline(), "it has ended"
+        assert self._process.stdout.readline(), "the application exited"
 
 
 class Shop:
-    """Writes orders: in transactions, if exactly one invoice of each is wanted."""
+    """Produces orders. It uses transactions if the application promises exactly-once output."""
 
     def __init__(self, servers: str, *, in_transactions: bool) -> None:
         settings = {

@@ -1,4 +1,4 @@
-"""Applications on aiokafka, right ones and ones with the usual mistakes."""
+"""aiokafka applications: correct ones, and ones with common mistakes."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -31,41 +31,41 @@ async def _run(servers: str, stop: Stop, handle: Handle) -> None:
 
 
 async def _commit(consumer: AIOKafkaConsumer, offsets: dict[TopicPartition, int]) -> None:
-    # If it is refused, the partition has another owner, which reads the record again.
+    # If the commit fails after a rebalance, the new owner reads the record again.
     with suppress(KafkaError):
         await consumer.commit(offsets)
 
 
 def commits_after_processing(servers: str, stop: Stop) -> None:
-    """Right: at least one invoice."""
+    """Correct: at-least-once processing."""
     invoicing = Invoicing()
 
     async def handle(
         consumer: AIOKafkaConsumer, producer: AIOKafkaProducer, record: ConsumerRecord
     ) -> None:
-        invoice = invoicing.patient_invoice(record.value)
+        invoice = invoicing.invoice_with_retries(record.value)
         await producer.send_and_wait("invoices", invoice, record.key)
-        place = TopicPartition(record.topic, record.partition)
-        await _commit(consumer, {place: record.offset + 1})
+        partition = TopicPartition(record.topic, record.partition)
+        await _commit(consumer, {partition: record.offset + 1})
 
     asyncio.run(_run(servers, stop, handle))
 
 
 def does_not_wait_for_its_tasks(servers: str, stop: Stop) -> None:
-    """Mistake: the offset is committed while a task still makes the invoice."""
+    """Mistake: the offset is committed before the task has produced the invoice."""
     invoicing = Invoicing()
     tasks = set()
 
     async def write(producer: AIOKafkaProducer, record: ConsumerRecord) -> None:
-        invoice = invoicing.patient_invoice(record.value)
+        invoice = invoicing.invoice_with_retries(record.value)
         await producer.send_and_wait("invoices", invoice, record.key)
 
     async def handle(
         consumer: AIOKafkaConsumer, producer: AIOKafkaProducer, record: ConsumerRecord
     ) -> None:
         tasks.add(asyncio.create_task(write(producer, record)))  # noqa: TID251 -- the mistake
-        place = TopicPartition(record.topic, record.partition)
-        await _commit(consumer, {place: record.offset + 1})
+        partition = TopicPartition(record.topic, record.partition)
+        await _commit(consumer, {partition: record.offset + 1})
 
     asyncio.run(_run(servers, stop, handle))
 
@@ -77,7 +77,7 @@ def commits_one_offset_for_all_partitions(servers: str, stop: Stop) -> None:
     async def handle(
         consumer: AIOKafkaConsumer, producer: AIOKafkaProducer, record: ConsumerRecord
     ) -> None:
-        invoice = invoicing.patient_invoice(record.value)
+        invoice = invoicing.invoice_with_retries(record.value)
         await producer.send_and_wait("invoices", invoice, record.key)
         await _commit(consumer, dict.fromkeys(consumer.assignment(), record.offset + 1))
 

@@ -1,4 +1,4 @@
-"""Applications on confluent-kafka, right ones and ones with the usual mistakes."""
+"""confluent-kafka applications: correct ones, and ones with common mistakes."""
 
 from contextlib import suppress
 
@@ -9,7 +9,7 @@ from tests.programs.trouble.applications.orders import Invoicing, Stop
 GROUP = "billing"
 
 
-def _consumer(servers: str, **settings: object) -> Consumer:
+def _consumer(servers: str, **configs: object) -> Consumer:
     consumer = Consumer(
         {
             "bootstrap.servers": servers,
@@ -19,42 +19,42 @@ def _consumer(servers: str, **settings: object) -> Consumer:
             "enable.auto.commit": False,
             "reconnect.backoff.max.ms": 200,
             "log_level": 0,
-            **settings,
+            **configs,
         }
     )
     consumer.subscribe(["orders"])
     return consumer
 
 
-def _producer(servers: str, **settings: object) -> Producer:
+def _producer(servers: str, **configs: object) -> Producer:
     common = {"client.id": GROUP, "linger.ms": 0, "reconnect.backoff.max.ms": 200, "log_level": 0}
-    return Producer({"bootstrap.servers": servers, **common, **settings})
+    return Producer({"bootstrap.servers": servers, **common, **configs})
 
 
-def _next(consumer: Consumer) -> Message | None:
+def _poll(consumer: Consumer) -> Message | None:
     message = consumer.poll(0.1)
     return None if message is None or message.error() else message
 
 
-def _after(message: Message) -> TopicPartition:
+def _next_offset(message: Message) -> TopicPartition:
     return TopicPartition(message.topic(), message.partition(), message.offset() + 1)
 
 
 def commits_after_processing(servers: str, stop: Stop) -> None:
-    """Right: at least one invoice. What is not confirmed is tried again."""
+    """Correct: at-least-once processing. A failed delivery causes a restart."""
     invoicing, consumer = Invoicing(), _consumer(servers)
     producer = _producer(servers, **{"enable.idempotence": True})
     while not stop.is_set():
-        message = _next(consumer)
+        message = _poll(consumer)
         if message is None:
             continue
-        _write(producer, invoicing.patient_invoice(message.value()), message.key())
+        _write(producer, invoicing.invoice_with_retries(message.value()), message.key())
         _commit(consumer, message)
     consumer.close()
 
 
 def _write(producer: Producer, invoice: bytes, key: bytes | None) -> None:
-    """Write an invoice; raise KafkaException if it is not certain that it was written."""
+    """Write an invoice; raise KafkaException unless it is acknowledged."""
     errors: list[KafkaError | None] = []
     producer.produce("invoices", invoice, key, on_delivery=lambda error, _: errors.append(error))
     producer.flush()
@@ -63,19 +63,19 @@ def _write(producer: Producer, invoice: bytes, key: bytes | None) -> None:
 
 
 def _commit(consumer: Consumer, message: Message) -> None:
-    # If it is refused, the partition has another owner, which reads the record again.
+    # If the commit fails after a rebalance, the new owner reads the record again.
     with suppress(KafkaException):
-        consumer.commit(offsets=[_after(message)], asynchronous=False)
+        consumer.commit(offsets=[_next_offset(message)], asynchronous=False)
 
 
 def exactly_once(servers: str, stop: Stop) -> None:
-    """Right: one transaction for the invoices and the offsets. If it fails, all begins again."""
+    """Correct: the invoices and the offsets are in one transaction. A failure causes a restart."""
     invoicing = Invoicing()
     consumer = _consumer(servers, **{"isolation.level": "read_committed"})
     try:
         producer = _transactional_producer(servers)
         while not stop.is_set():
-            messages = [each for each in consumer.consume(5, 0.1) if not each.error()]
+            messages = [record for record in consumer.consume(5, 0.1) if not record.error()]
             if messages:
                 _in_transaction(producer, consumer, messages, invoicing)
     finally:
@@ -98,8 +98,8 @@ def _in_transaction(
     """
     producer.begin_transaction()
     for message in messages:
-        producer.produce("invoices", invoicing.patient_invoice(message.value()), message.key())
-    offsets = {(each.topic(), each.partition()): _after(each) for each in messages}
+        producer.produce("invoices", invoicing.invoice_with_retries(message.value()), message.key())
+    offsets = {(record.topic(), record.partition()): _next_offset(record) for record in messages}
     producer.send_offsets_to_transaction(list(offsets.values()), consumer.consumer_group_metadata())
     while True:
         try:
@@ -112,24 +112,26 @@ def _in_transaction(
 
 
 def commits_before_processing(servers: str, stop: Stop) -> None:
-    """Mistake: if it ends between the two, the order is lost."""
+    """Mistake: a crash between the commit and the produce loses the order."""
     invoicing, consumer, producer = Invoicing(), _consumer(servers), _producer(servers)
     while not stop.is_set():
-        message = _next(consumer)
+        message = _poll(consumer)
         if message is not None:
             _commit(consumer, message)
-            producer.produce("invoices", invoicing.patient_invoice(message.value()), message.key())
+            producer.produce(
+                "invoices", invoicing.invoice_with_retries(message.value()), message.key()
+            )
             producer.flush()
     consumer.close()
 
 
 def commits_by_itself_and_crashes(servers: str, stop: Stop) -> None:
-    """Mistake: the library commits what was received, though the program failed to process it."""
+    """Mistake: auto-commit on close includes the record whose processing failed."""
     invoicing, producer = Invoicing(), _producer(servers)
     consumer = _consumer(servers, **{"enable.auto.commit": True})
     try:
         while not stop.is_set():
-            message = _next(consumer)
+            message = _poll(consumer)
             if message is not None:
                 producer.produce("invoices", invoicing.invoice(message.value()), message.key())
                 producer.flush()
@@ -142,63 +144,69 @@ def forgets_to_flush(servers: str, stop: Stop) -> None:
     invoicing, consumer = Invoicing(), _consumer(servers)
     producer = _producer(servers, **{"linger.ms": 50})
     while not stop.is_set():
-        message = _next(consumer)
+        message = _poll(consumer)
         if message is not None:
-            producer.produce("invoices", invoicing.patient_invoice(message.value()), message.key())
+            producer.produce(
+                "invoices", invoicing.invoice_with_retries(message.value()), message.key()
+            )
             _commit(consumer, message)
     consumer.close()
 
 
 def ignores_failed_deliveries(servers: str, stop: Stop) -> None:
-    """Mistake: nobody looks whether the invoice was written."""
+    """Mistake: delivery errors are ignored."""
     invoicing, consumer = Invoicing(), _consumer(servers)
     producer = _producer(servers, retries=0)
     while not stop.is_set():
-        message = _next(consumer)
+        message = _poll(consumer)
         if message is not None:
-            producer.produce("invoices", invoicing.patient_invoice(message.value()), message.key())
+            producer.produce(
+                "invoices", invoicing.invoice_with_retries(message.value()), message.key()
+            )
             producer.flush()
             _commit(consumer, message)
     consumer.close()
 
 
 def asks_for_no_acknowledgements(servers: str, stop: Stop) -> None:
-    """Mistake: a write counts as done when it is sent, with `acks=0`."""
+    """Mistake: with `acks=0`, a write counts as delivered as soon as it is sent."""
     invoicing, consumer, producer = Invoicing(), _consumer(servers), _producer(servers, acks=0)
     while not stop.is_set():
-        message = _next(consumer)
+        message = _poll(consumer)
         if message is not None:
-            _write(producer, invoicing.patient_invoice(message.value()), message.key())
+            _write(producer, invoicing.invoice_with_retries(message.value()), message.key())
             _commit(consumer, message)
     consumer.close()
 
 
 def commits_the_offset_of_the_record(servers: str, stop: Stop) -> None:
-    """Mistake: the offset to commit is that of the next record."""
+    """Mistake: commits the record's own offset instead of the next one."""
     invoicing, consumer, producer = Invoicing(), _consumer(servers), _producer(servers)
     while not stop.is_set():
-        message = _next(consumer)
+        message = _poll(consumer)
         if message is not None:
-            producer.produce("invoices", invoicing.patient_invoice(message.value()), message.key())
+            producer.produce(
+                "invoices", invoicing.invoice_with_retries(message.value()), message.key()
+            )
             producer.flush()
-            place = TopicPartition(message.topic(), message.partition(), message.offset())
-            consumer.commit(offsets=[place], asynchronous=False)
+            partition = TopicPartition(message.topic(), message.partition(), message.offset())
+            consumer.commit(offsets=[partition], asynchronous=False)
     consumer.close()
 
 
 def keeps_its_batch_over_a_rebalance(servers: str, stop: Stop) -> None:
-    """Mistake: what could not be written stays in memory, and comes again after the rebalance."""
-    invoicing, waiting = Invoicing(), []
+    """Mistake: an aborted batch stays buffered, and is also redelivered after the rebalance."""
+    invoicing, buffered = Invoicing(), []
     consumer = _consumer(
         servers, **{"isolation.level": "read_committed", "group.protocol": "consumer"}
     )
     producer = _transactional_producer(servers)
     while not stop.is_set():
-        waiting += [each for each in consumer.consume(5, 0.1) if not each.error()]
-        if waiting:
+        buffered += [record for record in consumer.consume(5, 0.1) if not record.error()]
+        if buffered:
             try:
-                _in_transaction(producer, consumer, waiting, invoicing)
-                waiting.clear()
+                _in_transaction(producer, consumer, buffered, invoicing)
+                buffered.clear()
             except KafkaException:
                 producer.abort_transaction()
     consumer.close()

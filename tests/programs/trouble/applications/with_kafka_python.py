@@ -1,4 +1,4 @@
-"""Applications on kafka-python, right ones and ones with the usual mistakes."""
+"""kafka-python applications: correct ones, and ones with common mistakes."""
 
 import logging
 import time
@@ -8,7 +8,7 @@ from kafka import KafkaConsumer, KafkaProducer
 from kafka.errors import KafkaError
 from kafka.structs import OffsetAndMetadata, TopicPartition
 
-from tests.programs.trouble.applications.orders import Invoicing, NoPrice, Stop
+from tests.programs.trouble.applications.orders import Invoicing, PriceUnavailable, Stop
 
 logger = logging.getLogger(__name__)
 
@@ -22,26 +22,26 @@ def _consumer(servers: str, **settings: object) -> KafkaConsumer:
         enable_auto_commit=False,
         isolation_level="read_committed",
         consumer_timeout_ms=100,
-        # A leader that does not know the topic yet assigns nothing until it looks again.
+        # A group leader with stale metadata assigns no partitions until its next refresh.
         metadata_max_age_ms=5000,
         **settings,
     )
 
 
 def _commit(consumer: KafkaConsumer, record) -> None:
-    place = TopicPartition(record.topic, record.partition)
-    # If it is refused, the partition has another owner, which reads the record again.
+    partition = TopicPartition(record.topic, record.partition)
+    # If the commit fails after a rebalance, the new owner reads the record again.
     with suppress(KafkaError):
-        consumer.commit({place: OffsetAndMetadata(record.offset + 1, "", -1)})
+        consumer.commit({partition: OffsetAndMetadata(record.offset + 1, "", -1)})
 
 
 def commits_after_processing(servers: str, stop: Stop) -> None:
-    """Right: at least one invoice."""
+    """Correct: at-least-once processing."""
     invoicing, consumer = Invoicing(), _consumer(servers)
     producer = KafkaProducer(bootstrap_servers=servers)
     while not stop.is_set():
         for record in consumer:
-            invoice = invoicing.patient_invoice(record.value)
+            invoice = invoicing.invoice_with_retries(record.value)
             producer.send("invoices", invoice, record.key).get(30)
             _commit(consumer, record)
     consumer.close()
@@ -49,14 +49,14 @@ def commits_after_processing(servers: str, stop: Stop) -> None:
 
 
 def skips_what_fails(servers: str, stop: Stop) -> None:
-    """Mistake: an order whose price is not known is logged, and forgotten."""
+    """Mistake: an order is logged and skipped if its price lookup fails."""
     invoicing, consumer = Invoicing(), _consumer(servers)
     producer = KafkaProducer(bootstrap_servers=servers)
     while not stop.is_set():
         for record in consumer:
             try:
                 producer.send("invoices", invoicing.invoice(record.value), record.key).get(30)
-            except (NoPrice, KafkaError) as error:
+            except (PriceUnavailable, KafkaError) as error:
                 logger.warning("no invoice: %s", error)
             _commit(consumer, record)
     consumer.close()
@@ -64,7 +64,7 @@ def skips_what_fails(servers: str, stop: Stop) -> None:
 
 
 def retries_after_the_others(servers: str, stop: Stop) -> None:
-    """Mistake: a second attempt comes after later orders of the same customer."""
+    """Mistake: a failed order is retried after later orders of the same customer."""
     invoicing, consumer = Invoicing(), _consumer(servers)
     producer = KafkaProducer(bootstrap_servers=servers)
     while not stop.is_set():
@@ -72,10 +72,10 @@ def retries_after_the_others(servers: str, stop: Stop) -> None:
         for record in consumer:
             try:
                 producer.send("invoices", invoicing.invoice(record.value), record.key).get(30)
-            except NoPrice:
+            except PriceUnavailable:
                 failed.append(record)
         for record in failed:
-            invoice = invoicing.patient_invoice(record.value)
+            invoice = invoicing.invoice_with_retries(record.value)
             producer.send("invoices", invoice, record.key).get(30)
         with suppress(KafkaError):
             consumer.commit()
@@ -84,7 +84,7 @@ def retries_after_the_others(servers: str, stop: Stop) -> None:
 
 
 def is_too_slow_for_its_group(servers: str, stop: Stop) -> None:
-    """Mistake: a batch takes longer than the group waits, so that it is processed again."""
+    """Mistake: a batch takes longer than max.poll.interval.ms, so it is processed twice."""
     invoicing = Invoicing()
     consumer = _consumer(servers, max_poll_interval_ms=500, heartbeat_interval_ms=50)
     producer = KafkaProducer(bootstrap_servers=servers)
@@ -92,7 +92,7 @@ def is_too_slow_for_its_group(servers: str, stop: Stop) -> None:
         for records in consumer.poll(100).values():
             for record in records:
                 time.sleep(0.1)
-                invoice = invoicing.patient_invoice(record.value)
+                invoice = invoicing.invoice_with_retries(record.value)
                 producer.send("invoices", invoice, record.key).get(30)
         with suppress(KafkaError):
             consumer.commit()

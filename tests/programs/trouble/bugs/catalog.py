@@ -13,7 +13,7 @@ class Trial(NamedTuple):
     once: bool = False
     ordered: bool = True
     only: tuple[str, ...] = ()
-    """Without transactions, exactly one output can be promised only under some kinds of trouble."""
+    """The kinds of trouble to use. Without transactions, only some preserve exactly-once output."""
     exclude: tuple[str, ...] = ()
     """Kinds that trigger other bugs, which both releases have."""
     buggy_exclude: tuple[str, ...] = ()

@@ -33,7 +33,7 @@ class Release(NamedTuple):
     app: str
     """A file or folder in `apps`."""
     requirements: tuple[str, ...] = ()
-    """Further Python packages, at versions from the time of the release."""
+    """Additional Python packages, at versions from the time of the release."""
     python: str = ""
     """The Python version, if the release does not run on the current one."""
 

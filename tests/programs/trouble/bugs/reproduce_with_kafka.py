@@ -1,4 +1,4 @@
-"""Reproduces bugs that trouble found in recent releases with Apache Kafka, without Tidings.
+"""Reproduces on Apache Kafka the bugs that `tidings trouble` found in recent client releases.
 
 Run it as `python -m tests.programs.trouble.bugs.reproduce_with_kafka`. The exit status is 1 if a
 bug does not occur. An optional regular expression selects functions in `BUGS`.
@@ -46,7 +46,7 @@ class Traffic:
         self.early_commits = 0
         self.changed = asyncio.Event()
 
-    def note(self, frame: bytes) -> None:
+    def observe(self, frame: bytes) -> None:
         key, version = struct.unpack_from(">hh", frame)
         module = API_OF_KEY[key].module if key in API_OF_KEY else ""
         self.requests[module] += 1
@@ -114,7 +114,7 @@ async def running(
     async with AIOKafkaConsumer(bootstrap_servers=cluster.address, group_id="billing") as consumer:
         await consumer.committed(TopicPartition("orders", 0))
     traffic = Traffic()
-    cluster.stage.begin(cause, traffic.note)
+    cluster.stage.begin(cause, traffic.observe)
     process = await start_process([*release.command(), *arguments], cluster.address)
     try:
         yield traffic
@@ -167,7 +167,7 @@ async def faust_skips_records(cluster: KafkaCluster) -> tuple[int, str]:
                 # The first request is from aiokafka's fetcher. Faust resumes after the second.
                 SlowResponse("offset_fetch", 2),
             ):
-                cluster.stage.begin(cause, traffic.note)
+                cluster.stage.begin(cause, traffic.observe)
                 await traffic.wait_until(lambda: cluster.stage.hits > 0)
             await traffic.wait_until_idle()
             await write_orders(cluster.address, [ORDER_COUNT])
@@ -188,7 +188,7 @@ async def kafka_python_hangs(cluster: KafkaCluster) -> tuple[int, str]:
         async with running(cluster, kafka_python("3.0.12"), cause=late_metadata) as traffic:
             requests = traffic.requests
             await traffic.wait_until(lambda requests=requests: requests["sync_group"] > 0)
-            cluster.stage.begin(SlowResponse("sync_group", 1), traffic.note)
+            cluster.stage.begin(SlowResponse("sync_group", 1), traffic.observe)
             await traffic.wait_until(lambda requests=requests: requests["fetch"] > 0, HANG_S)
         if is_hung := cluster.stage.hits > 0 and not requests["fetch"]:
             break

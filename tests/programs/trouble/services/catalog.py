@@ -18,7 +18,8 @@ _RESET = (
     f"insert into outbox select generate_series(1, {ORDER_COUNT}), 'pending'"
 )
 
-# The options describe a service, and select no trouble. PGHOST and others locate the database.
+# These options describe a service without selecting kinds of trouble.
+# PGHOST and others locate the database.
 _ORDERS = ("--source=orders", "--input={orders}", "--input-key=customer", "--key=order_id")
 _DATABASE = ("--relay=DATABASE_URL={url}", f'--setup=psql -c "{_RESET}"')
 _TO_TABLE = (*_ORDERS, *_DATABASE, '--sink-command=psql -Atc "select order_id from invoices"')

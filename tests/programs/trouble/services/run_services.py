@@ -29,11 +29,11 @@ from tidings.testing import broker
 
 HERE = Path(__file__).parent
 
-_NOT_OF_THE_TASK = ("runs", "plan", "jobs", "keep_going", "junit", "port")
+_NON_TASK_OPTIONS = ("runs", "plan", "jobs", "keep_going", "junit", "port")
 
 
 def command_of(language: str) -> list[str]:
-    """Return the program with a language's services.
+    """Return the command that runs the services written in a language.
 
     Raises:
         Missing: It cannot be built.
@@ -58,35 +58,37 @@ def database_url() -> str:
 
 
 @contextmanager
-def start(bug: Bug, form: str) -> Iterator[Runner]:
-    """Provide a runner for the task that `tidings trouble` makes of the bug's options."""
+def start(bug: Bug, variant: str) -> Iterator[Runner]:
+    """Yield a runner for the task that `tidings trouble` builds from the bug's options."""
     with tempfile.TemporaryDirectory() as folder, broker() as kafka:
         orders = Path(folder, "orders.jsonl")
         lines = (json.dumps({"order_id": n, "customer": n % 5}) + "\n" for n in range(ORDER_COUNT))
         orders.write_text("".join(lines))
         options = [option.format(orders=orders, url=database_url()) for option in bug.options]
-        command = [*command_of(bug.language), bug.service, form]
+        command = [*command_of(bug.language), bug.service, variant]
         values = trouble.make_context("trouble", [*options, "--output", folder, *command]).params
-        promised = PromiseOptions(*map(values.pop, PromiseOptions._fields))
-        values = {name: value for name, value in values.items() if name not in _NOT_OF_THE_TASK}
-        yield runner_of(task_of(promised=promised, **values), kafka)
+        promise_options = PromiseOptions(*map(values.pop, PromiseOptions._fields))
+        values = {name: value for name, value in values.items() if name not in _NON_TASK_OPTIONS}
+        yield runner_of(task_of(promised=promise_options, **values), kafka)
 
 
-def series_of(bug: Bug, form: str) -> Series:
-    return Series(f"service {bug.service} {form}", partial(start, bug, form), form == "faulty")
+def series_of(bug: Bug, variant: str) -> Series:
+    return Series(
+        f"service {bug.service} {variant}", partial(start, bug, variant), variant == "faulty"
+    )
 
 
 def table() -> Iterator[str]:
     yield from ("| bug | service | faulty | fixed |", "|---|---|---|---|")
     for bug in BUGS:
         service = bug.language + ", PostgreSQL" * bug.uses_database
-        results = " | ".join(series_of(bug, form).summary() for form in ("faulty", "fixed"))
+        results = " | ".join(series_of(bug, variant).summary() for variant in ("faulty", "fixed"))
         yield f"| {bug.link}: {bug.summary} | {service} | {results} |"
 
 
 def main() -> int:
     options = parse_options(__doc__, runs=100)
-    all_series = [series_of(bug, form) for form in ("faulty", "fixed") for bug in BUGS]
+    all_series = [series_of(bug, variant) for variant in ("faulty", "fixed") for bug in BUGS]
     with databases.postgres("fsync=off", "max_connections=200") as server:
         # Debian's /usr/bin/psql is a script, which takes longer to start than the client itself.
         os.environ["PATH"] = f"{databases._postgres_programs()}{os.pathsep}{os.environ['PATH']}"

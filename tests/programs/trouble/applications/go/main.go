@@ -1,4 +1,4 @@
-// Applications on franz-go, right ones and ones with the usual mistakes.
+// franz-go applications: correct ones, and ones with common mistakes.
 // Arguments: the application and the broker.
 package main
 
@@ -39,49 +39,49 @@ type order struct {
 }
 
 var (
-	asked   = map[int]bool{}
-	askedMu sync.Mutex
+	attempted   = map[int]bool{}
+	attemptedMu sync.Mutex
 )
 
-// invoice asks a price service, which fails the first time for some orders.
-func invoice(from *kgo.Record) (*kgo.Record, error) {
-	var ordered order
-	if err := json.Unmarshal(from.Value, &ordered); err != nil {
+// invoice simulates a price lookup that fails on the first attempt for some orders.
+func invoice(input *kgo.Record) (*kgo.Record, error) {
+	var parsed order
+	if err := json.Unmarshal(input.Value, &parsed); err != nil {
 		return nil, err
 	}
-	askedMu.Lock()
-	isFirst := !asked[ordered.ID]
-	asked[ordered.ID] = true
-	askedMu.Unlock()
-	if isFirst && ordered.ID%8 == 5 {
+	attemptedMu.Lock()
+	isFirst := !attempted[parsed.ID]
+	attempted[parsed.ID] = true
+	attemptedMu.Unlock()
+	if isFirst && parsed.ID%8 == 5 {
 		return nil, errors.New("no price yet")
 	}
-	value := fmt.Sprintf(`{"order_id": %d, "total": %d}`, ordered.ID, 10*ordered.ID)
-	return &kgo.Record{Topic: "invoices", Key: from.Key, Value: []byte(value)}, nil
+	value := fmt.Sprintf(`{"order_id": %d, "total": %d}`, parsed.ID, 10*parsed.ID)
+	return &kgo.Record{Topic: "invoices", Key: input.Key, Value: []byte(value)}, nil
 }
 
-// patientInvoice asks until there is a price.
-func patientInvoice(from *kgo.Record) *kgo.Record {
+// invoiceWithRetries retries the price lookup until it succeeds.
+func invoiceWithRetries(input *kgo.Record) *kgo.Record {
 	for {
-		if made, err := invoice(from); err == nil {
-			return made
+		if output, err := invoice(input); err == nil {
+			return output
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
 }
 
-func options(servers string, more ...kgo.Opt) []kgo.Opt {
+func options(servers string, extra ...kgo.Opt) []kgo.Opt {
 	return append([]kgo.Opt{
 		kgo.SeedBrokers(servers), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit(),
 		kgo.FetchMaxWait(100 * time.Millisecond), kgo.HeartbeatInterval(200 * time.Millisecond),
 		kgo.MetadataMinAge(100 * time.Millisecond),
-	}, more...)
+	}, extra...)
 }
 
-// eachRecord calls `handle` for each order until it is time to end.
-func eachRecord(ctx context.Context, servers string, handle func(*kgo.Client, *kgo.Record) error, more ...kgo.Opt) error {
-	client, err := kgo.NewClient(options(servers, more...)...)
+// eachRecord calls `handle` for each order until the context is canceled.
+func eachRecord(ctx context.Context, servers string, handle func(*kgo.Client, *kgo.Record) error, extra ...kgo.Opt) error {
+	client, err := kgo.NewClient(options(servers, extra...)...)
 	if err != nil {
 		return err
 	}
@@ -96,19 +96,19 @@ func eachRecord(ctx context.Context, servers string, handle func(*kgo.Client, *k
 	return nil
 }
 
-// Right: at least one invoice.
+// Correct: at-least-once processing.
 func commitsAfterProcessing(ctx context.Context, servers string) error {
 	return eachRecord(ctx, servers, func(client *kgo.Client, record *kgo.Record) error {
-		if err := client.ProduceSync(context.Background(), patientInvoice(record)).FirstErr(); err != nil {
+		if err := client.ProduceSync(context.Background(), invoiceWithRetries(record)).FirstErr(); err != nil {
 			return err
 		}
-		// If it is refused, the partition has another owner, which reads the record again.
+		// If the commit fails after a rebalance, the new owner reads the record again.
 		_ = client.CommitRecords(context.Background(), record)
 		return nil
 	})
 }
 
-// Right: one transaction for the invoices and the offsets.
+// Correct: the invoices and the offsets are in one transaction.
 func exactlyOnce(ctx context.Context, servers string) error {
 	session, err := kgo.NewGroupTransactSession(options(servers,
 		kgo.TransactionalID("billing"), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
@@ -127,7 +127,7 @@ func exactlyOnce(ctx context.Context, servers string) error {
 		}
 		promise := kgo.AbortingFirstErrPromise(session.Client())
 		for _, record := range records {
-			session.Produce(context.Background(), patientInvoice(record), promise.Promise())
+			session.Produce(context.Background(), invoiceWithRetries(record), promise.Promise())
 		}
 		if _, err := session.End(context.Background(), promise.Err() == nil); err != nil {
 			return err
@@ -136,31 +136,31 @@ func exactlyOnce(ctx context.Context, servers string) error {
 	return nil
 }
 
-// Mistake: the offsets are committed while goroutines still make the invoices.
+// Mistake: the offsets are committed before the goroutines have produced the invoices.
 func doesNotWaitForItsGoroutines(ctx context.Context, servers string) error {
 	return eachRecord(ctx, servers, func(client *kgo.Client, record *kgo.Record) error {
-		go client.ProduceSync(context.Background(), patientInvoice(record))
+		go client.ProduceSync(context.Background(), invoiceWithRetries(record))
 		return client.CommitRecords(context.Background(), record)
 	})
 }
 
-// Mistake: nobody looks whether the invoice was written.
+// Mistake: delivery errors are ignored.
 func ignoresFailedDeliveries(ctx context.Context, servers string) error {
 	return eachRecord(ctx, servers, func(client *kgo.Client, record *kgo.Record) error {
-		client.Produce(context.Background(), patientInvoice(record), nil)
+		client.Produce(context.Background(), invoiceWithRetries(record), nil)
 		_ = client.Flush(context.Background())
 		_ = client.CommitRecords(context.Background(), record)
 		return nil
 	}, kgo.DisableIdempotentWrite(), kgo.RecordRetries(0))
 }
 
-// Mistake: an order whose price is not known is logged, and forgotten.
+// Mistake: an order is logged and skipped if its price lookup fails.
 func skipsWhatFails(ctx context.Context, servers string) error {
 	return eachRecord(ctx, servers, func(client *kgo.Client, record *kgo.Record) error {
-		made, err := invoice(record)
+		output, err := invoice(record)
 		if err != nil {
 			fmt.Fprintln(os.Stderr, err)
-		} else if err := client.ProduceSync(context.Background(), made).FirstErr(); err != nil {
+		} else if err := client.ProduceSync(context.Background(), output).FirstErr(); err != nil {
 			return err
 		}
 		_ = client.CommitRecords(context.Background(), record)
@@ -168,7 +168,7 @@ func skipsWhatFails(ctx context.Context, servers string) error {
 	})
 }
 
-// Mistake: workers commit their records when they are done, past those that others still work on.
+// Mistake: each worker commits its own record, past records that are still in progress.
 func commitsWhateverIsDone(ctx context.Context, servers string) error {
 	records := make(chan func())
 	defer close(records)
@@ -181,7 +181,7 @@ func commitsWhateverIsDone(ctx context.Context, servers string) error {
 	}
 	return eachRecord(ctx, servers, func(client *kgo.Client, record *kgo.Record) error {
 		records <- func() {
-			client.ProduceSync(context.Background(), patientInvoice(record))
+			client.ProduceSync(context.Background(), invoiceWithRetries(record))
 			_ = client.CommitRecords(context.Background(), record)
 		}
 		return nil

@@ -24,36 +24,36 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * Applications on Java's client, right ones and ones with the usual mistakes. Argument: the
- * application.
+ * Java client applications: correct ones, and ones with common mistakes. The argument is the name
+ * of the application.
  */
 public class Applications {
     private static final String GROUP = "billing";
-    private static final Set<Integer> asked = new HashSet<>();
-    private static volatile boolean isOver;
+    private static final Set<Integer> attempted = new HashSet<>();
+    private static volatile boolean isStopped;
 
     /**
-     * Runs the application against the broker in each line of the input, until an empty line comes.
-     * One machine for many runs: to start one takes a second.
+     * Reads a bootstrap address from stdin, runs the application until an empty line arrives, and
+     * repeats. Reusing the JVM saves a second per run.
      */
     public static void main(String[] arguments) throws Exception {
         var lines = new BufferedReader(new InputStreamReader(System.in));
         for (String line = lines.readLine(); line != null; line = lines.readLine()) {
             String servers = line;
-            isOver = false;
-            asked.clear();
-            var working = new Thread(() -> run(arguments[0], servers));
-            working.start();
+            isStopped = false;
+            attempted.clear();
+            var worker = new Thread(() -> run(arguments[0], servers));
+            worker.start();
             lines.readLine();
-            isOver = true;
-            working.join();
+            isStopped = true;
+            worker.join();
             System.out.println("ended");
         }
     }
 
-    /** Starts an application again when it crashes. */
+    /** Runs an application, and restarts it when it crashes. */
     private static void run(String name, String servers) {
-        while (!isOver) {
+        while (!isStopped) {
             try {
                 switch (name) {
                     case "commitsAfterProcessing" -> commitsAfterProcessing(servers);
@@ -71,12 +71,12 @@ public class Applications {
         }
     }
 
-    /** Asks a price service, which fails the first time for some orders; asks again. */
+    /** Simulates a price lookup, which is slow on the first attempt for some orders. */
     private static String invoice(String order) {
         int id = Integer.parseInt(order.replaceAll("\\D", ""));
         boolean isFirst;
-        synchronized (asked) {
-            isFirst = asked.add(id);
+        synchronized (attempted) {
+            isFirst = attempted.add(id);
         }
         if (isFirst && id % 8 == 5) {
             try {
@@ -88,34 +88,34 @@ public class Applications {
         return "{\"order_id\": " + id + ", \"total\": " + 10 * id + "}";
     }
 
-    private static KafkaConsumer<String, String> consumer(String servers, Map<String, Object> more) {
-        Map<String, Object> settings = new HashMap<>();
-        settings.put("bootstrap.servers", servers);
-        settings.put("group.id", GROUP);
-        settings.put("auto.offset.reset", "earliest");
-        settings.put("enable.auto.commit", false);
-        settings.put("enable.metrics.push", false);
-        settings.putAll(more);
-        var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer());
+    private static KafkaConsumer<String, String> consumer(String servers, Map<String, Object> overrides) {
+        Map<String, Object> configs = new HashMap<>();
+        configs.put("bootstrap.servers", servers);
+        configs.put("group.id", GROUP);
+        configs.put("auto.offset.reset", "earliest");
+        configs.put("enable.auto.commit", false);
+        configs.put("enable.metrics.push", false);
+        configs.putAll(overrides);
+        var consumer = new KafkaConsumer<>(configs, new StringDeserializer(), new StringDeserializer());
         consumer.subscribe(List.of("orders"));
         return consumer;
     }
 
-    private static KafkaProducer<String, String> producer(String servers, Map<String, Object> more) {
-        Map<String, Object> settings = new HashMap<>();
-        settings.put("bootstrap.servers", servers);
-        settings.put("enable.metrics.push", false);
-        settings.putAll(more);
-        return new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
+    private static KafkaProducer<String, String> producer(String servers, Map<String, Object> overrides) {
+        Map<String, Object> configs = new HashMap<>();
+        configs.put("bootstrap.servers", servers);
+        configs.put("enable.metrics.push", false);
+        configs.putAll(overrides);
+        return new KafkaProducer<>(configs, new StringSerializer(), new StringSerializer());
     }
 
     private static ProducerRecord<String, String> output(ConsumerRecord<String, String> record) {
         return new ProducerRecord<>("invoices", record.key(), invoice(record.value()));
     }
 
-    private static Map<TopicPartition, OffsetAndMetadata> after(ConsumerRecord<?, ?> record) {
-        var place = new TopicPartition(record.topic(), record.partition());
-        return Map.of(place, new OffsetAndMetadata(record.offset() + 1));
+    private static Map<TopicPartition, OffsetAndMetadata> nextOffset(ConsumerRecord<?, ?> record) {
+        var partition = new TopicPartition(record.topic(), record.partition());
+        return Map.of(partition, new OffsetAndMetadata(record.offset() + 1));
     }
 
     private static void commit(
@@ -123,32 +123,32 @@ public class Applications {
         try {
             consumer.commitSync(offsets);
         } catch (CommitFailedException | RebalanceInProgressException error) {
-            // The partition has another owner, which reads the record again.
+            // After the rebalance, the new owner reads the record again.
         }
     }
 
-    /** Right: at least one invoice. */
+    /** Correct: at-least-once processing. */
     private static void commitsAfterProcessing(String servers)
             throws ExecutionException, InterruptedException {
         try (var consumer = consumer(servers, Map.of()); var producer = producer(servers, Map.of())) {
-            while (!isOver) {
+            while (!isStopped) {
                 for (var record : consumer.poll(Duration.ofMillis(100))) {
                     producer.send(output(record)).get();
-                    commit(consumer, after(record));
+                    commit(consumer, nextOffset(record));
                 }
             }
         }
     }
 
     /**
-     * Right with `read_committed`: one transaction for the invoices and the offsets. Mistake
-     * without, which is the default: orders that a shop took back get invoices.
+     * Writes the invoices and the offsets in one transaction. This is correct with `read_committed`.
+     * With the default `read_uncommitted`, aborted orders get invoices too.
      */
     private static void inTransactions(String servers, String isolation) {
         try (var consumer = consumer(servers, Map.of("isolation.level", isolation));
                 var producer = producer(servers, Map.of("transactional.id", GROUP))) {
             producer.initTransactions();
-            while (!isOver) {
+            while (!isStopped) {
                 ConsumerRecords<String, String> records = consumer.poll(Duration.ofMillis(100));
                 if (records.isEmpty()) {
                     continue;
@@ -157,7 +157,7 @@ public class Applications {
                 producer.beginTransaction();
                 for (var record : records) {
                     producer.send(output(record));
-                    offsets.putAll(after(record));
+                    offsets.putAll(nextOffset(record));
                 }
                 producer.sendOffsetsToTransaction(offsets, consumer.groupMetadata());
                 producer.commitTransaction();
@@ -165,11 +165,11 @@ public class Applications {
         }
     }
 
-    /** Mistake: without arguments, `commitSync` commits all that `poll` has returned. */
+    /** Mistake: without arguments, `commitSync` commits the whole polled batch. */
     private static void commitsWhatItHasOnlyReceived(String servers)
             throws ExecutionException, InterruptedException {
         try (var consumer = consumer(servers, Map.of()); var producer = producer(servers, Map.of())) {
-            while (!isOver) {
+            while (!isStopped) {
                 for (var record : consumer.poll(Duration.ofMillis(100))) {
                     producer.send(output(record)).get();
                     consumer.commitSync();
@@ -178,13 +178,13 @@ public class Applications {
         }
     }
 
-    /** Mistake: the next `poll` commits records that other threads still work on. */
+    /** Mistake: the next `poll` commits records that other threads are still processing. */
     private static void handsRecordsToOtherThreads(String servers)
             throws ExecutionException, InterruptedException {
         ExecutorService workers = Executors.newFixedThreadPool(4);
-        var settings = Map.<String, Object>of("enable.auto.commit", true, "auto.commit.interval.ms", 10);
-        try (var consumer = consumer(servers, settings); var producer = producer(servers, Map.of())) {
-            while (!isOver) {
+        var configs = Map.<String, Object>of("enable.auto.commit", true, "auto.commit.interval.ms", 10);
+        try (var consumer = consumer(servers, configs); var producer = producer(servers, Map.of())) {
+            while (!isStopped) {
                 for (var record : consumer.poll(Duration.ofMillis(1))) {
                     workers.submit(() -> producer.send(output(record)).get());
                 }
@@ -194,31 +194,31 @@ public class Applications {
         }
     }
 
-    /** Mistake: the offset to commit is that of the next record. */
+    /** Mistake: commits the record's own offset instead of the next one. */
     private static void commitsTheOffsetOfTheRecord(String servers)
             throws ExecutionException, InterruptedException {
         try (var consumer = consumer(servers, Map.of()); var producer = producer(servers, Map.of())) {
-            while (!isOver) {
+            while (!isStopped) {
                 for (var record : consumer.poll(Duration.ofMillis(100))) {
                     producer.send(output(record)).get();
-                    var place = new TopicPartition(record.topic(), record.partition());
-                    commit(consumer, Map.of(place, new OffsetAndMetadata(record.offset())));
+                    var partition = new TopicPartition(record.topic(), record.partition());
+                    commit(consumer, Map.of(partition, new OffsetAndMetadata(record.offset())));
                 }
             }
         }
     }
 
-    /** Mistake: a write that is sent again comes after later ones, or twice. */
+    /** Mistake: without idempotence, retries reorder or duplicate records. */
     private static void sendsWithoutIdempotence(String servers) {
-        var settings = Map.<String, Object>of("enable.idempotence", false, "batch.size", 0);
+        var configs = Map.<String, Object>of("enable.idempotence", false, "batch.size", 0);
         var committed = Map.<String, Object>of("isolation.level", "read_committed");
-        try (var consumer = consumer(servers, committed); var producer = producer(servers, settings)) {
-            while (!isOver) {
+        try (var consumer = consumer(servers, committed); var producer = producer(servers, configs)) {
+            while (!isStopped) {
                 ConsumerRecords<String, String> records = consumer.poll(Duration.ofMillis(100));
                 Map<TopicPartition, OffsetAndMetadata> offsets = new HashMap<>();
                 for (var record : records) {
                     producer.send(output(record));
-                    offsets.putAll(after(record));
+                    offsets.putAll(nextOffset(record));
                 }
                 producer.flush();
                 commit(consumer, offsets);

@@ -1,20 +1,20 @@
-// Applications on kafkajs, right ones and ones with the usual mistakes.
+// KafkaJS applications: correct ones, and ones with common mistakes.
 // Arguments: the application and the broker.
 
 const { Kafka, logLevel } = require("kafkajs");
 
-const asked = new Set();
+const attempted = new Set();
 
-// Asks a price service, which fails the first time for some orders.
+// Simulates a price lookup that fails on the first attempt for some orders.
 function invoice(message) {
   const { order_id: id } = JSON.parse(message.value);
-  const isFirst = !asked.has(id);
-  asked.add(id);
+  const isFirst = !attempted.has(id);
+  attempted.add(id);
   if (isFirst && id % 8 === 5) throw new Error(`no price yet for order ${id}`);
   return { key: message.key, value: JSON.stringify({ order_id: id, total: 10 * id }) };
 }
 
-function patientInvoice(message) {
+function invoiceWithRetries(message) {
   try {
     return invoice(message);
   } catch {
@@ -22,25 +22,25 @@ function patientInvoice(message) {
   }
 }
 
-const write = (producer, made) => producer.send({ topic: "invoices", messages: [made] });
+const write = (producer, output) => producer.send({ topic: "invoices", messages: [output] });
 
 const applications = {
-  // Right: at least one invoice. The library commits what `eachMessage` has ended.
+  // Correct: at-least-once processing. KafkaJS commits a record after `eachMessage` returns.
   commitsAfterProcessing: (producer) => ({
     eachMessage: async ({ message }) => {
-      await write(producer, patientInvoice(message));
+      await write(producer, invoiceWithRetries(message));
     },
   }),
 
-  // Mistake: nothing waits for the invoice, so that the offset may be committed first.
+  // Mistake: the send is not awaited, so the offset may be committed first.
   forgetsToAwait: (producer) => ({
     autoCommitThreshold: 1,
     eachMessage: async ({ message }) => {
-      write(producer, patientInvoice(message));
+      write(producer, invoiceWithRetries(message));
     },
   }),
 
-  // Mistake: an order whose price is not known is logged, and forgotten.
+  // Mistake: an order is logged and skipped if its price lookup fails.
   skipsWhatFails: (producer) => ({
     eachMessage: async ({ message }) => {
       try {
@@ -58,12 +58,12 @@ const applications = {
       for (const message of batch.messages) {
         resolveOffset(message.offset);
         await commitOffsetsIfNecessary();
-        await write(producer, patientInvoice(message));
+        await write(producer, invoiceWithRetries(message));
       }
     },
   }),
 
-  // Mistake: a second attempt comes after later orders of the same customer.
+  // Mistake: a failed order is retried after later orders of the same customer.
   retriesAfterTheOthers: (producer) => ({
     eachBatch: async ({ batch, resolveOffset }) => {
       const failed = [];
@@ -74,7 +74,7 @@ const applications = {
           failed.push(message);
         }
       }
-      for (const message of failed) await write(producer, patientInvoice(message));
+      for (const message of failed) await write(producer, invoiceWithRetries(message));
       resolveOffset(batch.lastOffset());
     },
   }),

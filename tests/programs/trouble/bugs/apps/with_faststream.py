@@ -1,4 +1,4 @@
-"""Copies orders to invoices with FastStream, which is told to commit after the handler."""
+"""Copies orders to invoices with FastStream, configured to commit after the handler."""
 
 import asyncio
 import os
