@@ -10,6 +10,8 @@ from tidings.core.entry import (
     BlobRange,
     CreateTopic,
     Entry,
+    ForgetCheckpoints,
+    ForgetPages,
     InBlob,
     Inline,
     MarkPagesDurable,
@@ -100,3 +102,32 @@ def test_valid_blob_under_the_wrong_name_raises_corrupt() -> None:
     assert load_checkpoint(name, bytes(checkpoint_of(state))).history == state.history
     with pytest.raises(Corrupt, match="holds another checkpoint"):
         load_checkpoint(name, bytes(checkpoint_of(other)))
+
+
+def test_invalid_checkpoint_cell_raises_corrupt() -> None:
+    with pytest.raises(Corrupt, match="not a slot"):
+        named_checkpoint(b"12x")
+
+
+def test_missing_checkpoint_blob_raises_corrupt() -> None:
+    with pytest.raises(Corrupt, match="is missing"):
+        load_checkpoint(CheckpointName(Slot(3), ""), None)
+
+
+def test_histories_are_kept_exactly_as_long_as_their_blobs() -> None:
+    state = state_with_one_page()
+    for _ in range(PAGES.slots_max):
+        apply(state)
+    _, newest = state.collection.checkpoint_names()
+    assert state.collection.dead_pages == [1]
+    apply(state, ForgetCheckpoints(newest.slot), ForgetPages([1]))
+    assert state.collection.checkpoint_names() == [newest]
+    assert list(state.collection.checkpoint_histories) == [newest.slot]
+    assert list(state.collection.page_histories) == [0]
+
+
+def test_stored_form_of_a_page_is_cached_only_until_it_is_durable() -> None:
+    state = state_with_one_page()
+    assert state.page_as_stored(0) is state.page_as_stored(0)
+    assert apply(state, MarkPagesDurable(0, state.history)) == [Done()]
+    assert state.stored_pages == {}

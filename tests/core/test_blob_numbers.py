@@ -251,3 +251,9 @@ def test_x2_no_reserved_blob_number_is_lost_or_duplicated(
         number for item in remaining for number in range(item.first_number, item.end_number)
     ]
     assert sorted([*remaining_numbers, *finished]) == list(all_reserved)
+
+
+def test_x1_rejected_submission_does_not_affect_later_ones_in_the_entry() -> None:
+    state = state_with_reservation(2, 3)
+    unreserved, reserved = submission_in_blob(1), submission_in_blob(2, submission_number=2)
+    assert apply(state, unreserved, reserved) == [[DOOMED], [Placed(Offset(0))]]

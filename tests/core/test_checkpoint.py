@@ -1,5 +1,6 @@
 """Taking checkpoints (invariant C1) and restoring a state from them."""
 
+import msgspec
 import pytest
 
 from tests.support.core.builders import (
@@ -15,6 +16,7 @@ from tests.support.core.builders import (
 )
 from tidings.core.checkpoint import (
     STEP_BYTES,
+    _header_of_array,
     checkpoint_of,
     decode_checkpoint,
     encode_checkpoint,
@@ -190,3 +192,8 @@ def test_checkpoint_of_an_empty_journal_restores() -> None:
 def test_invalid_checkpoint_raises_corrupt() -> None:
     with pytest.raises(Corrupt):
         decode_checkpoint(b"P" + checkpoint_bytes(State())[1:])
+
+
+@pytest.mark.parametrize("count", [15, 16, 65_535, 65_536])
+def test_array_header_matches_messagepack_at_its_size_boundaries(count: int) -> None:
+    assert _header_of_array(count) + bytes(count) == msgspec.msgpack.encode([0] * count)

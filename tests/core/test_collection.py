@@ -160,3 +160,12 @@ def test_garbage_collection_continues_after_a_restore() -> None:
             Done(),
         ]
         assert sorted(replica.collection.dead_pages) == [0, 1, 2, 3]
+
+
+def test_every_partition_of_a_deleted_topic_is_collected() -> None:
+    state = State(FORMAT)
+    names = [TopicPartition("a", number) for number in range(3)]
+    fold(state, create("a", 3), *map(batch, names))
+    fold_until(state, 10)
+    fold(state, DeleteTopic("a"))
+    assert [partition.name for partition in state.collection.condemned.values()] == names

@@ -52,11 +52,12 @@ from tidings.core.entry import (
     SaveDocuments,
     SaveGroup,
     Submission,
+    check_operation,
     decode_entry,
     encode_entry,
     operation_size,
 )
-from tidings.errors import Corrupt
+from tidings.errors import Corrupt, InvalidRequest
 from tidings.types import Offset, Slot, TopicPartition
 
 CLAIM = InTransaction("tä", 2**63, 2**15, True)
@@ -319,3 +320,16 @@ def test_size_estimate_of_a_large_offset_commit_is_tight() -> None:
         encoded_size = len(msgspec.msgpack.encode(commit))
         assert encoded_size <= operation_size(commit) <= 2 * encoded_size
     assert operation_size(commit) < 1_000_000
+
+
+@pytest.mark.parametrize("value", [2**64, 1.0])
+@pytest.mark.parametrize("field", ["producer_id", "epoch", "base_sequence"])
+def test_append_with_an_unstorable_producer_field_is_rejected(field: str, value: float) -> None:
+    stamp = msgspec.structs.replace(ProducerStamp(0, 0, 0), **{field: value})
+    with pytest.raises(InvalidRequest, match="Append cannot be stored"):
+        check_operation(Append(A, 1, Inline(b"x"), stamp))
+
+
+def test_size_estimate_of_a_transactional_commit_includes_its_offsets() -> None:
+    commit = CommitOffsets("g", [(A, Offset(2**62))] * 100, transaction=CLAIM)
+    assert len(msgspec.msgpack.encode(commit)) <= operation_size(commit)

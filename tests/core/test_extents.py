@@ -2,6 +2,7 @@
 
 from itertools import pairwise
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
@@ -19,6 +20,7 @@ from tests.support.core.builders import (
 from tidings.core.blob_numbers import data_blob, number_of
 from tidings.core.checkpoint import checkpoint_of, decode_checkpoint, restore_checkpoint
 from tidings.core.entry import (
+    NO_CHECKSUM,
     BlobRange,
     CompactRecords,
     DeleteRecords,
@@ -29,9 +31,9 @@ from tidings.core.entry import (
     Operation,
     ReserveBlobs,
 )
-from tidings.core.extents import Extent, end_of, put_extent
+from tidings.core.extents import GATHERED, Extent, begin_before, compacted_part, end_of, put_extent
 from tidings.core.fold.garbage import COMPACTED_PAGE_BYTES
-from tidings.core.levels import NEWEST_LEVEL, SHARED_LEVEL
+from tidings.core.levels import NEWEST_LEVEL, SHARED_LEVEL, VERIFIED_LEVEL
 from tidings.core.pages import PageFormat
 from tidings.core.results import Done, Reason, RecordsDeleted, Refused
 from tidings.core.state import State
@@ -186,3 +188,46 @@ def test_compaction_seals_the_open_page_only_if_it_is_large() -> None:
     fold(state, batch(A, data=bytes(COMPACTED_PAGE_BYTES)))
     compact(state, 2, 2, 1, end_bytes=COMPACTED_PAGE_BYTES + 1)
     assert state.open_page == 1
+
+
+def test_compacted_part_ends_at_the_first_gathered_extent() -> None:
+    origins = [ORIGIN, ORIGIN + GATHERED, ORIGIN]
+    extents = [extent(data_blob(origin, 1), 10 * n) for n, origin in enumerate(origins, 1)]
+    assert compacted_part(extents) == extents[:1]
+
+
+def test_begin_before_returns_the_start_of_the_containing_extent() -> None:
+    extents = [extent("1", 10), extent("2", 20)]
+    assert [begin_before(extents, Offset(n)) for n in (9, 10, 19, 25)] == [0, 10, 10, 25]
+
+
+def test_extent_blob_is_not_deleted_with_the_open_page() -> None:
+    state = state_with_records(10)
+    assert compact(state, 1, 8) == Done()
+    fold_until(state, 30)
+    assert state.unwritten[0].blobs == []
+
+
+def test_compaction_of_deleted_records_changes_nothing() -> None:
+    state = state_with_records(10)
+    fold(state, DeleteRecords(A, Offset(5), 5, topic_id_of("a")))
+    assert compact(state, 1, 5) == Done(changed=False)
+
+
+@pytest.mark.parametrize(
+    ("level", "expected"),
+    [(SHARED_LEVEL, NO_CHECKSUM), (VERIFIED_LEVEL - 1, NO_CHECKSUM), (VERIFIED_LEVEL, 123)],
+)
+def test_extent_keeps_its_checksum_from_level_9(level: int, expected: int) -> None:
+    state = state_with_records(10, level)
+    assert compact(state, 1, 8, document_checksum=123) == Done()
+    assert state.partitions[A].extents[0].document.checksum == expected
+
+
+def test_compaction_must_be_the_first_operation_of_its_submission() -> None:
+    state = state_with_records(10)
+    fold(state, ReserveBlobs(BlobRange(ORIGIN, 1, 2)))
+    blob = InBlob(data_blob(ORIGIN, 1), 0, 40)
+    compaction = CompactRecords(A, topic_id_of("a"), Offset(0), Offset(8), [], blob, 4, 0, 8)
+    both = submission(batch(A), compaction, origin=ORIGIN)
+    assert apply(state, replace(both, blob_number=1))[0][1] == INVALID

@@ -1,5 +1,7 @@
 """The aborted transactions that a read_committed fetch returns."""
 
+from itertools import permutations
+
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -38,3 +40,16 @@ def test_aborted_between_returns_transactions_overlapping_the_range(
     restored = Isolation(isolation.open_since, list(isolation.aborted))
     for instance in (isolation, restored):
         assert instance.aborted_between(Offset(start), Offset(end)) == expected
+
+
+def test_overlapping_transactions_are_found_in_any_abort_order() -> None:
+    for order in permutations(range(PRODUCERS)):
+        isolation = Isolation()
+        for producer_id in range(PRODUCERS):
+            isolation.append(producer_id, Offset(producer_id))
+        for marker_offset, producer_id in enumerate(order, PRODUCERS):
+            isolation.end(producer_id, Offset(marker_offset), is_commit=False)
+        for instance in (isolation, Isolation({}, list(isolation.aborted))):
+            for end in range(PRODUCERS):
+                aborted = instance.aborted_between(Offset(0), Offset(end))
+                assert [one.producer_id for one in aborted] == [n for n in order if n < end]

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.core.test_entry import EVERY_OPERATION
-from tests.support.core.builders import A, apply, create, fold, state_of_level, submission
+from tests.support.core.builders import A, apply, batch, create, fold, state_of_level, submission
 from tidings.core.checkpoint import (
     checkpoint_of,
     decode_checkpoint,
@@ -16,21 +16,34 @@ from tidings.core.entry import (
     Append,
     CommitOffsets,
     CompactRecords,
+    DeleteGroup,
+    DeleteTopic,
     EndTransaction,
     Entry,
     ExpireProducers,
     ForgetTransactionalIds,
+    Inline,
     InTransaction,
     Operation,
+    ProducerStamp,
     RegisterProducer,
     SaveDocuments,
+    SaveGroup,
     decode_entry,
     encode_entry,
 )
-from tidings.core.levels import EXACT_LEVEL, FIRST_LEVEL, NEWEST_LEVEL
+from tidings.core.levels import (
+    EXACT_LEVEL,
+    FENCED_LEVEL,
+    FIRST_LEVEL,
+    NEWEST_LEVEL,
+    SHARED_LEVEL,
+    STRICT_LEVEL,
+    TRANSACTIONS_LEVEL,
+)
 from tidings.core.needed_levels import needed_level
 from tidings.core.pages import PageFormat
-from tidings.core.results import Done, Reason, Refused
+from tidings.core.results import Done, Reason, Refused, Result
 from tidings.core.state import State
 from tidings.errors import Corrupt
 from tidings.types import Offset
@@ -102,3 +115,53 @@ def test_negative_committed_offset_is_accepted_from_level_7() -> None:
     assert fold(state, commit) == [Done()]
     assert state.groups["g"].committed[A].offset == -2
     assert state.committed_offset("g", A) is None
+
+
+REGISTER = RegisterProducer("t", 1000)
+
+
+def last_result(level: int, operations: list[Operation]) -> Result:
+    state = state_of_level(level)
+    fold(state, create("a"))
+    return fold(state, *operations)[-1]
+
+
+def transactional_append(sequence: int = 0, number: int = -1) -> Append:
+    claim = InTransaction("t", 0, 0, joins=True, number=number)
+    return Append(A, 1, Inline(b"x"), ProducerStamp(0, 0, sequence), transaction=claim)
+
+
+RULES_BY_LEVEL = {
+    "topic ids": (FENCED_LEVEL, [DeleteTopic("a", bytes(16))]),
+    "group versions": (
+        FENCED_LEVEL,
+        [SaveGroup("g", 1, b""), DeleteGroup("g"), SaveGroup("g", 1, b"")],
+    ),
+    "transactional appends": (TRANSACTIONS_LEVEL, [REGISTER, transactional_append()]),
+    "transactional commits": (
+        TRANSACTIONS_LEVEL,
+        [REGISTER, CommitOffsets("g", [], transaction=InTransaction("t", 0, 0, joins=True))],
+    ),
+    "shared documents": (SHARED_LEVEL, [SaveDocuments({"a": b""})]),
+    "expected offsets": (SHARED_LEVEL, [Append(A, 1, Inline(b"x"), expected_offset=7)]),
+    "first sequences": (STRICT_LEVEL, [REGISTER, batch(), transactional_append(sequence=1)]),
+    "transaction numbers": (EXACT_LEVEL, [REGISTER, transactional_append(number=9)]),
+    "recreated topics": (
+        EXACT_LEVEL,
+        [
+            REGISTER,
+            transactional_append(),
+            DeleteTopic("a"),
+            create("a"),
+            EndTransaction("t", 0, 0, is_commit=True, marker=Inline(b"")),
+        ],
+    ),
+}
+
+
+@pytest.mark.parametrize("rule", RULES_BY_LEVEL)
+def test_z3_rule_takes_effect_exactly_at_its_level(rule: str) -> None:
+    level, operations = RULES_BY_LEVEL[rule]
+    expected = last_result(NEWEST_LEVEL, operations)
+    assert last_result(level, operations) == expected
+    assert last_result(level - 1, operations) != expected

@@ -9,6 +9,7 @@ from tidings.core.entry import (
     Append,
     BlobRange,
     CommitOffsets,
+    CompactRecords,
     CreatePartitions,
     CreateTopic,
     DeleteGroup,
@@ -16,6 +17,7 @@ from tidings.core.entry import (
     DeleteRecords,
     DeleteTopic,
     DoomBlobs,
+    ExpireProducers,
     ForgetBlobs,
     ForgetCheckpoints,
     ForgetPages,
@@ -24,8 +26,10 @@ from tidings.core.entry import (
     MarkPagesDurable,
     Operation,
     ProducerStamp,
+    RegisterProducer,
     ReleaseSections,
     ReserveBlobs,
+    RewritePage,
     SaveGroup,
 )
 from tidings.core.limits import TOPIC_PARTITIONS_MAX, is_within_limits
@@ -36,6 +40,11 @@ INLINE = Inline(b"")
 
 def idempotent_append(producer_id: int, epoch: int, base_sequence: int) -> Append:
     return Append(A, 1, INLINE, ProducerStamp(producer_id, epoch, base_sequence))
+
+
+def compaction(start: int, end: int, highest_ms: int = -1) -> CompactRecords:
+    blob = InBlob("", 0, 1)
+    return CompactRecords(A, b"", Offset(start), Offset(end), [], blob, 0, highest_ms, 0)
 
 
 def commit(*offsets: int) -> CommitOffsets:
@@ -78,6 +87,11 @@ def commit(*offsets: int) -> CommitOffsets:
         DoomBlobs([]),
         ForgetBlobs([]),
         ForgetCheckpoints(Slot(0)),
+        RegisterProducer("t", 1),
+        ExpireProducers(1),
+        ReleaseSections(A, b"", -1, Offset(0), Offset(1), [0], [0]),
+        RewritePage(0, None, InBlob("", 0, 1), 0, 0),
+        compaction(0, 1),
     ],
     ids=repr,
 )
@@ -126,6 +140,13 @@ def test_operation_within_its_limits_is_accepted(operation: Operation) -> None:
         ReserveBlobs(BlobRange("", 1, 1)),
         ReserveBlobs(BlobRange("", 1, 1026)),
         ReserveBlobs(BlobRange("", 2**63 - 1, 2**63)),
+        RegisterProducer("", 1),
+        RegisterProducer("t", 0),
+        ExpireProducers(0),
+        ReleaseSections(A, b"", -1, Offset(0), Offset(1), [0], [-1]),
+        ReleaseSections(A, b"", -1, Offset(0), Offset(1), [0], [0, 0]),
+        compaction(1, 1),
+        compaction(0, 1, highest_ms=-2),
     ],
     ids=repr,
 )

@@ -24,6 +24,7 @@ from tidings.core.pages import (
     covers,
     decode_page,
     decode_section,
+    drop_trees,
     encode_page,
     find_tree,
     push_section,
@@ -168,3 +169,9 @@ def test_invalid_page_raises_corrupt() -> None:
         split_page(b"")
     with pytest.raises(Corrupt):
         decode_section(msgspec.Raw(b"\x00"))
+
+
+def test_drop_trees_keeps_a_tree_with_one_live_offset() -> None:
+    newer, older = spine = pages_of([10, 10]).spine
+    assert drop_trees(spine, Offset(9)) == (newer, older)
+    assert drop_trees(spine, Offset(10)) == (newer,)

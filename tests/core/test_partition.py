@@ -165,3 +165,17 @@ def test_restore_reloads_non_durable_sections() -> None:
     assert restored.durable_offset == 5
     restored.append(1, 0, LOCATION)
     assert bounds(restored.seal(3).entries) == [(6, 6)]
+
+
+def test_timestamp_zero_is_not_replaced_by_the_append_time() -> None:
+    partition = Partition()
+    partition.append(1, 50, LOCATION, 0)
+    assert partition.entries[0].max_timestamp_ms == 0
+
+
+def test_restore_skips_a_gap_of_deleted_records() -> None:
+    partition = Partition(Offset(5))
+    partition.delete_records(Offset(3), 3)
+    partition.restore(0, Section([index_entry(0, 1)], None, None))
+    partition.restore(2, Section([index_entry(3, 4)], None, None))
+    assert bounds(partition.entries) == [(3, 4)]

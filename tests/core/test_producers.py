@@ -155,3 +155,19 @@ def test_marker_without_a_newer_epoch_keeps_duplicate_detection(marker_epoch):
     producers.end_transaction(7, marker_epoch, 0)
     assert produce(producers, 0, epoch=3).base_offset == 10
     assert produce(producers, 1, epoch=3) is None
+
+
+def test_each_batch_postpones_expiration() -> None:
+    producers = Producers()
+    produce(producers, 0, ms=100)
+    produce(producers, 1, ms=200)
+    producers.forget(200)
+    assert list(producers.known) == [7]
+
+
+def test_exempt_producer_does_not_keep_others_from_expiring() -> None:
+    producers = Producers()
+    for producer_id in (7, 8):
+        producers.record(ProducerStamp(producer_id, 0, 0), 1, Offset(0), 0)
+    producers.forget(1, kept=[7])
+    assert list(producers.known) == [7]

@@ -296,3 +296,11 @@ def test_release_with_mismatched_sizes_and_pages_is_rejected() -> None:
     state, _ = durable_page()
     operation = ReleaseSections(A, topic_id_of("a"), -1, Offset(0), Offset(1), [0], [1, 1])
     assert fold(state, operation) == [INVALID]
+
+
+def test_rewrite_must_be_the_first_operation_of_its_submission() -> None:
+    state, _ = durable_page()
+    fold(state, ReserveBlobs(BlobRange(ORIGIN, 1, 2)))
+    blob = InBlob(data_blob(ORIGIN, 1), 0, 100)
+    both = submission(Append(A, 1, blob), replace(REWRITE, blob=blob), origin=ORIGIN)
+    assert apply(state, replace(both, blob_number=1))[0][1] == INVALID

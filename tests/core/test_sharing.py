@@ -269,3 +269,87 @@ def test_encoded_share_partition_is_compact_and_detects_truncation() -> None:
     assert len(stored) < 10
     with pytest.raises(Corrupt, match="damaged"):
         decode_share_partition(stored[:-1])
+
+
+def new_partition(*runs: tuple[int, RecordState, int]) -> SharePartition:
+    """Return a partition at offset 0. Each run is a record count, state and delivery count."""
+    return SharePartition(SharePartitionDocument(0, list(runs)), RULES)
+
+
+def test_in_flight_records_are_limited() -> None:
+    partition = SharePartition(SharePartitionDocument(100), RULES)
+    batches = [(100, 139), (140, 149)]
+    assert partition.acquire("m", batches, 99, 0, RULES, looked_from=100) == [(100, 129, 1)]
+    assert partition.first_available(RULES) is None
+    assert partition.acknowledge("m", [Acknowledgement(100, 100, [Verdict.ACCEPT])], 0, RULES)
+    assert partition.first_available(RULES) == 130
+
+
+def test_records_beyond_the_in_flight_limit_are_not_archived() -> None:
+    partition = new_partition()
+    partition.acquire("m", [(0, 30)], 99, 0, RULES, looked_from=0, looked_to=30)
+    assert partition.end_offset == RULES.records_max
+
+
+@pytest.mark.parametrize(("is_strict", "last"), [(True, 14), (False, 16)])
+def test_only_strict_acquisition_splits_a_batch(is_strict: bool, last: int) -> None:
+    partition = SharePartition(SharePartitionDocument(10), RULES)
+    batches = [(10, 12), (13, 16), (17, 19)]
+    acquired = partition.acquire(
+        "m", batches, 5, 0, RULES, looked_from=10, looked_to=19, is_strict=is_strict
+    )
+    assert acquired == [(10, 12, 1), (13, last, 1)]
+    assert partition.first_available(RULES) == last + 1
+
+
+def test_released_records_are_archived_if_compaction_removed_them() -> None:
+    partition = new_partition((6, RecordState.AVAILABLE, 1))
+    acquired = partition.acquire("m", [(0, 0), (3, 3)], 99, 0, RULES, looked_from=0, looked_to=8)
+    assert acquired == [(0, 0, 2), (3, 3, 2)]
+    assert partition.first_available(RULES) == 9
+
+
+def test_last_delivery_attempt_is_not_combined_with_other_records() -> None:
+    last_attempt = (1, RecordState.AVAILABLE, RULES.deliveries_max - 1)
+    released = (1, RecordState.AVAILABLE, 1)
+    partition = new_partition(released, last_attempt, released)
+    for expected in [(0, 0, 2), (1, 1, RULES.deliveries_max), (2, 2, 2)]:
+        assert partition.acquire("m", [(0, 2)], 99, 0, RULES, looked_from=0) == [expected]
+
+
+def test_m12_reload_archives_records_at_the_delivery_limit() -> None:
+    assert new_partition((3, RecordState.AVAILABLE, RULES.deliveries_max)).start_offset == 3
+
+
+@pytest.mark.parametrize(("first", "last"), [(3, 5), (5, 5), (7, 8)])
+def test_acknowledgement_beyond_the_acquired_records_is_rejected(first: int, last: int) -> None:
+    partition = new_partition()
+    partition.acquire("m", [(0, 4)], 99, 0, RULES, looked_from=0)
+    before = partition.document
+    assert not partition.acknowledge(
+        "m", [Acknowledgement(first, last, [Verdict.ACCEPT])], 0, RULES
+    )
+    partition.release("m", RULES)
+    assert partition.document == before
+
+
+def test_per_offset_acknowledgement_applies_each_verdict() -> None:
+    partition = new_partition()
+    partition.acquire("m", [(0, 5)], 99, 0, RULES, looked_from=0)
+    verdicts = [Verdict.RELEASE, *[Verdict.ACCEPT] * 2, *[Verdict.RELEASE] * 2, Verdict.REJECT]
+    assert partition.acknowledge("m", [Acknowledgement(0, 5, verdicts)], 0, RULES)
+    assert partition.document.runs == [
+        (1, RecordState.AVAILABLE, 1),
+        (2, RecordState.ACKNOWLEDGED, 1),
+        (2, RecordState.AVAILABLE, 1),
+        (1, RecordState.ARCHIVED, 1),
+    ]
+
+
+def test_drop_below_keeps_the_state_of_the_remaining_records() -> None:
+    done = (2, RecordState.ACKNOWLEDGED, 1)
+    partition = new_partition((5, RecordState.AVAILABLE, 2), done)
+    partition.drop_below(3)
+    assert partition.document == SharePartitionDocument(3, [(2, RecordState.AVAILABLE, 2), done])
+    partition.drop_below(5)
+    assert partition.document == SharePartitionDocument(7)

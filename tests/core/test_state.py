@@ -495,3 +495,31 @@ def test_append_beyond_the_largest_offset_is_refused() -> None:
     assert fold(state, batch(count=3)) == [INVALID]
     assert fold(state, batch(count=2)) == [Placed(Offset(2**63 - 3))]
     assert fold(state, batch(count=1)) == [INVALID]
+
+
+def test_f2_dropped_submission_does_not_affect_later_ones_in_the_entry() -> None:
+    state = state_with_topics("a")
+    first, second = submission(batch()), submission(batch(), number=2)
+    assert apply(state, first, first, second) == [[Placed(Offset(0))], None, [Placed(Offset(1))]]
+
+
+def test_f2_repeat_is_dropped_in_the_first_slot_of_the_next_page() -> None:
+    state = state_with_topics("a")
+    repeated = submission(batch(), last_slot=PAGE_SLOTS)
+    assert apply(state, repeated) == [[Placed(Offset(0))]]
+    fold_until(state, PAGE_SLOTS)
+    assert apply(state, repeated) == [None]
+
+
+def test_prune_skips_a_deleted_topic() -> None:
+    state, _ = state_with_sealed_batches()
+    fold(state, MarkPagesDurable(0), DeleteTopic("a"))
+    assert state.prune(0) == 10
+    assert state.prunable == {}
+
+
+def test_forget_places_drops_the_durable_entries_of_one_partition() -> None:
+    state, _ = state_with_sealed_batches()
+    fold(state, MarkPagesDurable(0))
+    state.forget_places(A)
+    assert (state.partitions[A].start_offset, state.partitions[B].start_offset) == (10, 0)

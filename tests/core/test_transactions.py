@@ -22,6 +22,7 @@ from tidings.core.entry import (
     InTransaction,
     ProducerStamp,
     RegisterProducer,
+    SaveGroup,
 )
 from tidings.core.idle_producers import PRODUCER_IDLE_MS_MAX
 from tidings.core.isolation import AbortedTransaction
@@ -478,3 +479,51 @@ def test_commit_without_offsets_leaves_an_added_group_unchanged():
     fold(state, AddToTransaction(InTransaction("t", 0, 0, True), [], ["g"]))
     assert fold(state, end_transaction()) == [TransactionEnded(0, 1, ())]
     assert state.groups["g"].committed[A].offset == 1
+
+
+def test_t5_wrong_producer_id_cannot_use_a_transactional_id() -> None:
+    state = new_state()
+    unknown = Refused(Reason.UNKNOWN_PRODUCER)
+    for claim in (InTransaction("t", 9, 0, joins=True), InTransaction("u", 0, 0, joins=True)):
+        assert fold(state, AddToTransaction(claim, [A])) == [unknown]
+    assert fold(state, replace(end_transaction(), producer_id=9)) == [unknown]
+    assert state.transactions.open == []
+
+
+def test_t5_previous_epoch_cannot_end_the_next_transaction() -> None:
+    state = new_state()
+    fold(state, transactional_append(), end_transaction(), transactional_append(epoch=1))
+    assert fold(state, end_transaction()) == [Refused(Reason.PRODUCER_FENCED)]
+
+
+def test_refused_operation_opens_no_transaction() -> None:
+    state = new_state()
+    missing = AddToTransaction(InTransaction("t", 0, 0, joins=True), [TopicPartition("a", 1)])
+    assert fold(state, missing, transactional_append(joins=False)) == [
+        Refused(Reason.UNKNOWN_TOPIC_OR_PARTITION),
+        Refused(Reason.NO_TRANSACTION),
+    ]
+    assert state.transactions.open == []
+
+
+def test_transactional_commit_with_a_stale_group_version_is_fenced() -> None:
+    state = new_state()
+    fold(state, SaveGroup("g", 1, b""))
+    assert fold(state, replace(transactional_commit(5), version=0)) == [Refused(Reason.FENCED)]
+    assert state.groups["g"].pending == {}
+
+
+def test_restored_state_lists_only_open_transactions() -> None:
+    state = new_state(PageFormat(1, 2**31, 2**31, has_segments=True))
+    fold(state, transactional_append(), RegisterProducer("idle", 60_000))
+    restored = restore_checkpoint(decode_checkpoint(checkpoint_of(state)))
+    assert [name for name, _ in restored.transactions.open] == ["t"]
+
+
+def test_only_a_timeout_abort_marks_the_transaction_as_overdue() -> None:
+    state = new_state()
+    timeout = replace(end_transaction(commit=False, epoch=1), is_overdue=True)
+    steps = [transactional_append(), end_transaction(), transactional_append(epoch=1), timeout]
+    for operation in [*steps, REGISTER]:
+        fold(state, operation)
+        assert state.transactions.by_id["t"].was_overdue == (operation is timeout)

@@ -379,3 +379,22 @@ def test_non_consumer_group_subscribes_to_no_topics() -> None:
     driver = Driver()
     driver.join(join_request(new="a", kind="connect"))
     assert not driver.group.is_subscribed("t")
+
+
+def test_rejoin_saves_the_new_subscription() -> None:
+    driver = Driver()
+    driver.form("a")
+    response = driver.joined(
+        driver.join(join_request("a", knows=protocols("range", metadata=b"?")))
+    )
+    assert response.members[0].metadata == b"?"
+
+
+def test_anonymous_transactional_commit_is_accepted_in_an_active_group() -> None:
+    driver = Driver()
+    driver.form("a")
+    errors = [
+        driver.group.check_commit(Claim(member_id), -1, 0, is_in_transaction=True)
+        for member_id in ("", "a")
+    ]
+    assert errors == [GroupError.NONE, GroupError.ILLEGAL_GENERATION]

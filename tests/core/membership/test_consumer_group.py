@@ -254,3 +254,71 @@ def test_large_group_batches_assignment_of_concurrent_joins() -> None:
     settle(*clients)
     assert broker.group.document.target_epoch == LARGE_GROUP_MEMBERS
     assert sorted(map(partition_numbers, clients)) == [[number] for number in range(count)]
+
+
+def test_m9_deadlines_start_again_after_a_restart() -> None:
+    broker = Broker(a=2)
+    slow, other = Client(broker, "m1", "a"), Client(broker, "m2", "a")
+    settle(slow)
+    other.beat()
+    slow.beat()
+    assert slow.stops
+    broker.restart()
+    for _ in range(REBALANCE_MS // 5_000):
+        assert "m1" in broker.group.members
+        broker.wait(5_000)
+        slow.beat()
+    assert "m2" not in broker.group.members, "session timeout"
+    assert slow.last.error is GroupError.UNKNOWN_MEMBER_ID, "revocation timeout"
+
+
+def test_m7_pending_revocation_survives_a_restart() -> None:
+    broker = Broker(a=2)
+    first, second = Client(broker, "m1", "a"), Client(broker, "m2", "a")
+    settle(first)
+    second.beat()
+    first.beat()
+    broker.restart()
+    assert list(broker.group.members.by_id["m1"].revoking) == list(first.stops) == [(A, 1)]
+
+
+def test_previous_epoch_is_fenced_if_the_member_claims_a_revoked_partition() -> None:
+    broker = Broker(a=2)
+    first, second = Client(broker, "m1", "a"), Client(broker, "m2", "a")
+    first.beat()
+    stale = first.request()
+    assert len(stale.owned) == 2
+    settle(second, first)
+    assert first.epoch == stale.epoch + 1
+    assert broker.beat(stale).error is GroupError.FENCED_MEMBER_EPOCH
+
+
+def test_static_member_leave_and_return_survive_restarts() -> None:
+    broker = Broker(a=2)
+    first = Client(broker, "m1", "a", instance="i1")
+    settle(first)
+    first.leave(LEAVES_FOR_NOW)
+    broker.restart()
+    restarted = Client(broker, "m2", "a", instance="i1")
+    assert restarted.beat() is GroupError.NONE
+    broker.restart()
+    assert list(broker.group.members.by_id) == ["m2"]
+
+
+def test_final_leave_removes_a_static_member() -> None:
+    broker = Broker(a=1)
+    client = Client(broker, "m1", "a", instance="i1")
+    settle(client)
+    assert client.leave() is GroupError.NONE
+    assert not broker.group.members
+    assert client.leave() is GroupError.UNKNOWN_MEMBER_ID
+
+
+def test_closed_consumer_group_refuses_heartbeats_and_commits() -> None:
+    broker = Broker(a=1)
+    settle(Client(broker, "m1", "a"))
+    broker.group.close()
+    unavailable = GroupError.COORDINATOR_NOT_AVAILABLE
+    assert broker.group.state is GroupState.DEAD
+    assert broker.group.check_commit(Claim(""), -1, 0) is unavailable
+    assert Client(broker, "m2", "a").beat() is unavailable

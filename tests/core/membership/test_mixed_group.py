@@ -6,6 +6,7 @@ import pytest
 
 from tests.support.core.consumer_clients import (
     REBALANCE_MS,
+    SESSION_MS,
     Broker,
     ClassicClient,
     Client,
@@ -197,3 +198,94 @@ def test_static_member_downgrade_keeps_the_assignment() -> None:
 def test_downgrade_rebalances_if_the_assignment_cannot_be_kept(change: dict[str, Any]) -> None:
     broker, _, _, joined = restart_as_classic(**change)
     assert (joined.leader, broker.group.state) == ("", GroupState.PREPARING_REBALANCE)
+
+
+def mixed_group() -> tuple[Broker, ClassicClient, Client]:
+    """Return a stable group with one member of each protocol."""
+    broker = Broker(a=2)
+    old, new = ClassicClient(broker, "old", "a"), Client(broker, "new", "a")
+    settle(new, old)
+    assert (type(broker.group), broker.group.state) == (MixedGroup, GroupState.STABLE)
+    return broker, old, new
+
+
+def test_m7_upgrade_keeps_the_partitions_of_classic_members() -> None:
+    broker = Broker(a=2)
+    old, new = ClassicClient(broker, "old", "a"), Client(broker, "new", "a")
+    settle(old)
+    settle(new)
+    assert (len(old.reads), new.reads) == (2, {})
+
+
+def test_m7_cooperative_member_keeps_a_partition_until_it_is_revoked() -> None:
+    broker = Broker(a=2)
+    old, new = ClassicClient(broker, "old", "a", is_eager=False), Client(broker, "new", "a")
+    settle(old)
+    new.beat()
+    protocols = (MemberProtocol("range", subscription(["a"], {"a": [0, 1]})),)
+    assert broker.answers[broker.join(join_request(old.name, knows=protocols))].generation > 0
+    new.beat()
+    assert new.reads == {}
+
+
+def test_classic_requests_with_a_wrong_generation_are_fenced() -> None:
+    broker, old, new = mixed_group()
+    claim, generation = Claim(old.name), old.generation + 1
+    sync = broker.sync(SyncRequest(claim=claim, generation=generation))
+    assert broker.answers[sync].error is GroupError.ILLEGAL_GENERATION
+    assert broker.group.heartbeat(claim, generation, 0) is GroupError.ILLEGAL_GENERATION
+    assert broker.group.check_commit(claim, generation, 0) is GroupError.ILLEGAL_GENERATION
+    assert broker.group.heartbeat(Claim(new.name), new.epoch, 0) is GroupError.UNKNOWN_MEMBER_ID
+
+
+def test_sync_is_refused_for_a_wrong_protocol_or_a_newer_group_epoch() -> None:
+    broker, old, _ = mixed_group()
+
+    def sync(protocol: str) -> GroupError:
+        request = SyncRequest(claim=Claim(old.name), generation=old.generation, protocol=protocol)
+        return broker.answers[broker.sync(request)].error
+
+    assert sync("sticky") is GroupError.INCONSISTENT_GROUP_PROTOCOL
+    assert sync("range") is GroupError.NONE
+    Client(broker, "third", "a").beat()
+    assert sync("range") is GroupError.REBALANCE_IN_PROGRESS
+
+
+def test_classic_heartbeat_extends_the_session_in_a_mixed_group() -> None:
+    broker, old, new = mixed_group()
+    for _ in range(3):
+        broker.wait(SESSION_MS // 2)
+        new.beat()
+        error = broker.group.heartbeat(Claim(old.name), old.generation, broker.now_ms)
+        assert error is GroupError.NONE
+
+
+@pytest.mark.parametrize(
+    ("changes", "error"),
+    [
+        ({"must_know_id": True}, GroupError.MEMBER_ID_REQUIRED),
+        ({"session_ms": 1}, GroupError.INVALID_SESSION_TIMEOUT),
+        (
+            {"knows": (MemberProtocol("sticky", write_subscription(["a"])),)},
+            GroupError.INCONSISTENT_GROUP_PROTOCOL,
+        ),
+    ],
+)
+def test_refused_classic_join_adds_no_member(changes: dict[str, Any], error: GroupError) -> None:
+    broker, _, _ = mixed_group()
+    valid = {"knows": (MemberProtocol("range", write_subscription(["a"])),)}
+    assert broker.answers[broker.join(join_request(new="x", **valid | changes))].error is error
+    assert len(broker.group.members) == 2
+
+
+def test_leave_group_removes_members_by_member_id_or_instance_id() -> None:
+    broker, old, _ = mixed_group()
+    Client(broker, "static", "a", instance="i").beat()
+    broker.leave(Claim(old.name), Claim("", "i"), Claim("x"))
+    response = broker.answers[max(broker.answers)]
+    assert [error for _, error in response.members] == [
+        GroupError.NONE,
+        GroupError.NONE,
+        GroupError.UNKNOWN_MEMBER_ID,
+    ]
+    assert [member.member_id for member in broker.saved[-1].members] == ["new"]

@@ -307,3 +307,9 @@ def test_streams_group_is_described_in_the_classic_format() -> None:
     classic = as_classic(broker.group.document, broker.known())
     assert (classic.protocol_type, classic.leader) == ("streams", "m1")
     assert read_assignment(classic.members[1].assignment) == [("lines", 1), ("words", 1)]
+
+
+def test_closed_streams_group_refuses_heartbeats() -> None:
+    broker = broker_with_topics()
+    broker.group.close()
+    assert Thread(broker, "m1").beat() is GroupError.COORDINATOR_NOT_AVAILABLE

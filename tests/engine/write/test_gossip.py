@@ -1,6 +1,7 @@
 """Gossip is only an optimization: messages may be lost, late or invalid."""
 
 import asyncio
+from contextlib import suppress
 
 import msgspec
 import pytest
@@ -19,10 +20,11 @@ from tests.support.engine.lone_node import (
 )
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import encode_entry
-from tidings.engine.log import Log
+from tidings.engine.log import Log, NewBatch
 from tidings.engine.settings import Settings
-from tidings.engine.write.gossip import Entries, Forward
+from tidings.engine.write.gossip import Entries, Forward, Ping, Pong
 from tidings.engine.write.preference import Preference
+from tidings.errors import Unavailable
 from tidings.stores.memory import MemoryOrderStore
 from tidings.types import Slot
 
@@ -322,3 +324,68 @@ async def test_repeated_and_unordered_gossip_is_folded_once() -> None:
             message = msgspec.msgpack.encode(Entries(Slot(start), data))
             nodes.publisher.handle_message(FORWARDER, message)
         assert await read_all(nodes.publisher) == [b"1", b"2", b"3", b"4"]
+
+
+PING = msgspec.msgpack.encode(Ping())
+
+
+@on_virtual_time
+async def test_forwarding_stops_after_a_timeout_and_resumes_after_a_pong() -> None:
+    nodes = TwoNodes()
+    sent = nodes.mail[FORWARDER].sent
+
+    async def messages_of_an_append() -> list[bytes]:
+        await asyncio.sleep(1)
+        sent.clear()
+        await nodes.forwarder.append(A, b"x", create_topic=True)
+        return [data for _, data in sent]
+
+    async with running(*nodes.logs.values()):
+        await messages_of_an_append()
+        assert len(nodes.forwards()) == 1
+        assert await messages_of_an_append() == [PING]
+        nodes.publisher.handle_message(FORWARDER, PING)
+        ((_, pong),) = nodes.mail[PUBLISHER].sent
+        nodes.forwarder.handle_message(PUBLISHER, pong)
+        await messages_of_an_append()
+        assert len(nodes.forwards()) == 1
+
+
+@pytest.mark.parametrize("failure", ["hangs", "unsettled", "refused"])
+@on_virtual_time
+async def test_publisher_ignores_pings_while_its_appends_fail(failure: str) -> None:
+    nodes = TwoNodes()
+    order, sent = nodes.orders[PUBLISHER], nodes.mail[PUBLISHER].sent
+
+    def responds_to_ping() -> bool:
+        sent.clear()
+        nodes.publisher.handle_message(FORWARDER, PING)
+        return [type(msgspec.msgpack.decode(data, type=Pong)) for _, data in sent] == [Pong]
+
+    async with running(nodes.publisher):
+        await nodes.publisher.create_topic("a")
+        if failure == "hangs":
+            order.is_open.clear()
+        else:
+            order.script = [failure]
+        results = nodes.publisher.append_soon([NewBatch(A, b"x")])
+        await asyncio.sleep(PAST_TIMEOUT_S if failure == "hangs" else 0.01)
+        assert not responds_to_ping()
+        order.is_open.set()
+        with suppress(Unavailable):
+            await results
+        await nodes.publisher.append(A, b"y")
+        await asyncio.sleep(PAST_TIMEOUT_S)
+        assert responds_to_ping()
+
+
+@on_virtual_time
+async def test_gossip_message_has_only_the_newest_entries_within_its_size_limit() -> None:
+    nodes = TwoNodes(Settings(gossip_bytes_max=2000))
+    async with running(nodes.publisher):
+        for _ in range(5):
+            await nodes.publisher.append(A, bytes(700), create_topic=True)
+        await asyncio.sleep(1)
+    (data,) = nodes.entry_messages()
+    message = msgspec.msgpack.decode(data, type=Entries)
+    assert (message.start, len(message.entries)) == (3, 2)

@@ -20,12 +20,15 @@ from tests.support.engine.lone_node import (
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import Submission
 from tidings.core.levels import FIRST_LEVEL
-from tidings.engine.log import Log
+from tidings.core.pages import PageFormat
+from tidings.engine.log import Log, NewBatch
 from tidings.engine.settings import Settings
 from tidings.engine.write.publisher import Publisher
-from tidings.errors import Unavailable
+from tidings.errors import Indeterminate, Unavailable
+from tidings.ports import Trimmed
+from tidings.stores.memory import MemoryOrderStore
 from tidings.testing.clock import SimClock
-from tidings.types import Slot
+from tidings.types import Offset, Slot
 
 
 @on_virtual_time
@@ -237,3 +240,84 @@ async def test_u4_rejection_does_not_spread_to_the_next_submission(
         publishing.cancel()
     assert not refused
     assert [entry.submissions for entry in order.entries()] == [[second]]
+
+
+async def publish(log: Log, *submissions: Submission) -> None:
+    """Offer submissions at once, as if peers had forwarded them, and run a publisher."""
+    clock = SimClock(lambda: 0.0)
+    publisher = Publisher(
+        "p", log.journal, clock, Random("p"), Settings(), known_level=lambda: FIRST_LEVEL
+    )
+    for submission in submissions:
+        publisher.offer(submission)
+    async with asyncio.TaskGroup() as tasks:
+        publishing = tasks.create_task(publisher.run())
+        await asyncio.sleep(60.0)
+        publishing.cancel()
+
+
+@on_virtual_time
+async def test_forwarded_submissions_are_split_at_the_entry_size_limit() -> None:
+    order = WatchedOrder(MemoryOrderStore(entry_bytes_max=2000))
+    submissions = [Submission(f"n{n}", 1, Slot(9), [append_of(bytes(700))]) for n in range(5)]
+    async with running(log := make_log(order, WatchedBlobs(order))):
+        await publish(log, *submissions)
+    expected = [submissions[:2], submissions[2:4], submissions[4:]]
+    assert [entry.submissions for entry in order.entries()] == expected
+
+
+@on_virtual_time
+async def test_applied_and_expired_submissions_are_not_published() -> None:
+    order = WatchedOrder()
+    applied = Submission("n1", 1, Slot(9), [CREATE_A])
+    expired = Submission("n2", 1, Slot(0), [append_of(b"x")])
+    valid = Submission("n3", 1, Slot(1), [append_of(b"y")])
+    async with running(log := make_log(order, WatchedBlobs(order))):
+        await publish(log, applied)
+        await publish(log, applied, expired, valid)
+    assert [entry.submissions for entry in order.entries()] == [[applied], [valid]]
+
+
+@on_virtual_time
+async def test_u5_forwarded_submission_is_dropped_after_a_slow_append() -> None:
+    order = WatchedOrder()
+    async with running(log := make_log(order, WatchedBlobs(order))):
+        order.is_open.clear()
+        order.fill(rival := entry_of(CREATE_A))
+        asyncio.get_running_loop().call_later(30, order.is_open.set)
+        await publish(log, Submission("n1", 1, Slot(9), [append_of(b"x")]))
+    assert "append 0" in order.calls
+    assert order.entries() == [rival]
+
+
+@pytest.mark.parametrize(
+    ("window_slots", "message"), [(256, "published, but"), (2, "may have been published")]
+)
+@on_virtual_time
+async def test_append_in_a_trimmed_slot_is_indeterminate_and_not_repeated(
+    window_slots: int, message: str
+) -> None:
+    order = WatchedOrder()
+    blobs, page_format = WatchedBlobs(order), PageFormat(4, 100, 10**6, has_segments=True)
+    # The lagging node must not read its entry before the slot is trimmed.
+    settings = Settings(
+        submission_window_slots=window_slots, anti_entropy_s=1000, anti_entropy_idle_s=1000
+    )
+    lagging = make_log(order, blobs, settings=settings, page_format=page_format)
+    other = make_log(
+        order.inner, blobs, life=2, settings=Settings(checkpoint_pages=1), page_format=page_format
+    )
+    async with running(lagging, other):
+        await lagging.create_topic("a")
+        order.script = ["lost reply"]
+        order.before_append = lambda _slot: order.is_open.clear()
+        results = lagging.append_soon([NewBatch(A, b"x")])
+        await asyncio.sleep(1)
+        order.before_append = lambda _slot: None
+        while not isinstance(await order.inner.read(Slot(1), 1), Trimmed):
+            await other.commit_offsets("g", {A: Offset(1)})
+            await asyncio.sleep(5)
+        order.is_open.set()
+        with pytest.raises(Indeterminate, match=message):
+            await results
+        assert await read_all(lagging) == [b"x"]

@@ -330,3 +330,43 @@ async def test_remembered_refusals_are_bounded(monkeypatch):
             await node.refuse(0, producer_id=producer_id)
         assert await node.send(1, producer_id=0) == [Placed(0)]
         assert await node.send(1, producer_id=1) == [HELD_BACK]
+
+
+@on_virtual_time
+async def test_stored_batches_do_not_count_toward_the_refusal_limit(monkeypatch):
+    monkeypatch.setattr(refused_batches, "REFUSALS_MAX", 2)
+    async with one_node() as node:
+        await node.refuse(0)
+        for producer_id in range(3):
+            await node.refuse(0, producer_id=producer_id)
+            assert await node.send(0, producer_id=producer_id) == [Placed(producer_id)]
+        assert await node.send(1) == [HELD_BACK]
+
+
+@on_virtual_time
+async def test_one_producer_cannot_evict_the_refusals_of_another(monkeypatch):
+    monkeypatch.setattr(refused_batches, "REFUSALS_MAX", 2 * refused_batches.PRODUCER_REFUSALS_MAX)
+    async with one_node() as node:
+        await node.refuse(0)
+        for _ in range(refused_batches.REFUSALS_MAX):
+            node.log.note_refused("a", 0, ProducerStamp(8, 0, 0))
+        assert await node.send(1) == [HELD_BACK]
+
+
+@on_virtual_time
+async def test_r5_batch_is_held_back_behind_requests_of_other_producers():
+    async with one_node() as node:
+        await node.send(0, producer_id=8)
+        await node.refuse(0)
+        requests = [node.send(1, producer_id=8), node.send(2, producer_id=8), node.send(1)]
+        results = [await request for request in requests]
+        assert results == [[Placed(1)], [Placed(2)], [HELD_BACK]]
+
+
+@on_virtual_time
+async def test_r5_refusal_survives_a_duplicate_entry():
+    async with one_node() as node:
+        await node.refuse(0)
+        node.order.fill(node.order.entries()[-1])
+        await node.log.barrier()
+        assert await node.send(1) == [HELD_BACK]

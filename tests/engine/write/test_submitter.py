@@ -19,7 +19,8 @@ from tests.support.engine.lone_node import (
 )
 from tests.support.entry_limit import check_entry_limit
 from tests.support.virtual_time import on_virtual_time
-from tidings.core.entry import Entry, InBlob, operation_size
+from tidings.core.entry import CreateTopic, Entry, InBlob, RegisterProducer, operation_size
+from tidings.core.levels import TRANSACTIONS_LEVEL
 from tidings.crc import crc32c
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.settings import Settings
@@ -408,3 +409,23 @@ async def test_expired_submission_is_resubmitted_and_applied_once() -> None:
             if submission.origin != "n9/1"
         ]
         assert numbers[-1] > 2, "the submission was not resubmitted"
+
+
+@on_virtual_time
+async def test_operation_is_rejected_until_the_journal_has_its_format_level() -> None:
+    order = WatchedOrder()
+    log = make_log(order, WatchedBlobs(order), known_level=TRANSACTIONS_LEVEL - 1)
+    async with running(log):
+        await log.create_topic("a")
+        with pytest.raises(Unavailable, match="older version"):
+            await log._submitter.submit([RegisterProducer("t", 1000)])
+    assert len(order.entries()) == 1
+
+
+@on_virtual_time
+async def test_mistyped_operation_is_rejected_before_it_is_queued() -> None:
+    order = WatchedOrder()
+    async with running(log := make_log(order, WatchedBlobs(order))):
+        with pytest.raises(InvalidRequest, match="cannot be stored"):
+            await log._submitter.submit([CreateTopic("a", 1.5, bytes(16))])
+    assert order.entries() == []
