@@ -48,7 +48,7 @@ def start_tidings(folder: Path) -> AbstractContextManager[brokers.Broker]:
 
 def start_kafka(folder: Path) -> AbstractContextManager[brokers.Broker]:
     """Run Apache Kafka on a folder."""
-    return brokers.kafka(kept=folder)
+    return brokers.kafka(data_folder=folder)
 
 
 BROKERS: dict[str, tuple[Start, str]] = {

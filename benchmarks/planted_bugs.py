@@ -20,7 +20,7 @@ sys.path.insert(0, str(Path(__file__).parents[1]))
 
 from tests import ROOT
 from tests.support.mutants.catalog import MUTANTS
-from tests.support.mutants.planting import SOURCE, Catch, Mutant, catch
+from tests.support.mutants.runner import SOURCE, Catch, Mutant, catch
 
 SEEDS = 400
 
@@ -56,9 +56,9 @@ class Catches:
 def describe(mutant: Mutant, result: Catch | str) -> str:
     """Format a bug with the test or seed that caught it, and the last line of the failure."""
     if isinstance(result, str):
-        return f"{'ESCAPED':22} {mutant.what}\n{'':22} {result}"
+        return f"{'ESCAPED':22} {mutant.description}\n{'':22} {result}"
     catcher = "test" if result.seed is None else f"{mutant.design} seed {result.seed}"
-    return f"{catcher:22} {mutant.what}\n{'':22} {result.message[:76]}"
+    return f"{catcher:22} {mutant.description}\n{'':22} {result.message[:76]}"
 
 
 def main() -> int:
@@ -74,7 +74,7 @@ def main() -> int:
     selected = [
         mutant
         for mutant in MUTANTS
-        if any(word in f"{mutant.design} {mutant.what}" for word in options.words or [""])
+        if any(word in f"{mutant.design} {mutant.description}" for word in options.words or [""])
     ]
     if not selected:
         parser.error("no planted bug matches")

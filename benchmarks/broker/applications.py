@@ -10,7 +10,7 @@ import clients
 from clients import WAIT_TIMEOUT_S, MeasurementError
 from confluent_kafka import Consumer, KafkaError, TopicPartition
 
-from tests.support.servers import fetched
+from tests.support.servers import dependencies
 
 
 def commit_each(address: str, topic: str, count: int) -> float:
@@ -60,10 +60,10 @@ def produce_with_java(address: str, topic: str, count: int) -> float:
 def run_java(program: str, *arguments: str) -> str:
     """Run a Java program from this folder with the Kafka client jars, and return its output."""
     if clients.CA_VARIABLE in os.environ:
-        raise fetched.Missing("the Java clients of this benchmark do not use TLS")
-    jars = fetched.kafka_jars()
-    classes = fetched.java_classes(Path(__file__).with_name(f"{program}.java"), jars)
-    command = fetched.java("-cp", f"{classes}{os.pathsep}{jars}/*", is_measured=True)
+        raise dependencies.Missing("the Java clients of this benchmark do not use TLS")
+    jars = dependencies.kafka_jars()
+    classes = dependencies.java_classes(Path(__file__).with_name(f"{program}.java"), jars)
+    command = dependencies.java("-cp", f"{classes}{os.pathsep}{jars}/*", is_measured=True)
     command += [program, *arguments]
     result = subprocess.run(
         command, capture_output=True, text=True, timeout=WAIT_TIMEOUT_S, check=False

@@ -10,7 +10,7 @@ import processes
 from measures import Figures
 from servers import Peer
 
-from tests.support.servers import fetched
+from tests.support.servers import dependencies
 
 IDLE_S = 2.0
 """The idle time before memory is measured."""
@@ -39,5 +39,5 @@ def measure(peer: Peer, folder: Path | None) -> Figures:
 
 def produce_one(address: str, topic: str) -> None:
     """Produce one record with minimal client overhead."""
-    command = [str(fetched.load_generator()), "-address", address, "-topic", topic, "-first"]
+    command = [str(dependencies.load_generator()), "-address", address, "-topic", topic, "-first"]
     subprocess.run(command, check=True, timeout=clients.WAIT_TIMEOUT_S)

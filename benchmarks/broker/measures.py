@@ -19,7 +19,7 @@ import processes
 import transactional_clients
 import typical_test
 
-from tests.support.servers import brokers, fetched
+from tests.support.servers import brokers, dependencies
 
 PARTITIONS = 4
 MANY_PARTITIONS = 1000
@@ -241,7 +241,7 @@ def generate_load(
     options = {"connections": connections, "seconds": seconds, "rate": rate}
     options |= {"partitions": partitions, "stamped": int(has_timestamps)}
     flags = [f"-{name}={value}" for name, value in options.items()]
-    command = [str(fetched.load_generator()), "-address", address, "-topic", topic, *flags]
+    command = [str(dependencies.load_generator()), "-address", address, "-topic", topic, *flags]
     result = subprocess.run(
         command,
         capture_output=True,
@@ -259,7 +259,7 @@ def generate_load(
 def stub_server() -> Iterator[str]:
     """Run a stub server that acknowledges every request; yield its address."""
     port = brokers.free_port()
-    with subprocess.Popen([str(fetched.load_generator()), "-answer", str(port)]) as process:
+    with subprocess.Popen([str(dependencies.load_generator()), "-answer", str(port)]) as process:
         try:
             yield f"127.0.0.1:{port}"
         finally:

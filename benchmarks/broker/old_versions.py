@@ -10,7 +10,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from zipfile import ZipFile
 
-from tests.support.servers import fetched
+from tests.support.servers import dependencies
 
 ROOT = Path(__file__).parents[2]
 
@@ -18,7 +18,7 @@ ROOT = Path(__file__).parents[2]
 def install(commit: str) -> Path:
     """Build and install a commit into a cached folder, and return the folder."""
     commit_hash = _git("rev-parse", "--verify", f"{commit}^{{commit}}").decode().strip()
-    folder = fetched.cache_folder() / f"tidings-{commit_hash}"
+    folder = dependencies.cache_folder() / f"tidings-{commit_hash}"
     if not folder.exists():
         folder.parent.mkdir(parents=True, exist_ok=True)
         with TemporaryDirectory(dir=folder.parent) as source:

@@ -2,7 +2,7 @@
 
 Each scenario runs on each broker in turn, for several rounds, and the table shows the medians. All
 brokers stay up with their default settings, and are idle while another is measured. The first
-run needs Java, Maven and Go, and caches its downloads; see `tests/support/servers/fetched.py`.
+run needs Java, Maven and Go, and caches its downloads; see `tests/support/servers/dependencies.py`.
 """
 
 import argparse
@@ -25,7 +25,7 @@ from measures import LIMITS, QUICK, SCENARIOS, Figures, Load, RunningBroker, war
 from servers import OPTIONAL_PEERS, PEERS, SECURED, TIDINGS, Peer, at_commit
 from table import Table
 
-from tests.support.servers import fetched
+from tests.support.servers import dependencies
 
 LIMIT = "limit"
 """The column for the upper bound that the disk or the load generator imposes."""
@@ -37,7 +37,7 @@ INSTRUCTIONS = "instructions"
 
 FAILURES = (
     MeasurementError,
-    fetched.Missing,
+    dependencies.Missing,
     KafkaException,
     OSError,
     AssertionError,
@@ -164,7 +164,7 @@ def _measure(peers: Sequence[Peer], options: argparse.Namespace) -> None:
         benchmark.count_instructions()
     if options.scenarios != [INSTRUCTIONS]:
         # Build the load generator now, so that the build does not count as broker startup time.
-        fetched.load_generator()
+        dependencies.load_generator()
     if LIFETIME in options.scenarios:
         benchmark.measure_lifetimes()
     names = [name for name in SCENARIOS if name in options.scenarios]

@@ -48,7 +48,7 @@ class Brokers:
         """Start another broker, and wait until all brokers list it."""
         port = free_port()
         options = [*self._options, "--metrics-port", str(port)]
-        broker = members.member(self._stack, options)
+        broker = members.cluster_member(self._stack, options)
         broker.start()
         self._metrics_urls[broker] = f"http://127.0.0.1:{port}/metrics"
         self._await_discovery()

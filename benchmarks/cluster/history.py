@@ -95,7 +95,9 @@ def _measure_start(urls: tuple[str, str]) -> Figures:
     """Start a broker, and produce one record to the existing topic."""
     order, blobs = urls
     with contextlib.ExitStack() as stack:
-        broker = members.member(stack, ["--order", order, "--blobs", blobs, "--retention-ms", "-1"])
+        broker = members.cluster_member(
+            stack, ["--order", order, "--blobs", blobs, "--retention-ms", "-1"]
+        )
         started = time.perf_counter()
         broker.begin_start()
         lifetime.produce_one(broker.address, TOPIC)

@@ -175,7 +175,7 @@ def main() -> None:
             benchmark.run()
     except SystemExit:
         # The signal may have arrived while a process was starting, before it was registered.
-        databases.end_children()
+        databases.kill_descendants()
         raise
     print(f"\n{benchmark.page()}")
     if options.markdown:

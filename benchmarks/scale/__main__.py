@@ -65,13 +65,13 @@ def _tidings(folder: Path) -> AbstractContextManager[brokers.Broker]:
         "--compaction-interval-ms",
         str(CHECK_INTERVAL_MS),
     ]
-    return brokers.tidings("--data", str(folder / "data"), *intervals, patience_s=WAIT_TIMEOUT_S)
+    return brokers.tidings("--data", str(folder / "data"), *intervals, timeout_s=WAIT_TIMEOUT_S)
 
 
 BROKERS: dict[str, Start] = {
     "tidings": _tidings,
     "kafka": lambda folder: brokers.kafka(
-        kept=folder, settings=KAFKA_SETTINGS, heap=HEAP, patience_s=WAIT_TIMEOUT_S
+        data_folder=folder, settings=KAFKA_SETTINGS, heap=HEAP, timeout_s=WAIT_TIMEOUT_S
     ),
 }
 

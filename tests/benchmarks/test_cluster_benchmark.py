@@ -10,7 +10,7 @@ from table import Table
 
 from tests import ROOT
 from tests.support.servers import databases
-from tests.support.servers.obtaining import obtained
+from tests.support.servers.skipping import start_or_skip
 
 WAIT_TIMEOUT_S = 300
 
@@ -89,7 +89,7 @@ def _children(process: int) -> list[int]:
 
 @pytest.mark.real
 def test_terminated_benchmark_leaves_no_process_behind() -> None:
-    with obtained(databases.postgres):
+    with start_or_skip(databases.postgres):
         pass
     command = [sys.executable, str(ROOT / "benchmarks" / "cluster"), "--stores", "postgres"]
     devnull = subprocess.DEVNULL
@@ -106,7 +106,7 @@ def test_terminated_benchmark_leaves_no_process_behind() -> None:
 
 @pytest.mark.real
 def test_cluster_benchmark_reports_results_for_each_cluster_size(tmp_path: Path) -> None:
-    with obtained(databases.postgres):
+    with start_or_skip(databases.postgres):
         pass
     page = tmp_path / "page.md"
     command = [sys.executable, str(ROOT / "benchmarks" / "cluster"), "--tiny"]

@@ -18,8 +18,8 @@ from tests.programs.chaos.cluster_servers import Cluster, Member
 from tests.programs.chaos.history import NEMESIS, Recorder
 from tests.programs.chaos.judge import RECOVERY_S, judge
 from tests.support.servers.databases import Server
-from tests.support.servers.hosts import LOOPBACK, Network, why_not
-from tests.support.servers.obtaining import needed
+from tests.support.servers.hosts import LOOPBACK, Network, namespaces_unavailable_reason
+from tests.support.servers.skipping import skip_if_missing
 from tidings.challenge.checker.history import EventType
 from tidings.testing import broker
 from tidings.types import Json
@@ -31,10 +31,10 @@ EventRow = tuple[float, EventType, int | str, str, Json]
 
 def skip_unless_supported(store: str) -> None:
     """Skip without network namespaces or servers. In CI, a missing server is a failure."""
-    reason = why_not()
+    reason = namespaces_unavailable_reason()
     if reason is not None:
         pytest.skip(reason)
-    with needed():
+    with skip_if_missing():
         cluster_run.install_dependencies(store)
 
 

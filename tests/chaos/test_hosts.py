@@ -8,19 +8,21 @@ from pathlib import Path
 import pytest
 
 from tests import ROOT
-from tests.support.servers.hosts import Network, alone, why_not
+from tests.support.servers.hosts import Network, in_namespaces, namespaces_unavailable_reason
 
 PROGRAM = ROOT / "tests/support/servers/hosts_program.py"
 
 WAIT_TIMEOUT_S = 120.0
 
-needs_namespaces = pytest.mark.skipif(bool(why_not()), reason=str(why_not()))
+needs_namespaces = pytest.mark.skipif(
+    bool(namespaces_unavailable_reason()), reason=str(namespaces_unavailable_reason())
+)
 
 
 def run(*arguments: str) -> list[list[str]]:
     """Run the program in a new network namespace; return its output as words per line."""
     result = subprocess.run(
-        alone([sys.executable, str(PROGRAM), *arguments]),
+        in_namespaces([sys.executable, str(PROGRAM), *arguments]),
         env={"PYTHONPATH": str(ROOT), "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"},
         capture_output=True,
         text=True,
@@ -63,5 +65,5 @@ def test_network_is_removed_when_its_program_exits(tmp_path: Path) -> None:
 def test_network_is_refused_outside_an_isolated_namespace() -> None:
     if all(name == "lo" for _, name in socket.if_nameindex()):
         pytest.skip("this machine has no network")
-    with pytest.raises(AssertionError, match="start the program with `alone`"):
+    with pytest.raises(AssertionError, match="start the program with `in_namespaces`"):
         Network()

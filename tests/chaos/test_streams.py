@@ -20,9 +20,9 @@ from confluent_kafka.admin import (
 
 from tests.programs.chaos.broker import START_TIMEOUT_S, FolderBroker
 from tests.programs.chaos.clients import WAIT_TIMEOUT_S, create_topics, open_consumer
-from tests.support.servers import databases, fetched
-from tests.support.servers.members import member
-from tests.support.servers.obtaining import needed, obtained
+from tests.support.servers import databases, dependencies
+from tests.support.servers.members import cluster_member
+from tests.support.servers.skipping import skip_if_missing, start_or_skip
 from tidings.client import admin
 from tidings.client.cluster import join
 from tidings.client.connection import connect
@@ -60,8 +60,8 @@ STREAMS_GROUP_CONFIGS = {
 def application(address: str, folder: Path, *configs: str) -> Iterator[None]:
     """Run the word count application, and kill it when the block ends."""
     folder.mkdir(exist_ok=True)
-    jars = fetched.software_jars()
-    command = fetched.java("-Xmx300m", "-cp", f"{jars}/*:{jars}")
+    jars = dependencies.software_jars()
+    command = dependencies.java("-Xmx300m", "-cp", f"{jars}/*:{jars}")
     command += ["StreamsWords", address, str(folder / "state")]
     with (folder / "streams.log").open("ab") as log:
         process = subprocess.Popen(
@@ -144,8 +144,8 @@ def configure_group(address: str) -> None:
 
 @pytest.mark.parametrize("protocol", ["classic", "streams"])
 def test_streams_counts_each_word_once_despite_kills(protocol: str, tmp_path: Path) -> None:
-    with needed():
-        fetched.software_jars()
+    with skip_if_missing():
+        dependencies.software_jars()
     broker = FolderBroker(tmp_path / "data", tmp_path / "broker.log")
     broker.start()
     assert broker.is_ready_within(START_TIMEOUT_S)
@@ -202,11 +202,11 @@ def coordinator_of(address: str) -> str:
 
 
 def test_streams_group_continues_when_its_coordinator_is_killed(tmp_path: Path) -> None:
-    with needed():
-        fetched.software_jars()
-    with obtained(databases.postgres) as store, ExitStack() as stack:
+    with skip_if_missing():
+        dependencies.software_jars()
+    with start_or_skip(databases.postgres) as store, ExitStack() as stack:
         options = ["--store", databases.postgres_url(store.address)]
-        brokers = [member(stack, options) for _ in range(2)]
+        brokers = [cluster_member(stack, options) for _ in range(2)]
         for broker in brokers:
             broker.begin_start()
         for broker in brokers:

@@ -6,8 +6,8 @@ import pytest
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
 
 from tests.programs.clients.run_software import add_connector, connect_worker, source_of, tidings
-from tests.support.servers import brokers, fetched
-from tests.support.servers.obtaining import needed
+from tests.support.servers import brokers, dependencies
+from tests.support.servers.skipping import skip_if_missing
 
 pytestmark = pytest.mark.real
 
@@ -39,8 +39,8 @@ class LineConsumer:
 
 
 def test_connect_copies_each_line_once_across_worker_kill(tmp_path: Path) -> None:
-    with needed():
-        fetched.software_jars()
+    with skip_if_missing():
+        dependencies.software_jars()
     lines = [f"line {number}" for number in range(LINE_COUNT)]
     (tmp_path / "in.txt").write_text("".join(f"{line}\n" for line in lines))
     with brokers.tidings() as broker:

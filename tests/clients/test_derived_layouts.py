@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.support.clients.releases import java_client_jars
-from tests.support.servers.obtaining import needed
+from tests.support.servers.skipping import skip_if_missing
 from tidings.protocol.wire.derived_versions import DERIVATIONS
 from tidings.protocol.wire.schema import Entity, fields_of, request_class, response_class
 
@@ -68,7 +68,7 @@ def our_layout(entity: Entity) -> list[tuple[Any, ...]]:
 @pytest.mark.parametrize(("module", "version"), DERIVATIONS)
 def test_derived_version_matches_kafka_message_definition(module: str, version: int) -> None:
     is_old = version < DERIVATIONS[module, version].base_version
-    with needed():
+    with skip_if_missing():
         (jar,) = java_client_jars("3.4.1" if is_old else "4.4.0").glob("kafka-clients-*.jar")
     for entity in (request_class(module, version), response_class(module, version)):
         text = zipfile.Path(jar, f"common/message/{entity.__name__}.json").read_text()

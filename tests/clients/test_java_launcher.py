@@ -2,14 +2,14 @@
 
 import subprocess
 
-from tests.support.servers import fetched
-from tests.support.servers.obtaining import needed
+from tests.support.servers import dependencies
+from tests.support.servers.skipping import skip_if_missing
 
 
 def test_jvm_warnings_go_to_stderr() -> None:
-    with needed():
+    with skip_if_missing():
         # This tag set matches no log messages, so the JVM prints a warning.
-        command = fetched.java("-Xlog:gc+jni+os+cds:stderr", "-version")
+        command = dependencies.java("-Xlog:gc+jni+os+cds:stderr", "-version")
     process = subprocess.run(command, capture_output=True, text=True, check=True)
     assert process.stdout == ""
     assert "[warning]" in process.stderr

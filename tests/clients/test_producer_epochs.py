@@ -12,8 +12,8 @@ import pytest
 from kio.schema.errors import ErrorCode
 
 from tests.support.servers import brokers, databases
-from tests.support.servers.members import member
-from tests.support.servers.obtaining import obtained
+from tests.support.servers.members import cluster_member
+from tests.support.servers.skipping import start_or_skip
 from tidings.client.connection import Connection, connect
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
@@ -37,7 +37,7 @@ def tidings() -> Iterator[list[str]]:
     with contextlib.ExitStack() as stack:
         store = stack.enter_context(databases.postgres())
         options = ["--store", databases.postgres_url(store.address)]
-        members = [member(stack, options) for _ in range(2)]
+        members = [cluster_member(stack, options) for _ in range(2)]
         for broker in members:
             broker.start()
         yield [broker.address for broker in members]
@@ -48,7 +48,7 @@ CLUSTERS = {"Apache Kafka": kafka, "Tidings": tidings}
 
 @pytest.fixture(scope="module", params=CLUSTERS)
 def addresses(request: pytest.FixtureRequest) -> Iterator[list[str]]:
-    with obtained(CLUSTERS[request.param]) as cluster_addresses:
+    with start_or_skip(CLUSTERS[request.param]) as cluster_addresses:
         yield cluster_addresses
 
 

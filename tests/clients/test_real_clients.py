@@ -11,12 +11,12 @@ from tests.support.clients import matrix
 from tests.support.clients.group_scenarios import (
     BASIC_SCENARIOS,
     GROUP_SCENARIOS,
-    let_share_group_begin_at_the_start,
     run_group_scenario,
+    set_share_offset_reset_earliest,
 )
 from tests.support.clients.releases import RELEASES
 from tests.support.clients.scenarios import EXPECTED
-from tests.support.servers.obtaining import needed
+from tests.support.servers.skipping import skip_if_missing
 
 pytestmark = pytest.mark.real
 
@@ -29,7 +29,7 @@ def target() -> Iterator[matrix.Target]:
 
 
 def client_command(name: str) -> Sequence[str]:
-    with needed():
+    with skip_if_missing():
         return RELEASES[name].command()
 
 
@@ -75,5 +75,5 @@ def test_share_group_resumes_after_members_restart(
     monkeypatch.setenv("GROUP_PROTOCOL", "share")
     command = client_command("Java-4.2.0")
     _, expected = GROUP_SCENARIOS["group-resume"]
-    let_share_group_begin_at_the_start(target.address, "Java-share-group-resume")
+    set_share_offset_reset_earliest(target.address, "Java-share-group-resume")
     assert run_group_scenario(command, target.address, "Java-share", "group-resume") == expected

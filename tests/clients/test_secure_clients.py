@@ -17,8 +17,8 @@ from kafka.errors import KafkaError as KafkaPythonError
 from tests.support.clients.client_run import run_scenarios
 from tests.support.clients.releases import RELEASES
 from tests.support.clients.scenarios import EXPECTED
-from tests.support.servers import fetched
-from tests.support.servers.obtaining import needed
+from tests.support.servers import dependencies
+from tests.support.servers.skipping import skip_if_missing
 from tidings.testing import broker
 from tidings.testing.real_broker import RunningBroker
 from tidings.testing.security import ClientSettings, Security
@@ -212,8 +212,8 @@ def test_regular_user_needs_acls_if_super_users_are_configured() -> None:
 
 
 def test_java_tool_authenticates_with_properties_file(tmp_path: Path) -> None:
-    with needed():
-        java = fetched.java("-cp", f"{fetched.kafka_jars()}/*")
+    with skip_if_missing():
+        java = dependencies.java("-cp", f"{dependencies.kafka_jars()}/*")
     with broker(security="SSL") as secure_broker:
         secure_broker.create_topic(TOPIC)
         config = secure_broker.client("alice").properties
@@ -239,7 +239,7 @@ SCENARIOS = ("produce-none", "idempotent", "admin-topics")
 @pytest.mark.parametrize("mechanism", ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"])
 @pytest.mark.parametrize("client", NON_PYTHON_CLIENTS)
 def test_non_python_client_passes_scenarios_over_sasl(client: str, mechanism: str) -> None:
-    with needed():
+    with skip_if_missing():
         command = RELEASES[client].command()
     with broker(security=Security(mechanism=mechanism), auto_create_topics=False) as secure_broker:
         address = secure_broker.bootstrap_servers

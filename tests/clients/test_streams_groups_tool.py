@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.servers import fetched
-from tests.support.servers.obtaining import needed
+from tests.support.servers import dependencies
+from tests.support.servers.skipping import skip_if_missing
 from tidings.client.connection import connect
 from tidings.testing import broker
 
@@ -84,8 +84,8 @@ def commit(address: str) -> None:
 
 def run_tool(address: str, *options: str) -> str:
     """Run the tool and return its stdout."""
-    with needed():
-        command = fetched.java("-cp", f"{fetched.kafka_jars()}/*", TOOL)
+    with skip_if_missing():
+        command = dependencies.java("-cp", f"{dependencies.kafka_jars()}/*", TOOL)
         command += ["--bootstrap-server", address]
     process = subprocess.run([*command, *options], capture_output=True, text=True, check=False)
     return process.stdout

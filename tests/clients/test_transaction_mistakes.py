@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.clients.transaction_mistakes import KAFKA, make_mistakes
+from tests.support.clients.transaction_mistakes import KAFKA, run_invalid_requests
 from tests.support.servers import brokers
 
 pytestmark = pytest.mark.real
@@ -10,4 +10,4 @@ pytestmark = pytest.mark.real
 
 def test_transaction_misuse_returns_same_errors_as_kafka() -> None:
     with brokers.tidings() as broker:
-        assert make_mistakes(broker.address, "mistakes") == KAFKA
+        assert run_invalid_requests(broker.address, "mistakes") == KAFKA

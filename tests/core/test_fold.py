@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from tests.support.core.builders import EMPTY, create, read_index, topic_id_of
-from tests.support.core.naive_log import NaiveLog, Where
+from tests.support.core.naive_log import Location, NaiveLog
 from tidings.core.checkpoint import (
     CheckpointInSteps,
     checkpoint_of,
@@ -232,9 +232,9 @@ class FoldMachine(RuleBasedStateMachine):
             assert state.index_size == sum(map(len, indexes))
 
 
-def record_locations(entries: list[IndexEntry]) -> list[Where]:
+def record_locations(entries: list[IndexEntry]) -> list[Location]:
     """Return the location of every record, checking P1 and P2."""
-    records: list[Where] = []
+    records: list[Location] = []
     for entry in entries:
         assert entry.base_offset == len(records), "P1"
         location = entry.where

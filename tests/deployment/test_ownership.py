@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 import tidings
-from tests.support.engine.lone_node import A, make_log, running
+from tests.support.engine.single_node import A, make_log, running
 from tests.support.virtual_time import on_virtual_time
 from tidings.cli import main
 from tidings.core.levels import AMENDED_LEVEL

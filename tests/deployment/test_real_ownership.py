@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.support.cluster.operator import QUIET_BROKER, new_database, read, serving, tidings, write
-from tests.support.cluster.real_cluster import printed
+from tests.support.cluster.operator import NO_SERVICES, new_database, read, serving, tidings, write
+from tests.support.cluster.real_cluster import output_of
 from tests.support.servers import databases
-from tests.support.servers.obtaining import obtained
+from tests.support.servers.skipping import start_or_skip
 from tests.support.stores.small_s3 import small_s3
 
 pytestmark = pytest.mark.real
@@ -14,7 +14,7 @@ LARGE_BYTES = 200_000
 
 
 def test_foreign_bucket_is_refused_and_clone_is_adopted_on_real_stores() -> None:
-    with obtained(databases.postgres) as postgres, small_s3() as s3:
+    with start_or_skip(databases.postgres) as postgres, small_s3() as s3:
         bucket = f"s3://blobs/log?region=us-east-1&endpoint={s3.endpoint}"
         production = ["--order", new_database(postgres, "production"), "--blobs", bucket]
         with serving(production) as broker:
@@ -23,7 +23,7 @@ def test_foreign_bucket_is_refused_and_clone_is_adopted_on_real_stores() -> None
         objects = dict(s3.objects)
 
         staging = ["--order", new_database(postgres, "staging"), "--blobs", bucket]
-        status, output = tidings("serve", "--port", "0", *QUIET_BROKER, *staging)
+        status, output = tidings("serve", "--port", "0", *NO_SERVICES, *staging)
         assert status != 0
         assert "/production), not to cluster" in output
         assert s3.objects == objects
@@ -37,7 +37,7 @@ def test_foreign_bucket_is_refused_and_clone_is_adopted_on_real_stores() -> None
 
         clone = ["--order", new_database(postgres, "clone", "-T", "production"), "--blobs", bucket]
         with serving(clone) as broker:
-            assert "deletes no blobs" in printed(broker)
+            assert "deletes no blobs" in output_of(broker)
             assert (
                 read(broker.address, timeout_s=3).items() <= {0: records[0], 1: records[1]}.items()
             )

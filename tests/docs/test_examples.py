@@ -24,7 +24,7 @@ from confluent_kafka import Consumer, Producer
 
 from tests import ROOT
 from tests.support.servers import databases
-from tests.support.servers.obtaining import obtained
+from tests.support.servers.skipping import start_or_skip
 from tidings.cli import main
 from tidings.cli.image.scripts import scripts
 from tidings.deployment.location import ClusterPlace
@@ -263,7 +263,7 @@ def test_systemd_unit_passes_systemd_analyze(tmp_path: Path) -> None:
 @pytest.fixture
 def store() -> Iterator[str]:
     """Run PostgreSQL and yield its URL."""
-    with obtained(databases.postgres) as server:
+    with start_or_skip(databases.postgres) as server:
         yield databases.postgres_url(server.address)
 
 

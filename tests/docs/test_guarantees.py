@@ -15,12 +15,12 @@ TESTS_BY_GUARANTEE = {
             "test_no_loss_or_duplicate_after_five_kills",
         ],
         "Offsets are dense": [
-            "test_p1_base_offset_of_each_batch_is_the_end_offset_before_it",
+            "test_p1_batch_is_appended_at_the_end_offset",
             "test_p2_entries_cover_start_to_end_without_a_gap",
-            "test_quiet_topic_keeps_committed_records_and_forgets_aborted_ones",
+            "test_gathering_keeps_committed_records_and_drops_aborted_ones",
         ],
         "A committed offset goes back only on request": [
-            "test_commit_fenced_by_an_own_save_is_retried_before_the_next_one",
+            "test_commit_fenced_by_a_local_save_is_retried_in_order",
             "test_no_loss_or_duplicate_after_five_kills",
         ],
         "A read returns the acknowledged bytes or an error": [
@@ -28,31 +28,31 @@ TESTS_BY_GUARANTEE = {
             "test_damaged_batch_without_index_checksum_is_not_served",
         ],
         "If the disk is full": [
-            "test_full_disk_refuses_produces_serves_reads_and_recovers",
+            "test_full_disk_rejects_writes_serves_reads_and_recovers",
             "test_broker_started_on_a_full_disk_serves_reads_and_recovers",
             "test_full_disk_rejects_commits_until_space_is_freed",
             "test_idempotent_producer_resumes_when_space_is_freed",
-            "test_nearly_full_disk_rejects_records_before_commits_and_allows_deletes",
+            "test_filling_disk_rejects_records_then_commits_but_never_deletes",
         ],
         "If the disk fails to sync": [
-            "test_q3_failed_sync_stops_the_log_with_the_reason",
+            "test_q3_failed_sync_stops_log_and_reports_cause",
             "test_acknowledged_writes_survive_any_crash",
         ],
         "A transaction is committed as a whole": [
-            "test_committed_records_and_offsets_appear_together",
+            "test_records_and_offsets_become_visible_together_on_commit",
         ],
         "A transaction that its producer does not end": [
-            "test_timed_out_transaction_is_aborted_and_its_producer_continues",
+            "test_producer_can_continue_after_a_transaction_timeout",
         ],
         "[Compaction](retention.md#compaction) keeps the latest record of each key": [
-            "test_compaction_keeps_the_same_records_as_kafka",
+            "test_compaction_matches_kafka_model",
         ],
         "With `group.protocol=consumer`, a partition goes to the next member": [
-            "test_m7_partition_moves_only_after_its_owner_has_confirmed_that_it_stopped",
+            "test_m7_partition_moves_only_after_revocation_is_acknowledged",
             "test_m7_task_moves_only_after_its_owner_has_closed_it",
         ],
         "A record that a member of a share group accepted": [
-            "test_acknowledgements_are_durable_and_other_records_are_redelivered",
+            "test_only_unacknowledged_records_are_redelivered_after_a_restart",
         ],
         "A schema id is never given to another schema": [
             "test_i3_id_is_never_reused",
@@ -63,38 +63,38 @@ TESTS_BY_GUARANTEE = {
             "test_r5_no_order_of_refusals_loses_or_stalls_a_batch",
             "test_kafka_python_can_abort_after_first_batch_expires",
             "test_r5_producer_continues_with_any_sequence_in_a_recreated_topic",
-            "test_r5_producer_may_repair_or_drop_an_invalid_first_batch",
+            "test_r5_producer_may_resend_or_skip_a_rejected_first_batch",
         ],
         "A consumer that waits in a fetch": [
-            "test_records_beyond_the_limit_arrive_in_later_fetches",
-            "test_records_whose_read_outlasts_a_fetch_come_with_the_next_one",
-            "test_record_that_arrives_while_many_partitions_are_checked_ends_the_wait",
+            "test_records_above_max_bytes_arrive_in_later_fetches",
+            "test_records_read_too_slowly_arrive_in_the_next_fetch",
+            "test_append_during_the_partition_scan_is_not_missed",
         ],
         "A record that one broker acknowledged": [
             "test_records_written_on_any_broker_are_readable_on_all",
             "test_cluster_survives_a_killed_broker",
         ],
         "Restarting the brokers one by one": [
-            "test_rolling_restart_fails_no_produce_request",
+            "test_rolling_restart_causes_no_produce_errors",
         ],
         "A coordinator that lost its group without noticing": [
-            "test_h3_commit_through_a_coordinator_that_lost_the_group_is_refused",
-            "test_h3_coordinator_is_fenced_as_soon_as_another_takes_over",
-            "test_h3_group_that_has_members_elsewhere_is_not_deleted",
+            "test_h3_commit_through_a_stale_coordinator_is_rejected",
+            "test_h3_coordinator_is_fenced_immediately_on_takeover",
+            "test_h3_stale_coordinator_cannot_delete_an_active_group",
         ],
         "When a coordinator dies": [
-            "test_group_continues_with_another_coordinator",
-            "test_group_stabilizes_and_commits_only_in_its_newest_generation",
+            "test_group_keeps_committing_after_coordinator_failure",
+            "test_group_stabilizes_and_fences_commits_of_old_generations",
         ],
         "While a store is away": [
-            "test_store_outage_rejects_writes_serves_reads_and_recovers",
+            "test_store_outage_fails_writes_but_not_reads_and_recovers",
         ],
         "An outage of the order store": [
             "test_store_outage_does_not_mark_brokers_as_dead",
         ],
         "A broker that was replaced while it stood still": [
-            "test_paused_and_replaced_broker_stores_no_duplicate",
-            "test_broker_knows_when_others_may_have_dropped_it",
+            "test_resumed_broker_rejects_a_request_received_while_paused",
+            "test_may_count_as_dead_is_true_whenever_peers_unlist_the_broker",
         ],
         "Once a partition has a batch of the newer epoch": [
             "test_old_epoch_is_fenced_after_newer_epoch_writes_to_partition",
@@ -106,77 +106,77 @@ TESTS_BY_GUARANTEE = {
             "test_epochs_are_tracked_per_partition",
         ],
         "**Protection from the stores.**": [
-            "test_node_detects_a_rollback_after_the_store_has_grown_again",
+            "test_node_detects_rollback_after_slots_are_refilled",
         ],
         "**Independence from clocks.**": [
-            "test_blob_doomed_while_its_writer_was_paused_is_stored_again",
+            "test_paused_writer_stores_blob_again_if_its_number_was_doomed",
         ],
         "**Deletion on Maelstrom's services**": [
             "test_state_stays_bounded_under_continuous_appends",
-            "test_blob_of_a_writer_that_died_is_deleted_by_another",
+            "test_blob_of_dead_writer_is_deleted_by_another_node",
         ],
     },
     "docs/designs.md": {
         "An acknowledged send is stored in the services": [
-            "test_world_whose_nodes_crash_is_valid",
+            "test_world_with_node_crashes_is_valid",
             "test_world_with_all_faults_is_valid",
         ],
         "Offsets of a key are dense": [
-            "test_append_gives_dense_offsets_in_each_partition",
+            "test_append_assigns_consecutive_offsets_per_partition",
         ],
         "A send is applied at most once": [
             "test_f2_repeated_submission_is_dropped",
-            "test_f2_origin_whose_last_slots_go_down_cannot_be_applied_twice",
+            "test_f2_repeat_is_dropped_even_if_last_slots_decrease",
             "test_world_with_mostly_indeterminate_appends_is_valid",
         ],
         "A poll has no gap": [
-            "test_s1_every_offset_is_found_in_the_section_that_holds_it",
+            "test_s1_search_finds_the_section_of_every_offset",
         ],
         "All nodes return the same record for an offset": [
-            "test_fold_under_another_hash_seed_stores_the_same_bytes",
+            "test_checkpoint_does_not_depend_on_the_hash_seed",
             "test_restored_state_folds_like_the_original",
         ],
         "Every node returns every acknowledged record eventually": [
             "test_world_without_gossip_is_valid",
         ],
         "A send that failed with a definite error": [
-            "test_error_codes_preserve_definiteness",
-            "test_design_error_keeps_its_definiteness",
+            "test_definite_errors_map_to_definite_codes",
+            "test_design_exception_maps_to_error_code",
         ],
         "A committed offset never decreases": [
-            "test_f3_committed_offset_does_not_go_back",
+            "test_f3_backward_commit_is_ignored_by_default",
         ],
         "`list_committed_offsets` shows every commit that was acknowledged": [
-            "test_world_with_partitions_is_valid",
+            "test_world_with_network_partitions_is_valid",
         ],
         "A commit of several keys is atomic": [
             "test_commit_with_an_unknown_partition_commits_nothing",
         ],
         "Committing deletes nothing": [
             "test_prune_drops_entries_below_the_lowest_committed_offset",
-            "test_world_with_tiny_bounds_is_valid",
+            "test_world_with_tiny_limits_is_valid",
         ],
         "A request gets one reply within 4.5 s": [
-            "test_node_each_request_gets_its_reply",
+            "test_each_request_type_gets_its_reply",
             "test_hung_request_is_answered_before_the_client_timeout",
-            "test_reply_expires_at_the_client_timeout",
+            "test_reply_expires_before_client_timeout",
         ],
         "No input line can crash a node": [
             "test_node_survives_malformed_lines_and_answers_only_requests",
         ],
         "After a send's reply": [
-            "test_poll_after_the_reply_to_a_send_returns_the_record",
+            "test_poll_after_acknowledged_send_returns_the_record",
         ],
         "A node's memory is bounded by uncommitted records": [
-            "test_memory_stays_bounded_while_80_000_messages_are_sent_and_committed",
+            "test_memory_stays_bounded_over_80_000_messages",
         ],
         "The other designs differ": [
             "test_design_without_latency_is_valid",
             "test_design_with_latency_and_partitions_is_valid",
-            "test_design_with_nodes_killed_and_paused_is_valid",
-            "test_design_whose_writers_die_before_writing_is_valid",
-            "test_call_with_a_lost_response_appends_once",
-            "test_local_index_on_several_nodes_skips_what_was_sent_to_another",
+            "test_design_with_kills_and_pauses_is_valid",
+            "test_design_with_crashes_before_write_is_valid",
+            "test_lost_kv_message_does_not_duplicate_record",
+            "test_local_index_on_several_nodes_skips_records",
         ],
     },
 }

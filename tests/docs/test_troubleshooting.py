@@ -26,8 +26,8 @@ from tests.support.servers.observed_broker import (
     ObservedBroker,
     observed_broker,
 )
-from tests.support.servers.obtaining import obtained
 from tests.support.servers.ports import free_port
+from tests.support.servers.skipping import start_or_skip
 from tests.support.stores.small_s3 import SmallS3, error_response, small_s3
 from tidings import extras
 from tidings.cli import main
@@ -207,7 +207,7 @@ def test_startup_fails_on_unsupported_url_option(symptoms: Row) -> None:
 
 @row("the blob store is not the cluster's")
 def test_startup_fails_on_blob_store_of_another_cluster(symptoms: Row) -> None:
-    with obtained(databases.postgres) as first, obtained(databases.postgres) as second:
+    with start_or_skip(databases.postgres) as first, start_or_skip(databases.postgres) as second:
         shared, own = (databases.postgres_url(server.address) for server in (first, second))
         with observed_broker("--store", shared) as owner:
             assert owner.address
@@ -218,7 +218,7 @@ def test_startup_fails_on_blob_store_of_another_cluster(symptoms: Row) -> None:
 def postgres_and_s3() -> Iterator[tuple[list[str], SmallS3]]:
     """Run PostgreSQL and S3; yield the broker options for them, and the S3 server."""
     os.environ.update(databases.S3_ENVIRONMENT)
-    with obtained(databases.postgres) as postgres, small_s3() as s3:
+    with start_or_skip(databases.postgres) as postgres, small_s3() as s3:
         blobs = f"s3://blobs/log?endpoint={s3.endpoint}"
         yield ["--order", databases.postgres_url(postgres.address), "--blobs", blobs], s3
 

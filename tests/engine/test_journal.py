@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from tests.support.engine.lone_node import (
+from tests.support.engine.single_node import (
     CREATE_A,
     A,
     WatchedBlobs,
@@ -197,7 +197,7 @@ def test_corrupt_entry_in_the_store_stops_the_node() -> None:
     async def main() -> None:
         order = WatchedOrder()
         order.fill(*records(3))
-        order.spoil(1)
+        order.corrupt(1)
         await make_log(order, WatchedBlobs(order)).run()
 
     with pytest.raises(ExceptionGroup) as raised:

@@ -6,7 +6,7 @@ from collections.abc import Awaitable
 import pytest
 
 from tests.engine.upkeep.test_pages_and_checkpoints import BUSY, fill_pages
-from tests.support.engine.lone_node import (
+from tests.support.engine.single_node import (
     A,
     WatchedBlobs,
     WatchedOrder,

@@ -3,7 +3,13 @@
 import asyncio
 from random import Random
 
-from tests.support.engine.lone_node import Mailbox, Midnight, WatchedBlobs, WatchedOrder, append_of
+from tests.support.engine.single_node import (
+    FrozenClock,
+    RecordingPeers,
+    WatchedBlobs,
+    WatchedOrder,
+    append_of,
+)
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.pages import IN_PLACE, PAGE_SLOTS
 from tidings.engine.log import Log
@@ -91,8 +97,8 @@ async def test_memory_stays_bounded_over_80_000_messages() -> None:
     log = Log(
         order.inner,
         WatchedBlobs(order),
-        peers=Mailbox(),
-        clock=Midnight(),
+        peers=RecordingPeers(),
+        clock=FrozenClock(),
         rng=Random("memory"),
         settings=SETTINGS,
         page_format=IN_PLACE,

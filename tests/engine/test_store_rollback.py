@@ -5,8 +5,8 @@ from random import Random
 
 import pytest
 
-from tests.support.engine import lone_node
-from tests.support.engine.lone_node import A, Mailbox, Midnight, make_log, read_all
+from tests.support.engine import single_node
+from tests.support.engine.single_node import A, FrozenClock, RecordingPeers, make_log, read_all
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import CompactRecords, Inline
 from tidings.core.extents import encode_extent, place_in_extent
@@ -26,7 +26,9 @@ def roll_back(store: MemoryOrderStore, slots: int) -> None:
 
 
 def new_node(store: MemoryOrderStore, blobs: MemoryBlobStore, name: str) -> Log:
-    return Log(store, blobs, peers=Mailbox(name, (name,)), clock=Midnight(), rng=Random(name))
+    return Log(
+        store, blobs, peers=RecordingPeers(name, (name,)), clock=FrozenClock(), rng=Random(name)
+    )
 
 
 async def run_until_corrupt(log: Log) -> str:
@@ -81,7 +83,7 @@ def extent_of(values: list[bytes], topic_id: bytes) -> CompactRecords:
 
 @on_virtual_time
 async def test_stale_compaction_cannot_overwrite_records_written_after_rollback() -> None:
-    store, blobs, peers = MemoryOrderStore(), MemoryBlobStore(), Mailbox("n1", ("n1",))
+    store, blobs, peers = MemoryOrderStore(), MemoryBlobStore(), RecordingPeers("n1", ("n1",))
     stale = make_log(store, blobs, peers=peers, page_format=IN_SEGMENTS)
     lane = stale._parts.compactor._lane
     async with asyncio.timeout(60), asyncio.TaskGroup() as tasks:
@@ -91,7 +93,7 @@ async def test_stale_compaction_cannot_overwrite_records_written_after_rollback(
         await lane.submit([extent_of([b"kept"], b"another topic")], ALL_IN_BLOB)
         await stale.append(A, b"lost")
         roll_back(store, 1)
-        async with lone_node.running(
+        async with single_node.running(
             restarted := make_log(store, blobs, life=2, page_format=IN_SEGMENTS)
         ):
             await restarted.append(A, b"next")

@@ -1,6 +1,6 @@
 """Creation of declared topics at startup."""
 
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.kafka.declared_topics import create_declared_topics
 from tidings.kafka.settings import DeclaredTopic
@@ -16,7 +16,7 @@ async def test_missing_topics_are_created_and_conflicts_are_logged(caplog):
         DeclaredTopic("new", None, 1, ()),
     )
     existing = dict.fromkeys(["same", "smaller", "uncompacted", "a.b"], 2)
-    async with lone_broker(declared_topics=declared, num_partitions=4) as broker:
+    async with single_broker(declared_topics=declared, num_partitions=4) as broker:
         for name, count in existing.items():
             await broker.log.create_topic(name, count)
         await create_declared_topics(broker)

@@ -7,7 +7,7 @@ import os
 import subprocess
 import sys
 
-from tests.support.servers.fetched import Missing, biome
+from tests.support.servers.dependencies import Missing, biome
 
 
 def main() -> int:

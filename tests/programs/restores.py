@@ -20,7 +20,7 @@ import click
 
 from tests import ROOT
 from tests.support.cluster.operator import (
-    QUIET_BROKER,
+    NO_SERVICES,
     Records,
     new_database,
     postgres_tool,
@@ -29,10 +29,10 @@ from tests.support.cluster.operator import (
     tidings,
     write,
 )
-from tests.support.cluster.real_cluster import all_know, printed, until
+from tests.support.cluster.real_cluster import all_know_broker_count, output_of, wait_until
 from tests.support.servers import databases
 from tests.support.servers.databases import Server
-from tests.support.servers.members import member
+from tests.support.servers.members import cluster_member
 from tests.support.servers.ports import free_port
 from tidings.cli.output import say
 
@@ -117,10 +117,10 @@ def dump_with_bucket(folder: Path, postgres: Server) -> None:
         stores = ["--order", new_database(postgres, "replacement"), *blobs]
         postgres_tool(postgres, "pg_restore", "-d", "replacement", dump)
         with serving(stores) as broker:
-            assert "deletes no blobs" in printed(broker)
+            assert "deletes no blobs" in output_of(broker)
         run_ok("adopt", *stores)
         with serving(stores) as broker:
-            assert "deletes no blobs" not in printed(broker)
+            assert "deletes no blobs" not in output_of(broker)
         check_restored(stores, records)
 
 
@@ -186,12 +186,12 @@ def rolling_upgrade(folder: Path, postgres: Server) -> None:
     with databases.s3() as s3, contextlib.ExitStack() as stack:
         order = new_database(postgres, "upgraded")
         stores = ["--order", order, "--blobs", databases.s3_url(s3.address)]
-        old, new = (member(stack, [*QUIET_BROKER, *stores]) for _ in range(2))
+        old, new = (cluster_member(stack, [*NO_SERVICES, *stores]) for _ in range(2))
         old._environment["PYTHONPATH"] = str(folder / "src")
         old.start()
         records = fill(old.address, "old")
         new.start()
-        until(lambda: all_know([old, new], 2))
+        wait_until(lambda: all_know_broker_count([old, new], 2))
         for prefix in ("mix", "mux", "max", "mex"):
             records |= fill(new.address, prefix)
         for stopped, survivor in ((old, new), (new, old)):
@@ -203,7 +203,7 @@ def rolling_upgrade(folder: Path, postgres: Server) -> None:
         old.stop()
         new.stop()
         with serving(stores) as broker:
-            until(
+            wait_until(
                 lambda: (
                     time.sleep(2)
                     or (write(broker.address, "wait", 1) and journal_level(postgres) > 8)
@@ -212,7 +212,7 @@ def rolling_upgrade(folder: Path, postgres: Server) -> None:
             for prefix in ("one", "two", "six", "ten"):
                 records |= fill(broker.address, prefix)
         old.begin_start()
-        until(lambda: "needs format level 9" in printed(old))
+        wait_until(lambda: "needs format level 9" in output_of(old))
         check_restored(stores, records)
 
 

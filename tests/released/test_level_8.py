@@ -13,7 +13,7 @@ from random import Random
 import msgspec
 import pytest
 
-from tests.support.engine.lone_node import ALL, running
+from tests.support.engine.single_node import ALL, running
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.levels import AMENDED_LEVEL, NEWEST_LEVEL
 from tidings.core.pages import PageFormat

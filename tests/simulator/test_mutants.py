@@ -3,9 +3,9 @@
 import pytest
 
 from tests.support.mutants.catalog import MUTANTS
-from tests.support.mutants.planting import ROOT, SOURCE, Mutant, catch
+from tests.support.mutants.runner import ROOT, SOURCE, Mutant, catch
 
-NAMES = [f"{mutant.design}: {mutant.what}" for mutant in MUTANTS]
+NAMES = [f"{mutant.design}: {mutant.description}" for mutant in MUTANTS]
 SAMPLE = (
     "results go to the wrong requests",
     "`naive` repeats an append whose outcome is unknown",
@@ -28,7 +28,7 @@ def test_mutant_matches_exactly_one_place_in_source(mutant: Mutant) -> None:
 
 @pytest.mark.parametrize("description", SAMPLE)
 def test_simulator_catches_mutant(description: str) -> None:
-    (mutant,) = [mutant for mutant in MUTANTS if mutant.what == description]
+    (mutant,) = [mutant for mutant in MUTANTS if mutant.description == description]
     assert catch(mutant, range(SEEDS))
 
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.servers import databases
-from tests.support.servers.obtaining import obtained
+from tests.support.servers.skipping import start_or_skip
 from tests.support.stores.real_loop import run_real
 from tests.support.stores.remote_stores import s3_blobs
 from tidings.errors import Unavailable
@@ -20,7 +20,7 @@ CHECKS = blob_store_checks()
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
     """The URL of a container on the emulator."""
-    with pytest.MonkeyPatch.context() as patch, obtained(databases.azure) as server:
+    with pytest.MonkeyPatch.context() as patch, start_or_skip(databases.azure) as server:
         for name, value in databases.AZURE_ENVIRONMENT.items():
             patch.setenv(name, value)
         yield databases.azure_url(server.address)

@@ -60,13 +60,13 @@ def join(network: Network, name: str, names: list[str]) -> PeersNode:
 @a_few_seeds
 @pytest.mark.parametrize("name", LOSSLESS)
 def test_memory_network_passes_contract_check(name: str, seed: int) -> None:
-    run(LOSSLESS[name](networks(partial(MemoryNetwork, seed, doubling=0.2)), seed))
+    run(LOSSLESS[name](networks(partial(MemoryNetwork, seed, duplication=0.2)), seed))
 
 
 @a_few_seeds
 @pytest.mark.parametrize("name", LOSSY)
 def test_lossy_memory_network_passes_contract_check(name: str, seed: int) -> None:
-    run(LOSSY[name](networks(partial(MemoryNetwork, seed, loss=0.3, doubling=0.2)), seed))
+    run(LOSSY[name](networks(partial(MemoryNetwork, seed, loss=0.3, duplication=0.2)), seed))
 
 
 @a_few_seeds

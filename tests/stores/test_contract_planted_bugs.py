@@ -101,8 +101,8 @@ def test_every_check_has_a_planted_bug(
 
 
 def test_whole_suites_accept_correct_stores_and_reject_buggy_ones() -> None:
-    correct_order = stores(planted_order_bugs.Planted.clients, 0)
-    correct_blobs = stores(planted_blob_bugs.Planted.clients, 0)
+    correct_order = stores(planted_order_bugs.BuggyOrderStore.clients, 0)
+    correct_blobs = stores(planted_blob_bugs.BuggyBlobStore.clients, 0)
     run(check_order_store(correct_order))
     run(check_blob_store(correct_blobs))
     run(
@@ -113,11 +113,12 @@ def test_whole_suites_accept_correct_stores_and_reject_buggy_ones() -> None:
     with pytest.raises(ContractError):
         run(check_order_store(stores(planted_order_bugs.Overwrites.clients, 0)))
     with pytest.raises(ContractError):
-        run(check_blob_store(stores(planted_blob_bugs.CutsBlobs.clients, 0)))
+        run(check_blob_store(stores(planted_blob_bugs.TruncatesBlobs.clients, 0)))
     with pytest.raises(ContractError):
         run(
             check_peers(
-                memory_network.networks(partial(memory_network.SendsText, 0)), is_lossless=False
+                memory_network.networks(partial(memory_network.DecodesMessagesAsText, 0)),
+                is_lossless=False,
             )
         )
 

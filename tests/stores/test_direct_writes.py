@@ -11,7 +11,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 
 from tests import ROOT
 from tests.support.servers import brokers
-from tests.support.stores.real_loop import opened, run_real
+from tests.support.stores.real_loop import open_sqlite_order, run_real
 from tidings.ports import Appended
 from tidings.stores import direct_writes
 from tidings.stores.direct_writes import FAST_S, PROBATION_WRITES, DirectWrites
@@ -61,7 +61,7 @@ def with_store(tmp_path, scenario):
         with closing(timed.writes):
             await scenario(timed)
             await timed.order.close()
-        async with opened(tmp_path / "journal") as order:
+        async with open_sqlite_order(tmp_path / "journal") as order:
             assert await order.read(Slot(0), 10_000) == timed.entries
 
     run_real(main())

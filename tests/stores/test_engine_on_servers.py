@@ -13,7 +13,7 @@ import uvloop
 
 from tests.support.entry_limit import check_entry_limit
 from tests.support.servers import databases
-from tests.support.servers.obtaining import obtained
+from tests.support.servers.skipping import start_or_skip
 from tests.support.stores.remote_stores import etcd_url, new_journal
 from tidings.clock import SystemClock
 from tidings.core.entry import ProducerStamp
@@ -74,12 +74,12 @@ class Backend:
 @pytest.fixture(params=["postgres", "etcd and s3"])
 def backend(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[Backend]:
     if request.param == "postgres":
-        with obtained(databases.postgres) as server:
+        with start_or_skip(databases.postgres) as server:
             yield Backend([server], partial(on_postgres, server))
     else:
         for name, value in databases.S3_ENVIRONMENT.items():
             monkeypatch.setenv(name, value)
-        with obtained(databases.etcd) as order, obtained(databases.s3) as blobs:
+        with start_or_skip(databases.etcd) as order, start_or_skip(databases.s3) as blobs:
             yield Backend([order, blobs], partial(on_etcd_and_s3, order, blobs))
 
 

@@ -8,11 +8,11 @@ import obstore
 import pytest
 
 from tests.support.servers import databases
-from tests.support.servers.obtaining import obtained
+from tests.support.servers.skipping import start_or_skip
 from tests.support.stores.real_loop import run_real
-from tests.support.stores.remote_stores import PATIENT_S, s3_blobs
+from tests.support.stores.remote_stores import LONG_TIMEOUT_S, s3_blobs
+from tests.support.stores.server_faults import TIMEOUT_S, FaultyBlobStore, with_faults
 from tests.support.stores.small_s3 import SmallS3, small_s3
-from tests.support.stores.store_trouble import TIMEOUT_S, TroubledBlobStore, in_trouble
 from tidings.errors import Corrupt, InvalidRequest, Unavailable
 from tidings.stores.s3 import KEY_CHARACTERS_MAX, PART_BYTES, S3BlobStore, encoded, open_s3
 from tidings.testing.contract import blob_store_checks
@@ -33,7 +33,7 @@ def _s3_credentials() -> Iterator[None]:
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
     """The URL of a healthy server."""
-    with obtained(databases.s3) as server:
+    with start_or_skip(databases.s3) as server:
         yield databases.s3_url(server.address)
 
 
@@ -48,7 +48,7 @@ def test_blob_store_passes_contract_check(name: str, url: str) -> None:
 @pytest.fixture(scope="module")
 def restartable_server() -> Iterator[databases.Server]:
     """A server that tests may kill and pause."""
-    with obtained(databases.s3) as server:
+    with start_or_skip(databases.s3) as server:
         yield server
 
 
@@ -56,9 +56,9 @@ def restartable_server() -> Iterator[databases.Server]:
 def test_blob_store_is_linearizable_under_kills_and_pauses(
     name: str, restartable_server: databases.Server
 ) -> None:
-    store_factory, faults = in_trouble(
+    store_factory, faults = with_faults(
         s3_blobs(databases.s3_url(restartable_server.address), TIMEOUT_S),
-        TroubledBlobStore,
+        FaultyBlobStore,
         restartable_server,
     )
     run_real(CHECKS[name](store_factory))
@@ -125,9 +125,9 @@ def test_proxy_404_is_not_reported_as_missing_blob(
     async def main() -> None:
         async with open_s3(url_of(minimal_s3)) as store:
             await store.put("x", b"data")
-            minimal_s3.in_the_way = response
+            minimal_s3.forced_response = response
             await assert_unavailable(store)
-            minimal_s3.in_the_way = None
+            minimal_s3.forced_response = None
             assert await store.get("x") == b"data"
 
     run_real(main())
@@ -161,7 +161,7 @@ def test_url_accepts_http_client_options(option: str, minimal_s3: SmallS3) -> No
 def test_multipart_blob_supports_full_and_range_reads(url: str) -> None:
     async def main() -> None:
         data = bytes(range(256)) * (2 * PART_BYTES // 256) + b"end"
-        async with open_s3(url, "parts", timeout_s=PATIENT_S) as store:
+        async with open_s3(url, "parts", timeout_s=LONG_TIMEOUT_S) as store:
             await store.put("x", data)
             assert await store.get("x") == data
             assert await store.get_range("x", PART_BYTES - 2, 4) == b"\xfe\xff\x00\x01"
@@ -214,7 +214,7 @@ def test_s3_over_tls_requires_a_trusted_certificate(tmp_path: Path) -> None:
             async with open_s3(url):
                 pass
 
-    with obtained(lambda: databases.s3(f"--cert={cert}", f"--key={key}")) as server:
+    with start_or_skip(lambda: databases.s3(f"--cert={cert}", f"--key={key}")) as server:
         run_real(main(databases.s3_url(server.address, "https")))
 
 

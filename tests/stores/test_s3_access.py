@@ -133,12 +133,12 @@ def test_errors_give_cause_without_secrets() -> None:
     async def main(server: SmallS3) -> None:
         store = S3BlobStore(f"{base_url}&endpoint={server.endpoint}", "journal")
         body = error_response("ExpiredToken", "Too old.") + b"<Token-0>secret</Token-0>"
-        server.in_the_way = 400, body
+        server.forced_response = 400, body
         for call in (store.put("x", b""), store.get_range("x", 0, 1), store.delete("x")):
             with pytest.raises(AccessDenied, match=r"expired.*ExpiredToken: Too old") as raised:
                 await call
             assert "secret" not in str(raised.value)
-        server.in_the_way = 503, error_response("SlowDown")
+        server.forced_response = 503, error_response("SlowDown")
         with pytest.raises(Unavailable, match="503 Service Unavailable: SlowDown"):
             await store.put("x", b"")
         closed = S3BlobStore(f"{base_url}&endpoint=http://127.0.0.1:{free_port()}", "journal")
@@ -147,7 +147,7 @@ def test_errors_give_cause_without_secrets() -> None:
 
     with small_s3() as server:
         run_real(main(server))
-        server.in_the_way = 404, b""
+        server.forced_response = 404, b""
         mocks = f"endpoint={server.endpoint}&metadata_endpoint={server.endpoint}"
         assert "no credentials for the object store" in str(open_error(f"s3://blobs?{mocks}"))
     error = open_error(f"s3://blobs?{KEYS}&colour=red")

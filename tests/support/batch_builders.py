@@ -13,14 +13,14 @@ from tidings.protocol.batches.record_batch import Compression
 FIRST_MS = 1_700_000_000_000
 
 
-class MadeRecord(NamedTuple):
+class SampleRecord(NamedTuple):
     timestamp_ms: int = FIRST_MS
     value: bytes | None = b"value"
     key: bytes | None = None
 
 
-GOOD_RECORDS = st.lists(
-    st.builds(MadeRecord, st.integers(0, 2**50), *[st.none() | st.binary(max_size=80)] * 2),
+VALID_RECORDS = st.lists(
+    st.builds(SampleRecord, st.integers(0, 2**50), *[st.none() | st.binary(max_size=80)] * 2),
     min_size=1,
     max_size=30,
 )
@@ -42,7 +42,7 @@ def length_prefixed(content: bytes | None) -> bytes:
     return varint(-1) if content is None else varint(len(content)) + content
 
 
-def record_bytes(delta: int, base_ms: int, record: MadeRecord) -> bytes:
+def record_bytes(delta: int, base_ms: int, record: SampleRecord) -> bytes:
     prefix = b"\x00" + varint(record.timestamp_ms - base_ms) + varint(delta)
     body = prefix + length_prefixed(record.key) + length_prefixed(record.value) + varint(0)
     return varint(len(body)) + body
@@ -74,7 +74,7 @@ def compress(codec: int, data: bytes) -> bytes:
 
 
 def batch_of(
-    records: Sequence[MadeRecord] = (MadeRecord(),),
+    records: Sequence[SampleRecord] = (SampleRecord(),),
     *,
     base_offset: int = 0,
     leader_epoch: int = -1,

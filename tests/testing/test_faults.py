@@ -10,12 +10,12 @@ from kio.schema.errors import ErrorCode
 
 from tests.support.batch_builders import batch_of
 from tests.support.kafka.broker_in_memory import (
-    ANSWER_BYTES_MAX,
     PEER,
+    RESPONSE_BYTES_MAX,
     read_response,
     request_frame,
 )
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.errors import InvalidRequest
 from tidings.kafka.server.request_handler import accept
@@ -271,7 +271,7 @@ def test_invalid_fault_is_rejected(kafka: RunningBroker, api: str, error: str) -
 @on_virtual_time
 async def test_fast_path_resumes_when_no_delayed_request_is_pending() -> None:
     frame = memoryview(request_frame("produce", 9, produce_request()))
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await broker.log.create_topic("news")
         faults = Faults()
         pending = accept(frame, broker.settings)
@@ -288,12 +288,12 @@ async def test_fast_path_resumes_when_no_delayed_request_is_pending() -> None:
         async with asyncio.TaskGroup() as tasks:
 
             async def answer_slowly() -> None:
-                await faults.request_handler.answer(broker, PEER, pending, ANSWER_BYTES_MAX)
+                await faults.request_handler.answer(broker, PEER, pending, RESPONSE_BYTES_MAX)
 
             task = tasks.create_task(answer_slowly())
             await asyncio.sleep(1)
             faults.resume()
             assert faults.request_handler.begin(broker, PEER, pending) is None
             await task
-            await faults.request_handler.answer(broker, PEER, pending, ANSWER_BYTES_MAX)
+            await faults.request_handler.answer(broker, PEER, pending, RESPONSE_BYTES_MAX)
         assert uses_fast_path()

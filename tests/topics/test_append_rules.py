@@ -13,8 +13,8 @@ from kio.schema.errors import ErrorCode
 
 from tests.support.batch_builders import (
     FIRST_MS,
-    GOOD_RECORDS,
-    MadeRecord,
+    VALID_RECORDS,
+    SampleRecord,
     batch_of,
     compress,
     record_bytes,
@@ -72,8 +72,8 @@ def values(batch: bytes) -> list[tuple[int, int, bytes | None]]:
     return [(delta, fields.timestamp_ms, fields.value) for delta, fields in decode_batch(batch)]
 
 
-FIRST_RECORD = record_bytes(0, FIRST_MS, MadeRecord())
-SECOND_RECORD = record_bytes(1, FIRST_MS, MadeRecord())
+FIRST_RECORD = record_bytes(0, FIRST_MS, SampleRecord())
+SECOND_RECORD = record_bytes(1, FIRST_MS, SampleRecord())
 
 
 @pytest.mark.parametrize("code", Compression)
@@ -145,7 +145,7 @@ def test_nonportable_compression_framing_is_rejected(
     assert bytes(decompress(code, memoryview(payload))) == FIRST_RECORD + SECOND_RECORD, (
         "the payload must be decodable here"
     )
-    refusal = rejected(batch_of([MadeRecord()] * 2, attributes=code, payload=payload))
+    refusal = rejected(batch_of([SampleRecord()] * 2, attributes=code, payload=payload))
     assert refusal.error_code == ErrorCode.invalid_record
     assert message in refusal.text
 
@@ -153,7 +153,7 @@ def test_nonportable_compression_framing_is_rejected(
 @pytest.mark.parametrize("size_bytes", [1, 70_000, 5_000_000])
 @pytest.mark.parametrize("checksum", [False, True])
 def test_lz4_frame_of_any_size_is_accepted(size_bytes: int, checksum: bool) -> None:
-    record = record_bytes(0, FIRST_MS, MadeRecord(value=random.Random(1).randbytes(size_bytes)))
+    record = record_bytes(0, FIRST_MS, SampleRecord(value=random.Random(1).randbytes(size_bytes)))
     data = batch_of(attributes=Compression.LZ4, payload=lz4(record, checksum=checksum))
     assert accepted(data, max_message_bytes="6000000").data is data
 
@@ -166,7 +166,12 @@ def test_decompression_bomb_is_rejected_as_message_too_large() -> None:
 
 
 def test_invalid_timestamp_error_lists_offending_records() -> None:
-    records = [MadeRecord(NOW_MS), MadeRecord(NOW_MS - 11), MadeRecord(-1), MadeRecord(NOW_MS + 21)]
+    records = [
+        SampleRecord(NOW_MS),
+        SampleRecord(NOW_MS - 11),
+        SampleRecord(-1),
+        SampleRecord(NOW_MS + 21),
+    ]
     configs = {
         "message_timestamp_before_max_ms": "10",
         "message_timestamp_after_max_ms": "20",
@@ -181,18 +186,18 @@ def test_invalid_timestamp_error_lists_offending_records() -> None:
 @pytest.mark.parametrize("code", Compression)
 def test_negative_timestamps_are_accepted(code: Compression) -> None:
     moon_ms = -14_182_940_000
-    data = accepted(batch_of([MadeRecord(moon_ms)], attributes=code)).data
+    data = accepted(batch_of([SampleRecord(moon_ms)], attributes=code)).data
     assert values(data) == [(0, moon_ms, b"value")]
     # As in Kafka, the maximum timestamp is at least -1 (no timestamp).
     assert read_header(data).max_timestamp_ms == -1
 
 
 def test_timestamp_difference_overflow_is_rejected() -> None:
-    assert rejected(batch_of([MadeRecord(-(2**63))])).error_code == ErrorCode.invalid_timestamp
+    assert rejected(batch_of([SampleRecord(-(2**63))])).error_code == ErrorCode.invalid_timestamp
 
 
 def test_max_timestamp_is_recomputed_from_the_records() -> None:
-    data = batch_of([MadeRecord(FIRST_MS), MadeRecord(FIRST_MS + 7)], max_timestamp_ms=0)
+    data = batch_of([SampleRecord(FIRST_MS), SampleRecord(FIRST_MS + 7)], max_timestamp_ms=0)
     outcome = accepted(data)
     assert outcome.max_timestamp_ms == FIRST_MS + 7
     assert read_header(outcome.data).max_timestamp_ms == FIRST_MS + 7
@@ -210,7 +215,7 @@ def test_log_append_time_set_by_a_producer_is_cleared() -> None:
 
 @pytest.mark.parametrize("code", Compression)
 def test_records_with_wrong_offsets_are_renumbered(code: Compression) -> None:
-    records = [MadeRecord(FIRST_MS + index, b"%d" % index) for index in range(200)]
+    records = [SampleRecord(FIRST_MS + index, b"%d" % index) for index in range(200)]
     misnumbered = b"".join(
         record_bytes(5 * index, FIRST_MS, record) for index, record in enumerate(records)
     )
@@ -228,7 +233,7 @@ LEVELS = {"gzip": "9", "lz4": "1", "zstd": "-5"}
 def test_batch_is_recompressed_to_topic_compression_type(
     source: Compression, topic_codec: str, time_type: str
 ) -> None:
-    records = [MadeRecord(FIRST_MS + index, b"%d" % index * 9) for index in range(30)]
+    records = [SampleRecord(FIRST_MS + index, b"%d" % index * 9) for index in range(30)]
     data = batch_of(records, attributes=source, producer=(7, 1, 40))
     configs = {"compression_type": topic_codec, "message_timestamp_type": time_type}
     if topic_codec in LEVELS:
@@ -248,15 +253,15 @@ def test_batch_is_recompressed_to_topic_compression_type(
 
 
 def test_size_limit_applies_after_recompression() -> None:
-    data = batch_of([MadeRecord(value=bytes(1000))], attributes=Compression.GZIP)
+    data = batch_of([SampleRecord(value=bytes(1000))], attributes=Compression.GZIP)
     configs = {"compression_type": "uncompressed", "max_message_bytes": "500"}
     refusal = rejected(data, **configs)
     assert refusal.error_code == ErrorCode.message_too_large
     assert "after recompression" in refusal.text
 
 
-@given(GOOD_RECORDS, st.sampled_from(Compression))
-def test_valid_batch_is_stored_unchanged(records: list[MadeRecord], code: Compression) -> None:
+@given(VALID_RECORDS, st.sampled_from(Compression))
+def test_valid_batch_is_stored_unchanged(records: list[SampleRecord], code: Compression) -> None:
     data = batch_of(records, attributes=code)
     rules = AppendRules(after_max_ms=2**63 - 1)
     outcome = accept(data, rules, produce_version=9, now_ms=NOW_MS)
@@ -267,11 +272,11 @@ def test_valid_batch_is_stored_unchanged(records: list[MadeRecord], code: Compre
 
 @pytest.mark.parametrize("compression", [Compression.NONE, Compression.GZIP, Compression.ZSTD])
 def test_decompressed_limit_applies_to_each_record_of_a_compressed_batch(compression) -> None:
-    small = [MadeRecord(value=b"x" * 50)] * 10
+    small = [SampleRecord(value=b"x" * 50)] * 10
     # 50 bytes of value, plus one byte for each of the six other fields.
     limit = {"max_decompressed_message_bytes": "56"}
     accepted(batch_of(small, attributes=compression), **limit)
-    large = batch_of([*small, MadeRecord(value=b"x" * 51)], attributes=compression)
+    large = batch_of([*small, SampleRecord(value=b"x" * 51)], attributes=compression)
     if compression is Compression.NONE:
         accepted(large, **limit)
     else:

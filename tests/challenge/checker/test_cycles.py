@@ -3,7 +3,12 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.support.challenge.history_builders import Recorded, names_of, proof, sent
+from tests.support.challenge.history_builders import (
+    HistoryBuilder,
+    anomaly_events,
+    anomaly_names,
+    sent,
+)
 from tidings.challenge.checker.cycles import check_cycles
 from tidings.challenge.checker.evidence import Evidence, gather
 from tidings.challenge.checker.history import Event
@@ -13,9 +18,9 @@ from tidings.challenge.checker.verdict import Findings
 from tidings.types import Json
 
 
-def concurrent_txns(first: list[Json], second: list[Json]) -> tuple[Recorded, list[int]]:
+def concurrent_txns(first: list[Json], second: list[Json]) -> tuple[HistoryBuilder, list[int]]:
     """Run concurrent transactions in processes 1 and 2; return their completions."""
-    history = Recorded()
+    history = HistoryBuilder()
     history.invoke(1, "txn", [["poll"]])
     history.invoke(2, "txn", [["poll"]])
     completions = [history.complete(1, first), history.complete(2, second)]
@@ -29,8 +34,8 @@ def test_txns_polling_each_others_messages_are_g1c() -> None:
     verdict = check(history.events)
     assert verdict.anomaly_counts == {"G1c": 1, "PL-2-cycle-exists": 1}
     assert verdict.bad == ["G1c", "PL-2-cycle-exists"]
-    assert proof(verdict, "G1c") == completions
-    assert proof(verdict, "PL-2-cycle-exists") == completions
+    assert anomaly_events(verdict, "G1c") == completions
+    assert anomaly_events(verdict, "PL-2-cycle-exists") == completions
     assert verdict.anomalies["G1c"][0].sentence == (
         'event 2 sent message 1 to key "x", which event 3 polled; '
         'event 3 sent message 2 to key "y", which event 2 polled: a cycle'
@@ -40,7 +45,7 @@ def test_txns_polling_each_others_messages_are_g1c() -> None:
 def test_one_way_read_dependency_is_not_a_cycle() -> None:
     history, _ = concurrent_txns([sent("x", 1, 0)], [sent("y", 2, 0), ["poll", {"x": [[0, 1]]}]])
     history.poll(9, {"x": [(0, 1)], "y": [(0, 2)]})
-    assert names_of(history) == []
+    assert anomaly_names(history) == []
 
 
 def test_reading_own_writes_adds_no_dependency() -> None:
@@ -50,18 +55,18 @@ def test_reading_own_writes_adds_no_dependency() -> None:
     )
     for ww_deps in (False, True):
         verdict = check(history.events, ww_deps=ww_deps)
-        assert proof(verdict, "G1c") == completions
+        assert anomaly_events(verdict, "G1c") == completions
         assert "G0" not in verdict.anomalies
 
 
 def test_message_polled_before_its_send_began_is_g1c_realtime() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     poll = history.poll(1, {"x": [(0, 1)]})
     send = history.send(2, "x", 1, at=0)
     verdict = check(history.events)
     assert verdict.bad == ["G1c-realtime", "strong-PL-2-cycle-exists"]
-    assert proof(verdict, "G1c-realtime") == [poll, send - 1, send]
-    assert proof(verdict, "strong-PL-2-cycle-exists") == [poll, send]
+    assert anomaly_events(verdict, "G1c-realtime") == [poll, send - 1, send]
+    assert anomaly_events(verdict, "strong-PL-2-cycle-exists") == [poll, send]
     assert verdict.anomalies["G1c-realtime"][0].sentence == (
         "event 1 completed before the operation of event 3 began (event 2); "
         'event 3 sent message 1 to key "x", which event 1 polled: a cycle'
@@ -69,30 +74,30 @@ def test_message_polled_before_its_send_began_is_g1c_realtime() -> None:
 
 
 def test_message_polled_during_its_send_is_not_a_cycle() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     history.invoke(2, "send", [["send", "x", 1]])
     history.poll(1, {"x": [(0, 1)]})
     history.complete(2, [sent("x", 1, 0)])
-    assert names_of(history) == []
+    assert anomaly_names(history) == []
 
 
 def test_indeterminate_poll_before_the_send_is_not_a_cycle() -> None:
-    history = Recorded()
-    history.poll(1, {"x": [(0, 1)]}, ends="info")
+    history = HistoryBuilder()
+    history.poll(1, {"x": [(0, 1)]}, outcome="info")
     history.send(2, "x", 1, at=0)
     history.poll(3, {"x": [(0, 1)]})
-    assert names_of(history) == []
+    assert anomaly_names(history) == []
 
 
 def test_realtime_cycle_through_txn_chain_is_g1c_realtime() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     history.invoke(1, "txn", [["poll"]])
     poll = history.poll(2, {"y": [(0, 2)]})
     send = history.send(3, "x", 1, at=0)
     txn = history.complete(1, [["poll", {"x": [[0, 1]]}], sent("y", 2, 0)])
     verdict = check(history.events)
     assert verdict.bad == ["G1c-realtime", "strong-PL-2-cycle-exists"]
-    assert proof(verdict, "G1c-realtime") == [poll, send - 1, send, txn]
+    assert anomaly_events(verdict, "G1c-realtime") == [poll, send - 1, send, txn]
 
 
 def test_disjoint_cycles_are_all_reported() -> None:
@@ -109,7 +114,7 @@ def test_disjoint_cycles_are_all_reported() -> None:
     ]
 
 
-def interleaved_txns() -> tuple[Recorded, list[int]]:
+def interleaved_txns() -> tuple[HistoryBuilder, list[int]]:
     """Return two transactions whose sends are in opposite order in keys x and y."""
     history, completions = concurrent_txns(
         [sent("x", 1, 0), sent("y", 1, 1)], [sent("x", 2, 1), sent("y", 2, 0)]
@@ -122,22 +127,22 @@ def test_sends_in_opposite_orders_are_g0_with_write_dependencies() -> None:
     history, completions = interleaved_txns()
     verdict = check(history.events, ww_deps=True)
     assert verdict.anomaly_counts == {"G0": 1, "PL-1-cycle-exists": 1}
-    assert proof(verdict, "G0") == completions
+    assert anomaly_events(verdict, "G0") == completions
     assert verdict.valid, "sends are not isolated"
 
 
 def test_sends_in_opposite_orders_are_valid_without_write_dependencies() -> None:
-    assert names_of(interleaved_txns()[0]) == []
+    assert anomaly_names(interleaved_txns()[0]) == []
 
 
 def test_send_ordered_before_a_completed_send_is_g0_realtime() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     first = history.send(1, "x", 1, at=1)
     second = history.send(2, "x", 2, at=0)
     history.poll(9, {"x": [(0, 2), (1, 1)]})
     verdict = check(history.events, ww_deps=True)
     assert verdict.anomaly_counts == {"G0-realtime": 1, "strong-PL-1-cycle-exists": 1}
-    assert proof(verdict, "G0-realtime") == [first, second - 1, second]
+    assert anomaly_events(verdict, "G0-realtime") == [first, second - 1, second]
     assert verdict.valid
 
 
@@ -170,7 +175,7 @@ def histories(draw: st.DrawFn) -> list[Event]:
     count = draw(st.integers(1, 8))
     mixed = draw(st.booleans())
     schedule = draw(st.permutations([process for process in range(count) for _ in range(2)]))
-    history = Recorded()
+    history = HistoryBuilder()
     invoked: set[int] = set()
     for process in schedule:
         if process not in invoked:
@@ -183,7 +188,9 @@ def histories(draw: st.DrawFn) -> list[Event]:
         if draw(st.booleans()):
             send = sent(str(process), process, process)
             value = [*value, send] if mixed else [send]
-        history.complete(process, value, ends=draw(st.sampled_from(["ok", "ok", "info", "fail"])))
+        history.complete(
+            process, value, outcome=draw(st.sampled_from(["ok", "ok", "info", "fail"]))
+        )
     return history.events
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.challenge.history_builders import Recorded, only_anomaly
+from tests.support.challenge.history_builders import HistoryBuilder, only_anomaly
 from tidings.challenge.checker.kafka import check
 from tidings.challenge.checker.verdict import INSTANCES_MAX, Tally, bad_names
 
@@ -17,14 +17,14 @@ def test_empty_history_is_valid() -> None:
 
 
 def test_operations_are_counted_by_outcome() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     history.send(0, "k", 1, at=0)
-    history.send(0, "k", 2, ends="fail")
-    history.send(0, "k", 3, ends="info")
+    history.send(0, "k", 2, outcome="fail")
+    history.send(0, "k", 3, outcome="info")
     history.poll(1, {"k": [(0, 1)]})
     history.invoke(0, "send", [["send", "k", 4]])
     history.invoke(1, "crash", None)
-    history.complete(1, ends="info")
+    history.complete(1, outcome="info")
     verdict = check(history.events)
     assert verdict.tallies == {
         "crash": Tally(info=1),
@@ -35,7 +35,7 @@ def test_operations_are_counted_by_outcome() -> None:
 
 
 def test_all_anomalies_are_counted_but_examples_are_limited() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     history.send(0, "k", "sent", at=0)
     history.poll(0, {"k": [(0, "sent")]})
     for offset in range(1, 1 + 2 * INSTANCES_MAX):
@@ -46,7 +46,7 @@ def test_all_anomalies_are_counted_but_examples_are_limited() -> None:
 
 
 def test_negative_offsets_are_valid_but_reported() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     send = history.send(0, "k", 1, at=-1)
     poll = history.poll(1, {"k": [(-5, 1)]})
     verdict = check(history.events)
@@ -55,7 +55,7 @@ def test_negative_offsets_are_valid_but_reported() -> None:
 
 
 def test_unpolled_record_with_negative_offset_is_unseen() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     send = history.send(0, "k", 1, at=-1)
     history.poll(1, {})
     unseen = only_anomaly(history, "unseen")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.challenge.history_builders import EVENT_GAP_NS, Recorded
+from tests.support.challenge.history_builders import EVENT_GAP_NS, HistoryBuilder
 from tidings.challenge.checker.kafka import check
 from tidings.challenge.checker.lag import worst_realtime_lag
 from tidings.challenge.checker.operations import read_operations
@@ -11,12 +11,12 @@ from tidings.challenge.checker.verdict import Lag
 EVENT_GAP_S = EVENT_GAP_NS / 1e9
 
 
-def lag_of(history: Recorded) -> Lag | None:
+def lag_of(history: HistoryBuilder) -> Lag | None:
     return worst_realtime_lag(read_operations(history.events))
 
 
 def test_poll_of_the_newest_record_has_no_lag() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     history.assign(1, "k")
     history.send(0, "k", 1, at=0)
     history.poll(1, {"k": [(0, 1)]})
@@ -24,7 +24,7 @@ def test_poll_of_the_newest_record_has_no_lag() -> None:
 
 
 def test_empty_poll_lags_from_first_acknowledged_send() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     history.assign(1, "k")
     acknowledged = history.send(0, "k", 1, at=0)
     poll = history.poll(1, {})
@@ -40,7 +40,7 @@ def test_empty_poll_lags_from_first_acknowledged_send() -> None:
 
 
 def test_poll_lags_from_first_unread_record() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     history.assign(1, "j", "k")
     history.send(0, "k", 1, at=0)
     second = history.send(0, "k", 2, at=5)
@@ -53,7 +53,7 @@ def test_poll_lags_from_first_unread_record() -> None:
 
 @pytest.mark.parametrize("f", ["assign", "subscribe"])
 def test_unassigned_key_has_no_lag(f: str) -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     history.assign(1, "k")
     history.invoke(1, f, [])
     history.complete(1)
@@ -63,7 +63,7 @@ def test_unassigned_key_has_no_lag(f: str) -> None:
 
 
 def test_poll_invoked_before_acknowledgement_has_no_lag() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     history.assign(1, "k")
     history.invoke(1, "poll", [["poll"]])
     history.send(0, "k", 1, at=0)
@@ -72,16 +72,16 @@ def test_poll_invoked_before_acknowledgement_has_no_lag() -> None:
 
 
 def test_only_successful_polls_have_lag() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     history.assign(1, "k")
     history.send(0, "k", 1, at=0)
-    history.poll(1, {}, ends="info")
-    history.poll(1, {}, ends="fail")
+    history.poll(1, {}, outcome="info")
+    history.poll(1, {}, outcome="fail")
     assert lag_of(history) is None
 
 
 def test_reassigned_key_keeps_its_position() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     history.assign(1, "k")
     history.send(0, "k", 1, at=0)
     history.poll(1, {"k": [(0, 1)]})
@@ -91,8 +91,8 @@ def test_reassigned_key_keeps_its_position() -> None:
 
 
 def test_records_of_failed_poll_cause_no_lag() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     history.assign(1, "k")
-    history.poll(2, {"k": [(0, 1)]}, ends="fail")
+    history.poll(2, {"k": [(0, 1)]}, outcome="fail")
     history.poll(1, {})
     assert lag_of(history) is None

@@ -5,7 +5,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from tests.support.challenge.history_builders import Recorded, names_of
+from tests.support.challenge.history_builders import HistoryBuilder, anomaly_names
 from tidings.challenge.checker.history import Event
 from tidings.challenge.checker.kafka import check
 from tidings.challenge.checker.operations import read_operations
@@ -15,10 +15,10 @@ from tidings.types import Json
 
 def single_operation(
     f: str, invoke_value: Json, completion_value: Json, ends: Any = "ok"
-) -> Recorded:
-    history = Recorded()
+) -> HistoryBuilder:
+    history = HistoryBuilder()
     history.invoke(3, f, invoke_value)
-    history.complete(3, completion_value, ends=ends)
+    history.complete(3, completion_value, outcome=ends)
     return history
 
 
@@ -108,7 +108,7 @@ def test_completion_without_invocation_is_rejected() -> None:
 
 
 def test_concurrent_invocations_by_one_process_are_rejected() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     history.invoke(3, "poll", [["poll"]])
     history.invoke(3, "poll", [["poll"]])
     with pytest.raises(InvalidRequest, match=r"event 1 .* has not completed its last operation"):
@@ -116,7 +116,7 @@ def test_concurrent_invocations_by_one_process_are_rejected() -> None:
 
 
 def test_completion_with_a_different_operation_is_rejected() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     history.invoke(3, "poll", [["poll"]])
     history.events.append(Event(index=1, time=1, type="ok", process=3, f="send", value=[]))
     with pytest.raises(InvalidRequest, match=r"event 1 .* invoked 'poll' before"):
@@ -133,7 +133,7 @@ def test_nemesis_events_are_not_validated() -> None:
 
 
 def test_incomplete_operation_ends_as_info() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     history.invoke(0, "send", [["send", "k", 1]])
     history.invoke(1, "poll", [["poll"]])
     history.invoke(2, "assign", ["k"])
@@ -144,7 +144,7 @@ def test_incomplete_operation_ends_as_info() -> None:
 
 
 def test_completion_without_value_inherits_invocation_value() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     history.invoke(0, "send", [["send", "k", 1]])
     history.events.append(Event(index=1, time=1, type="fail", process=0, f="send"))
     (operation,) = read_operations(history.events)
@@ -152,11 +152,11 @@ def test_completion_without_value_inherits_invocation_value() -> None:
 
 
 def test_integer_keys_and_tuples_are_read_as_strings_and_lists() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     history.invoke(0, "send", (("send", 7, 1),))
     history.complete(0, (("send", 7, (0, 1)),))
     history.poll(1, {"7": [(0, 1)]})
-    assert names_of(history) == []
+    assert anomaly_names(history) == []
 
 
 @pytest.mark.parametrize("ends", ["info", "fail"])
@@ -167,9 +167,9 @@ def test_unacknowledged_send_may_carry_an_offset(ends: Any) -> None:
 
 
 def test_distinct_json_values_are_distinct_messages() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     messages = [1, "1", 1.0, True, None, [1], {"a": 1}, "true", "[1]"]
     for offset, message in enumerate(messages):
         history.send(0, "k", message, at=offset)
     history.poll(1, {"k": list(enumerate(messages))})
-    assert names_of(history) == []
+    assert anomaly_names(history) == []

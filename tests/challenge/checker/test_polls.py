@@ -3,24 +3,30 @@
 import msgspec
 import pytest
 
-from tests.support.challenge.history_builders import Recorded, names_of, only_anomaly, proof, sent
+from tests.support.challenge.history_builders import (
+    HistoryBuilder,
+    anomaly_events,
+    anomaly_names,
+    only_anomaly,
+    sent,
+)
 from tidings.challenge.checker.kafka import check
 from tidings.types import Json
 
 
-def evidence_ignoring_unseen(history: Recorded, name: str) -> list[int]:
+def evidence_ignoring_unseen(history: HistoryBuilder, name: str) -> list[int]:
     """Return the evidence for an anomaly, allowing `unseen` as the only other one.
 
     Jepsen reports `unseen` when the final operation polls a key without acknowledged sends.
     """
     verdict = check(history.events)
     assert [other for other in verdict.anomalies if other != "unseen"] == [name]
-    return proof(verdict, name)
+    return anomaly_events(verdict, name)
 
 
-def three_record_log() -> tuple[Recorded, list[int]]:
+def three_record_log() -> tuple[HistoryBuilder, list[int]]:
     """Send messages 1, 2 and 3 to key k and poll them. Return the history and the sends."""
-    history = Recorded()
+    history = HistoryBuilder()
     sends = [history.send(0, "k", offset + 1, at=offset) for offset in range(3)]
     history.poll(9, {"k": [(0, 1), (1, 2), (2, 3)]})
     return history, sends
@@ -38,11 +44,11 @@ def test_gap_within_poll_is_int_poll_skip() -> None:
 
 
 def test_skipping_an_unobserved_offset_is_valid() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     history.send(0, "k", 1, at=0)
     history.send(0, "k", 2, at=7)
     history.poll(1, {"k": [(0, 1), (7, 2)]})
-    assert names_of(history) == []
+    assert anomaly_names(history) == []
 
 
 def test_gap_between_polls_in_one_txn_is_int_poll_skip() -> None:
@@ -52,7 +58,7 @@ def test_gap_between_polls_in_one_txn_is_int_poll_skip() -> None:
 
 
 def test_long_skip_is_truncated_in_the_report() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     for offset in range(100):
         history.send(0, "k", offset, at=offset)
     history.poll(9, {"k": [(offset, offset) for offset in range(100)]})
@@ -80,9 +86,9 @@ def test_poll_of_the_same_record_twice_is_int_nonmonotonic_poll() -> None:
 
 def test_record_with_unknown_offset_is_not_nonmonotonic() -> None:
     history, _ = three_record_log()
-    history.send(2, "k", 4, ends="info")
+    history.send(2, "k", 4, outcome="info")
     history.poll(1, {"k": [(1, 2), (-1, 4)]})
-    assert names_of(history) == []
+    assert anomaly_names(history) == []
 
 
 def test_gap_between_polls_is_poll_skip() -> None:
@@ -98,34 +104,34 @@ def test_positions_are_tracked_per_process() -> None:
     history, _ = three_record_log()
     history.poll(1, {"k": [(0, 1)]})
     history.poll(2, {"k": [(2, 3)]})
-    assert names_of(history) == []
+    assert anomaly_names(history) == []
 
 
 @pytest.mark.parametrize("ends", ["ok", "info"])
 def test_skip_after_unassigning_the_key_is_valid(ends: Json) -> None:
     history, _ = three_record_log()
     history.poll(1, {"k": [(0, 1)]})
-    history.assign(1, "other", ends=ends)
+    history.assign(1, "other", outcome=ends)
     history.assign(1, "k")
     history.poll(1, {"k": [(2, 3)]})
-    assert names_of(history) == []
+    assert anomaly_names(history) == []
 
 
 @pytest.mark.parametrize(("keys", "ends"), [(["other"], "fail"), (["other", "k"], "ok")])
 def test_skip_while_key_stays_assigned_is_poll_skip(keys: list[str], ends: Json) -> None:
     history, _ = three_record_log()
     history.poll(1, {"k": [(0, 1)]})
-    history.assign(1, *keys, ends=ends)
+    history.assign(1, *keys, outcome=ends)
     history.poll(1, {"k": [(2, 3)]})
-    assert names_of(history) == ["poll-skip"]
+    assert anomaly_names(history) == ["poll-skip"]
 
 
 def test_indeterminate_poll_does_not_move_the_position() -> None:
     history, _ = three_record_log()
     history.poll(1, {"k": [(0, 1)]})
-    history.poll(1, {"k": [(1, 2)]}, ends="info")
+    history.poll(1, {"k": [(1, 2)]}, outcome="info")
     history.poll(1, {"k": [(1, 2)]})
-    assert names_of(history) == []
+    assert anomaly_names(history) == []
 
 
 def test_empty_result_for_a_key_resets_its_position() -> None:
@@ -133,7 +139,7 @@ def test_empty_result_for_a_key_resets_its_position() -> None:
     history.poll(1, {"k": [(0, 1)]})
     history.poll(1, {"k": []})
     history.poll(1, {"k": [(2, 3)]})
-    assert names_of(history) == []
+    assert anomaly_names(history) == []
 
 
 def test_repeated_poll_is_nonmonotonic_poll() -> None:
@@ -149,7 +155,7 @@ def test_advancing_poll_is_monotonic() -> None:
     history.poll(1, {"k": [(0, 1)]})
     history.poll(1, {})
     history.poll(1, {"k": [(1, 2), (2, 3)]})
-    assert names_of(history) == []
+    assert anomaly_names(history) == []
 
 
 @pytest.mark.parametrize("second_poll", [[(0, 1)], [(2, 3)]])
@@ -164,8 +170,8 @@ def test_subscriber_may_skip_and_rewind_between_polls(second_poll: Json) -> None
 
 
 def test_poll_of_a_failed_send_is_g1a() -> None:
-    history = Recorded()
-    send = history.send(0, "k", 1, ends="fail")
+    history = HistoryBuilder()
+    send = history.send(0, "k", 1, outcome="fail")
     poll = history.poll(1, {"k": [(0, 1)]})
     assert evidence_ignoring_unseen(history, "G1a") == [send, poll]
 
@@ -173,13 +179,13 @@ def test_poll_of_a_failed_send_is_g1a() -> None:
 @pytest.mark.parametrize(("send_ends", "poll_ends"), [("info", "ok"), ("fail", "info")])
 def test_indeterminate_send_or_poll_is_not_g1a(send_ends: Json, poll_ends: Json) -> None:
     history, _ = three_record_log()
-    history.send(0, "k", 4, ends=send_ends)
-    history.poll(1, {"k": [(3, 4)]}, ends=poll_ends)
-    assert names_of(history) == []
+    history.send(0, "k", 4, outcome=send_ends)
+    history.poll(1, {"k": [(3, 4)]}, outcome=poll_ends)
+    assert anomaly_names(history) == []
 
 
 def test_polling_own_uncommitted_send_is_precommitted_read() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     txn = history.txn(1, sent("k", 1, 0), ["poll", {"k": [[0, 1]]}])
     anomaly = only_anomaly(history, "precommitted-read")
     assert anomaly.event_indexes == [txn]
@@ -187,16 +193,16 @@ def test_polling_own_uncommitted_send_is_precommitted_read() -> None:
 
 
 def test_poll_in_the_next_txn_is_not_a_precommitted_read() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     history.txn(1, sent("k", 1, 0), ["poll", {}])
     history.txn(1, sent("k", 2, 1), ["poll", {"k": [[0, 1]]}])
     history.poll(2, {"k": [(0, 1), (1, 2)]})
-    assert names_of(history) == []
+    assert anomaly_names(history) == []
 
 
 @pytest.mark.parametrize("message", ["1", 1.0, True, None, [1], {"a": [1]}, 2])
 def test_poll_of_an_unsent_message_is_phantom(message: Json) -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     history.send(0, "k", 1, at=0)
     history.poll(9, {"k": [(0, 1)]})
     poll = history.poll(1, {"k": [(1, message)]})
@@ -215,35 +221,35 @@ def test_poll_of_another_keys_message_is_phantom() -> None:
 
 @pytest.mark.parametrize("message", ["1", 1.5, True, None, [1, 2], {"b": 1, "a": [2]}])
 def test_sent_json_value_is_not_a_phantom(message: Json) -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     history.send(0, "k", message, at=0)
     history.poll(1, {"k": [(0, message)]})
-    assert names_of(history) == []
+    assert anomaly_names(history) == []
 
 
 def test_message_with_reordered_fields_is_not_a_phantom() -> None:
-    history = Recorded()
+    history = HistoryBuilder()
     history.send(0, "k", {"b": 1, "a": 2}, at=0)
     history.poll(1, {"k": [(0, {"a": 2, "b": 1})]})
-    assert names_of(history) == []
+    assert anomaly_names(history) == []
 
 
 def test_message_of_an_incomplete_send_is_not_a_phantom() -> None:
     history, _ = three_record_log()
     history.invoke(5, "send", [["send", "k", 4]])
     history.poll(1, {"k": [(3, 4)]})
-    assert names_of(history) == []
+    assert anomaly_names(history) == []
 
 
 def test_rebalance_during_txn_permits_skips_and_rewinds() -> None:
     history, _ = three_record_log()
     history.txn(1, ["poll", {"k": [(1, 2)]}], ["poll", {"k": [(0, 1), (2, 3)]}])
-    assert names_of(history) == ["int-nonmonotonic-poll", "int-poll-skip"]
+    assert anomaly_names(history) == ["int-nonmonotonic-poll", "int-poll-skip"]
     last = history.events[-1]
     history.events[-1] = msgspec.structs.replace(last, rebalanced=["j"])
-    assert names_of(history) == ["int-nonmonotonic-poll", "int-poll-skip"]
+    assert anomaly_names(history) == ["int-nonmonotonic-poll", "int-poll-skip"]
     history.events[-1] = msgspec.structs.replace(last, rebalanced=["j", "k"])
-    assert names_of(history) == []
+    assert anomaly_names(history) == []
 
 
 def test_history_with_subscriptions_uses_subscriber_rules() -> None:
@@ -252,5 +258,5 @@ def test_history_with_subscriptions_uses_subscriber_rules() -> None:
     history.complete(1)
     history.poll(1, {"k": [(0, 1)]})
     history.poll(1, {"k": [(2, 3)]})
-    assert names_of(history) == ["poll-skip"]
+    assert anomaly_names(history) == ["poll-skip"]
     assert check(history.events).valid

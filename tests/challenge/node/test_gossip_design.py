@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.challenge.scripted_services import Loss, ScriptedNetwork, Services, is_first
+from tests.support.challenge.scripted_services import Loss, ScriptedNetwork, Services, lose_first
 from tests.support.virtual_time import on_virtual_time
 from tidings.challenge.node.design import Body
 from tidings.challenge.node.designs.gossip import (
@@ -133,7 +133,7 @@ async def test_lost_cas_request_or_reply_does_not_duplicate_record(
     service: str, loss: Loss
 ) -> None:
     async with gossip_cluster(2) as (services, [design, other]):
-        services.networks["n0"].lose = is_first(service, "cas", loss)
+        services.networks["n0"].lose = lose_first(service, "cas", loss)
         await send_all(design, "a")
         await send_all(design, "b")
         for reader in (design, other):
@@ -154,7 +154,7 @@ async def test_gossiped_record_is_polled_without_a_store_call() -> None:
 @on_virtual_time
 async def test_lost_gossip_is_recovered_by_reading_the_store() -> None:
     async with gossip_cluster(2) as (services, [design, other]):
-        services.networks["n1"].hears_peers = False
+        services.networks["n1"].receives_peer_messages = False
         assert await other.poll({"k": 0}) == {}
         await send_all(design, "a")
         await asyncio.sleep(PROBE_INTERVAL_S)
@@ -166,10 +166,10 @@ async def test_lost_gossip_is_recovered_by_reading_the_store() -> None:
 @on_virtual_time
 async def test_gossip_lost_in_a_partition_is_repaired_by_digests() -> None:
     async with gossip_cluster(2) as (services, [design, other]):
-        services.networks["n1"].hears_peers = False
+        services.networks["n1"].receives_peer_messages = False
         await send_all(design, "a")
         await asyncio.sleep(GOSSIP_DELAY_S)
-        services.networks["n1"].hears_peers = True
+        services.networks["n1"].receives_peer_messages = True
         await asyncio.sleep(2 * DIGEST_INTERVAL_S)
         services.networks["n1"].calls.clear()
         polled = await other.poll({"k": 0}) or await other.poll({"k": 0})

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.challenge.scripted_services import Loss, ScriptedNetwork, Services, is_first
+from tests.support.challenge.scripted_services import Loss, ScriptedNetwork, Services, lose_first
 from tests.support.virtual_time import on_virtual_time
 from tidings.challenge.node.design import Body, Design
 from tidings.challenge.node.designs import load
@@ -51,7 +51,7 @@ async def test_lost_kv_message_does_not_duplicate_record(
     design_name: str, type_: str, loss: Loss
 ) -> None:
     async with running_nodes(design_name) as (services, [first, second]):
-        services.networks["n0"].lose = is_first("seq-kv", type_, loss)
+        services.networks["n0"].lose = lose_first("seq-kv", type_, loss)
         await first.send("k", "a")
         await second.send("k", "b")
         for design in (first, second):
@@ -130,7 +130,7 @@ async def test_poll_is_unavailable_while_seq_kv_is_down(design_name: str) -> Non
 @on_virtual_time
 async def test_offset_list_record_is_stored_before_it_is_listed() -> None:
     async with running_nodes("offset-list", 1) as (services, [design]):
-        services.networks["n0"].lose = is_first("seq-kv", "cas", Loss.REQUEST)
+        services.networks["n0"].lose = lose_first("seq-kv", "cas", Loss.REQUEST)
         await design.send("k", "a")
         cas_keys = [
             body["key"] for _, body in services.networks["n0"].calls if body["type"] == "cas"

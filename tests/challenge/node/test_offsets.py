@@ -8,7 +8,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from tests.support.challenge.scripted_services import Loss, ScriptedNetwork, Services, is_first
+from tests.support.challenge.scripted_services import Loss, ScriptedNetwork, Services, lose_first
 from tests.support.virtual_time import on_virtual_time
 from tidings.challenge.node import gossip_buffer, layout, offset_index
 from tidings.challenge.node.committed_offsets import CommittedOffsets
@@ -52,7 +52,7 @@ async def test_counter_allocates_unique_offsets_across_nodes(loss: Loss) -> None
 
     async def allocate(number: int) -> None:
         network = ScriptedNetwork(services, f"n{number}")
-        network.lose = is_first("lin-kv", "cas", loss)
+        network.lose = lose_first("lin-kv", "cas", loss)
         counter = OffsetCounter(network, Random(number))
         for _ in range(3):
             allocated.extend(await counter.take("k", 2, guess=len(allocated)))
@@ -90,7 +90,7 @@ async def test_each_new_committed_offset_costs_one_call() -> None:
 @on_virtual_time
 async def test_committed_offset_survives_a_lost_response(loss: Loss) -> None:
     network = ScriptedNetwork(Services())
-    network.lose = is_first("lin-kv", "cas", loss)
+    network.lose = lose_first("lin-kv", "cas", loss)
     committed = CommittedOffsets(network, Random(0))
     await committed.commit({"k": 4})
     assert await committed.list(["k"]) == {"k": 4}

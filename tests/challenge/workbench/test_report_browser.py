@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.challenge.sample_run import EVIL, store_run
+from tests.support.challenge.sample_run import HTML_INJECTION, store_run
 from tests.support.servers.browser import Browser, find_browser
 from tidings.challenge.workbench.report.load import load_record
 from tidings.challenge.workbench.report.page import write_report
@@ -35,7 +35,7 @@ WAIT_FOR_DIAGRAM = """new Promise((resolve) => {
 
 
 def open_report(browser: Browser, report: Path, **appearance: object) -> Browser:
-    browser.look(**appearance)  # type: ignore[arg-type]
+    browser.set_display(**appearance)  # type: ignore[arg-type]
     browser.open(report)
     assert browser.run(WAIT_FOR_DIAGRAM)
     return browser
@@ -47,7 +47,7 @@ def test_report_loads_without_errors_or_network_requests(
     browser: Browser, report: Path, width: int, *, dark: bool
 ) -> None:
     page = open_report(browser, report, width=width, dark=dark)
-    assert page.complaints() == []
+    assert page.logged_errors() == []
     assert page.requests() == []
 
 
@@ -80,7 +80,7 @@ def test_clicking_a_message_shows_its_body(browser: Browser, report: Path) -> No
     page = open_report(browser, report)
     page.run(CLICK.format(1))
     assert '"msg": 1' in page.run(BODY)
-    assert EVIL in page.run(BODY).replace('\\"', '"')
+    assert HTML_INJECTION in page.run(BODY).replace('\\"', '"')
     assert "c0 → n0" in page.run("document.querySelector('#body').textContent")
     assert page.run("document.querySelectorAll('.message.chosen').length") == 1
 

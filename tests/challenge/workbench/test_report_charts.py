@@ -3,7 +3,7 @@ from typing import Any
 import pytest
 
 from tests.challenge.workbench.test_summary import history, polled, sent
-from tests.support.challenge.sample_run import SKIPPING, record
+from tests.support.challenge.sample_run import SKIPPING_HISTORY, record
 from tidings.challenge.workbench.report.charts import (
     Scale,
     latency_chart,
@@ -59,7 +59,7 @@ def test_rates_split_successes_by_operation_and_pool_failures() -> None:
 
 
 def test_latencies_are_grouped_by_operation_bin_and_row() -> None:
-    run = record(SKIPPING)
+    run = record(SKIPPING_HISTORY)
     binned = latencies(run.operations, cut(run.duration_s))
     assert [ms for ms in binned.p50_ms["poll"] if ms is not None] == [1000.0]
     assert sum(sum(rows) for rows in binned.heat) == 4
@@ -113,7 +113,7 @@ def test_tick_step_is_rounded_up(raw_step: float, step: float) -> None:
 
 
 def test_charts_shade_fault_periods_and_leave_gaps_without_data() -> None:
-    run = record(SKIPPING)
+    run = record(SKIPPING_HISTORY)
     bins = cut(run.duration_s)
     faults = find_fault_periods(run.history, run.duration_s)
     values = [1.0 if index % 10 < 5 else None for index in range(bins.count)]
@@ -131,7 +131,7 @@ def test_key_tracks_contain_send_and_poll_offsets() -> None:
     busy = [op for n in range(9) for op in sent(0, f"busy{n % 3}", n, n)]
     run = record([*history(*busy, *sent(0, "k", 0, 1))])
     assert list(track_keys(run))[:3] == ["busy0", "busy1", "busy2"]
-    tracks = track_keys(record(SKIPPING))
+    tracks = track_keys(record(SKIPPING_HISTORY))
     assert [offset for _, offset, _ in tracks["k"].sends] == [0, 1, 2]
     assert [offset for _, offset in tracks["k"].fronts["all clients"]] == [2]
 
@@ -144,7 +144,7 @@ def test_offsets_section_limits_keys_and_shows_one() -> None:
 
 
 def test_offsets_chart_span_scales_with_key_lifetime() -> None:
-    begin_s, end_s = span_s(track_keys(record(SKIPPING))["k"])
+    begin_s, end_s = span_s(track_keys(record(SKIPPING_HISTORY))["k"])
     assert begin_s <= 1.0
     assert end_s == pytest.approx(begin_s + 3 * 5.0)
 

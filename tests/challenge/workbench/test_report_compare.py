@@ -8,7 +8,7 @@ from click.testing import CliRunner
 from tests import ROOT
 from tests.challenge.workbench.test_summary import history, polled, sent
 from tests.support.challenge.in_process import make_settings
-from tests.support.challenge.sample_run import SKIPPING, record, store_run
+from tests.support.challenge.sample_run import SKIPPING_HISTORY, record, store_run
 from tidings import cli
 from tidings.challenge.workbench.challenge import compare
 from tidings.challenge.workbench.displays import PlainDisplay
@@ -37,7 +37,7 @@ def test_comparison_shows_verdicts_and_figures_side_by_side(tmp_path: Path) -> N
 
 
 def test_comparison_page_plots_and_links_each_run() -> None:
-    runs = [replace(record(GOOD), name="good"), replace(record(SKIPPING), name="bad")]
+    runs = [replace(record(GOOD), name="good"), replace(record(SKIPPING_HISTORY), name="bad")]
     page = render_comparison([summarize(run) for run in runs], 7)
     assert 'href="good/report.html"' in page
     assert 'href="bad/report.html"' in page

@@ -7,7 +7,7 @@ import pytest
 from click.testing import CliRunner
 
 from tests.challenge.workbench.test_summary import history, polled, sent
-from tests.support.challenge.sample_run import EVIL, SKIPPING, record, store_run
+from tests.support.challenge.sample_run import HTML_INJECTION, SKIPPING_HISTORY, record, store_run
 from tidings import cli
 from tidings.challenge.checker.history import Event, save_history
 from tidings.challenge.workbench.message_log import MESSAGES, MessageLog
@@ -66,9 +66,9 @@ def test_report_tags_are_closed_in_order(tmp_path: Path) -> None:
 
 def test_report_escapes_keys_and_values(tmp_path: Path) -> None:
     operations: list[Any] = [
-        (0, "invoke", "send", [["send", EVIL, EVIL]]),
-        (0, "fail", "send", [["send", EVIL, EVIL]]),
-        *polled(1, {EVIL: [[0, EVIL]]}),
+        (0, "invoke", "send", [["send", HTML_INJECTION, HTML_INJECTION]]),
+        (0, "fail", "send", [["send", HTML_INJECTION, HTML_INJECTION]]),
+        *polled(1, {HTML_INJECTION: [[0, HTML_INJECTION]]}),
     ]
     page = render_report(load_record(store_run(tmp_path, history(*operations))))
     assert "G1a" in page
@@ -79,7 +79,7 @@ def test_report_escapes_node_names_in_embedded_script(tmp_path: Path) -> None:
     path = store_run(tmp_path)
     log = MessageLog(tmp_path / MESSAGES, lambda: 0.0)
     log.begin()
-    log.sent(Message(EVIL, "n0", msgspec.Raw(b"{}")))
+    log.sent(Message(HTML_INJECTION, "n0", msgspec.Raw(b"{}")))
     log.close()
     assert "<img" not in render_report(load_record(path))
 
@@ -117,7 +117,7 @@ def test_duration_uses_a_suitable_unit(time_ms: float, expected: str) -> None:
 
 
 def test_check_command_writes_report(tmp_path: Path) -> None:
-    save_history(tmp_path / "mine.jsonl", SKIPPING)
+    save_history(tmp_path / "mine.jsonl", SKIPPING_HISTORY)
     report = tmp_path / "out.html"
     arguments = ["check", str(tmp_path / "mine.jsonl"), "--report", str(report)]
     result = CliRunner().invoke(cli.main, arguments)

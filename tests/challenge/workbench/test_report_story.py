@@ -1,7 +1,7 @@
 import pytest
 
 from tests.challenge.workbench.test_summary import history, polled, sent
-from tests.support.challenge.sample_run import SKIPPING, record, store_run
+from tests.support.challenge.sample_run import SKIPPING_HISTORY, record, store_run
 from tidings.challenge.checker.kafka import check
 from tidings.challenge.checker.operations import read_operations
 from tidings.challenge.workbench.report.diagram import COLUMNS_MAX, choose_columns, picture
@@ -33,7 +33,7 @@ def only_story(events: list, name: str) -> Story:  # type: ignore[type-arg]
 
 
 def test_skip_story_names_sender_and_poller() -> None:
-    story = only_story(SKIPPING, "int-poll-skip")
+    story = only_story(SKIPPING_HISTORY, "int-poll-skip")
     steps = [f"{step.who} {step.text}" for step in story.steps]
     assert steps == [
         "process 1 sent message 2 to key k, and got offset 1",
@@ -112,7 +112,7 @@ def test_ranges_merges_consecutive_offsets_and_truncates() -> None:
 
 
 def test_diagram_marks_records_skipped_by_a_poll() -> None:
-    story = only_story(SKIPPING, "int-poll-skip")
+    story = only_story(SKIPPING_HISTORY, "int-poll-skip")
     assert choose_columns(story) == [0, 1, 2]
     markup = picture(story)
     assert markup.count('class="hole"') == 1

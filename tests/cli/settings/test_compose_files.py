@@ -18,9 +18,9 @@ def test_compose_file_yields_expected_settings(monkeypatch, tmp_path, case):
     variables |= case["environment"]
     options, expected = ("--kafka-environment", "--memory"), case["expected"]
     if "refused" in expected:
-        assert expected["refused"] in command.refused(*options, variables=variables)
+        assert expected["refused"] in command.usage_error(*options, variables=variables)
         return
-    settings, _ = command.started(*options, variables=variables)
+    settings, _ = command.startup_config(*options, variables=variables)
     log = command(*options, variables=variables).stderr
     assert warned_settings(log) == sorted(expected.get("warnings", []))
     topics = {topic.name: topic.partition_count for topic in settings.declared_topics}

@@ -40,8 +40,8 @@ def addresses(settings):
 
 def test_kafka_environment_can_be_disabled(command):
     variables = {"KAFKA_NUM_PARTITIONS": "3"}
-    assert command.started(variables=variables).settings.num_partitions == 3
-    settings, _ = command.started("--no-kafka-environment", variables=variables)
+    assert command.startup_config(variables=variables).settings.num_partitions == 3
+    settings, _ = command.startup_config("--no-kafka-environment", variables=variables)
     assert (settings.num_partitions, settings.host) == (1, "127.0.0.1")
 
 
@@ -52,7 +52,7 @@ def test_configuration_sources_override_in_documented_order(command):
         **dict.fromkeys(["KAFKA_CFG_MAX_CONNECTIONS", "KAFKA_CFG_NODE_ID"], "3"),
         **dict.fromkeys(["TIDINGS_SERVE_NODE_ID", "TIDINGS_SERVE_RETENTION_MS"], "4"),
     }
-    settings, _ = command.started("--retention-ms", "5", file=file, variables=variables)
+    settings, _ = command.startup_config("--retention-ms", "5", file=file, variables=variables)
     assert [
         settings.num_partitions,
         settings.group_size_max,
@@ -120,11 +120,11 @@ def test_configuration_sources_override_in_documented_order(command):
     ],
 )
 def test_listeners_match_kafka(command, variables, expected):
-    assert addresses(command.started(variables=variables).settings) == expected
+    assert addresses(command.startup_config(variables=variables).settings) == expected
 
 
 def test_units_and_topic_defaults_are_converted(command):
-    settings, _ = command.started(
+    settings, _ = command.startup_config(
         file="log.retention.hours=2\nconnections.max.idle.ms=1500\nlog.roll.hours=1\n"
         "message.max.bytes=5000000\nlog.cleanup.policy=compact, delete\nbroker.id=-1\n"
     )
@@ -134,9 +134,9 @@ def test_units_and_topic_defaults_are_converted(command):
         "max.message.bytes": "5000000",
         "segment.ms": "3600000",
     }
-    assert command.started(file="log.retention.hours=-1").settings.retention_ms == -1
+    assert command.startup_config(file="log.retention.hours=-1").settings.retention_ms == -1
     both = "log.retention.hours=1\nlog.retention.minutes=1"
-    assert command.started(file=both).settings.retention_ms == 60_000
+    assert command.startup_config(file=both).settings.retention_ms == 60_000
 
 
 def test_ignored_settings_are_logged_once_without_their_values(command):
@@ -155,7 +155,7 @@ def test_users_are_read_from_property_jaas_file_or_bitnami_variables(command, tm
     inline = f'{PLAIN} username="broker" password="x" user_ann="a;b//c" user_bob=b;'
     variables = {**SASL, "KAFKA_LISTENER_NAME_SASL__PLAINTEXT_PLAIN_SASL_JAAS_CONFIG": inline}
     users = (("ann", "a;b//c"), ("bob", "b"))
-    assert command.started(variables=variables).settings.login.first_users == users
+    assert command.startup_config(variables=variables).settings.login.first_users == users
 
     file = tmp_path / "jaas.conf"
     file.write_text(
@@ -163,17 +163,17 @@ def test_users_are_read_from_property_jaas_file_or_bitnami_variables(command, tm
         f'KafkaServer {{ // user_old="o"\n {inline} /* {PLAIN} user_eve="e"; */ }};'
     )
     variables = {**SASL, "KAFKA_OPTS": f"-Xmx1g -Djava.security.auth.login.config={file}"}
-    assert command.started(variables=variables).settings.login.first_users == users
+    assert command.startup_config(variables=variables).settings.login.first_users == users
 
     variables = {**SASL, "KAFKA_CLIENT_USERS": "ann,bob", "KAFKA_CLIENT_PASSWORDS": "a;b//c,b"}
-    assert command.started(variables=variables).settings.login.first_users == users
+    assert command.startup_config(variables=variables).settings.login.first_users == users
 
 
 def test_bitnami_users_accept_semicolons_and_have_no_default(command):
     variables = {"KAFKA_CFG_LISTENERS": "SASL_PLAINTEXT://:9092"}
     assert "default user has no effect" in command(variables=variables).stderr
     variables |= {"KAFKA_CLIENT_USERS": "ann;bob", "KAFKA_CLIENT_PASSWORDS": "a;b"}
-    users = command.started(variables=variables).settings.login.first_users
+    users = command.startup_config(variables=variables).settings.login.first_users
     assert users == (("ann", "a"), ("bob", "b"))
 
 
@@ -192,7 +192,7 @@ def test_keystores_are_found_in_secrets_directory(command, tmp_path, monkeypatch
         "KAFKA_SSL_TRUSTSTORE_CREDENTIALS": "trust",
         "KAFKA_LISTENER_NAME_SSL_SSL_CLIENT_AUTH": "required",
     }
-    settings, _ = command.started(variables=variables)
+    settings, _ = command.startup_config(variables=variables)
     (listener,) = settings.every_listener
     tls = settings.tls_of(listener)
     assert (tls.certificate, tls.key_password) == (secrets / "broker.p12", "keystore")
@@ -205,17 +205,20 @@ def test_bitnami_tls_requires_client_certificates_by_default(command, tmp_path, 
         (tmp_path / f"kafka.{name}").touch()
     monkeypatch.setattr(environment, "BITNAMI_CERTIFICATES", (tmp_path,))
     variables = {"KAFKA_CFG_LISTENERS": "SSL://:9093", "KAFKA_TLS_TYPE": "PEM"}
-    tls = command.started(variables=variables).settings.tls
+    tls = command.startup_config(variables=variables).settings.tls
     assert (tls.key, tls.client_auth) == (tmp_path / "kafka.keystore.key", ClientAuth.REQUIRED)
     variables["KAFKA_TLS_CLIENT_AUTH"] = "none"
-    assert command.started(variables=variables).settings.tls.client_auth is ClientAuth.NONE
+    assert command.startup_config(variables=variables).settings.tls.client_auth is ClientAuth.NONE
 
 
 def test_acls_apply_only_with_an_authorizer(command):
     variables = {**SASL, "KAFKA_SUPER_USERS": "User:admin;User:ops"}
-    assert command.started(variables=variables).settings.super_users == ()
+    assert command.startup_config(variables=variables).settings.super_users == ()
     variables["KAFKA_AUTHORIZER_CLASS_NAME"] = AUTHORIZER
-    assert command.started(variables=variables).settings.super_users == ("User:admin", "User:ops")
+    assert command.startup_config(variables=variables).settings.super_users == (
+        "User:admin",
+        "User:ops",
+    )
 
 
 @pytest.mark.parametrize(
@@ -261,7 +264,7 @@ def test_acls_apply_only_with_an_authorizer(command):
     ],
 )
 def test_unsupported_setting_is_rejected_by_name(command, base, variable, value):
-    message = command.refused(variables={**base, variable: value})
+    message = command.usage_error(variables={**base, variable: value})
     assert variable in message
     assert "hunter2" not in message
 
@@ -273,7 +276,7 @@ def test_listeners_with_different_users_are_rejected(command):
         "KAFKA_LISTENER_NAME_A_PLAIN_SASL_JAAS_CONFIG": f"{PLAIN} user_admin=a;",
         "KAFKA_LISTENER_NAME_B_PLAIN_SASL_JAAS_CONFIG": f"{PLAIN} user_guest=g;",
     }
-    assert "A, B have different users" in command.refused(variables=variables)
+    assert "A, B have different users" in command.usage_error(variables=variables)
 
 
 def test_security_settings_without_client_impact_are_ignored(command):
@@ -283,7 +286,7 @@ def test_security_settings_without_client_impact_are_ignored(command):
         "KAFKA_SSL_CIPHER_SUITES": "TLS_AES_256_GCM_SHA384",
         "KAFKA_LISTENER_NAME_CONTROLLER_PLAIN_SASL_JAAS_CONFIG": f"{PLAIN} user_kafka=k;",
     }
-    settings, _ = command.started(variables=variables)
+    settings, _ = command.startup_config(variables=variables)
     assert settings.every_listener == (ListenerSettings("", "0.0.0.0", 9092),)
 
 
@@ -298,16 +301,16 @@ def test_single_broker_accepts_default_transaction_log_replication(command):
 
 def test_cluster_configuration_is_accepted_with_a_shared_store(command):
     variables = {"KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR": "3", "KAFKA_NODE_ID": "2"}
-    _, place = command.started("--store", "postgres://database/log", variables=variables)
+    _, place = command.startup_config("--store", "postgres://database/log", variables=variables)
     assert place.node_id == 2
 
 
 def test_data_is_stored_in_log_dirs_or_working_directory(command, tmp_path):
     variables = {"KAFKA_LOG_DIRS": f"{tmp_path},/elsewhere"}
-    assert command.started(variables=variables).data == tmp_path / "tidings-data"
-    assert command.started("--data", "here", variables=variables).data == Path("here")
-    assert command.started("--memory", variables=variables).data is None
-    assert command.started().data == Path("tidings-data")
+    assert command.startup_config(variables=variables).data == tmp_path / "tidings-data"
+    assert command.startup_config("--data", "here", variables=variables).data == Path("here")
+    assert command.startup_config("--memory", variables=variables).data is None
+    assert command.startup_config().data == Path("tidings-data")
 
 
 @pytest.fixture
@@ -335,15 +338,15 @@ def mount(monkeypatch, tmp_path):
 )
 def test_data_is_stored_in_mounted_image_volume(command, mount, tmp_path, volume, folder):
     mount(volume)
-    assert command.started().data == tmp_path / folder / "tidings-data"
+    assert command.startup_config().data == tmp_path / folder / "tidings-data"
 
 
 def test_existing_data_is_preferred_to_an_empty_volume(command, mount, tmp_path):
     mount("/bitnami")
     (tmp_path / "tidings-data").mkdir()
-    assert command.started().data == Path("tidings-data")
+    assert command.startup_config().data == Path("tidings-data")
     (tmp_path / "bitnami/kafka/tidings-data").mkdir(parents=True)
-    assert command.started().data == tmp_path / "bitnami/kafka/tidings-data"
+    assert command.startup_config().data == tmp_path / "bitnami/kafka/tidings-data"
     assert f"the data in {tmp_path}/tidings-data is not used" in command().stderr
 
 
@@ -351,7 +354,7 @@ def test_volume_with_kafka_data_in_a_subfolder_is_rejected(command, mount, tmp_p
     mount("/kafka")
     (tmp_path / "kafka/kafka-logs-4f2a").mkdir(parents=True)
     (tmp_path / "kafka/kafka-logs-4f2a/meta.properties").touch()
-    assert "holds the data of Apache Kafka" in command.refused()
+    assert "holds the data of Apache Kafka" in command.usage_error()
 
 
 @pytest.mark.parametrize(
@@ -391,7 +394,7 @@ def test_standalone_broker_sharing_zookeeper_is_rejected(command, host, zookeepe
     ],
 )
 def test_create_topics_variable_declares_topics(command, variables, policy):
-    assert command.started(variables=variables).settings.declared_topics == (
+    assert command.startup_config(variables=variables).settings.declared_topics == (
         DeclaredTopic("a", 5, 1, ()),
         DeclaredTopic("b", 2, 1, (("cleanup.policy", policy),)),
         DeclaredTopic("c", None, 1, ()),
@@ -418,22 +421,24 @@ def test_ignored_behavioral_setting_gets_separate_warning(command, variable, val
 
 def test_container_network_is_assumed_except_in_kubernetes(command):
     outside = {"KUBERNETES_SERVICE_HOST": None}
-    assert command.started(variables=outside).settings.container_network is not None
+    assert command.startup_config(variables=outside).settings.container_network is not None
     pod = {"KUBERNETES_SERVICE_HOST": "10.0.0.1"}
-    assert command.started(variables=pod).settings.container_network is None
-    assert command.started("--no-kafka-environment", file="").settings.container_network is None
+    assert command.startup_config(variables=pod).settings.container_network is None
+    assert (
+        command.startup_config("--no-kafka-environment", file="").settings.container_network is None
+    )
 
 
 def test_log_directory_with_kafka_data_is_rejected(command, tmp_path):
     (tmp_path / "meta.properties").touch()
-    assert "holds the data of Apache Kafka" in command.refused(file=f"log.dirs={tmp_path}")
+    assert "holds the data of Apache Kafka" in command.usage_error(file=f"log.dirs={tmp_path}")
 
 
 @pytest.mark.parametrize(
     "value", ["cleanup.policy", "colour=red", "retention.ms=1", "segment.ms=x"]
 )
 def test_invalid_topic_default_is_rejected(command, value):
-    assert "--topic-defaults" in command.refused("--topic-defaults", value)
+    assert "--topic-defaults" in command.usage_error("--topic-defaults", value)
 
 
 @pytest.mark.parametrize(
@@ -449,4 +454,4 @@ def test_invalid_topic_default_is_rejected(command, value):
     ],
 )
 def test_edge_values_valid_in_kafka_are_accepted(command, line, field, value):
-    assert getattr(command.started(file=line).settings, field) == value
+    assert getattr(command.startup_config(file=line).settings, field) == value

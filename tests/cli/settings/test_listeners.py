@@ -84,11 +84,11 @@ def test_listener_settings_work_as_option_variable_and_file_entry(
         f'{n} = "{v}"' for n, v in with_spelling("listener_name_out_side_", "_").items()
     )
     for settings, _ in (
-        command.started(*base, *[word for pair in options.items() for word in pair]),
-        command.started(*base, *[f"{name}={value}" for name, value in dotted.items()]),
-        command.started(*base, variables=variables),
-        command.started(*base, file=lines),
-        command.started(*base, file=flat),
+        command.startup_config(*base, *[word for pair in options.items() for word in pair]),
+        command.startup_config(*base, *[f"{name}={value}" for name, value in dotted.items()]),
+        command.startup_config(*base, variables=variables),
+        command.startup_config(*base, file=lines),
+        command.startup_config(*base, file=flat),
     ):
         assert listener_differences(settings) == expected
 
@@ -100,7 +100,7 @@ def test_listener_option_overrides_its_variable(command: Command) -> None:
         (["--listener-name-INSIDE-connections-max-reauth-ms", "1"], 1),
         ([], 2),
     ):
-        settings, _ = command.started(
+        settings, _ = command.startup_config(
             "--listen", "INSIDE=h:1", *options, variables=variables, file=f"{name} = 3"
         )
         assert settings.login_of(settings.listeners[0]).reauth_ms_max == expected
@@ -115,7 +115,7 @@ def test_sasl_listener_ignores_global_ssl_client_auth(
         (["--ssl-client-auth", "required"], ClientAuth.NONE),
         (listener_option, ClientAuth.REQUIRED),
     ):
-        settings, _ = command.started(*base, *options)
+        settings, _ = command.startup_config(*base, *options)
         tls = settings.tls_of(settings.listeners[0])
         assert tls is not None
         assert tls.client_auth is expected
@@ -125,7 +125,7 @@ def test_listener_certificate_works_without_global_one(
     command: Command, issue_certificate: Callable[[str], str]
 ) -> None:
     certificate = issue_certificate("own")
-    settings, _ = command.started(
+    settings, _ = command.startup_config(
         "--listen", "a=SASL_SSL://h:2", "--listener-name-a-ssl-keystore-location", certificate
     )
     assert settings.tls is None
@@ -149,7 +149,7 @@ def test_listener_certificate_works_without_global_one(
 def test_invalid_listener_setting_is_rejected(
     command: Command, options: list[str], reason: str
 ) -> None:
-    assert reason in " ".join(command.refused("--listen", "a=SASL_SSL://h:1", *options).split())
+    assert reason in " ".join(command.usage_error("--listen", "a=SASL_SSL://h:1", *options).split())
 
 
 def test_certificates_and_keys_can_be_inline_values(
@@ -161,16 +161,16 @@ def test_certificates_and_keys_can_be_inline_values(
     names = ("KEYSTORE_KEY", "KEYSTORE_CERTIFICATE_CHAIN", "TRUSTSTORE_CERTIFICATES")
     texts = dict(zip(names, (key, chain, chain), strict=True))
     variables = {f"TIDINGS_SERVE_SSL_{name}": text for name, text in texts.items()}
-    settings, _ = command.started("--listen", "SSL://h:1", variables=variables)
+    settings, _ = command.startup_config("--listen", "SSL://h:1", variables=variables)
     assert settings.tls is not None
     assert settings.tls.key == PemText(key.strip(), "--ssl-keystore-key")
     assert "PRIVATE" not in repr(settings)
-    message = command.refused(
+    message = command.usage_error(
         "--ssl-keystore-location", issue_certificate("b"), variables=variables
     )
     assert "conflict" in " ".join(message.split())
-    assert "does not contain PEM data" in command.refused("--ssl-keystore-key", "secret")
-    message = command.refused("--ssl-key-password", "x")
+    assert "does not contain PEM data" in command.usage_error("--ssl-keystore-key", "secret")
+    message = command.usage_error("--ssl-key-password", "x")
     assert "requires a private key" in " ".join(message.split())
 
 
@@ -179,7 +179,7 @@ def test_sasl_mechanisms_can_differ_per_listener(command: Command, tmp_path: Pat
     keys.touch()
     jwks_option = "--sasl-oauthbearer-jwks-endpoint-url", str(keys)
     listeners = ",".join(f"{name}=SASL_PLAINTEXT://h:{port}" for port, name in enumerate("abc", 1))
-    settings, _ = command.started(
+    settings, _ = command.startup_config(
         *("--listen", listeners, *jwks_option),
         *("--listener-name-a-sasl-enabled-mechanisms", "oauthbearer"),
         *("--listener-name-b-sasl-enabled-mechanisms", "PLAIN"),
@@ -190,7 +190,9 @@ def test_sasl_mechanisms_can_differ_per_listener(command: Command, tmp_path: Pat
         (("PLAIN",), False),
         (MECHANISMS, True),
     ]
-    login = command.started("--sasl-enabled-mechanisms", "OAUTHBEARER", *jwks_option).settings.login
+    login = command.startup_config(
+        "--sasl-enabled-mechanisms", "OAUTHBEARER", *jwks_option
+    ).settings.login
     assert login.mechanisms == ()
-    message = command.refused("--sasl-enabled-mechanisms", "OAUTHBEARER")
+    message = command.usage_error("--sasl-enabled-mechanisms", "OAUTHBEARER")
     assert "Add --sasl-oauthbearer-jwks-endpoint-url" in " ".join(message.split())

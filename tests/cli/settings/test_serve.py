@@ -17,13 +17,13 @@ def command(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Command:
 
 
 def test_serve_without_options_uses_defaults(command: Command) -> None:
-    assert command.started() == (BrokerSettings(), Path("tidings-data"))
+    assert command.startup_config() == (BrokerSettings(), Path("tidings-data"))
 
 
 def test_option_overrides_environment_and_environment_overrides_file(command: Command) -> None:
     file = "port = 1\npartitions = 2\nretention_ms = 3\nauto_create = false"
     variables = {"TIDINGS_SERVE_PORT": "4", "TIDINGS_SERVE_PARTITIONS": "5"}
-    settings, _ = command.started("--port", "6", file=file, variables=variables)
+    settings, _ = command.startup_config("--port", "6", file=file, variables=variables)
     assert (settings.port, settings.num_partitions, settings.retention_ms) == (6, 5, 3)
     assert not settings.auto_create_topics
 
@@ -31,7 +31,9 @@ def test_option_overrides_environment_and_environment_overrides_file(command: Co
 def test_config_file_path_is_read_from_environment(command: Command, tmp_path: Path) -> None:
     file = tmp_path / "other.toml"
     file.write_text('data = "there"')
-    assert command.started(variables={"TIDINGS_SERVE_CONFIG": str(file)}).data == Path("there")
+    assert command.startup_config(variables={"TIDINGS_SERVE_CONFIG": str(file)}).data == Path(
+        "there"
+    )
 
 
 def test_every_broker_setting_can_be_changed(command: Command) -> None:
@@ -65,7 +67,7 @@ def test_every_broker_setting_can_be_changed(command: Command) -> None:
             case other:
                 pytest.fail(f"add a case that changes the default {other}")
     lines += [f'ssl_keystore_location = "{__file__}"', "connections_max_reauth_ms = 1"]
-    settings, _ = command.started(file="\n".join(lines))
+    settings, _ = command.startup_config(file="\n".join(lines))
     # Disabling the unnamed listener has its own test.
     del fields["has_unnamed_listener"]
     # Only a Kafka configuration sets these.
@@ -76,17 +78,21 @@ def test_every_broker_setting_can_be_changed(command: Command) -> None:
 
 def test_super_users_require_authenticating_listener(command: Command) -> None:
     options = ["--super-users", "User:CN=admin,O=us; User:ops"]
-    text = command.refused(*options)
+    text = command.usage_error(*options)
     assert "no listener authenticates clients" in text
-    assert command.started(*options, "--allow-everyone-if-no-acl-found").settings.super_users == (
+    assert command.startup_config(
+        *options, "--allow-everyone-if-no-acl-found"
+    ).settings.super_users == (
         "User:CN=admin,O=us",
         "User:ops",
     )
-    assert command.started("--super-users", "User:ANONYMOUS").settings.super_users
-    assert command.started(
+    assert command.startup_config("--super-users", "User:ANONYMOUS").settings.super_users
+    assert command.startup_config(
         *options, "--listen", "inside=SASL_PLAINTEXT://:9093"
     ).settings.super_users
-    assert "'admin' is not a principal. Use User:NAME" in command.refused("--super-users", "admin")
+    assert "'admin' is not a principal. Use User:NAME" in command.usage_error(
+        "--super-users", "admin"
+    )
 
 
 PROTOCOLS = ["--listener-security-protocol-map"]
@@ -95,7 +101,7 @@ OUTSIDE = "outside=0.0.0.0:19092"
 
 def test_listeners_have_names_and_advertised_addresses(command: Command) -> None:
     options = ["--listen", f"{OUTSIDE}, vpn=[::1]:0"]
-    settings, _ = command.started(*options, "--advertise", "inside:9,outside=log.example:7")
+    settings, _ = command.startup_config(*options, "--advertise", "inside:9,outside=log.example:7")
     assert (settings.advertised_host, settings.advertised_port) == ("inside", 9)
     outside, vpn = settings.listeners
     assert outside == ListenerSettings("outside", "0.0.0.0", 19092, "log.example", 7)
@@ -104,20 +110,20 @@ def test_listeners_have_names_and_advertised_addresses(command: Command) -> None
 
 @pytest.mark.parametrize("spelling", ["127.0.0.2:7", "PLAINTEXT://127.0.0.2:7", " 127.0.0.2:7"])
 def test_unnamed_listener_sets_host_and_port(command: Command, spelling: str) -> None:
-    settings, _ = command.started("--listen", spelling)
+    settings, _ = command.startup_config("--listen", spelling)
     assert settings == BrokerSettings(host="127.0.0.2", port=7)
-    assert command.started("--listen", spelling, "--port", "7").settings == settings
-    assert "conflict" in command.refused("--listen", spelling, "--port", "8")
-    over_file = command.started("--listen", spelling, file='host = "::1"\nport = 8').settings
+    assert command.startup_config("--listen", spelling, "--port", "7").settings == settings
+    assert "conflict" in command.usage_error("--listen", spelling, "--port", "8")
+    over_file = command.startup_config("--listen", spelling, file='host = "::1"\nport = 8').settings
     assert over_file == settings
-    under_option = command.started("--port", "8", file=f'listen = "{spelling}"').settings
+    under_option = command.startup_config("--port", "8", file=f'listen = "{spelling}"').settings
     assert under_option == BrokerSettings(host="127.0.0.2", port=8)
 
 
 def test_listeners_accept_kafka_syntax(command: Command) -> None:
     listeners = "PLAINTEXT://:9093,EXTERNAL://0.0.0.0:9094"
     advertised = "PLAINTEXT://kafka:9093,EXTERNAL://localhost:9094"
-    settings, _ = command.started("--listen", listeners, "--advertise", advertised)
+    settings, _ = command.startup_config("--listen", listeners, "--advertise", advertised)
     assert (settings.host, settings.port) == ("0.0.0.0", 9093)
     assert (settings.advertised_host, settings.advertised_port) == ("kafka", 9093)
     assert settings.listeners == (ListenerSettings("EXTERNAL", "0.0.0.0", 9094, "localhost", 9094),)
@@ -126,7 +132,7 @@ def test_listeners_accept_kafka_syntax(command: Command) -> None:
 def test_listener_protocols_come_from_scheme_or_protocol_map(command: Command) -> None:
     spelling = "PLAINTEXT://:9093,SASL_SSL://:9094,vpn=ssl://[::1]:7,INSIDE://:8,OTHER://:9"
     protocols = [*PROTOCOLS, "PLAINTEXT:PLAINTEXT,INSIDE:SASL_PLAINTEXT,OTHER:PLAINTEXT,NONE:SSL"]
-    settings, _ = command.started("--listen", spelling, *protocols)
+    settings, _ = command.startup_config("--listen", spelling, *protocols)
     assert (settings.has_unnamed_listener, settings.port) == (True, 9093)
     assert {listener.name: listener.protocol for listener in settings.listeners} == {
         "SASL_SSL": "SASL_SSL",
@@ -138,7 +144,7 @@ def test_listener_protocols_come_from_scheme_or_protocol_map(command: Command) -
 
 def test_secure_listener_disables_default_plaintext_listener(command: Command) -> None:
     secure = ["--listen", "SASL_SSL://0.0.0.0:9094"]
-    settings, _ = command.started(*secure, "--advertise", "log.example:7")
+    settings, _ = command.startup_config(*secure, "--advertise", "log.example:7")
     (listener,) = settings.every_listener
     assert (listener.name, listener.port, listener.advertised_host) == (
         "SASL_SSL",
@@ -146,9 +152,12 @@ def test_secure_listener_disables_default_plaintext_listener(command: Command) -
         "log.example",
     )
     for explicit in (["--port", "9092"], ["--host", "127.0.0.1"]):
-        assert len(command.started(*secure, *explicit).settings.every_listener) == 2
-    assert len(command.started("--listen", "SSL://h:1,127.0.0.1:9").settings.every_listener) == 2
-    assert len(command.started("--listen", "inside=h:1").settings.every_listener) == 2
+        assert len(command.startup_config(*secure, *explicit).settings.every_listener) == 2
+    assert (
+        len(command.startup_config("--listen", "SSL://h:1,127.0.0.1:9").settings.every_listener)
+        == 2
+    )
+    assert len(command.startup_config("--listen", "inside=h:1").settings.every_listener) == 2
 
 
 def test_certificate_and_key_come_from_files(command: Command, tmp_path: Path) -> None:
@@ -164,7 +173,7 @@ def test_certificate_and_key_come_from_files(command: Command, tmp_path: Path) -
         "--ssl-principal-mapping-rules": "RULE:CN=(.*)/$1/",
     }
     arguments = [str(word) for pair in options.items() for word in pair]
-    assert command.started(*arguments).settings.tls == TlsSettings(
+    assert command.startup_config(*arguments).settings.tls == TlsSettings(
         files["both"],
         files["key"],
         "secret",
@@ -179,20 +188,20 @@ def test_initial_users_come_from_a_file_or_a_variable(command: Command, tmp_path
     file.write_text("# who may do everything: one\nadmin:pass:word\n\n bob : secret \n#eve:old\n")
     users = (("admin", "pass:word"), ("bob", "secret"))
     secure = ["--listen", "SASL_SSL://h:1"]
-    login = command.started(*secure, "--users-file", str(file)).settings.login
+    login = command.startup_config(*secure, "--users-file", str(file)).settings.login
     assert login == LoginSettings(first_users=users)
     assert "secret" not in repr(login)
     variables = {"TIDINGS_USERS": "admin:pass:word\nbob:secret"}
-    assert command.started(*secure, variables=variables).settings.login.first_users == users
-    assert "there is no SASL listener" in " ".join(command.refused(variables=variables).split())
+    assert command.startup_config(*secure, variables=variables).settings.login.first_users == users
+    assert "there is no SASL listener" in " ".join(command.usage_error(variables=variables).split())
     file.write_text("admin:x\nsecret")
-    message = command.refused("--users-file", str(file))
+    message = command.usage_error("--users-file", str(file))
     assert "Line 2 of" in message
     assert "secret" not in message
     file.write_text("admin:x\nadmin:y")
-    assert "repeats a user" in command.refused("--users-file", str(file))
+    assert "repeats a user" in command.usage_error("--users-file", str(file))
     file.write_text(f"{'a' * 1001}:x")
-    assert "longer than 1000 characters" in command.refused("--users-file", str(file))
+    assert "longer than 1000 characters" in command.usage_error("--users-file", str(file))
 
 
 def test_oauthbearer_settings_require_jwks_url(command: Command, tmp_path: Path) -> None:
@@ -200,16 +209,20 @@ def test_oauthbearer_settings_require_jwks_url(command: Command, tmp_path: Path)
     file.touch()
     url = "https://id.example/keys"
     jwks_option = "--sasl-oauthbearer-jwks-endpoint-url"
-    assert command.started(jwks_option, str(file)).settings.login.tokens == TokenSettings(str(file))
-    assert command.started(jwks_option, file.as_uri()).settings.login.tokens == TokenSettings(
+    assert command.startup_config(jwks_option, str(file)).settings.login.tokens == TokenSettings(
         str(file)
     )
+    assert command.startup_config(
+        jwks_option, file.as_uri()
+    ).settings.login.tokens == TokenSettings(str(file))
     options = ["--sasl-oauthbearer-expected-issuer", "us"]
     options += ["--sasl-oauthbearer-expected-audience", "log, x"]
     options += ["--sasl-oauthbearer-sub-claim-name", "name"]
-    tokens = command.started(jwks_option, url, *options).settings.login.tokens
+    tokens = command.startup_config(jwks_option, url, *options).settings.login.tokens
     assert tokens == TokenSettings(url, "us", ("log", "x"), "name")
-    assert "Add --sasl-oauthbearer-jwks-endpoint-url" in " ".join(command.refused(*options).split())
+    assert "Add --sasl-oauthbearer-jwks-endpoint-url" in " ".join(
+        command.usage_error(*options).split()
+    )
 
 
 @pytest.mark.parametrize(
@@ -232,13 +245,15 @@ def test_oauthbearer_settings_require_jwks_url(command: Command, tmp_path: Path)
     ],
 )
 def test_unusable_advertised_address_is_rejected(command: Command, spelling: str) -> None:
-    assert "Invalid value for --advertise" in command.refused("--advertise", spelling)
+    assert "Invalid value for --advertise" in command.usage_error("--advertise", spelling)
 
 
 def test_listeners_can_be_set_by_environment_and_file(command: Command) -> None:
     variables = {"TIDINGS_SERVE_LISTEN": OUTSIDE, "TIDINGS_SERVE_ADVERTISE": "outside=a:1"}
-    by_variable = command.started(variables=variables).settings
-    by_file = command.started(file=f'listen = "{OUTSIDE}"\nadvertise = "outside=a:1"').settings
+    by_variable = command.startup_config(variables=variables).settings
+    by_file = command.startup_config(
+        file=f'listen = "{OUTSIDE}"\nadvertise = "outside=a:1"'
+    ).settings
     assert by_variable == by_file
     assert by_file.listeners[0].advertised_host == "a"
     assert by_file.advertised_host is None
@@ -268,7 +283,7 @@ def test_listeners_can_be_set_by_environment_and_file(command: Command) -> None:
 def test_invalid_listeners_are_rejected(
     command: Command, options: list[str], expected_error: str
 ) -> None:
-    assert expected_error in " ".join(command.refused(*options).split())
+    assert expected_error in " ".join(command.usage_error(*options).split())
 
 
 def test_every_setting_has_an_environment_variable(command: Command) -> None:
@@ -276,12 +291,12 @@ def test_every_setting_has_an_environment_variable(command: Command) -> None:
     for setting in SERVE_SETTINGS:
         if setting.key not in ("host", "rack"):
             value = bad.get(setting.key, "§")
-            message = command.refused(variables={setting.variable: value})
+            message = command.usage_error(variables={setting.variable: value})
             assert f"{setting.variable} in the environment" in message
 
 
 def test_empty_variable_counts_as_unset(command: Command) -> None:
-    assert command.started(variables={"TIDINGS_SERVE_PORT": ""}).settings.port == 9092
+    assert command.startup_config(variables={"TIDINGS_SERVE_PORT": ""}).settings.port == 9092
 
 
 @pytest.mark.parametrize(
@@ -291,7 +306,7 @@ def test_empty_variable_counts_as_unset(command: Command) -> None:
 def test_unknown_variable_is_rejected_with_suggestion(
     command: Command, name: str, suggestion: str
 ) -> None:
-    message = command.refused(variables={name: "1"})
+    message = command.usage_error(variables={name: "1"})
     assert f"{name} in the environment is not a setting. " in message
     assert suggestion in message
 
@@ -324,7 +339,7 @@ def kubernetes_variables(service: str, port_name: str) -> dict[str, str]:
 )
 def test_kubernetes_service_variables_are_ignored(command: Command, service: str) -> None:
     variables = kubernetes_variables(service, "kafka")
-    assert command.started(variables=variables) == (BrokerSettings(), Path("tidings-data"))
+    assert command.startup_config(variables=variables) == (BrokerSettings(), Path("tidings-data"))
 
 
 def test_settings_accept_units_quotes_and_any_case(command: Command) -> None:
@@ -344,7 +359,7 @@ def test_settings_accept_units_quotes_and_any_case(command: Command) -> None:
         log_format = "JSON"
     """
     options = ["--shutdown-timeout", "1500ms", "--cache-bytes-max", "64Mi"]
-    settings, _ = command.started(*options, variables=variables, file=f"\ufeff{file}")
+    settings, _ = command.startup_config(*options, variables=variables, file=f"\ufeff{file}")
     assert settings == BrokerSettings(
         port=19092,
         retention_ms=7 * 24 * 3600 * 1000,
@@ -373,7 +388,7 @@ def test_settings_accept_units_quotes_and_any_case(command: Command) -> None:
 def test_ambiguous_or_invalid_value_is_rejected(
     command: Command, options: list[str], expected_error: str
 ) -> None:
-    assert expected_error in " ".join(command.refused(*options).split())
+    assert expected_error in " ".join(command.usage_error(*options).split())
 
 
 @pytest.mark.parametrize("quote", ["", "'", '"'])
@@ -382,14 +397,17 @@ def test_data_path_expands_tilde(
 ) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))
     spelling = f"{quote}~/records{quote}"
-    assert command.started("--data", spelling).data == tmp_path / "records"
-    assert command.started(variables={"TIDINGS_SERVE_DATA": spelling}).data == tmp_path / "records"
-    assert command.started(file=f"data = '''{spelling}'''").data == tmp_path / "records"
+    assert command.startup_config("--data", spelling).data == tmp_path / "records"
+    assert (
+        command.startup_config(variables={"TIDINGS_SERVE_DATA": spelling}).data
+        == tmp_path / "records"
+    )
+    assert command.startup_config(file=f"data = '''{spelling}'''").data == tmp_path / "records"
 
 
 def test_data_option_accepts_memory_spellings(command: Command) -> None:
     for spelling in ("memory:", ":memory:"):
-        assert command.started("--data", spelling).data is None
+        assert command.startup_config("--data", spelling).data is None
 
 
 @pytest.mark.parametrize(
@@ -412,18 +430,18 @@ def test_data_option_accepts_memory_spellings(command: Command) -> None:
     ],
 )
 def test_invalid_config_file_line_is_reported(command: Command, file: str, expected: str) -> None:
-    message = " ".join(command.refused(file=file).split())
+    message = " ".join(command.usage_error(file=file).split())
     assert expected in message
 
 
 def test_invalid_option_is_reported_by_name(command: Command) -> None:
-    assert "for --port: 'x' is not" in command.refused("--port", "x")
+    assert "for --port: 'x' is not" in command.usage_error("--port", "x")
 
 
 def test_memory_and_data_folder_are_mutually_exclusive(command: Command) -> None:
-    message = command.refused("--data", "there", file="memory = true")
+    message = command.usage_error("--data", "there", file="memory = true")
     assert "memory in " in message
     assert "--data conflict" in " ".join(message.split())
-    started = command.started("--data", "there", "--no-memory", file="memory = true")
+    started = command.startup_config("--data", "there", "--no-memory", file="memory = true")
     assert started.data == Path("there")
-    assert command.started("--memory").data is None
+    assert command.startup_config("--memory").data is None

@@ -21,7 +21,7 @@ def test_sync_returns_the_assignment_before_and_after_the_leader_syncs() -> None
     driver.join(join_request("a"))
     driver.join(join_request("b"))
     early = driver.fetch_assignment("b", 3)
-    assert early in driver.asked
+    assert early in driver.pending
     leader = driver.assign("a", 3, a=b"1", b=b"2", gone=b"3")
     assert driver.synced(leader).assignment == b"1"
     assert driver.synced(early).assignment == b"2"
@@ -110,7 +110,7 @@ def test_m1_repeated_sync_fails_the_pending_one() -> None:
     first = driver.fetch_assignment("b", 3)
     second = driver.fetch_assignment("b", 3)
     assert driver.error(first) is GroupError.REBALANCE_IN_PROGRESS
-    assert second in driver.asked
+    assert second in driver.pending
 
 
 # Heartbeats and commits --------------------------------------------------------------------------
@@ -149,7 +149,7 @@ def test_member_with_a_pending_join_does_not_expire() -> None:
     for _ in range(4):
         driver.wait(SESSION_MS // 2)
         driver.heartbeat("b", generation)
-    assert waiting in driver.asked
+    assert waiting in driver.pending
     assert "a" in driver.group.members
 
 
@@ -180,7 +180,7 @@ def test_commit_without_a_generation_is_accepted_in_an_empty_group() -> None:
 def test_commit_during_a_rebalance_is_accepted_until_the_generation_changes() -> None:
     driver = Driver()
     driver.form("a", "b")
-    driver.join(join_request("b", knows=protocols("range", metadata=b"")))
+    driver.join(join_request("b", member_protocols=protocols("range", metadata=b"")))
     driver.join(join_request(new="c"))
     assert driver.commit("a", 2) is GroupError.NONE
     driver.join(join_request("b"))
@@ -336,7 +336,7 @@ def test_closed_group_refuses_all_requests() -> None:
     driver = Driver()
     generation = driver.form("a", "b")
     waiting = driver.join(join_request("a"))
-    driver.do(driver.group.close())
+    driver.apply_effects(driver.group.close())
     unavailable = GroupError.COORDINATOR_NOT_AVAILABLE
     assert driver.error(waiting) is unavailable
     assert driver.error(driver.join(join_request(new="c"))) is unavailable
@@ -344,7 +344,7 @@ def test_closed_group_refuses_all_requests() -> None:
     assert driver.heartbeat("b", generation) is unavailable
     assert driver.commit("b", generation) is unavailable
     ticket = driver.ticket("b")
-    driver.do(driver.group.leave(ticket, [Claim("b")], driver.now_ms))
+    driver.apply_effects(driver.group.leave(ticket, [Claim("b")], driver.now_ms))
     assert driver.error(ticket) is unavailable
 
 
@@ -354,7 +354,7 @@ def test_closing_a_group_fails_pending_syncs() -> None:
     driver.join(join_request("a"))
     driver.join(join_request("b"))
     waiting = driver.fetch_assignment("b", 3)
-    driver.do(driver.group.close())
+    driver.apply_effects(driver.group.close())
     assert driver.error(waiting) is GroupError.COORDINATOR_NOT_AVAILABLE
     assert driver.group.next_deadline_ms is None
 
@@ -371,13 +371,13 @@ def test_is_subscribed_reflects_member_subscriptions() -> None:
 
 def test_unparsable_subscription_counts_as_all_topics() -> None:
     driver = Driver()
-    driver.join(join_request(new="a", knows=protocols("range", metadata=b"?")))
+    driver.join(join_request(new="a", member_protocols=protocols("range", metadata=b"?")))
     assert driver.group.is_subscribed("t")
 
 
 def test_non_consumer_group_subscribes_to_no_topics() -> None:
     driver = Driver()
-    driver.join(join_request(new="a", kind="connect"))
+    driver.join(join_request(new="a", protocol_type="connect"))
     assert not driver.group.is_subscribed("t")
 
 
@@ -385,7 +385,7 @@ def test_rejoin_saves_the_new_subscription() -> None:
     driver = Driver()
     driver.form("a")
     response = driver.joined(
-        driver.join(join_request("a", knows=protocols("range", metadata=b"?")))
+        driver.join(join_request("a", member_protocols=protocols("range", metadata=b"?")))
     )
     assert response.members[0].metadata == b"?"
 

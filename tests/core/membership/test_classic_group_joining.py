@@ -51,9 +51,9 @@ def test_session_timeout_out_of_bounds_is_refused(session_ms: int) -> None:
 @pytest.mark.parametrize(
     "request_",
     [
-        join_request(new="b", kind="connect"),
-        join_request(new="b", knows=protocols("sticky")),
-        join_request(new="b", knows=()),
+        join_request(new="b", protocol_type="connect"),
+        join_request(new="b", member_protocols=protocols("sticky")),
+        join_request(new="b", member_protocols=()),
     ],
 )
 def test_join_without_a_common_protocol_is_refused(request_: JoinRequest) -> None:
@@ -63,7 +63,9 @@ def test_join_without_a_common_protocol_is_refused(request_: JoinRequest) -> Non
     assert driver.group.state is GroupState.STABLE
 
 
-@pytest.mark.parametrize("request_", [join_request(new="a", knows=()), join_request(kind="")])
+@pytest.mark.parametrize(
+    "request_", [join_request(new="a", member_protocols=()), join_request(protocol_type="")]
+)
 def test_first_join_without_a_protocol_is_refused(request_: JoinRequest) -> None:
     driver = Driver()
     assert driver.error(driver.join(request_)) is GroupError.INCONSISTENT_GROUP_PROTOCOL
@@ -71,18 +73,18 @@ def test_first_join_without_a_protocol_is_refused(request_: JoinRequest) -> None
 
 def test_protocol_is_chosen_by_vote_among_common_protocols() -> None:
     driver = Driver()
-    driver.join(join_request(new="a", knows=protocols("x", "range", "sticky")))
-    driver.join(join_request(new="b", knows=protocols("sticky", "range")))
-    driver.join(join_request(new="c", knows=protocols("sticky", "range", "x")))
-    ticket = driver.join(join_request("a", knows=protocols("x", "range", "sticky")))
+    driver.join(join_request(new="a", member_protocols=protocols("x", "range", "sticky")))
+    driver.join(join_request(new="b", member_protocols=protocols("sticky", "range")))
+    driver.join(join_request(new="c", member_protocols=protocols("sticky", "range", "x")))
+    ticket = driver.join(join_request("a", member_protocols=protocols("x", "range", "sticky")))
     assert driver.joined(ticket).protocol == "sticky"
 
 
 def test_duplicate_protocol_counts_once() -> None:
     driver = Driver()
-    driver.join(join_request(new="a", knows=protocols("x", "x", "range")))
-    driver.join(join_request(new="b", knows=protocols("range")))
-    ticket = driver.join(join_request("a", knows=protocols("x", "x", "range")))
+    driver.join(join_request(new="a", member_protocols=protocols("x", "x", "range")))
+    driver.join(join_request(new="b", member_protocols=protocols("range")))
+    ticket = driver.join(join_request("a", member_protocols=protocols("x", "x", "range")))
     assert driver.joined(ticket).protocol == "range"
 
 
@@ -90,7 +92,7 @@ def test_new_member_starts_a_rebalance() -> None:
     driver = Driver()
     generation = driver.form("a")
     waiting = driver.join(join_request(new="b"))
-    assert waiting in driver.asked
+    assert waiting in driver.pending
     assert driver.heartbeat("a", generation) is GroupError.REBALANCE_IN_PROGRESS
     rejoin = driver.join(join_request("a"))
     assert driver.joined(waiting).generation == driver.joined(rejoin).generation == generation + 1
@@ -105,7 +107,7 @@ def test_member_is_removed_after_the_rebalance_timeout() -> None:
     for _ in range(REBALANCE_MS // SESSION_MS * 2 - 1):
         driver.wait(SESSION_MS // 2)
         assert driver.heartbeat("a", generation) is GroupError.REBALANCE_IN_PROGRESS
-    assert waiting in driver.asked
+    assert waiting in driver.pending
     driver.wait(SESSION_MS // 2)
     assert driver.joined(waiting).leader == "b"
     assert driver.heartbeat("a", generation) is GroupError.UNKNOWN_MEMBER_ID
@@ -114,7 +116,7 @@ def test_member_is_removed_after_the_rebalance_timeout() -> None:
 def test_leader_rejoin_starts_a_rebalance() -> None:
     driver = Driver()
     driver.form("a", "b")
-    assert driver.join(join_request("a")) in driver.asked
+    assert driver.join(join_request("a")) in driver.pending
     assert driver.group.state is GroupState.PREPARING_REBALANCE
 
 
@@ -129,7 +131,7 @@ def test_follower_rejoin_with_a_new_subscription_starts_a_rebalance() -> None:
     driver = Driver()
     driver.form("a", "b")
     changed = protocols("range", metadata=subscription("other"))
-    assert driver.join(join_request("b", knows=changed)) in driver.asked
+    assert driver.join(join_request("b", member_protocols=changed)) in driver.pending
     assert driver.group.state is GroupState.PREPARING_REBALANCE
 
 
@@ -145,7 +147,7 @@ def test_m1_repeated_join_fails_the_pending_one() -> None:
     first = driver.join(join_request("a"))
     second = driver.join(join_request("a"))
     assert driver.error(first) is GroupError.REBALANCE_IN_PROGRESS
-    assert second in driver.asked
+    assert second in driver.pending
 
 
 # Initial rebalance delay ------------------------------------------------------------------------
@@ -157,7 +159,7 @@ def test_initial_delay_waits_for_more_members() -> None:
     driver.wait(2_000)
     second = driver.join(join_request(new="b"))
     driver.wait(2_999)
-    assert {first, second} == set(driver.asked)
+    assert {first, second} == set(driver.pending)
     driver.wait(1)
     assert driver.joined(first).generation == driver.joined(second).generation == 1
 
@@ -168,7 +170,7 @@ def test_initial_delay_honors_the_longest_member_minimum() -> None:
     driver.wait(100)
     second = driver.join(join_request(new="b"))
     driver.wait(199)
-    assert {first, second} == set(driver.asked)
+    assert {first, second} == set(driver.pending)
     driver.wait(1)
     assert driver.joined(first).generation == driver.joined(second).generation == 1
 
@@ -186,7 +188,7 @@ def test_first_generation_waits_briefly_for_pending_members() -> None:
     driver = Driver()
     driver.join(join_request(new="b", must_know_id=True))
     first = driver.join(join_request(new="a"))
-    assert first in driver.asked
+    assert first in driver.pending
     second = driver.join(join_request("b"))
     assert driver.joined(first).generation == driver.joined(second).generation == 1
 
@@ -205,7 +207,7 @@ def test_rebalance_waits_for_pending_members_until_their_session_timeout() -> No
     driver.join(join_request(new="b", must_know_id=True))
     rejoin = driver.join(join_request("a"))
     driver.wait(SESSION_MS - 1)
-    assert rejoin in driver.asked
+    assert rejoin in driver.pending
     driver.wait(1)
     assert driver.joined(rejoin).generation == 2
 

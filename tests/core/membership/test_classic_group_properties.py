@@ -42,7 +42,7 @@ class CheckingDriver(Driver):
         # The leader of each generation: the member that received the member list.
         self.leaders: dict[int, str] = {}
 
-    def answered(self, body: Body) -> None:
+    def on_response(self, body: Body) -> None:
         match body:
             case JoinAnswer(error=GroupError.NONE):
                 self.check_join(body)
@@ -61,7 +61,7 @@ class CheckingDriver(Driver):
 
     def check_assignment(self, ticket: Ticket, request: SyncRequest) -> None:
         """Check an assignment once it arrives. Static members are identified by instance id."""
-        body = self.answers.get(ticket)
+        body = self.responses.get(ticket)
         if isinstance(body, SyncAnswer) and body.error is GroupError.NONE:
             key = request.generation, request.claim.instance_id or request.claim.member_id
             assert self.assigned.setdefault(key, body.assignment) == body.assignment, (
@@ -179,7 +179,7 @@ class GroupMachine(RuleBasedStateMachine):
     @rule()
     def wait_for_all_responses(self) -> None:
         self.driver.wait(WAIT_TIMEOUT_MS)
-        assert not self.driver.asked, f"M5: {self.driver.asked} never got a response"
+        assert not self.driver.pending, f"M5: {self.driver.pending} never got a response"
 
     @invariant()
     def assignments_agree(self) -> None:
@@ -194,7 +194,7 @@ class GroupMachine(RuleBasedStateMachine):
             ticket for member in members for ticket in (member.join_ticket, member.sync_ticket)
         ]
         waiting = [ticket for ticket in tickets if ticket is not None]
-        assert sorted(waiting) == sorted(self.driver.asked), "M1: a request was dropped"
+        assert sorted(waiting) == sorted(self.driver.pending), "M1: a request was dropped"
 
     @invariant()
     def state_is_consistent_with_members(self) -> None:

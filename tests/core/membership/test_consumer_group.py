@@ -12,7 +12,7 @@ A = topic_id("a")
 
 
 def partition_numbers(client: Client) -> list[int]:
-    return [number for _, number in client.reads]
+    return [number for _, number in client.owned]
 
 
 def settle(*clients: Client, rounds: int = 4) -> None:
@@ -24,16 +24,16 @@ def settle(*clients: Client, rounds: int = 4) -> None:
 def test_first_member_gets_all_partitions_with_its_first_heartbeat() -> None:
     broker = Broker(a=3)
     client = Client(broker, "m1", "a")
-    client.beat()
+    client.heartbeat()
     assert (client.last.epoch, partition_numbers(client)) == (1, [0, 1, 2])
     assert broker.group.state is GroupState.STABLE
 
 
 def test_h1_new_member_is_saved_before_the_response() -> None:
     broker = Broker(a=3)
-    effects, do = [], broker.do
-    broker.do = lambda new: (effects.extend(new), do(new))
-    Client(broker, "m1", "a").beat()
+    effects, do = [], broker.apply_effects
+    broker.apply_effects = lambda new: (effects.extend(new), do(new))
+    Client(broker, "m1", "a").heartbeat()
     assert [type(effect) for effect in effects if type(effect) in (Save, Answer)] == [Save, Answer]
 
 
@@ -42,7 +42,7 @@ def test_unchanged_heartbeat_saves_nothing_and_returns_no_assignment() -> None:
     client = Client(broker, "m1", "a")
     settle(client)
     save_count = len(broker.saved)
-    client.beat()
+    client.heartbeat()
     assert (client.last.assignment, len(broker.saved)) == (None, save_count)
 
 
@@ -50,17 +50,17 @@ def test_m7_partition_moves_only_after_revocation_is_acknowledged() -> None:
     broker = Broker(a=4)
     first, second = Client(broker, "m1", "a"), Client(broker, "m2", "a")
     settle(first)
-    second.beat()
+    second.heartbeat()
     assert (partition_numbers(second), second.last.is_waiting) == ([], True)
-    first.beat()
-    assert list(first.stops) == [(A, 2), (A, 3)]
+    first.heartbeat()
+    assert list(first.revoking) == [(A, 2), (A, 3)]
     for _ in range(3):
-        first.beat()  # Revocation is not acknowledged yet.
-        second.beat()
+        first.heartbeat()  # Revocation is not acknowledged yet.
+        second.heartbeat()
         assert partition_numbers(second) == []
-    first.finish_stopping()
-    first.beat()
-    second.beat()
+    first.finish_revoking()
+    first.heartbeat()
+    second.heartbeat()
     assert (partition_numbers(first), partition_numbers(second)) == ([0, 1], [2, 3])
     assert second.last.is_waiting is False
 
@@ -69,14 +69,14 @@ def test_m9_member_is_removed_after_the_revocation_timeout() -> None:
     broker = Broker(a=2)
     slow, other = Client(broker, "m1", "a"), Client(broker, "m2", "a")
     settle(slow)
-    other.beat()
+    other.heartbeat()
     for _ in range(REBALANCE_MS // 5_000):
-        slow.beat()
-        other.beat()
+        slow.heartbeat()
+        other.heartbeat()
         broker.wait(5_000)
     assert "m1" not in broker.group.members
-    assert slow.beat() is GroupError.UNKNOWN_MEMBER_ID
-    other.beat()
+    assert slow.heartbeat() is GroupError.UNKNOWN_MEMBER_ID
+    other.heartbeat()
     assert partition_numbers(other) == [0, 1]
 
 
@@ -93,17 +93,17 @@ def test_assignment_is_resent_after_a_lost_response() -> None:
     broker = Broker(a=4)
     first, second = Client(broker, "m1", "a"), Client(broker, "m2", "a")
     settle(first)
-    second.beat(is_lost=True)
+    second.heartbeat(is_lost=True)
     settle(first)
-    second.beat(is_lost=True)
-    second.beat()
+    second.heartbeat(is_lost=True)
+    second.heartbeat()
     assert partition_numbers(second) == [2, 3]
     # The response with the new epoch is lost, so the member sends the previous epoch.
     settle(first, second)
     third = Client(broker, "m3", "a")
-    third.beat()
-    first.beat(is_lost=True)
-    assert first.beat() is GroupError.NONE
+    third.heartbeat()
+    first.heartbeat(is_lost=True)
+    assert first.heartbeat() is GroupError.NONE
     assert first.epoch == 3
 
 
@@ -112,7 +112,7 @@ def test_unexpected_member_epoch_is_fenced() -> None:
     client = Client(broker, "m1", "a")
     settle(client)
     for epoch in (client.epoch + 1, client.epoch - 1):
-        response = broker.beat(client.request(epoch))
+        response = broker.heartbeat(client.request(epoch))
         expected = GroupError.NONE if epoch == 0 else GroupError.FENCED_MEMBER_EPOCH
         assert response.error is expected
 
@@ -128,21 +128,21 @@ def test_assignment_follows_topic_changes() -> None:
     broker.wait(1_000)
     settle(client)
     expected = [(A, 0), (A, 1), (topic_id("later"), 0), (topic_id("x-1"), 0)]
-    assert sorted(client.reads) == expected
+    assert sorted(client.owned) == expected
     assert [broker.group.is_subscribed(name) for name in ("a", "x-2", "y")] == [True, True, False]
     del broker.topics["a"]
     broker.wait(1_000)
     settle(client)
-    assert sorted(client.reads) == expected[2:]
+    assert sorted(client.owned) == expected[2:]
 
 
 def test_subscription_change_revokes_unsubscribed_partitions() -> None:
     broker = Broker(a=1, b=1)
     client = Client(broker, "m1", "a")
     settle(client)
-    client.topics, client.must_say_all = ("b",), True
+    client.topics, client.needs_full_heartbeat = ("b",), True
     settle(client)
-    assert list(client.reads) == [(topic_id("b"), 0)]
+    assert list(client.owned) == [(topic_id("b"), 0)]
 
 
 @pytest.mark.parametrize(
@@ -158,7 +158,7 @@ def test_unsupported_subscription_is_refused_with_the_reason(
     client = Client(Broker(a=1), "m1", "a")
     for name, value in attributes.items():
         setattr(client, name, value)
-    assert client.beat() is error
+    assert client.heartbeat() is error
     assert text in (client.last.reason or "")
     assert not client.broker.group.members
 
@@ -175,7 +175,7 @@ def test_assignor_is_chosen_by_majority() -> None:
 def test_full_consumer_group_refuses_new_members() -> None:
     broker = Broker(a=1)
     clients = [Client(broker, f"m{number}", "a") for number in range(7)]
-    errors = [client.beat() for client in clients]
+    errors = [client.heartbeat() for client in clients]
     assert errors == [GroupError.NONE] * 6 + [GroupError.GROUP_MAX_SIZE_REACHED]
 
 
@@ -187,13 +187,13 @@ def test_static_member_regains_its_partitions_after_a_temporary_leave() -> None:
     first = Client(broker, "m1", "a", instance="i1")
     second = Client(broker, "m2", "a", instance="i2")
     settle(first, second)
-    epoch, old_partitions = first.epoch, list(first.reads)
+    epoch, old_partitions = first.epoch, list(first.owned)
     assert first.leave(LEAVES_FOR_NOW) is GroupError.NONE
     second.step()
     assert (second.epoch, partition_numbers(second)) == (epoch, [2, 3])
     restarted = Client(broker, "m3", "a", instance="i1")
-    restarted.beat()
-    assert (restarted.epoch, list(restarted.reads)) == (epoch, old_partitions)
+    restarted.heartbeat()
+    assert (restarted.epoch, list(restarted.owned)) == (epoch, old_partitions)
 
 
 def test_static_member_expires_after_a_temporary_leave() -> None:
@@ -211,9 +211,9 @@ def test_m6_instance_id_in_use_is_rejected() -> None:
     broker = Broker(a=1)
     first = Client(broker, "m1", "a", instance="i1")
     settle(first)
-    assert Client(broker, "m2", "a", instance="i1").beat() is GroupError.UNRELEASED_INSTANCE_ID
+    assert Client(broker, "m2", "a", instance="i1").heartbeat() is GroupError.UNRELEASED_INSTANCE_ID
     duplicate = Client(broker, "m3", "a", instance="i1")
-    assert broker.beat(duplicate.request(1)).error is GroupError.FENCED_INSTANCE_ID
+    assert broker.heartbeat(duplicate.request(1)).error is GroupError.FENCED_INSTANCE_ID
 
 
 # Offsets ----------------------------------------------------------------------------------------
@@ -247,7 +247,7 @@ def test_large_group_batches_assignment_of_concurrent_joins() -> None:
     broker.limits = GroupLimits(size_max=count)
     clients = [Client(broker, f"m{number}", "a") for number in range(count)]
     for client in clients:
-        client.beat()
+        client.heartbeat()
     assert broker.group.document.target_epoch == LARGE_GROUP_MEMBERS - 1
     assert clients[-1].last.is_waiting
     broker.wait(2 * count // ASSIGNED_PER_MS)
@@ -260,14 +260,14 @@ def test_m9_deadlines_start_again_after_a_restart() -> None:
     broker = Broker(a=2)
     slow, other = Client(broker, "m1", "a"), Client(broker, "m2", "a")
     settle(slow)
-    other.beat()
-    slow.beat()
-    assert slow.stops
+    other.heartbeat()
+    slow.heartbeat()
+    assert slow.revoking
     broker.restart()
     for _ in range(REBALANCE_MS // 5_000):
         assert "m1" in broker.group.members
         broker.wait(5_000)
-        slow.beat()
+        slow.heartbeat()
     assert "m2" not in broker.group.members, "session timeout"
     assert slow.last.error is GroupError.UNKNOWN_MEMBER_ID, "revocation timeout"
 
@@ -276,21 +276,21 @@ def test_m7_pending_revocation_survives_a_restart() -> None:
     broker = Broker(a=2)
     first, second = Client(broker, "m1", "a"), Client(broker, "m2", "a")
     settle(first)
-    second.beat()
-    first.beat()
+    second.heartbeat()
+    first.heartbeat()
     broker.restart()
-    assert list(broker.group.members.by_id["m1"].revoking) == list(first.stops) == [(A, 1)]
+    assert list(broker.group.members.by_id["m1"].revoking) == list(first.revoking) == [(A, 1)]
 
 
 def test_previous_epoch_is_fenced_if_the_member_claims_a_revoked_partition() -> None:
     broker = Broker(a=2)
     first, second = Client(broker, "m1", "a"), Client(broker, "m2", "a")
-    first.beat()
+    first.heartbeat()
     stale = first.request()
     assert len(stale.owned) == 2
     settle(second, first)
     assert first.epoch == stale.epoch + 1
-    assert broker.beat(stale).error is GroupError.FENCED_MEMBER_EPOCH
+    assert broker.heartbeat(stale).error is GroupError.FENCED_MEMBER_EPOCH
 
 
 def test_static_member_leave_and_return_survive_restarts() -> None:
@@ -300,7 +300,7 @@ def test_static_member_leave_and_return_survive_restarts() -> None:
     first.leave(LEAVES_FOR_NOW)
     broker.restart()
     restarted = Client(broker, "m2", "a", instance="i1")
-    assert restarted.beat() is GroupError.NONE
+    assert restarted.heartbeat() is GroupError.NONE
     broker.restart()
     assert list(broker.group.members.by_id) == ["m2"]
 
@@ -321,4 +321,4 @@ def test_closed_consumer_group_refuses_heartbeats_and_commits() -> None:
     unavailable = GroupError.COORDINATOR_NOT_AVAILABLE
     assert broker.group.state is GroupState.DEAD
     assert broker.group.check_commit(Claim(""), -1, 0) is unavailable
-    assert Client(broker, "m2", "a").beat() is unavailable
+    assert Client(broker, "m2", "a").heartbeat() is unavailable

@@ -48,9 +48,9 @@ class ConsumerGroupMachine(RuleBasedStateMachine):
         if isinstance(client, ClassicClient):
             client.step()
             return
-        client.beat(is_lost=is_lost)
+        client.heartbeat(is_lost=is_lost)
         if not is_slow:
-            client.finish_stopping()
+            client.finish_revoking()
 
     @precondition(lambda self: self.clients)
     @rule(index=st.integers(0))
@@ -84,7 +84,7 @@ class ConsumerGroupMachine(RuleBasedStateMachine):
             self.broker.wait(SESSION_MS // 4)
             for client in self.clients:
                 client.step()
-        assigned = [name for client in self.clients for name in client.reads]
+        assigned = [name for client in self.clients for name in client.owned]
         expected = [
             (topic.topic_id, number)
             for name, topic in self.broker.topics.items()

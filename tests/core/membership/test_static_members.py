@@ -32,7 +32,9 @@ def test_static_member_joins_without_member_id_required() -> None:
 def test_restarted_static_follower_keeps_its_assignment() -> None:
     driver, generation = static_group("a", "b")
     owned = protocols("range", metadata=subscription("t", owned=b"elsewhere"))
-    response = driver.joined(driver.join(join_request(new="b2", instance="i2", knows=owned)))
+    response = driver.joined(
+        driver.join(join_request(new="b2", instance="i2", member_protocols=owned))
+    )
     assert (response.generation, response.member_id, response.leader) == (generation, "b2", "a")
     assert not response.skip_assignment
     ticket = driver.fetch_assignment("b2", generation, "i2")
@@ -83,7 +85,7 @@ def test_pending_join_of_the_old_static_member_id_is_fenced() -> None:
     old = driver.join(join_request("a", instance="i1"))
     new = driver.join(join_request(new="a2", instance="i1"))
     assert driver.error(old) is GroupError.FENCED_INSTANCE_ID
-    assert new in driver.asked
+    assert new in driver.pending
 
 
 def test_unknown_instance_id_returns_unknown_member_id() -> None:
@@ -103,29 +105,31 @@ def test_static_rejoin_with_a_new_subscription_starts_a_rebalance(
     knows: tuple[MemberProtocol, ...],
 ) -> None:
     driver, _ = static_group("a", "b")
-    ticket = driver.join(join_request(new="b2", instance="i2", knows=knows))
-    assert ticket in driver.asked
+    ticket = driver.join(join_request(new="b2", instance="i2", member_protocols=knows))
+    assert ticket in driver.pending
     assert driver.group.state is GroupState.PREPARING_REBALANCE
 
 
 def test_static_rejoin_starts_a_rebalance_if_the_selected_protocol_changes() -> None:
     driver = Driver()
     protocol_list, reversed_order = protocols("x", "y"), protocols("y", "x")
-    driver.join(join_request(new="a", instance="i1", knows=protocol_list))
+    driver.join(join_request(new="a", instance="i1", member_protocols=protocol_list))
     driver.assign("a", 1)
-    ticket = driver.join(join_request(new="a2", instance="i1", knows=reversed_order))
+    ticket = driver.join(join_request(new="a2", instance="i1", member_protocols=reversed_order))
     assert driver.joined(ticket).generation == 2
     assert driver.joined(ticket).protocol == "y"
 
 
 def test_static_rejoin_does_not_change_a_tied_protocol_vote() -> None:
     driver = Driver()
-    driver.join(join_request(new="a", instance="i1", knows=protocols("x", "y")))
-    driver.join(join_request(new="b", instance="i2", knows=protocols("y", "x")))
-    driver.join(join_request("a", instance="i1", knows=protocols("x", "y")))
+    driver.join(join_request(new="a", instance="i1", member_protocols=protocols("x", "y")))
+    driver.join(join_request(new="b", instance="i2", member_protocols=protocols("y", "x")))
+    driver.join(join_request("a", instance="i1", member_protocols=protocols("x", "y")))
     driver.fetch_assignment("b", 2, "i2")
     driver.assign("a", 2)
-    ticket = driver.join(join_request(new="a2", instance="i1", knows=protocols("x", "y")))
+    ticket = driver.join(
+        join_request(new="a2", instance="i1", member_protocols=protocols("x", "y"))
+    )
     assert (driver.joined(ticket).generation, driver.joined(ticket).protocol) == (2, "x")
 
 
@@ -159,7 +163,7 @@ def test_absent_leader_is_replaced_by_a_waiting_member() -> None:
     driver, generation = static_group("a", "b")
     driver.group.members.by_id["a"].deadline_ms = REBALANCE_MS * 10
     changed = protocols("range", metadata=subscription("other"))
-    ticket = driver.join(join_request("b", instance="i2", knows=changed))
+    ticket = driver.join(join_request("b", instance="i2", member_protocols=changed))
     driver.wait(REBALANCE_MS)
     assert driver.joined(ticket).leader == "b"
     assert driver.joined(ticket).generation == generation + 1

@@ -7,8 +7,8 @@ from tests.support.core.streams_clients import (
     SESSION_MS,
     StreamsBroker,
     Thread,
-    part,
     settle,
+    subtopology,
 )
 from tidings.core.membership.classic_group import GroupState
 from tidings.core.membership.messages import LEAVES, Claim, GroupError
@@ -28,8 +28,8 @@ def broker_with_topics(**other_topics: int) -> StreamsBroker:
 def test_first_member_gets_all_tasks_with_its_first_heartbeat() -> None:
     broker = broker_with_topics()
     thread = Thread(broker, "m1")
-    thread.beat()
-    assert thread.has() == ["0_0", "0_1", "1_0", "1_1"]
+    thread.heartbeat()
+    assert thread.task_ids() == ["0_0", "0_1", "1_0", "1_1"]
     assert (broker.group.state, thread.last.statuses) == (GroupState.STABLE, ())
 
 
@@ -38,7 +38,7 @@ def test_unchanged_heartbeat_saves_nothing_and_returns_no_assignment() -> None:
     thread = Thread(broker, "m1")
     settle(thread)
     save_count = len(broker.saved)
-    thread.beat()
+    thread.heartbeat()
     assert (thread.last.tasks, len(broker.saved)) == (None, save_count)
 
 
@@ -46,27 +46,27 @@ def test_m7_task_moves_only_after_its_owner_has_closed_it() -> None:
     broker = broker_with_topics()
     first, second = Thread(broker, "m1"), Thread(broker, "m2")
     settle(first)
-    second.beat()
-    assert (second.has(), second.last.is_waiting) == ([], True)
+    second.heartbeat()
+    assert (second.task_ids(), second.last.is_waiting) == ([], True)
     for _ in range(3):
-        first.beat()  # Revocation is not acknowledged yet.
-        second.beat()
-        assert second.has() == []
+        first.heartbeat()  # Revocation is not acknowledged yet.
+        second.heartbeat()
+        assert second.task_ids() == []
     first.finish_closing()
-    first.beat()
-    second.beat()
-    assert (first.has(), second.has()) == (["0_0", "1_0"], ["0_1", "1_1"])
+    first.heartbeat()
+    second.heartbeat()
+    assert (first.task_ids(), second.task_ids()) == (["0_0", "1_0"], ["0_1", "1_1"])
 
 
 def test_m7_task_pending_revocation_stays_owned_after_a_restart() -> None:
     broker = broker_with_topics()
     first, second = Thread(broker, "m1"), Thread(broker, "m2")
     settle(first)
-    second.beat()
-    first.beat()
+    second.heartbeat()
+    first.heartbeat()
     broker.restart()
-    second.beat()
-    assert (len(first.closes), second.has()) == (2, [])
+    second.heartbeat()
+    assert (len(first.closing), second.task_ids()) == (2, [])
 
 
 def test_m7_task_becomes_active_only_after_the_local_standby_is_closed() -> None:
@@ -101,12 +101,17 @@ def test_m7_process_never_holds_a_task_twice() -> None:
         Thread(broker, "m3"),
     )
     settle(first, second, other)
-    standbys = [name for thread in (first, second, other) for name in thread.has(Role.STANDBY)]
-    assert sorted(first.has() + second.has() + other.has()) == ["0_0", "0_1", "1_0", "1_1"]
+    standbys = [name for thread in (first, second, other) for name in thread.task_ids(Role.STANDBY)]
+    assert sorted(first.task_ids() + second.task_ids() + other.task_ids()) == [
+        "0_0",
+        "0_1",
+        "1_0",
+        "1_1",
+    ]
     assert sorted(standbys) == ["1_0", "1_1"]
     other.leave()
     settle(first, second)
-    assert first.has(Role.STANDBY) + second.has(Role.STANDBY) == []
+    assert first.task_ids(Role.STANDBY) + second.task_ids(Role.STANDBY) == []
 
 
 def test_standby_takes_over_when_the_owner_is_gone() -> None:
@@ -114,13 +119,15 @@ def test_standby_takes_over_when_the_owner_is_gone() -> None:
     broker.standby_count = 1
     first, second = Thread(broker, "m1"), Thread(broker, "m2")
     settle(first, second)
-    (standby_task,) = second.has(Role.STANDBY)
-    assert standby_task in first.has()
+    (standby_task,) = second.task_ids(Role.STANDBY)
+    assert standby_task in first.task_ids()
     first.leave()
-    second.beat()
-    assert standby_task not in second.has(), "the standby must release its state directory first"
+    second.heartbeat()
+    assert standby_task not in second.task_ids(), (
+        "the standby must release its state directory first"
+    )
     settle(second)
-    assert (second.has(), second.has(Role.STANDBY)) == (["0_0", "0_1", "1_0", "1_1"], [])
+    assert (second.task_ids(), second.task_ids(Role.STANDBY)) == (["0_0", "0_1", "1_0", "1_1"], [])
 
 
 def test_m9_member_is_removed_after_the_session_timeout() -> None:
@@ -136,40 +143,43 @@ def test_m9_member_is_removed_after_the_revocation_timeout() -> None:
     broker = broker_with_topics()
     slow, other = Thread(broker, "m1"), Thread(broker, "m2")
     settle(slow)
-    other.beat()
+    other.heartbeat()
     for _ in range(REBALANCE_MS // 5_000):
-        slow.beat()
-        other.beat()
+        slow.heartbeat()
+        other.heartbeat()
         broker.wait(5_000)
-    assert slow.beat() is GroupError.UNKNOWN_MEMBER_ID
-    other.beat()
-    assert len(other.has()) == 4
+    assert slow.heartbeat() is GroupError.UNKNOWN_MEMBER_ID
+    other.heartbeat()
+    assert len(other.task_ids()) == 4
 
 
 def test_assignment_is_resent_after_a_lost_response() -> None:
     broker = broker_with_topics()
     first, second = Thread(broker, "m1"), Thread(broker, "m2")
     settle(first)
-    second.beat()
+    second.heartbeat()
     settle(first)
-    second.beat(is_lost=True)
-    second.beat()
-    assert second.has() == ["0_1", "1_1"]
+    second.heartbeat(is_lost=True)
+    second.heartbeat()
+    assert second.task_ids() == ["0_1", "1_1"]
 
 
 def test_group_is_not_ready_until_its_topics_exist() -> None:
     broker = StreamsBroker()
     thread = Thread(broker, "m1")
-    thread.beat()
-    assert (thread.last.statuses[0].code, thread.has()) == (StatusCode.MISSING_SOURCE_TOPICS, [])
+    thread.heartbeat()
+    assert (thread.last.statuses[0].code, thread.task_ids()) == (
+        StatusCode.MISSING_SOURCE_TOPICS,
+        [],
+    )
     assert (broker.group.state, thread.last.is_waiting) == (GroupState.NOT_READY, True)
     broker.create("lines", 2)
-    thread.beat()
+    thread.heartbeat()
     assert [topic.name for topic in thread.last.missing] == ["words", "counts"]
     for topic in thread.last.missing:
         broker.create(topic.name, topic.partition_count)
-    thread.beat()
-    assert (len(thread.has()), thread.last.statuses) == (4, ())
+    thread.heartbeat()
+    assert (len(thread.task_ids()), thread.last.statuses) == (4, ())
     broker.restart()
     assert broker.group.state is GroupState.STABLE
 
@@ -181,7 +191,7 @@ def test_deleting_a_source_topic_revokes_all_tasks() -> None:
     del broker.topics["lines"]
     broker.wait(1_000)
     thread.step()
-    assert (thread.has(), broker.group.state) == ([], GroupState.NOT_READY)
+    assert (thread.task_ids(), broker.group.state) == ([], GroupState.NOT_READY)
 
 
 def test_group_honors_the_initial_rebalance_delay() -> None:
@@ -189,12 +199,12 @@ def test_group_honors_the_initial_rebalance_delay() -> None:
     broker.initial_delay_ms = 3_000
     first, second = Thread(broker, "m1"), Thread(broker, "m2")
     settle(first, second)
-    assert (first.has(), first.last.statuses[0].code) == ([], StatusCode.ASSIGNMENT_DELAYED)
+    assert (first.task_ids(), first.last.statuses[0].code) == ([], StatusCode.ASSIGNMENT_DELAYED)
     assert (first.epoch, broker.group.state) == (1, GroupState.ASSIGNING)
     broker.wait(3_000)
-    first.beat()
-    second.beat()
-    assert (first.has(), second.has()) == (["0_0", "1_0"], ["0_1", "1_1"])
+    first.heartbeat()
+    second.heartbeat()
+    assert (first.task_ids(), second.task_ids()) == (["0_0", "1_0"], ["0_1", "1_1"])
 
 
 def test_changing_the_standby_count_reassigns_tasks() -> None:
@@ -203,7 +213,7 @@ def test_changing_the_standby_count_reassigns_tasks() -> None:
     settle(first, second)
     broker.standby_count = 1
     settle(first, second)
-    assert (first.has(Role.STANDBY), second.has(Role.STANDBY)) == (["1_1"], ["1_0"])
+    assert (first.task_ids(Role.STANDBY), second.task_ids(Role.STANDBY)) == (["1_1"], ["1_0"])
 
 
 @pytest.mark.parametrize("member_id", ["m1", "expired"])
@@ -212,8 +222,8 @@ def test_shutdown_request_of_a_leaving_member_reaches_the_others(member_id: str)
     first, second = Thread(broker, "m1"), Thread(broker, "m2")
     settle(first, second)
     leave = {"epoch": LEAVES, "topology": None, "owned": None, "must_shut_down": True}
-    broker.beat(Thread(broker, member_id).request(**leave))
-    second.beat()
+    broker.heartbeat(Thread(broker, member_id).request(**leave))
+    second.heartbeat()
     assert [status.code for status in second.last.statuses] == [StatusCode.SHUTDOWN_APPLICATION]
 
 
@@ -221,20 +231,20 @@ def test_shutdown_request_is_sent_until_the_group_is_empty() -> None:
     broker = broker_with_topics()
     first, second = Thread(broker, "m1"), Thread(broker, "m2")
     settle(first, second)
-    first.beat(must_shut_down=True)
-    second.beat()
+    first.heartbeat(must_shut_down=True)
+    second.heartbeat()
     (status,) = second.last.statuses
     assert (status.code, "m1" in status.detail) == (StatusCode.SHUTDOWN_APPLICATION, True)
     first.leave()
     second.leave()
-    second.beat()
+    second.heartbeat()
     assert second.last.statuses == ()
 
 
 @pytest.mark.parametrize(
     ("overrides", "text"),
     [
-        ({"topology": Topology(0, [part("0", "other")])}, "another application.id"),
+        ({"topology": Topology(0, [subtopology("0", "other")])}, "another application.id"),
         ({"owned": (Task(Role.ACTIVE, "7", 0),)}, "no subtopology 7"),
     ],
 )
@@ -245,7 +255,7 @@ def test_incompatible_heartbeat_is_rejected_and_changes_nothing(
     settle(Thread(broker, "m1"))
     save_count = len(broker.saved)
     newcomer = Thread(broker, "m2")
-    assert newcomer.beat(**overrides) is GroupError.INVALID_REQUEST
+    assert newcomer.heartbeat(**overrides) is GroupError.INVALID_REQUEST
     assert text in str(newcomer.last.reason)
     assert len(broker.saved) == save_count
 
@@ -255,7 +265,7 @@ def test_unexpected_member_epoch_is_fenced() -> None:
     thread = Thread(broker, "m1")
     settle(thread)
     for epoch in (thread.epoch + 1, thread.epoch - 1):
-        response = broker.beat(thread.request(epoch=epoch))
+        response = broker.heartbeat(thread.request(epoch=epoch))
         assert response.error is GroupError.FENCED_MEMBER_EPOCH
 
 
@@ -296,7 +306,7 @@ def test_members_receive_the_endpoint_of_each_partition() -> None:
     assert sorted(standby) == [("words", 0), ("words", 1)]
     assert len(by_endpoint) == 2, "members of a process share an endpoint"
     broker.restart()
-    threads[0].beat(partitions_epoch=first.partitions_epoch)
+    threads[0].heartbeat(partitions_epoch=first.partitions_epoch)
     assert threads[0].last.partitions is None, "unchanged endpoints were resent"
 
 
@@ -304,7 +314,7 @@ def test_streams_group_is_described_in_the_classic_format() -> None:
     broker = broker_with_topics()
     first, second = Thread(broker, "m1"), Thread(broker, "m2")
     settle(first, second)
-    classic = as_classic(broker.group.document, broker.known())
+    classic = as_classic(broker.group.document, broker.topic_metadata())
     assert (classic.protocol_type, classic.leader) == ("streams", "m1")
     assert read_assignment(classic.members[1].assignment) == [("lines", 1), ("words", 1)]
 
@@ -312,4 +322,4 @@ def test_streams_group_is_described_in_the_classic_format() -> None:
 def test_closed_streams_group_refuses_heartbeats() -> None:
     broker = broker_with_topics()
     broker.group.close()
-    assert Thread(broker, "m1").beat() is GroupError.COORDINATOR_NOT_AVAILABLE
+    assert Thread(broker, "m1").heartbeat() is GroupError.COORDINATOR_NOT_AVAILABLE

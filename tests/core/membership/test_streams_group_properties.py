@@ -38,7 +38,7 @@ class StreamsGroupMachine(RuleBasedStateMachine):
     @rule(index=st.integers(0), is_slow=st.booleans(), is_lost=st.booleans())
     def heartbeat(self, index: int, is_slow: bool, is_lost: bool) -> None:
         thread = self.pick(index)
-        thread.beat(is_lost=is_lost)
+        thread.heartbeat(is_lost=is_lost)
         if not is_slow:
             thread.finish_closing()
 
@@ -80,11 +80,11 @@ class StreamsGroupMachine(RuleBasedStateMachine):
         assert self.broker.group.state is (GroupState.STABLE if self.threads else GroupState.EMPTY)
         if not self.threads:
             return
-        active = [name for thread in self.threads for name in thread.has()]
+        active = [name for thread in self.threads for name in thread.task_ids()]
         assert sorted(active) == [f"{part}_{number}" for part in (0, 1) for number in range(3)]
         processes = {thread.process: None for thread in self.threads}
         copies = min(self.broker.standby_count, len(processes) - 1)
-        standbys = [name for thread in self.threads for name in thread.has(Role.STANDBY)]
+        standbys = [name for thread in self.threads for name in thread.task_ids(Role.STANDBY)]
         assert len(standbys) == 3 * copies
         save_count = len(self.broker.saved)
         for thread in self.threads:

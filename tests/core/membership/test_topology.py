@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.core.streams_clients import WORDS, internal, part
+from tests.support.core.streams_clients import WORD_COUNT, internal_topic, subtopology
 from tidings.core.membership.topology import StatusCode, Subtopology, Topology, fit, names_of
 from tidings.core.topics import Topic
 from tidings.types import Slot
@@ -13,7 +13,7 @@ def existing_topics(**counts: int) -> dict[str, Topic]:
 
 
 def test_internal_topics_inherit_the_partition_count_of_their_sources() -> None:
-    result = fit(WORDS, existing_topics(lines=3))
+    result = fit(WORD_COUNT, existing_topics(lines=3))
     assert [(topic.name, topic.partition_count) for topic in result.missing] == [
         ("words", 3),
         ("counts", 3),
@@ -24,14 +24,14 @@ def test_internal_topics_inherit_the_partition_count_of_their_sources() -> None:
 
 
 def test_subtopology_has_one_task_per_source_partition() -> None:
-    result = fit(WORDS, existing_topics(lines=3, words=3, counts=3))
+    result = fit(WORD_COUNT, existing_topics(lines=3, words=3, counts=3))
     assert result.task_counts == {"0": 3, "1": 3}
     assert (result.status, result.missing) == (None, ())
     assert result.topics == {b"lines": 3, b"words": 3, b"counts": 3}
 
 
 def test_topology_with_too_many_tasks_is_not_ready() -> None:
-    topology = Topology(0, [part(str(number), "a") for number in range(3)])
+    topology = Topology(0, [subtopology(str(number), "a") for number in range(3)])
     assert fit(topology, existing_topics(a=6_000)).is_ready
     result = fit(topology, existing_topics(a=7_000))
     assert not result.is_ready
@@ -40,7 +40,7 @@ def test_topology_with_too_many_tasks_is_not_ready() -> None:
 
 
 def test_status_lists_missing_source_topics() -> None:
-    topology = Topology(0, [part("0", "b", "a"), part("1", "c")])
+    topology = Topology(0, [subtopology("0", "b", "a"), subtopology("1", "c")])
     status = fit(topology, existing_topics(c=1)).status
     assert status == (StatusCode.MISSING_SOURCE_TOPICS, "Source topics a, b are missing.")
 
@@ -50,9 +50,9 @@ def test_chained_repartition_topic_inherits_the_partition_count() -> None:
     topology = Topology(
         0,
         [
-            part("0", repartitioned=(internal("second"),)),
-            part("1", repartitioned=(internal("first"),), sinks=("second",)),
-            part("2", "a", "b", sinks=("first",)),
+            subtopology("0", repartitioned=(internal_topic("second"),)),
+            subtopology("1", repartitioned=(internal_topic("first"),), sinks=("second",)),
+            subtopology("2", "a", "b", sinks=("first",)),
         ],
     )
     counts = fit(topology, existing_topics(a=2, b=5)).partition_counts
@@ -64,8 +64,8 @@ def test_foreign_key_join_topics_are_copartitioned_with_their_tables(
     orders: int, customers: int
 ) -> None:
     def side(name: str, table: str, reads: str, *writes: str) -> Subtopology:
-        return part(
-            name, table, repartitioned=(internal(reads),), sinks=writes, joined=(table, reads)
+        return subtopology(
+            name, table, repartitioned=(internal_topic(reads),), sinks=writes, joined=(table, reads)
         )
 
     topology = Topology(
@@ -73,7 +73,7 @@ def test_foreign_key_join_topics_are_copartitioned_with_their_tables(
         [
             side("0", "orders", "responses", "subscriptions", "grouped"),
             side("1", "customers", "subscriptions", "responses"),
-            part("2", repartitioned=(internal("grouped"),)),
+            subtopology("2", repartitioned=(internal_topic("grouped"),)),
         ],
     )
     missing = fit(topology, existing_topics(orders=orders, customers=customers)).missing
@@ -85,7 +85,11 @@ def test_foreign_key_join_topics_are_copartitioned_with_their_tables(
 
 def test_explicit_partition_count_of_a_repartition_topic_is_kept() -> None:
     topology = Topology(
-        0, [part("0", "a", sinks=("r",)), part("1", repartitioned=(internal("r", 7),))]
+        0,
+        [
+            subtopology("0", "a", sinks=("r",)),
+            subtopology("1", repartitioned=(internal_topic("r", 7),)),
+        ],
     )
     (missing,) = fit(topology, existing_topics(a=2)).missing
     assert missing.partition_count == 7
@@ -95,22 +99,25 @@ def test_explicit_partition_count_of_a_repartition_topic_is_kept() -> None:
     ("topology", "counts", "text"),
     [
         (
-            Topology(0, [part("0", "a", "b", joined=("a", "b"))]),
+            Topology(0, [subtopology("0", "a", "b", joined=("a", "b"))]),
             {"a": 2, "b": 3},
             "Topics that are joined need the same number of partitions: a has 2, b has 3",
         ),
         (
-            Topology(0, [part("0", "a", repartitioned=(internal("r", 3),), joined=("a", "r"))]),
+            Topology(
+                0,
+                [subtopology("0", "a", repartitioned=(internal_topic("r", 3),), joined=("a", "r"))],
+            ),
             {"a": 2},
             "a has 2, r has 3",
         ),
         (
-            Topology(0, [part("0", repartitioned=(internal("r"),), sinks=("r",))]),
+            Topology(0, [subtopology("0", repartitioned=(internal_topic("r"),), sinks=("r",))]),
             {},
             "no source topic feeds them: r",
         ),
-        (WORDS, {"lines": 2, "counts": 3}, "counts has 3 partitions, but needs 2"),
-        (WORDS, {"lines": 2, "words": 1}, "words has 1 partitions, but needs 2"),
+        (WORD_COUNT, {"lines": 2, "counts": 3}, "counts has 3 partitions, but needs 2"),
+        (WORD_COUNT, {"lines": 2, "words": 1}, "words has 1 partitions, but needs 2"),
     ],
 )
 def test_copartitioning_mismatch_is_reported(
@@ -125,23 +132,29 @@ def test_copartitioning_mismatch_is_reported(
 
 @pytest.mark.parametrize(("stated", "expected"), [(0, 4), (3, 3)])
 def test_joined_repartition_topics_have_equal_partition_counts(stated: int, expected: int) -> None:
-    joined = part("2", repartitioned=(internal("r", stated), internal("s")), joined=("r", "s"))
-    topology = Topology(0, [part("0", "a", sinks=("r",)), part("1", "b", sinks=("s",)), joined])
+    joined = subtopology(
+        "2", repartitioned=(internal_topic("r", stated), internal_topic("s")), joined=("r", "s")
+    )
+    topology = Topology(
+        0, [subtopology("0", "a", sinks=("r",)), subtopology("1", "b", sinks=("s",)), joined]
+    )
     counts = fit(topology, existing_topics(a=2, b=4)).partition_counts
     assert (counts["r"], counts["s"]) == (expected, expected)
 
 
 def test_repartition_topic_is_copartitioned_with_a_joined_source() -> None:
-    joined = part("1", "b", repartitioned=(internal("r"),), joined=("b", "r"), changelogs=("log",))
-    topology = Topology(0, [part("0", "a", sinks=("r",)), joined])
+    joined = subtopology(
+        "1", "b", repartitioned=(internal_topic("r"),), joined=("b", "r"), changelogs=("log",)
+    )
+    topology = Topology(0, [subtopology("0", "a", sinks=("r",)), joined])
     counts = fit(topology, existing_topics(a=9, b=4)).partition_counts
     assert (counts["r"], counts["log"]) == (4, 4)
 
 
 def test_source_topic_reused_as_changelog_is_not_created() -> None:
-    topology = Topology(0, [part("0", "a", "b", changelogs=("a",))])
+    topology = Topology(0, [subtopology("0", "a", "b", changelogs=("a",))])
     assert fit(topology, existing_topics(a=2, b=3)).task_counts == {"0": 3}
 
 
 def test_names_of_lists_each_topic_once() -> None:
-    assert names_of(WORDS) == ["lines", "words", "counts"]
+    assert names_of(WORD_COUNT) == ["lines", "words", "counts"]

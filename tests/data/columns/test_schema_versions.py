@@ -10,7 +10,7 @@ import fastavro
 import pytest
 
 import tidings
-from tests.support.iceberg.in_memory_table import KeptTable
+from tests.support.iceberg.in_memory_table import InMemoryTable
 from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.schemas.catalog import Catalog
 from tidings.data.schemas.topic_records import SCHEMA, Key, SchemaVersion
@@ -28,7 +28,7 @@ def schema_records(kind: str, schemas: list) -> list[tuple[bytes, bytes | None]]
     )
 
 
-def register(table: KeptTable, kind: str, schemas: list) -> None:
+def register(table: InMemoryTable, kind: str, schemas: list) -> None:
     table.catalog = Catalog()
     for record in schema_records(kind, schemas):
         table.catalog.apply(*record)
@@ -88,7 +88,7 @@ def test_avro_aliases_are_followed_through_all_versions(extra_fields: list) -> N
         avro(schemas, 2, {"amount": 2, "lines": [{"sku": "b"}], "m": {}}),
         avro(schemas, 3, {"total": 3, "lines": [{"sku": "c"}], "m": {}}),
     ]
-    table = KeptTable()
+    table = InMemoryTable()
     for count, value in enumerate(values, 1):
         register(table, "AVRO", schemas[:count])
         table.append([value])
@@ -102,7 +102,7 @@ def test_avro_aliases_are_followed_through_all_versions(extra_fields: list) -> N
 
 def test_rebuild_merges_columns_of_renamed_field() -> None:
     schemas = [record("Order", field("sum", "int")), record("Order", field("total", "int"))]
-    table = KeptTable()
+    table = InMemoryTable()
     register(table, "AVRO", schemas)
     table.append([avro(schemas, 1, {"sum": 1}), avro(schemas, 2, {"total": 2})])
     register(table, "AVRO", [schemas[0], record("Order", field("total", "int", "sum"))])
@@ -191,7 +191,7 @@ def test_connect_logical_types_apply_only_with_type_hint(converter: str) -> None
         (row,) = query_rows(kind, schemas, [value], hints)
         assert (row["value"]["payload"], row["raw"]) == (payload, None), hints
 
-    table = KeptTable()
+    table = InMemoryTable()
     register(table, kind, schemas)
     table.append([value])
     table.hints = "value:connect"

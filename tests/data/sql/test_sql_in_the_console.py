@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.servers.consoles import OWN_PAGE, Console, running_console
+from tests.support.servers.consoles import CSRF_HEADER, Console, running_console
 from tidings.testing import broker
 
 pytestmark = pytest.mark.real
@@ -23,7 +23,7 @@ def console() -> Iterator[Console]:
 
 def test_sql_endpoint_returns_results_errors_and_table_schemas(console: Console) -> None:
     def run_query(query: str) -> dict[str, object]:
-        status, body = console.ask("/api/sql", {"q": query}, headers=OWN_PAGE)
+        status, body = console.request("/api/sql", {"q": query}, headers=CSRF_HEADER)
         assert status == 200
         return json.loads(body.splitlines()[-1])
 
@@ -31,14 +31,18 @@ def test_sql_endpoint_returns_results_errors_and_table_schemas(console: Console)
     assert run_query("from ordres") == {
         "error": "topic ordres does not exist. Did you mean orders?"
     }
-    assert console.ask("/api/sql", {"q": "from orders"})[0] == 403, "cross-site request accepted"
+    assert console.request("/api/sql", {"q": "from orders"})[0] == 403, (
+        "cross-site request accepted"
+    )
     assert console.get("sql/topics")["topics"] == ["orders"]
     assert console.get("sql/topics/orders")["value.fruit"] == "text"
 
 
 def test_download_returns_all_rows_or_error(console: Console) -> None:
     def download(query: str, format_: str = "csv") -> dict[str, str]:
-        _, body = console.ask("/api/sql", {"q": query, "download": format_}, headers=OWN_PAGE)
+        _, body = console.request(
+            "/api/sql", {"q": query, "download": format_}, headers=CSRF_HEADER
+        )
         return json.loads(body.splitlines()[-1])
 
     assert download("select '=1' as n from range(1500)")["file"] == "n\n" + "'=1\n" * 1500

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.servers.fetched import duckdb_2
-from tests.support.servers.obtaining import needed
+from tests.support.servers.dependencies import duckdb_2
+from tests.support.servers.skipping import skip_if_missing
 
 SUITE = [
     "test_topics_as_tables.py",
@@ -29,7 +29,7 @@ sys.exit(pytest.main(sys.argv[1:]))
 
 @pytest.mark.real
 def test_queries_work_with_duckdb_2() -> None:
-    with needed():
+    with skip_if_missing():
         folder = duckdb_2()
     process = subprocess.run(
         [sys.executable, "-c", RUNNER, "-q", "-p", "no:cacheprovider", *SUITE],

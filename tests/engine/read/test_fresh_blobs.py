@@ -6,7 +6,14 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from tests.support.engine.lone_node import A, Mailbox, WatchedBlobs, WatchedOrder, make_log, running
+from tests.support.engine.single_node import (
+    A,
+    RecordingPeers,
+    WatchedBlobs,
+    WatchedOrder,
+    make_log,
+    running,
+)
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import InBlob
 from tidings.core.pages import PageFormat
@@ -39,7 +46,7 @@ async def publish_large(settings: Settings, peer_settings: Settings) -> tuple[in
     orders = [WatchedOrder(inner), WatchedOrder(inner)]
     blobs = [CountingBlobs(order) for order in orders]
     blobs[1]._blobs = blobs[0]._blobs
-    mailboxes = [Mailbox(name, NAMES) for name in NAMES]
+    mailboxes = [RecordingPeers(name, NAMES) for name in NAMES]
     logs = [
         make_log(
             orders[life], blobs[life], peers=mailboxes[life], life=life, settings=node_settings
@@ -96,7 +103,7 @@ async def test_tail_records_are_read_from_memory_after_page_is_sealed(
     orders = [WatchedOrder(inner), WatchedOrder(inner)]
     blobs = [CountingBlobs(order) for order in orders]
     blobs[1]._blobs = blobs[0]._blobs
-    mailboxes = [Mailbox(name, NAMES) for name in NAMES]
+    mailboxes = [RecordingPeers(name, NAMES) for name in NAMES]
     pages = PageFormat(5, 1000, 10**6, has_segments=True)
     settings = Settings(gossip_blob_bytes_max=gossip_bytes_max)
     logs = [
@@ -125,7 +132,7 @@ async def test_tail_records_are_read_from_memory_after_page_is_sealed(
 async def test_blob_is_gossiped_to_peers_only_after_it_is_stored() -> None:
     order = WatchedOrder(inline_bytes_max=3)
     blobs = WatchedBlobs(order)
-    mailbox = Mailbox("n0", ("n0", "n1", "n2"))
+    mailbox = RecordingPeers("n0", ("n0", "n1", "n2"))
     log = make_log(order, blobs, peers=mailbox, settings=GOSSIP_BLOBS)
     async with running(log), asyncio.TaskGroup() as tasks:
         blobs.lost_puts = 1

@@ -6,10 +6,10 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from tests.support.batch_builders import MadeRecord, batch_of
+from tests.support.batch_builders import SampleRecord, batch_of
 from tests.support.engine.distant_blobs import DistantBlobs
 from tests.support.kafka.broker_in_memory import call
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.engine.log import NewBatch
 from tidings.engine.settings import KIB, MIB, Settings
@@ -25,7 +25,7 @@ FIRST_PARTITION = TopicPartition("t", 0)
 
 
 def batch(number):
-    return batch_of([MadeRecord(value=b"%d" % number + bytes(10 * KIB))])
+    return batch_of([SampleRecord(value=b"%d" % number + bytes(10 * KIB))])
 
 
 def now_s():
@@ -42,7 +42,7 @@ async def backlog(blobs, partition_count=1, cache_bytes=4 * MIB) -> AsyncIterato
         submission_blob_bytes_max=100 * KIB,
     )
     order = MemoryOrderStore(inline_bytes_max=100)
-    async with lone_broker(order=order, blobs=blobs, log_settings=settings) as broker:
+    async with single_broker(order=order, blobs=blobs, log_settings=settings) as broker:
         await broker.log.create_topic("t", partition_count)
         names = [TopicPartition("t", number % partition_count) for number in range(BATCH_COUNT)]
         for results in [

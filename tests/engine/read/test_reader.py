@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.engine.upkeep.test_pages_and_checkpoints import fill_pages
-from tests.support.engine.lone_node import A, WatchedBlobs, WatchedOrder, make_log, running
+from tests.support.engine.single_node import A, WatchedBlobs, WatchedOrder, make_log, running
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.pages import IndexEntry
 from tidings.engine.journal import Missing

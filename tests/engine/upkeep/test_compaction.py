@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.support.engine.compacted_topic import (
-    EAGER,
+    EAGER_COMPACTION,
     FORMAT,
     ROUND_S,
     LoopClock,
@@ -20,7 +20,7 @@ from tests.support.engine.compacted_topic import (
     read,
     write_in_transaction,
 )
-from tests.support.engine.lone_node import A, running
+from tests.support.engine.single_node import A, running
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import CompactRecords, InTransaction, Operation, ProducerStamp
 from tidings.core.results import Done, Result
@@ -62,7 +62,7 @@ async def test_compaction_matches_kafka_model(rounds, compression, retention_s, 
     model = Model(retention_ms=1000 * retention_s)
     async with running(log):
         await log.create_topic(
-            "a", configs=EAGER | {"delete.retention.ms": f"{retention_s * 1000}"}
+            "a", configs=EAGER_COMPACTION | {"delete.retention.ms": f"{retention_s * 1000}"}
         )
         await asyncio.sleep(AFTER_CHECK_S)
         for appended in rounds:
@@ -101,7 +101,7 @@ async def test_stored_size_grows_with_keys_not_updates() -> None:
     stores = Stores()
     log = stores.log()
     async with running(log):
-        await log.create_topic("a", configs=EAGER)
+        await log.create_topic("a", configs=EAGER_COMPACTION)
         for _ in range(6):
             latest = await write_rounds(log, 40)
             await asyncio.sleep(4 * ROUND_S)
@@ -123,7 +123,7 @@ async def test_concurrent_compaction_on_several_nodes_loses_and_leaks_nothing() 
     # The nodes are unaware of each other, so each one runs compaction.
     logs = [stores.log(extent_batches_max=2) for _ in range(3)]
     async with running(*logs):
-        await logs[0].create_topic("a", configs=EAGER)
+        await logs[0].create_topic("a", configs=EAGER_COMPACTION)
         for _ in range(4):
             latest = await write_rounds(logs[0], 5)
             await asyncio.sleep(ROUND_S)
@@ -158,7 +158,7 @@ async def test_compaction_stops_after_losing_race_to_another_node(
     monkeypatch.setattr(Lane, "submit", lose_race)
     log = Stores().log(extent_batches_max=1)
     async with running(log):
-        await log.create_topic("a", configs=EAGER)
+        await log.create_topic("a", configs=EAGER_COMPACTION)
         await write_rounds(log, 2)
         await asyncio.sleep(4 * ROUND_S)
     # No attempt continued past its first, rejected extent.
@@ -173,7 +173,7 @@ async def test_interrupted_compaction_leaves_a_valid_partition(
     stores = Stores()
     log = stores.log(extent_batches_max=1, blob_timeout_s=1.0, compaction_interval_s=10**9)
     async with running(log):
-        await log.create_topic("a", configs=EAGER)
+        await log.create_topic("a", configs=EAGER_COMPACTION)
         latest = await write_rounds(log, 3)
         await append(log, (b"0", None))
         latest[b"0"] = None
@@ -204,7 +204,7 @@ async def test_retention_and_topic_deletion_remove_extents() -> None:
     stores = Stores()
     log = stores.log(extent_batches_max=2, retention_interval_s=1)
     async with running(log):
-        configs = EAGER | {"cleanup.policy": "compact,delete"}
+        configs = EAGER_COMPACTION | {"cleanup.policy": "compact,delete"}
         await log.create_topic("a", configs=configs)
         await write_rounds(log, 2, keys=10)
         await asyncio.sleep(ROUND_S)
@@ -254,7 +254,7 @@ async def test_topic_configs_control_when_compaction_runs(
 ) -> None:
     log = Stores().log()
     async with running(log):
-        await log.create_topic("a", configs=EAGER | configs)
+        await log.create_topic("a", configs=EAGER_COMPACTION | configs)
         await write_rounds(log, 3)
         await asyncio.sleep(2 * ROUND_S)
         assert (len(await read(log)) < 15) is is_due
@@ -280,7 +280,7 @@ async def test_active_segment_is_not_compacted_even_if_its_pages_are_durable(con
 async def test_newest_segment_bytes_are_not_compacted() -> None:
     log = Stores().log()
     async with running(log):
-        configs = EAGER | {"segment.ms": "10000000", "segment.bytes": "2000"}
+        configs = EAGER_COMPACTION | {"segment.ms": "10000000", "segment.bytes": "2000"}
         await log.create_topic("a", configs=configs)
         for _ in range(2):
             for _ in range(100):
@@ -294,7 +294,7 @@ async def test_newest_segment_bytes_are_not_compacted() -> None:
 async def test_raising_segment_ms_defers_pending_compaction() -> None:
     log = Stores().log()
     async with running(log):
-        configs = EAGER | {"segment.ms": "20000", "min.compaction.lag.ms": "60000"}
+        configs = EAGER_COMPACTION | {"segment.ms": "20000", "min.compaction.lag.ms": "60000"}
         await log.create_topic("a", configs=configs)
         await write_rounds(log, 3)
         await asyncio.sleep(40)
@@ -309,7 +309,7 @@ async def test_raising_segment_ms_defers_pending_compaction() -> None:
 async def test_segment_rolls_when_timestamps_span_segment_ms() -> None:
     log = Stores().log()
     async with running(log):
-        await log.create_topic("a", configs=EAGER | {"segment.ms": "1000000"})
+        await log.create_topic("a", configs=EAGER_COMPACTION | {"segment.ms": "1000000"})
         for time_ms in (1, 2, 3, 2_000_000, 2_000_001):
             await log.append(A, batch_of([(b"k", b"v")], time_ms), 1, max_timestamp_ms=time_ms)
         await asyncio.sleep(2 * ROUND_S)
@@ -334,7 +334,7 @@ async def test_max_compaction_lag_triggers_one_compaction_per_interval() -> None
 async def test_future_timestamp_blocks_compaction_only_of_later_records() -> None:
     log = Stores().log()
     async with running(log):
-        await log.create_topic("a", configs=EAGER | {"min.compaction.lag.ms": "1000"})
+        await log.create_topic("a", configs=EAGER_COMPACTION | {"min.compaction.lag.ms": "1000"})
         await append(log, (b"a", b"1"), (b"a", b"2"))
         data = batch_of([(b"a", b"3")], 10**9)
         await log.append(A, data, 1, max_timestamp_ms=10**9)
@@ -347,7 +347,7 @@ async def test_future_timestamp_blocks_compaction_only_of_later_records() -> Non
 async def test_time_lookup_works_after_compaction() -> None:
     log = Stores().log()
     async with running(log):
-        await log.create_topic("a", configs=EAGER)
+        await log.create_topic("a", configs=EAGER_COMPACTION)
         for time_ms, key in ((100, b"a"), (900, b"b"), (300, b"c"), (400, b"b"), (500, b"d")):
             await log.append(A, batch_of([(key, b"")], time_ms), 1, max_timestamp_ms=time_ms)
         assert (await newest(log, NO_THREADS, A)).offset == 1
@@ -368,7 +368,7 @@ async def test_time_lookup_works_after_compaction() -> None:
 async def test_aborted_records_are_removed_and_do_not_supersede_committed_ones() -> None:
     log = Stores().log()
     async with running(log):
-        await log.create_topic("a", configs=EAGER)
+        await log.create_topic("a", configs=EAGER_COMPACTION)
         await write_in_transaction(log, "one", is_commit=True)
         await write_in_transaction(log, "one", is_commit=False)
         assert log.state.aborted_between(A, Offset(0), Offset(6))
@@ -381,7 +381,7 @@ async def test_aborted_records_are_removed_and_do_not_supersede_committed_ones()
 async def test_compaction_stops_at_first_offset_of_open_transaction() -> None:
     log = Stores().log()
     async with running(log):
-        await log.create_topic("a", configs=EAGER)
+        await log.create_topic("a", configs=EAGER_COMPACTION)
         await append(log, (b"a", b"1"), (b"a", b"2"))
         coordinator = TransactionCoordinator(log, LoopClock())
         producer = await coordinator.register("open", 10**6)
@@ -405,14 +405,14 @@ async def test_fetch_racing_with_compaction_returns_no_aborted_records() -> None
     log, slow = stores.log(), SlowReads(stores)
     reader = stores.log(blobs=slow, compaction_interval_s=10**9, fresh_blob_bytes=0)
     async with running(log, reader):
-        await log.create_topic("a", configs=EAGER)
+        await log.create_topic("a", configs=EAGER_COMPACTION)
         await write_in_transaction(log, "one", is_commit=False)
         await append(log, (b"t", b"last"))
         await reader.barrier()
         slow.is_open.clear()
         async with asyncio.TaskGroup() as tasks:
             fetch_task = tasks.create_task(reader.fetch(A, Offset(0), 10**6))
-            await slow.is_asked.wait()
+            await slow.read_started.wait()
             await asyncio.sleep(2 * ROUND_S)
             await reader.barrier()
             assert not reader.state.aborted_between(A, Offset(0), Offset(4))
@@ -437,7 +437,7 @@ async def test_fetch_racing_with_deletion_returns_no_aborted_records(
         slow.is_open.clear()
         async with asyncio.TaskGroup() as tasks:
             fetch_task = tasks.create_task(read_first_batch(reader))
-            await slow.is_asked.wait()
+            await slow.read_started.wait()
             if recreate_topic:
                 await log.delete_topic("a")
                 await log.create_topic("a")
@@ -466,8 +466,8 @@ async def test_fetch_racing_with_two_topic_recreations_reads_newest_topic() -> N
         async with asyncio.TaskGroup() as tasks:
             fetch_task = tasks.create_task(read_first_batch(reader))
             for value in (b"1", b"2"):
-                await slow.is_asked.wait()
-                slow.is_asked.clear()
+                await slow.read_started.wait()
+                slow.read_started.clear()
                 await log.delete_topic("a")
                 await log.create_topic("a")
                 await append(log, (b"t", value))
@@ -492,7 +492,7 @@ async def read_first_batch(log: Log) -> list[bytes | None]:
 async def test_compaction_stops_when_its_topic_is_recreated() -> None:
     log = Stores().log(compaction_interval_s=10**9)
     async with running(log):
-        await log.create_topic("a", configs=EAGER)
+        await log.create_topic("a", configs=EAGER_COMPACTION)
         await write_rounds(log, 3)
         await asyncio.sleep(AFTER_CHECK_S)
         compactor = log._parts.compactor
@@ -502,7 +502,7 @@ async def test_compaction_stops_when_its_topic_is_recreated() -> None:
             result = await original_plan(name)
             assert result is not None, "nothing to compact"
             await log.delete_topic("a")
-            await log.create_topic("a", configs=EAGER)
+            await log.create_topic("a", configs=EAGER_COMPACTION)
             return result
 
         compactor._plan = plan_then_recreate

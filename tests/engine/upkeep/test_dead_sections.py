@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.engine.lone_node import (
+from tests.support.engine.single_node import (
     A,
     WatchedBlobs,
     WatchedOrder,

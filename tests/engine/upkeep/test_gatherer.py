@@ -5,14 +5,14 @@ import asyncio
 import pytest
 
 from tests.support.engine.compacted_topic import (
-    EAGER,
+    EAGER_COMPACTION,
     ROUND_S,
     Stores,
     append,
     read,
     write_in_transaction,
 )
-from tests.support.engine.lone_node import A, running
+from tests.support.engine.single_node import A, running
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.extents import Extent
 from tidings.engine.log import Log
@@ -57,7 +57,7 @@ async def test_gathered_extents_are_compacted_after_policy_change(
         await append(log, (b"gone", None))
         await fill_pages(log, PAGE_COUNT, every=every)
         assert not all(extent.is_compacted for extent in extents_of(log))
-        await log.alter_topic("a", {**EAGER, "delete.retention.ms": "100000"})
+        await log.alter_topic("a", {**EAGER_COMPACTION, "delete.retention.ms": "100000"})
         newest = {b"%d" % (n % 7): b"%d" % n for n in range(0, PAGE_COUNT, every)}
         for key in (b"x", b"y"):
             # The tombstone is removed by the first compaction after its retention time.

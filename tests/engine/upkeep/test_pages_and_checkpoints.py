@@ -5,7 +5,7 @@ from itertools import pairwise
 
 import pytest
 
-from tests.support.engine.lone_node import (
+from tests.support.engine.single_node import (
     A,
     WatchedBlobs,
     WatchedOrder,

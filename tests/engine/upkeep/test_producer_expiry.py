@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.support.engine.compacted_topic import Stores
-from tests.support.engine.lone_node import A, running
+from tests.support.engine.single_node import A, running
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import ProducerStamp
 from tidings.core.idle_producers import EARLY_EXPIRY_MS, PRODUCER_IDLE_MS_MAX

@@ -6,7 +6,14 @@ from random import Random
 
 import pytest
 
-from tests.support.engine.lone_node import A, Mailbox, WatchedBlobs, WatchedOrder, read_all, running
+from tests.support.engine.single_node import (
+    A,
+    RecordingPeers,
+    WatchedBlobs,
+    WatchedOrder,
+    read_all,
+    running,
+)
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.pages import PageFormat
 from tidings.engine.log import Log, NewBatch
@@ -37,7 +44,7 @@ def new_log(
     return Log(
         order,
         blobs,
-        peers=Mailbox(),
+        peers=RecordingPeers(),
         clock=LoopClock(),
         rng=Random(f"life {life}"),
         settings=settings,

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.engine.lone_node import (
+from tests.support.engine.single_node import (
     A,
     WatchedBlobs,
     WatchedOrder,
@@ -148,14 +148,14 @@ async def test_pending_deletions_of_rewritten_page_complete_after_page_dies() ->
     async with running(log):
         await fill(log)
         await delete_busy(log)
-        stores.blobs.keeps_all = True
+        stores.blobs.refuses_deletes = True
         await settle(log)
         unswept = list(log.state.collection.unswept)
         assert unswept
         await log.delete_records(A, log.state.end_offset(A))
         await settle(log)
         assert set(unswept) <= set(log.state.collection.dead_pages)
-        stores.blobs.keeps_all = False
+        stores.blobs.refuses_deletes = False
         await settle(log)
         blob_kinds = {name.split("/")[0] for name in stores.blobs.names()}
         assert blob_kinds == {"checkpoint"}

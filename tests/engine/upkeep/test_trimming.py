@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.engine.lone_node import (
+from tests.support.engine.single_node import (
     A,
     WatchedBlobs,
     WatchedOrder,
@@ -152,7 +152,7 @@ async def test_j3_checkpoint_is_not_published_if_store_rolls_back_during_read_ba
 async def test_checkpoint_is_stored_once_if_blob_store_cannot_delete() -> None:
     order = WatchedOrder()
     blobs = WatchedBlobs(order)
-    blobs.keeps_all = True
+    blobs.refuses_deletes = True
     log = new_log_with_trimming(order, blobs)
     async with running(log):
         await fill(log, 35)
@@ -223,7 +223,7 @@ async def test_slot_trimmed_before_its_page_is_durable_raises_corrupt() -> None:
 @on_virtual_time
 async def test_indeterminate_append_is_resolved_after_its_slot_is_trimmed() -> None:
     order = WatchedOrder()
-    order.tells_entry = False
+    order.returns_occupying_entry = False
     blobs = WatchedBlobs(order)
     log, other = new_log_with_trimming(order, blobs), new_log_with_trimming(order, blobs, life=2)
     async with running(log, other), asyncio.TaskGroup() as tasks:

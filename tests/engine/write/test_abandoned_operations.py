@@ -6,7 +6,14 @@ from random import Random
 
 import pytest
 
-from tests.support.engine.lone_node import A, Mailbox, Midnight, WatchedOrder, read_all, running
+from tests.support.engine.single_node import (
+    A,
+    FrozenClock,
+    RecordingPeers,
+    WatchedOrder,
+    read_all,
+    running,
+)
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import ANY_TOPIC, AlterTopic, Append, CommitOffsets, DeleteTopic
 from tidings.engine.log import Log, NewBatch
@@ -61,7 +68,13 @@ def after_outage(
         inner, blobs = MemoryOrderStore(), MemoryBlobStore()
         order = PartitionedOrder(inner)
         first, second = (
-            Log(store, blobs, peers=Mailbox(name, (name,)), clock=Midnight(), rng=Random(name))
+            Log(
+                store,
+                blobs,
+                peers=RecordingPeers(name, (name,)),
+                clock=FrozenClock(),
+                rng=Random(name),
+            )
             for name, store in (("n1", order), ("n2", inner))
         )
         async with running(first, second), asyncio.TaskGroup() as tasks:
@@ -130,7 +143,7 @@ def test_abandoning_one_operation_does_not_affect_another() -> None:
 @on_virtual_time
 async def test_topic_operations_include_the_topic_id(kind: type) -> None:
     order = WatchedOrder()
-    log = Log(order, MemoryBlobStore(), peers=Mailbox(), clock=Midnight(), rng=Random(1))
+    log = Log(order, MemoryBlobStore(), peers=RecordingPeers(), clock=FrozenClock(), rng=Random(1))
     async with running(log):
         await log.create_topic("a")
         topic_id = log.state.topics["a"].topic_id
@@ -149,7 +162,7 @@ async def test_topic_operations_include_the_topic_id(kind: type) -> None:
 @on_virtual_time
 async def test_offset_commits_in_an_append_include_topic_ids() -> None:
     order = WatchedOrder()
-    log = Log(order, MemoryBlobStore(), peers=Mailbox(), clock=Midnight(), rng=Random(1))
+    log = Log(order, MemoryBlobStore(), peers=RecordingPeers(), clock=FrozenClock(), rng=Random(1))
     async with running(log):
         await log.create_topic("a")
         topic_id = log.state.topics["a"].topic_id

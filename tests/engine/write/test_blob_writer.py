@@ -51,7 +51,7 @@ async def test_hung_puts_are_hedged_and_then_cancelled(hung_count):
     blobs.hangs = lambda _: next(hangs)
     assert await timed_put(writer) < 1.5
     assert len(blobs.put_sizes) == 2 + hung_count
-    assert blobs.flying_bytes == 0
+    assert blobs.in_flight_bytes == 0
 
 
 @on_virtual_time
@@ -68,7 +68,7 @@ async def test_put_times_out_without_progress():
     with pytest.raises(NotStored, match="completed no upload for 10 s"):
         await timed_put(BlobWriter(blobs, HEDGING))
     assert asyncio.get_running_loop().time() == STALL_S_MIN
-    assert blobs.flying_bytes == 0
+    assert blobs.in_flight_bytes == 0
 
 
 @on_virtual_time

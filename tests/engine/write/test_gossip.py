@@ -6,10 +6,10 @@ from contextlib import suppress
 import msgspec
 import pytest
 
-from tests.support.engine.lone_node import (
+from tests.support.engine.single_node import (
     CREATE_A,
     A,
-    Mailbox,
+    RecordingPeers,
     WatchedBlobs,
     WatchedOrder,
     append_of,
@@ -44,7 +44,7 @@ class TwoNodes:
         inner = MemoryOrderStore()
         self.orders = {name: WatchedOrder(inner) for name in NAMES}
         blobs = WatchedBlobs(self.orders["n0"])
-        self.mail = {name: Mailbox(name, NAMES) for name in NAMES}
+        self.mail = {name: RecordingPeers(name, NAMES) for name in NAMES}
         self.logs = {
             name: make_log(
                 self.orders[name], blobs, peers=self.mail[name], settings=settings, life=life

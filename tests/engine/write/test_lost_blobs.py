@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from tests.support.engine.lone_node import A, Mailbox, make_log, read_all, running
+from tests.support.engine.single_node import A, RecordingPeers, make_log, read_all, running
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.pages import PageFormat
 from tidings.ports import AppendOutcome, BlobsLost, Unsettled
@@ -63,7 +63,7 @@ async def test_data_blob_lost_before_its_entry_is_stored_again(
             await log.append(A, value, create_topic=True)
     assert not order.lost
     async with running(
-        other := make_log(order, blobs, peers=Mailbox("n1", ("n1",)), page_format=FORMAT)
+        other := make_log(order, blobs, peers=RecordingPeers("n1", ("n1",)), page_format=FORMAT)
     ):
         assert await read_all(other) == [b"small", LARGE, b"last"]
 
@@ -81,6 +81,6 @@ async def test_lost_index_segment_or_checkpoint_is_stored_again(lost: str) -> No
     assert not order.lost
     assert order._trimmed, "the journal was never trimmed"
     async with running(
-        other := make_log(order, blobs, peers=Mailbox("n1", ("n1",)), page_format=FORMAT)
+        other := make_log(order, blobs, peers=RecordingPeers("n1", ("n1",)), page_format=FORMAT)
     ):
         assert await read_all(other) == values

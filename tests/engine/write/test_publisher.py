@@ -5,10 +5,10 @@ from random import Random
 
 import pytest
 
-from tests.support.engine.lone_node import (
+from tests.support.engine.single_node import (
     CREATE_A,
     A,
-    Mailbox,
+    RecordingPeers,
     WatchedBlobs,
     WatchedOrder,
     append_of,
@@ -56,7 +56,7 @@ async def test_append_with_a_lost_response_is_not_duplicated(
     script: list[str], tells_entry: bool
 ) -> None:
     order = WatchedOrder()
-    order.tells_entry = tells_entry
+    order.returns_occupying_entry = tells_entry
     log = make_log(order, WatchedBlobs(order))
     async with running(log):
         order.script = [*script]
@@ -73,7 +73,7 @@ async def test_append_moves_to_the_next_slot_if_a_rival_wins_during_a_retry(
     tells_entry: bool,
 ) -> None:
     order = WatchedOrder()
-    order.tells_entry = tells_entry
+    order.returns_occupying_entry = tells_entry
     log = make_log(order, WatchedBlobs(order))
     async with running(log):
         order.script = ["unsettled"]
@@ -191,7 +191,7 @@ async def test_u4_full_store_gives_a_definite_error_and_then_recovers() -> None:
 @on_virtual_time
 async def test_u4_full_store_does_not_reject_an_append_with_an_unknown_outcome() -> None:
     order = WatchedOrder()
-    order.tells_entry = False
+    order.returns_occupying_entry = False
     log = make_log(order, WatchedBlobs(order))
     async with running(log):
         await log.create_topic("a")
@@ -203,7 +203,7 @@ async def test_u4_full_store_does_not_reject_an_append_with_an_unknown_outcome()
 @on_virtual_time
 async def test_u4_full_store_does_not_reject_a_forwarded_submission() -> None:
     order = WatchedOrder()
-    peers = Mailbox("n0", ("n0", "n1", "n2", "n3"))
+    peers = RecordingPeers("n0", ("n0", "n1", "n2", "n3"))
     log = make_log(order, WatchedBlobs(order), peers=peers)
     async with running(log):
         order.script = ["refused", "refused"]

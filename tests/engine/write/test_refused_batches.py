@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from tests.support.engine.lone_node import (
+from tests.support.engine.single_node import (
     A,
     WatchedBlobs,
     WatchedOrder,

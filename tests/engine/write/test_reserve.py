@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from tests.core.test_entry import EVERY_OPERATION
-from tests.support.engine.lone_node import A, WatchedBlobs, WatchedOrder, make_log, running
+from tests.support.engine.single_node import A, WatchedBlobs, WatchedOrder, make_log, running
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import (
     AddToTransaction,

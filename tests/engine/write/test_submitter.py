@@ -6,9 +6,9 @@ from random import Random
 
 import pytest
 
-from tests.support.engine.lone_node import (
+from tests.support.engine.single_node import (
     A,
-    Mailbox,
+    RecordingPeers,
     WatchedBlobs,
     WatchedOrder,
     create_of,
@@ -125,7 +125,7 @@ async def test_request_too_large_for_an_entry_is_rejected_atomically() -> None:
 @on_virtual_time
 async def test_requests_near_the_entry_limit_are_stored_or_refused() -> None:
     order = WatchedOrder(MemoryOrderStore(entry_bytes_max=2000))
-    peers = Mailbox("n2147483647", ("n2147483647",))
+    peers = RecordingPeers("n2147483647", ("n2147483647",))
     log = make_log(order, WatchedBlobs(order), peers=peers)
     version = 0
     async with running(log):

@@ -14,7 +14,7 @@ from statistics import median
 import pytest
 
 from tests.support.engine.distant_blobs import DistantBlobs
-from tests.support.engine.lone_node import WatchedOrder, make_log, read_all, running
+from tests.support.engine.single_node import WatchedOrder, make_log, read_all, running
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.blob_numbers import number_of
 from tidings.core.entry import DoomBlobs, ProducerStamp
@@ -109,7 +109,7 @@ async def test_bulk_uploads_run_in_parallel_within_the_byte_limit():
             await results
         assert now_s() < 8 * PUT_S
         assert max(node.blobs.put_sizes) <= ENGINE.submission_blob_bytes_max
-        assert 8 * MIB < node.blobs.flying_bytes_max <= 24 * MIB
+        assert 8 * MIB < node.blobs.in_flight_bytes_max <= 24 * MIB
 
 
 @on_virtual_time

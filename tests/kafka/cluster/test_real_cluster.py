@@ -22,7 +22,7 @@ from tests.support.cluster.real_cluster import (
     Load,
     Member,
     RealCluster,
-    all_know,
+    all_know_broker_count,
     cluster_on,
     committed,
     coordinator_of,
@@ -30,14 +30,14 @@ from tests.support.cluster.real_cluster import (
     leaders_of,
     metadata_from,
     numbers,
-    printed,
+    output_of,
     quiet,
     read_all,
-    read_known,
-    until,
+    read_count,
+    wait_until,
 )
 from tests.support.servers.databases import Server
-from tests.support.servers.obtaining import obtained
+from tests.support.servers.skipping import start_or_skip
 from tidings.client.connection import Connection, connect
 from tidings.protocol.batches.compression import Compression
 from tidings.protocol.batches.records import NO_PRODUCER, RecordFields, encode_batch
@@ -64,7 +64,7 @@ POSTGRES, ETCD_AND_S3 = "postgres", "etcd and s3"
 
 @pytest.fixture(scope="module")
 def cluster(request: pytest.FixtureRequest) -> Iterator[RealCluster]:
-    with obtained(lambda: cluster_on(request.param)) as cluster:
+    with start_or_skip(lambda: cluster_on(request.param)) as cluster:
         yield cluster
 
 
@@ -75,10 +75,12 @@ on_etcd_and_s3 = pytest.mark.parametrize("cluster", [ETCD_AND_S3], indirect=True
 @pytest.fixture
 def topic(cluster: RealCluster) -> str:
     """Create a topic, wait until all brokers list it, and return its name."""
-    until(lambda: all_know(cluster.brokers, BROKERS))
+    wait_until(lambda: all_know_broker_count(cluster.brokers, BROKERS))
     name = f"news-{next(_topic_numbers)}"
     create_topic(cluster, name)
-    until(lambda: all(name in metadata_from(broker.address).topics for broker in cluster.brokers))
+    wait_until(
+        lambda: all(name in metadata_from(broker.address).topics for broker in cluster.brokers)
+    )
     return name
 
 
@@ -87,7 +89,7 @@ def test_schema_ids_are_unique_across_brokers(
     cluster: RealCluster,
 ) -> None:
     matches = [
-        re.search(r"schema registry is at (\S+)", printed(broker)) for broker in cluster.brokers
+        re.search(r"schema registry is at (\S+)", output_of(broker)) for broker in cluster.brokers
     ]
     urls = [match[1] for match in matches if match]
     assert len(urls) == BROKERS
@@ -133,11 +135,13 @@ def test_cluster_survives_a_killed_broker(cluster: RealCluster, topic: str) -> N
     with Load(cluster, topic, is_idempotent=True).running() as load:
         load.await_more()
         victim.kill()
-        until(lambda: all_know([cluster.brokers[0], cluster.brokers[2]], BROKERS - 1))
+        wait_until(
+            lambda: all_know_broker_count([cluster.brokers[0], cluster.brokers[2]], BROKERS - 1)
+        )
         load.await_more()
         victim.start()
         load.await_more()
-        until(lambda: all_know(cluster.brokers, BROKERS))
+        wait_until(lambda: all_know_broker_count(cluster.brokers, BROKERS))
     assert load.failures == []
     assert numbers(read_all(cluster.bootstrap, topic)) == numbers(load.acknowledged)
 
@@ -150,7 +154,7 @@ def test_rolling_restart_causes_no_produce_errors(cluster: RealCluster, topic: s
             broker.stop()
             broker.start()
     assert load.failures == []
-    until(lambda: all_know(cluster.brokers, BROKERS))
+    wait_until(lambda: all_know_broker_count(cluster.brokers, BROKERS))
     assert {*read_all(cluster.bootstrap, topic)} == {*load.acknowledged}
 
 
@@ -166,19 +170,19 @@ def test_group_keeps_committing_after_coordinator_failure(
         Member(cluster, topic, group).running() as second,
     ):
         with Load(cluster, topic, is_idempotent=True).running() as load:
-            until(lambda: first.values and second.values)
+            wait_until(lambda: first.values and second.values)
             victim = cluster.broker_at(coordinator_of(cluster, group))
-            until(lambda: len(committed(cluster, group, topic)) == PARTITIONS)
+            wait_until(lambda: len(committed(cluster, group, topic)) == PARTITIONS)
             before = committed(cluster, group, topic)
             victim.kill() if fault == "kill" else victim.pause()
             others = [broker for broker in cluster.brokers if broker is not victim]
-            until(lambda: all_know(others, BROKERS - 1))
-            until(lambda: has_advanced(cluster, group, topic, before))
+            wait_until(lambda: all_know_broker_count(others, BROKERS - 1))
+            wait_until(lambda: has_advanced(cluster, group, topic, before))
             after = committed(cluster, group, topic)
             victim.start() if fault == "kill" else victim.resume()
-            until(lambda: all_know(cluster.brokers, BROKERS))
-            until(lambda: has_advanced(cluster, group, topic, after))
-        until(lambda: {*load.acknowledged} <= {*first.values, *second.values})
+            wait_until(lambda: all_know_broker_count(cluster.brokers, BROKERS))
+            wait_until(lambda: has_advanced(cluster, group, topic, after))
+        wait_until(lambda: {*load.acknowledged} <= {*first.values, *second.values})
     assert load.failures == []
 
 
@@ -201,7 +205,7 @@ def test_resumed_broker_rejects_a_request_received_while_paused(
                 stale_request = tasks.create_task(produce_once(old, topic, b"1"))
                 # Give the task time to send the request.
                 await asyncio.sleep(0.1)
-                until(lambda: all_know(others, BROKERS - 1))
+                wait_until(lambda: all_know_broker_count(others, BROKERS - 1))
                 new = await connect(*address_of(others[0]))
                 assert await produce_once(new, topic, b"1") == ErrorCode.none
                 new.close()
@@ -211,7 +215,7 @@ def test_resumed_broker_rejects_a_request_received_while_paused(
         assert stale_request.result() == ErrorCode.not_leader_or_follower
 
     asyncio.run(main())
-    until(lambda: all_know(cluster.brokers, BROKERS))
+    wait_until(lambda: all_know_broker_count(cluster.brokers, BROKERS))
     assert read_all(victim.address, topic) == [b"1"]
 
 
@@ -258,14 +262,14 @@ def test_store_outage_fails_writes_but_not_reads_and_recovers(
         error = produce_error(cluster, topic)
         assert error is not None
         assert error.code() in RETRIABLE, error
-        records = read_known(cluster.bootstrap, topic, len(load.acknowledged))
+        records = read_count(cluster.bootstrap, topic, len(load.acknowledged))
         assert {*records} >= {*load.acknowledged}
-        until(lambda: f"the {store.removesuffix('s')} store " in cluster.trouble(0))
+        wait_until(lambda: f"the {store.removesuffix('s')} store " in cluster.unready_reason(0))
         assert cluster.is_healthy(0)
     finally:
         server.start() if fault == "kill" else server.resume()
-    until(lambda: produce_error(cluster, topic) is None)
-    until(lambda: all(map(cluster.is_ready, range(BROKERS))))
+    wait_until(lambda: produce_error(cluster, topic) is None)
+    wait_until(lambda: all(map(cluster.is_ready, range(BROKERS))))
 
 
 def produce_error(cluster: RealCluster, topic: str) -> KafkaError | None:

@@ -17,13 +17,13 @@ from tests.support.cluster.real_cluster import (
     WAIT_TIMEOUT_S,
     metadata_from,
     quiet,
-    until,
+    wait_until,
     with_retries,
 )
 from tests.support.servers import databases
-from tests.support.servers.members import member
-from tests.support.servers.obtaining import obtained
+from tests.support.servers.members import cluster_member
 from tests.support.servers.ports import free_port
+from tests.support.servers.skipping import start_or_skip
 from tidings.client.cluster import join
 
 # Imported dynamically, because the type checker would resolve `kafka` to tests/kafka.
@@ -56,7 +56,7 @@ def two_brokers() -> Iterator[list[Endpoints]]:
             ports.append(free_port())
             listen = ["--listen", f"outside={OUTSIDE}:{ports[-1]}"]
             advertise = ["--advertise", f"outside={OUTSIDE}:{ports[-1]}"]
-            brokers.append(member(stack, [*options, *listen, *advertise]))
+            brokers.append(cluster_member(stack, [*options, *listen, *advertise]))
         for broker in brokers:
             broker.begin_start()
         for broker in brokers:
@@ -64,7 +64,7 @@ def two_brokers() -> Iterator[list[Endpoints]]:
         inside = sorted(broker.address for broker in brokers)
         outside = sorted(f"{OUTSIDE}:{port}" for port in ports)
         listeners = [Endpoints(INSIDE, inside[0], inside), Endpoints(OUTSIDE, outside[0], outside)]
-        until(
+        wait_until(
             lambda: all(
                 bootstrap_addresses(listener) == listener.addresses for listener in listeners
             )
@@ -74,7 +74,7 @@ def two_brokers() -> Iterator[list[Endpoints]]:
 
 @pytest.fixture(scope="module")
 def listeners() -> Iterator[list[Endpoints]]:
-    with obtained(two_brokers) as endpoints:
+    with start_or_skip(two_brokers) as endpoints:
         yield endpoints
 
 
@@ -95,8 +95,8 @@ def test_clients_get_the_addresses_of_their_listener(
     listeners: list[Endpoints],
 ) -> None:
     for listener in listeners:
-        until(lambda listener=listener: described_brokers(listener) == listener.addresses)
-        until(
+        wait_until(lambda listener=listener: described_brokers(listener) == listener.addresses)
+        wait_until(
             lambda listener=listener: (
                 asyncio.run(coordinator_addresses(listener)) == listener.addresses
             )
@@ -147,7 +147,7 @@ def test_records_written_on_one_listener_are_read_on_the_other(
         consumed.extend(record.value() or b"" for record in consumer.consume(60, 0.1))
         return len(consumed) >= len(values)
 
-    until(has_all)
+    wait_until(has_all)
     consumer.commit(asynchronous=False)
     partitions = [TopicPartition(topic, partition) for partition in range(PARTITIONS)]
     committed = with_retries(lambda: consumer.committed(partitions, timeout=WAIT_TIMEOUT_S))
@@ -179,6 +179,6 @@ def test_kafka_python_produces_and_consumes_on_each_listener(
             consumed.extend(record.value for record in records)
         return len(consumed) >= PARTITIONS
 
-    until(has_all)
+    wait_until(has_all)
     consumer.close()
     assert sorted(consumed) == [b"%d" % partition for partition in range(PARTITIONS)]

@@ -11,12 +11,18 @@ from click.testing import CliRunner
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient
 
-from tests.support.cluster.real_cluster import WAIT_TIMEOUT_S, printed, quiet, until, with_retries
+from tests.support.cluster.real_cluster import (
+    WAIT_TIMEOUT_S,
+    output_of,
+    quiet,
+    wait_until,
+    with_retries,
+)
 from tests.support.servers import databases
 from tests.support.servers.databases import Server
-from tests.support.servers.members import member
-from tests.support.servers.obtaining import obtained
+from tests.support.servers.members import cluster_member
 from tests.support.servers.ports import free_port
+from tests.support.servers.skipping import start_or_skip
 from tidings.cli import main
 from tidings.client.metrics_client import read_page
 
@@ -34,7 +40,7 @@ class SecureCluster(NamedTuple):
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SecureCluster]:
     folder = tmp_path_factory.mktemp("certificates")
-    with obtained(lambda: secure_cluster(folder)) as secured:
+    with start_or_skip(lambda: secure_cluster(folder)) as secured:
         yield secured
 
 
@@ -49,7 +55,7 @@ def secure_cluster(folder: Path) -> Iterator[SecureCluster]:
         store = stack.enter_context(databases.postgres())
         ports = [free_port() for _ in range(4)]
         brokers = [
-            member(
+            cluster_member(
                 stack,
                 [
                     *("--store", databases.postgres_url(store.address)),
@@ -93,7 +99,7 @@ def test_clients_get_the_addresses_of_secure_listeners(
         return sorted(f"{broker.host}:{broker.port}" for broker in metadata.brokers.values())
 
     for index in range(2):
-        until(lambda index=index: advertised(index) == sorted(cluster.addresses))
+        wait_until(lambda index=index: advertised(index) == sorted(cluster.addresses))
 
 
 def test_user_added_on_one_broker_can_authenticate_on_the_other(
@@ -114,5 +120,5 @@ def test_brokers_connect_to_each_other_with_tls(cluster: SecureCluster) -> None:
     def connected(url: str) -> float:
         return sum(sample.value for sample in read_page(url).get("tidings_gossip_connected", ()))
 
-    until(lambda: [connected(url) for url in cluster.metrics] == [1, 1])
-    assert not any("refused a connection" in printed(broker) for broker in cluster.brokers)
+    wait_until(lambda: [connected(url) for url in cluster.metrics] == [1, 1])
+    assert not any("refused a connection" in output_of(broker) for broker in cluster.brokers)

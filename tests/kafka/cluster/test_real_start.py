@@ -9,7 +9,7 @@ from contextlib import contextmanager
 import pytest
 
 from tests.support.servers import databases
-from tests.support.servers.obtaining import obtained
+from tests.support.servers.skipping import start_or_skip
 
 pytestmark = pytest.mark.real
 
@@ -19,7 +19,7 @@ WAIT_TIMEOUT_S = 60.0
 @pytest.fixture(scope="module")
 def server() -> Iterator[databases.Server]:
     """A PostgreSQL server that tests can stop and start."""
-    with obtained(databases.postgres) as postgres:
+    with start_or_skip(databases.postgres) as postgres:
         yield postgres
 
 

@@ -14,7 +14,7 @@ from tests.kafka.handlers.test_configs import (
     value_of,
 )
 from tests.support.kafka.broker_in_memory import call
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 
 DYNAMIC, DEFAULT = 7, 5
@@ -31,7 +31,7 @@ async def list_subscriptions(broker):
 
 @on_virtual_time
 async def test_subscription_is_created_described_listed_and_deleted():
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         creation = subscription(change("metrics", SET, "a."), change("match", SET, "client_id=x.*"))
         assert await alter(broker, creation, validate_only=True) == [ErrorCode.none]
         assert await list_subscriptions(broker) == []
@@ -53,7 +53,7 @@ async def test_subscription_is_created_described_listed_and_deleted():
 )
 @on_virtual_time
 async def test_invalid_subscription_is_rejected(name, value):
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         errors = await alter(broker, subscription(change(name, SET, value)))
         assert errors == [ErrorCode.invalid_request]
         assert await list_subscriptions(broker) == []

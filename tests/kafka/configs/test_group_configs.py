@@ -9,7 +9,7 @@ from kio.schema.errors import ErrorCode
 
 from tests.kafka.handlers.test_consumer_groups import heartbeat, partitions_of
 from tests.support.kafka.broker_in_memory import call
-from tests.support.kafka.group_requests import T_ID, in_every_version, once, serving
+from tests.support.kafka.group_requests import T_ID, in_every_version, run_once, serving
 from tidings.inputs.config_type import InvalidConfig
 from tidings.kafka.broker import Broker
 from tidings.kafka.configs.group_configs import parse_group_configs
@@ -61,13 +61,13 @@ async def test_group_config_is_set_applied_and_removed(version: int) -> None:
         assert not broker.log.state.shared.by_name
 
 
-@once
+@run_once
 async def test_group_config_defaults_to_the_broker_setting() -> None:
     async with serving(group_consumer_session_timeout_ms=9_000) as broker:
         assert (await describe(broker))[SESSION] == ("9000", 4)
 
 
-@once
+@run_once
 async def test_group_waits_for_the_assignment_interval() -> None:
     async with serving() as broker:
         configs: dict[str, Any] = {"assignment.interval.ms": "2000"}
@@ -118,7 +118,7 @@ def test_invalid_share_auto_offset_reset_is_rejected(value: str) -> None:
         parse_group_configs({"share.auto.offset.reset": value})
 
 
-@once
+@run_once
 async def test_share_and_streams_defaults_fall_back_to_consumer_defaults() -> None:
     settings = {
         "group_consumer_heartbeat_interval_ms": 700,
@@ -137,7 +137,7 @@ async def test_share_and_streams_defaults_fall_back_to_consumer_defaults() -> No
         assert (await describe(broker))["streams.num.standby.replicas"] == ("1", 4)
 
 
-@once
+@run_once
 async def test_group_configs_may_exceed_kafka_limits_by_default() -> None:
     configs = {"share.record.lock.duration.ms": "3600000"}
     for group_type in ("consumer", "share", "streams"):
@@ -190,7 +190,7 @@ def test_group_type_max_size_overrides_group_max_size(settings, code) -> None:
     run(main())
 
 
-@once
+@run_once
 async def test_synonyms_include_the_broker_config_only_if_set() -> None:
     async def synonyms(broker: Broker, name: str) -> list[tuple[str, str, int]]:
         resource = {"resource_type": GROUP, "resource_name": "g", "configuration_keys": [name]}

@@ -10,7 +10,7 @@ from tests.support.kafka.simulated_group import REBALANCE_MS, REQUEST_S_MAX, SES
 from tidings.testing.loop import run
 
 SETTLE_S = (
-    4 * (SESSION_MS + REBALANCE_MS) / 1000 + 4 * REQUEST_S_MAX + simulated_coordinators.SLEEP_S_MAX
+    4 * (SESSION_MS + REBALANCE_MS) / 1000 + 4 * REQUEST_S_MAX + simulated_coordinators.PAUSE_S_MAX
 )
 
 SEEDS = range(25)
@@ -42,7 +42,7 @@ async def simulate(seed: int) -> dict[str, int]:
         calm_s = max(0, sum(moves) - TROUBLE_S) + SETTLE_S
         await disturb_and_settle(world, nemesis, calm_s)
         brokers.cancel()
-    return world.seen.counts
+    return world.observations.counts
 
 
 def test_group_stabilizes_and_fences_commits_of_old_generations() -> None:

@@ -7,7 +7,7 @@ from kio.schema.errors import ErrorCode
 
 from tests.support.kafka.broker_in_memory import call
 from tests.support.kafka.group_requests import join
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.kafka.groups.turnstile import ARRIVALS_PER_TURN
 from tidings.kafka.server import request_handler
@@ -31,7 +31,7 @@ async def delete_group(broker):
 )
 @on_virtual_time
 async def test_empty_group_outlives_its_last_offset(module, version, values) -> None:
-    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker() as broker, asyncio.TaskGroup() as tasks:
         running = tasks.create_task(broker.run())
         await broker.log.create_topic("a")
         await call(broker, "offset_commit", 8, group_id="g", topics=topics(committed_offset=1))
@@ -47,7 +47,7 @@ async def test_empty_group_outlives_its_last_offset(module, version, values) -> 
 
 @on_virtual_time
 async def test_group_with_only_a_pending_member_can_be_deleted() -> None:
-    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker() as broker, asyncio.TaskGroup() as tasks:
         running = tasks.create_task(broker.run())
         pending = await join(broker)
         assert pending.error_code is ErrorCode.member_id_required
@@ -60,7 +60,7 @@ async def test_group_with_only_a_pending_member_can_be_deleted() -> None:
 @on_virtual_time
 async def test_first_commit_of_a_group_writes_one_journal_entry() -> None:
     order = MemoryOrderStore(is_exclusive=True)
-    async with lone_broker(order=order) as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker(order=order) as broker, asyncio.TaskGroup() as tasks:
         running = tasks.create_task(broker.run())
         await broker.log.create_topic("a")
         await asyncio.sleep(1)
@@ -82,7 +82,7 @@ async def test_concurrent_first_commits_of_a_group_all_succeed() -> None:
         response = await call(broker, "offset_commit", 8, group_id="g", topics=offsets)
         assert response.topics[0].partitions[0].error_code is ErrorCode.none
 
-    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker() as broker, asyncio.TaskGroup() as tasks:
         running = tasks.create_task(broker.run())
         await broker.log.create_topic("a", 12)
         async with asyncio.TaskGroup() as commits:
@@ -96,7 +96,7 @@ async def test_concurrent_first_commits_of_a_group_all_succeed() -> None:
 async def test_concurrent_joins_are_decoded_over_several_loop_iterations(monkeypatch) -> None:
     decoded, decode = [], request_handler.decode
     monkeypatch.setattr(request_handler, "decode", lambda *a: decoded.append(a) or decode(*a))
-    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker() as broker, asyncio.TaskGroup() as tasks:
         running = tasks.create_task(broker.run())
         joins = [tasks.create_task(join(broker)) for _ in range(4 * ARRIVALS_PER_TURN)]
         while len(decoded) < len(joins):
@@ -111,7 +111,7 @@ async def test_concurrent_joins_are_decoded_over_several_loop_iterations(monkeyp
 @pytest.mark.parametrize("delay_turns", range(8))
 @on_virtual_time
 async def test_member_can_join_during_the_first_commit(delay_turns) -> None:
-    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker() as broker, asyncio.TaskGroup() as tasks:
         running = tasks.create_task(broker.run())
         await broker.log.create_topic("a")
         await asyncio.sleep(1)

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from tests.support.kafka.group_requests import become_stable
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.groups import Committed
 from tidings.kafka.broker import Broker
@@ -69,7 +69,7 @@ def test_partition_is_chosen_by_java_hash_code(group: str, java_hash: int) -> No
 
 @on_virtual_time
 async def test_nothing_is_mirrored_without_the_offsets_topic() -> None:
-    async with lone_broker() as broker, mirroring(broker, creates=False):
+    async with single_broker() as broker, mirroring(broker, creates=False):
         await commit(broker, "g", A, 1)
         next_slot = broker.log.state.next_slot
         await asyncio.sleep(CATCH_UP_S)
@@ -78,7 +78,7 @@ async def test_nothing_is_mirrored_without_the_offsets_topic() -> None:
 
 @on_virtual_time
 async def test_earlier_commits_are_mirrored_once_the_offsets_topic_exists() -> None:
-    async with lone_broker() as broker, mirroring(broker, creates=False):
+    async with single_broker() as broker, mirroring(broker, creates=False):
         record = await commit(broker, "hello", A, 1)
         await broker.log.create_topic(OFFSETS_TOPIC, 50)
         assert await records(broker, 22) == [record]
@@ -86,7 +86,7 @@ async def test_earlier_commits_are_mirrored_once_the_offsets_topic_exists() -> N
 
 @on_virtual_time
 async def test_commits_are_coalesced_and_deletions_become_tombstones() -> None:
-    async with lone_broker() as broker, mirroring(broker):
+    async with single_broker() as broker, mirroring(broker):
         assert await records(broker) == []
         await asyncio.sleep(INTERVAL_S / 2)
         commits = [await commit(broker, "g", A, offset) for offset in range(1, 50)]
@@ -97,7 +97,7 @@ async def test_commits_are_coalesced_and_deletions_become_tombstones() -> None:
 
 @on_virtual_time
 async def test_group_metadata_and_group_deletion_are_mirrored() -> None:
-    async with lone_broker(offsets_topic=True) as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker(offsets_topic=True) as broker, asyncio.TaskGroup() as tasks:
         running = tasks.create_task(broker.run())
         member_id = await become_stable(broker)
         ((key, value),) = await records(broker)
@@ -109,7 +109,7 @@ async def test_group_metadata_and_group_deletion_are_mirrored() -> None:
 
 @on_virtual_time
 async def test_restarted_mirror_writes_only_changed_offsets() -> None:
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         async with mirroring(broker):
             first = [await commit(broker, group, A, 1) for group in ("same", "moved", "deleted")]
             assert await records(broker) == first
@@ -121,7 +121,7 @@ async def test_restarted_mirror_writes_only_changed_offsets() -> None:
 
 @on_virtual_time
 async def test_concurrent_mirrors_write_each_commit_once() -> None:
-    async with lone_broker() as broker, mirroring(broker), mirroring(broker):
+    async with single_broker() as broker, mirroring(broker), mirroring(broker):
         expected = []
         for offset in range(1, 4):
             expected.append(await commit(broker, "g", A, offset))
@@ -131,7 +131,7 @@ async def test_concurrent_mirrors_write_each_commit_once() -> None:
 
 @on_virtual_time
 async def test_offsets_are_mirrored_again_after_their_records_are_deleted() -> None:
-    async with lone_broker() as broker, mirroring(broker):
+    async with single_broker() as broker, mirroring(broker):
         record = await commit(broker, "g", A, 1)
         assert await records(broker) == [record]
         partition = TopicPartition(OFFSETS_TOPIC, 0)
@@ -143,7 +143,7 @@ async def test_offsets_are_mirrored_again_after_their_records_are_deleted() -> N
 
 @on_virtual_time
 async def test_oversized_group_id_does_not_block_other_groups() -> None:
-    async with lone_broker() as broker, mirroring(broker):
+    async with single_broker() as broker, mirroring(broker):
         await broker.log.commit_offsets("g" * 40_000, {A: Offset(1)})
         record = await commit(broker, "g", A, 1)
         assert await records(broker) == [record]

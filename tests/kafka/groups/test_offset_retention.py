@@ -7,7 +7,7 @@ import pytest
 
 from tests.kafka.handlers.test_transactions import TransactionalProducer
 from tests.support.kafka.groups_log import Committed, GroupsLog, StoredGroup
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.kafka.slow_stores import GatedOrder
 from tidings.core.membership.document import (
     GroupDocument,
@@ -113,7 +113,7 @@ def test_in_flight_commit_survives_group_expiration(
     async def main() -> None:
         order = GatedOrder()
         async with (
-            lone_broker(order=order, offsets_retention_minutes=60) as broker,
+            single_broker(order=order, offsets_retention_minutes=60) as broker,
             asyncio.TaskGroup() as tasks,
         ):
             running = tasks.create_task(broker.run())

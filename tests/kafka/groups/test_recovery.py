@@ -13,7 +13,7 @@ from tests.support.kafka.group_requests import (
     commit,
     fetch,
     join,
-    once,
+    run_once,
     sync,
     topic_of,
 )
@@ -65,7 +65,7 @@ async def heartbeat_code(broker: Broker, member_id: str, generation: int) -> Err
     return code
 
 
-@once
+@run_once
 async def test_membership_and_generation_fencing_survive_a_restart() -> None:
     stores = Stores()
     async with stores.broker() as broker:
@@ -84,7 +84,7 @@ async def test_membership_and_generation_fencing_survive_a_restart() -> None:
         assert response.assignment == b"all"
 
 
-@once
+@run_once
 async def test_committed_offsets_survive_a_restart_with_their_metadata() -> None:
     stores = Stores()
     async with stores.broker() as broker:
@@ -96,7 +96,7 @@ async def test_committed_offsets_survive_a_restart_with_their_metadata() -> None
         assert partition.committed_leader_epoch == 3
 
 
-@once
+@run_once
 async def test_generation_continues_after_members_expire_during_a_restart() -> None:
     stores = Stores()
     async with stores.broker() as broker:
@@ -108,7 +108,7 @@ async def test_generation_continues_after_members_expire_during_a_restart() -> N
         assert joined.generation_id == 3
 
 
-@once
+@run_once
 async def test_deleted_group_stays_deleted_after_a_restart() -> None:
     stores = Stores()
     async with stores.broker() as broker:
@@ -120,7 +120,7 @@ async def test_deleted_group_stays_deleted_after_a_restart() -> None:
         assert (await fetch(broker, 9, None)).topics == ()
 
 
-@once
+@run_once
 async def test_commit_before_a_rebalance_is_visible_in_the_next_generation() -> None:
     async with Stores().broker() as broker, asyncio.TaskGroup() as tasks:
         member_id = await become_stable(broker, None)

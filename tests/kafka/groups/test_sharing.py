@@ -10,7 +10,7 @@ from kio.schema.errors import ErrorCode
 
 from tests.kafka.handlers.test_transactions import TransactionalProducer as Producer
 from tests.support.kafka.broker_in_memory import PEER, call
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tidings.core.sharing import Verdict
 from tidings.errors import Conflict
 from tidings.kafka.broker import Broker
@@ -34,12 +34,12 @@ def with_share_group(
 ) -> Callable[[Callable[[Broker], Awaitable[None]]], Callable[[], None]]:
     """Run a test on virtual time with topic `a` and the given configs for share group `q`.
 
-    `stores` returns the keyword arguments for `lone_broker`.
+    `stores` returns the keyword arguments for `single_broker`.
     """
 
     def decorate(test: Callable[[Broker], Awaitable[None]]) -> Callable[[], None]:
         async def main() -> None:
-            async with lone_broker(**stores()) as broker, asyncio.TaskGroup() as tasks:
+            async with single_broker(**stores()) as broker, asyncio.TaskGroup() as tasks:
                 await broker.log.create_topic("a")
                 running = tasks.create_task(broker.run())
                 group_configs = {"auto_offset_reset": "earliest", **configs}

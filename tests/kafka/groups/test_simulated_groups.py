@@ -11,7 +11,7 @@ from tests.support.kafka.simulated_group import (
     REQUEST_S_MAX,
     SESSION_MS,
     Consumer,
-    World,
+    GroupSimulation,
 )
 from tidings.testing.loop import run
 
@@ -40,7 +40,7 @@ REQUIRED_EVENTS = [
 
 async def simulate(seed: int) -> dict[str, int]:
     """Run a group under faults, then let it stabilize; return the event counts."""
-    world = World(f"{seed}")
+    world = GroupSimulation(f"{seed}")
     nemesis = random.Random(f"{seed}/nemesis")
     world.loss_percent = nemesis.choice([0, 5, 20])
     world.latency_s_max = nemesis.choice([0.01, 0.5, 4.0])
@@ -51,10 +51,10 @@ async def simulate(seed: int) -> dict[str, int]:
         calm_s = max(0, sum(uptimes) + 5 * len(uptimes) - TROUBLE_S) + SETTLE_S
         await disturb_and_settle(world, nemesis, calm_s)
         broker.cancel()
-    return world.seen.counts
+    return world.observations.counts
 
 
-async def disturb_and_settle(world: World, nemesis: random.Random, calm_s: float) -> None:
+async def disturb_and_settle(world: GroupSimulation, nemesis: random.Random, calm_s: float) -> None:
     """Start and kill consumers for a while, then wait `calm_s` for the group to stabilize."""
     async with asyncio.TaskGroup() as tasks:
         consumers: dict[Consumer, asyncio.Task[None]] = {}
@@ -73,7 +73,7 @@ async def disturb_and_settle(world: World, nemesis: random.Random, calm_s: float
 
 
 def disturb(
-    world: World,
+    world: GroupSimulation,
     consumers: dict[Consumer, asyncio.Task[None]],
     nemesis: random.Random,
     tasks: asyncio.TaskGroup,
@@ -82,14 +82,14 @@ def disturb(
     alive = [consumer for consumer, task in consumers.items() if not task.done()]
     if len(alive) > 1 and nemesis.random() < 0.4:
         consumers[nemesis.choice(alive)].cancel()
-        world.seen.count("killed")
+        world.observations.count("killed")
     elif len(alive) < 5:
         instance_id = nemesis.choice([None, None, "i1", "i2"])
         consumer = Consumer(world, f"c{len(consumers)}", instance_id)
         consumers[consumer] = tasks.create_task(consumer.run(), name=consumer.name)
 
 
-def check_settled(world: World, alive: dict[Consumer, asyncio.Task[None]]) -> None:
+def check_settled(world: GroupSimulation, alive: dict[Consumer, asyncio.Task[None]]) -> None:
     """Assert that all live members share a generation and each partition has one owner."""
     assert alive, "the nemesis must leave a consumer alive"
     owned = [consumer.owned for consumer in alive]

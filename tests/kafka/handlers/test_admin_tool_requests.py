@@ -9,7 +9,7 @@ import pytest
 from kio.schema.errors import ErrorCode
 
 from tests.support.kafka.broker_in_memory import call
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.kafka.broker import Broker
 from tidings.kafka.known_brokers import KnownBroker, Listener
@@ -37,7 +37,7 @@ class ThreeBrokers:
 
 @asynccontextmanager
 async def cluster() -> AsyncIterator[Broker]:
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         broker.brokers = ThreeBrokers()
         yield broker
 

@@ -14,7 +14,7 @@ from tests.support.kafka.group_requests import (
     commit,
     in_every_version,
     join,
-    once,
+    run_once,
     serving,
     sync,
 )
@@ -55,7 +55,7 @@ async def test_sync_group_in_every_version(version: int) -> None:
         assert (rejected.error_code, rejected.assignment) == (ErrorCode.unknown_member_id, b"")
 
 
-@once
+@run_once
 async def test_sync_group_without_protocol_name_is_rejected_from_v5() -> None:
     async with serving() as broker:
         joined = await join(broker, 0)
@@ -80,7 +80,7 @@ async def test_heartbeat_in_every_version(version: int) -> None:
             assert response.error_code is code
 
 
-@once
+@run_once
 async def test_heartbeat_of_a_replaced_static_member_is_fenced() -> None:
     async with serving() as broker:
         member_id = await become_stable(broker)
@@ -116,7 +116,7 @@ async def test_leave_group_in_every_version(version: int) -> None:
                 ]
 
 
-@once
+@run_once
 async def test_leave_group_by_instance_id() -> None:
     async with serving() as broker:
         await become_stable(broker)
@@ -152,7 +152,7 @@ def test_failed_save_returns_coordinator_not_available(
     run(main())
 
 
-@once
+@run_once
 async def test_session_timeout_size_and_delay_settings_apply_to_groups() -> None:
     async with serving(group_size_max=1, group_session_timeout_min_ms=10_001) as broker:
         assert (await join(broker)).error_code is ErrorCode.invalid_session_timeout
@@ -195,7 +195,7 @@ async def test_describe_groups_in_every_version(version: int) -> None:
         assert missing.error_code is expected
 
 
-@once
+@run_once
 async def test_describe_groups_during_a_rebalance_has_no_protocol() -> None:
     async with serving() as broker:
         await join(broker, 0)
@@ -221,7 +221,7 @@ async def test_list_groups_in_every_version(version: int) -> None:
             assert response.groups[0].group_type == "classic"
 
 
-@once
+@run_once
 async def test_list_groups_of_an_unknown_type_is_empty() -> None:
     async with serving() as broker:
         await become_stable(broker)

@@ -7,7 +7,7 @@ import pytest
 from kio.schema.errors import ErrorCode
 
 from tests.support.kafka.broker_in_memory import CLUSTER_ID, call
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.kafka.supported_versions import versions_of
 from tidings.kafka.broker import Broker
 from tidings.kafka.handlers.cluster import PARTITIONS_PER_RESPONSE_MAX
@@ -19,7 +19,7 @@ Cursor = tuple[str, int]
 
 def with_topics(scenario: Callable[[Broker], Awaitable[None]], **counts: int) -> None:
     async def main() -> None:
-        async with lone_broker() as broker:
+        async with single_broker() as broker:
             for name, count in counts.items():
                 await broker.log.create_topic(name, count)
             await scenario(broker)

@@ -7,7 +7,7 @@ import pytest
 from kio.schema.errors import ErrorCode
 
 from tests.support.kafka.broker_in_memory import call
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.kafka.supported_versions import versions_of
 from tidings.inputs.topic_configs import TOPIC_CONFIGS
 from tidings.kafka.broker import Broker
@@ -29,7 +29,7 @@ def with_topic(
     """Run a scenario on a broker that has the topic `t`."""
 
     async def main() -> None:
-        async with lone_broker(**settings) as broker:
+        async with single_broker(**settings) as broker:
             await broker.log.create_topic("t", 1, configs=configs or {})
             await scenario(broker)
 

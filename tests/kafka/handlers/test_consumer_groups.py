@@ -16,12 +16,12 @@ from tests.support.kafka.group_requests import (
     fetch,
     in_every_version,
     join,
-    once,
+    run_once,
     serving,
     sync,
     topic_of,
 )
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.levels import AMENDED_LEVEL, EXACT_LEVEL
 from tidings.core.membership.document import _CHAIN_START
@@ -55,7 +55,7 @@ def partitions_of(response: Any) -> dict[Any, tuple[int, ...]]:
 @pytest.mark.parametrize("level", [EXACT_LEVEL, AMENDED_LEVEL])
 @on_virtual_time
 async def test_incremental_group_saves_require_the_amendment_format_level(level: int) -> None:
-    async with lone_broker(lambda: level) as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker(lambda: level) as broker, asyncio.TaskGroup() as tasks:
         running = tasks.create_task(broker.run())
         await broker.log.create_topic("t", 2)
         for number in range(6):
@@ -82,7 +82,7 @@ async def test_consumer_group_heartbeat_in_every_version(version: int) -> None:
         assert (await broker.coordinator.list_groups())["g"].state.value == "Empty"
 
 
-@once
+@run_once
 async def test_member_awaiting_partitions_gets_a_shorter_heartbeat_interval() -> None:
     async with serving() as broker:
         await heartbeat(broker)
@@ -122,7 +122,7 @@ def test_invalid_heartbeat_field_is_named_in_the_error(values: dict[str, Any], f
     run(main())
 
 
-@once
+@run_once
 async def test_heartbeat_rejects_invalid_regex_assignor_and_unknown_member() -> None:
     async with serving() as broker:
         response = await heartbeat(broker, subscribed_topic_regex="(")
@@ -134,7 +134,7 @@ async def test_heartbeat_rejects_invalid_regex_assignor_and_unknown_member() -> 
         assert response.error_code is ErrorCode.unknown_member_id
 
 
-@once
+@run_once
 async def test_m8_assignment_is_sent_only_after_it_is_saved() -> None:
     log = TopicsAndGroupsLog()
     async with serving(log) as broker:
@@ -183,7 +183,7 @@ async def test_describe_groups_shows_a_consumer_group_only_before_v6(version: in
         )
 
 
-@once
+@run_once
 async def test_list_groups_filters_by_group_type() -> None:
     async with serving() as broker:
         await heartbeat(broker)
@@ -217,7 +217,7 @@ class RacingLog(TopicsAndGroupsLog):
         await super().commit_offsets(group, *args, **values)
 
 
-@once
+@run_once
 async def test_commit_racing_with_a_group_change_is_retried() -> None:
     log = RacingLog()
     async with serving(log) as broker:
@@ -229,7 +229,7 @@ async def test_commit_racing_with_a_group_change_is_retried() -> None:
         assert (await heartbeat(broker, member_epoch=1)).error_code is ErrorCode.none
 
 
-@once
+@run_once
 async def test_offset_fetch_requires_the_current_member_epoch() -> None:
     async with serving() as broker:
         await heartbeat(broker)

@@ -5,9 +5,9 @@ import asyncio
 import pytest
 from kio.schema.errors import ErrorCode
 
-from tests.support.batch_builders import MadeRecord, batch_of
+from tests.support.batch_builders import SampleRecord, batch_of
 from tests.support.kafka.broker_in_memory import call
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.engine.settings import Settings
 from tidings.protocol.batches.record_batch import TRANSACTIONAL
@@ -33,23 +33,23 @@ async def produce(broker, records, partitions, transactional_id=None):
 @pytest.mark.parametrize(("partitions", "value_bytes"), [(100, 10_340), (200, 9000), (300, 16_000)])
 @on_virtual_time
 async def test_maximum_size_request_of_many_small_batches_is_stored(partitions, value_bytes):
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await broker.log.create_topic("a", partitions)
-        records = batch_of([MadeRecord(value=bytes(value_bytes))])
+        records = batch_of([SampleRecord(value=bytes(value_bytes))])
         assert await produce(broker, records, partitions) == [ErrorCode.none] * partitions
 
 
 @on_virtual_time
 async def test_request_larger_than_the_submission_queue_is_stored():
-    async with lone_broker(log_settings=Settings(queued_bytes_max=100_000)) as broker:
+    async with single_broker(log_settings=Settings(queued_bytes_max=100_000)) as broker:
         await broker.log.create_topic("a", 2)
-        records = batch_of([MadeRecord(value=bytes(200_000))])
+        records = batch_of([SampleRecord(value=bytes(200_000))])
         assert await produce(broker, records, 2) == [ErrorCode.none] * 2
 
 
 @on_virtual_time
 async def test_request_with_the_longest_transactional_id_is_stored():
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await broker.log.create_topic("a", 60)
         producer = await broker.transactions.register(LONGEST_ID, 60_000)
         stamp = producer.producer_id, producer.epoch, 0
@@ -59,7 +59,7 @@ async def test_request_with_the_longest_transactional_id_is_stored():
 
 @on_virtual_time
 async def test_many_idle_transactional_ids_of_maximum_length_expire():
-    async with lone_broker(transactional_id_expiration_ms=-ID_EXPIRATION_MS) as broker:
+    async with single_broker(transactional_id_expiration_ms=-ID_EXPIRATION_MS) as broker:
         for number in range(40):
             await broker.transactions.register(f"{number}{LONGEST_ID[2:]}", 60_000)
         await broker.transactions.forget_idle()
@@ -69,7 +69,7 @@ async def test_many_idle_transactional_ids_of_maximum_length_expire():
 @pytest.mark.parametrize("count", [230, 236, 241, 255])
 @on_virtual_time
 async def test_large_txn_offset_commit_with_maximum_length_ids_is_stored(count):
-    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker() as broker, asyncio.TaskGroup() as tasks:
         running = tasks.create_task(broker.run())
         await broker.log.create_topic("a", count)
         producer = await broker.transactions.register(LONGEST_ID, 60_000)

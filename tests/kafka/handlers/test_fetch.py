@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from kio.schema.errors import ErrorCode
 
-from tests.support.batch_builders import MadeRecord, batch_of
+from tests.support.batch_builders import SampleRecord, batch_of
 from tests.support.kafka.broker_in_memory import broker_on, call
 from tests.support.kafka.records_log import RecordsLog
 from tests.support.kafka.supported_versions import versions_of
@@ -16,8 +16,8 @@ from tidings.testing.loop import run
 from tidings.types import Offset, TopicPartition
 
 A0, A1 = TopicPartition("a", 0), TopicPartition("a", 1)
-BATCH = batch_of([MadeRecord()] * 3)
-LARGE = batch_of([MadeRecord(value=bytes(10_000))])
+BATCH = batch_of([SampleRecord()] * 3)
+LARGE = batch_of([SampleRecord(value=bytes(10_000))])
 VERSIONS = versions_of("fetch")
 
 
@@ -285,14 +285,14 @@ def test_waiting_fetch_rereads_only_partitions_with_new_records() -> None:
         log = RecordsLog(a=3)
 
         def arrive() -> None:
-            log.state.looks.clear()
+            log.state.end_offset_lookups.clear()
             log.add(A1, BATCH)
 
         asyncio.get_running_loop().call_later(0.1, arrive)
         await send_fetch(broker_on(log), *map(fetch_partition, range(3)), max_wait=500)
         return log
 
-    assert list(run(main()).state.looks) == [A1]
+    assert list(run(main()).state.end_offset_lookups) == [A1]
 
 
 def test_fetch_below_min_bytes_returns_its_records_at_the_timeout() -> None:

@@ -11,11 +11,11 @@ import pytest
 
 from tests.kafka.handlers.test_transactions import TransactionalProducer
 from tests.kafka.security.test_quotas import set_quota
-from tests.support.kafka.broker_in_memory import ANSWER_BYTES_MAX, PEER, request_frame
+from tests.support.kafka.broker_in_memory import PEER, RESPONSE_BYTES_MAX, request_frame
 from tests.support.kafka.connection_harness import settle
 from tests.support.kafka.guarded_broker import ADMIN, ALICE, allow, guarded_broker
-from tests.support.kafka.lone_broker import lone_broker
 from tests.support.kafka.memory_transport import MemoryTransport
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.errors import InvalidRequest
 from tidings.kafka.broker import Broker
@@ -152,7 +152,7 @@ async def fetch_fast_path(broker: Broker, frame: bytes, peer: Peer) -> bytes | N
 
 async def fetch_general_path(broker: Broker, frame: bytes, peer: Peer) -> bytes:
     pending = accept(frame, broker.settings)
-    return b"".join(await answer(broker, peer, pending, ANSWER_BYTES_MAX))
+    return b"".join(await answer(broker, peer, pending, RESPONSE_BYTES_MAX))
 
 
 async def populate(broker: Broker) -> dict[str, uuid.UUID]:
@@ -179,7 +179,7 @@ async def populate(broker: Broker) -> dict[str, uuid.UUID]:
 async def test_fast_path_declines_many_partitions_only_if_a_session_is_requested(
     count: int, session_epoch: int, *, needs_task: bool
 ) -> None:
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await broker.log.create_topic("a", count)
         await append(broker)
         partitions = list(map(partition, range(count)))
@@ -352,7 +352,7 @@ async def test_waiting_fast_path_fetch_matches_the_general_handler(
 @asynccontextmanager
 async def waiting_fetch() -> AsyncIterator[tuple[Broker, MemoryTransport, bytes]]:
     """Yield a broker with one waiting Fetch, the connection's transport and the request frame."""
-    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker() as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("a", 2)
         topic_id = broker.log.state.topics["a"].topic_id
         frame = request_frame(
@@ -424,7 +424,7 @@ def fetch_frame(broker: Broker, client_id: str, *, index: int = 1, offset: int =
 
 @on_virtual_time
 async def test_only_identical_fetches_share_a_read() -> None:
-    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker() as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("a", 2)
         frames = [fetch_frame(broker, "c" * length) for length in range(1, 6)]
         frames.append(fetch_frame(broker, "c", index=0))
@@ -440,7 +440,7 @@ async def test_only_identical_fetches_share_a_read() -> None:
 
 @on_virtual_time
 async def test_identical_fetches_keep_their_own_timeouts() -> None:
-    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker() as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("a", 2)
         frame = fetch_frame(broker, "c")
         first = tasks.create_task(fetch_fast_path(broker, frame, PEER))
@@ -455,7 +455,7 @@ async def test_identical_fetches_keep_their_own_timeouts() -> None:
 
 @on_virtual_time
 async def test_shared_fetch_sees_an_advanced_log_start_offset() -> None:
-    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker() as broker, asyncio.TaskGroup() as tasks:
         await populate(broker)
         frame = fetch_frame(broker, "c", index=2, offset=3)
         tasks.create_task(fetch_fast_path(broker, frame, PEER))

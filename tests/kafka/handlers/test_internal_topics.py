@@ -4,7 +4,7 @@ import pytest
 from kio.schema.errors import ErrorCode
 
 from tests.support.kafka.broker_in_memory import PEER, call, request_frame
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.kafka.server.produce_rounds import ProduceRounds
 from tidings.protocol.batches.record_batch import Compression
@@ -31,7 +31,7 @@ async def create(broker, name):
 @pytest.mark.parametrize("name", [*INTERNAL, "__cluster_metadata"])
 @on_virtual_time
 async def test_reserved_name_is_not_created_automatically(name) -> None:
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         topic = await metadata_of(broker, name, creates=True)
         assert topic.error_code is ErrorCode.invalid_topic_exception
         topic = await metadata_of(broker, name, creates=False)
@@ -40,7 +40,7 @@ async def test_reserved_name_is_not_created_automatically(name) -> None:
 
 @on_virtual_time
 async def test_create_topics_allows_internal_topics_but_not_the_metadata_log() -> None:
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         assert await create(broker, "__cluster_metadata") is ErrorCode.invalid_request
         for name in (*INTERNAL, "__other"):
             assert await create(broker, name) is ErrorCode.none
@@ -51,7 +51,7 @@ async def test_create_topics_allows_internal_topics_but_not_the_metadata_log() -
 @pytest.mark.parametrize("name", INTERNAL)
 @on_virtual_time
 async def test_existing_internal_topic_can_be_read_but_not_written(name) -> None:
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await broker.log.create_topic(name)
         await broker.log.append(TopicPartition(name, 0), BATCH)
         data = [{"name": name, "partition_data": [{"index": 0, "records": BATCH}]}]

@@ -3,7 +3,7 @@ from typing import Any
 import pytest
 from kio.schema.errors import ErrorCode
 
-from tests.support.batch_builders import MadeRecord, batch_of
+from tests.support.batch_builders import SampleRecord, batch_of
 from tests.support.kafka.broker_in_memory import broker_on, call
 from tests.support.kafka.records_log import RecordsLog
 from tests.support.kafka.supported_versions import versions_of
@@ -18,7 +18,7 @@ NO_OFFSET = (ErrorCode.none, -1, -1, -1)
 
 
 def batch_at(*times_ms: int, attributes: int = 0) -> bytes:
-    return batch_of([MadeRecord(time_ms) for time_ms in times_ms], attributes=attributes)
+    return batch_of([SampleRecord(time_ms) for time_ms in times_ms], attributes=attributes)
 
 
 def list_offset(
@@ -98,14 +98,14 @@ def test_time_lookup_with_log_append_time_returns_the_base_offset() -> None:
 def test_time_lookup_in_a_corrupt_batch_returns_its_base_offset() -> None:
     log = RecordsLog(a=1)
     log.add(A0, batch_at(1))
-    log.add(A0, batch_of([MadeRecord(9)] * 3, attributes=Compression.GZIP, payload=b"no gzip"))
+    log.add(A0, batch_of([SampleRecord(9)] * 3, attributes=Compression.GZIP, payload=b"no gzip"))
     assert list_offset(log, 5) == (ErrorCode.none, 1, -1, 0)
     assert list_offset(log, MAX_TIMESTAMP)[1] == 1
 
 
 def test_time_lookup_result_stays_within_the_batch() -> None:
     log = RecordsLog(a=1)
-    log.add(A0, batch_of([MadeRecord(9)] * 3, record_count=2, last_offset_delta=1))
+    log.add(A0, batch_of([SampleRecord(9)] * 3, record_count=2, last_offset_delta=1))
     assert list_offset(log, 9)[1] == 0
 
 

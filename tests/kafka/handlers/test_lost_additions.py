@@ -8,7 +8,7 @@ from kio.schema.errors import ErrorCode
 
 from tests.support.batch_builders import batch_of
 from tests.support.kafka.broker_in_memory import call
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import InTransaction
 from tidings.protocol.batches.record_batch import TRANSACTIONAL
@@ -21,7 +21,7 @@ from tidings.types import TopicPartition
 async def upgraded_broker(*, is_open=False, is_exclusive=True):
     """Yield a restarted broker, and the id and epoch of a producer from before the restart."""
     order = MemoryOrderStore(is_exclusive=is_exclusive)
-    async with lone_broker(order=order) as old:
+    async with single_broker(order=order) as old:
         await old.log.create_topic("a", 3)
         producer = await old.transactions.register("id", 60_000)
         identity = producer.producer_id, producer.epoch
@@ -29,7 +29,7 @@ async def upgraded_broker(*, is_open=False, is_exclusive=True):
             await old.transactions.add(
                 InTransaction("id", *identity, True), [TopicPartition("a", 0)]
             )
-    async with lone_broker(order=order, seed="new") as new, asyncio.TaskGroup() as tasks:
+    async with single_broker(order=order, seed="new") as new, asyncio.TaskGroup() as tasks:
         running = tasks.create_task(new.transactions.run())
         await asyncio.sleep(CHECK_INTERVAL_S)
         yield new, identity

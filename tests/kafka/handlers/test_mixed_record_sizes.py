@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.settings import Settings
@@ -47,7 +47,7 @@ async def busy_log(blobs: SlowDisk, blob_bytes_max: int = 10**6) -> AsyncIterato
     """Run a log that is busy storing a large record."""
     order = MemoryOrderStore(inline_bytes_max=100, is_exclusive=True)
     settings = Settings(linger_s=0, submission_blob_bytes_max=blob_bytes_max)
-    async with lone_broker(order=order, blobs=blobs, log_settings=settings) as broker:
+    async with single_broker(order=order, blobs=blobs, log_settings=settings) as broker:
         await broker.log.create_topic("t", 2)
         appends = Appends(broker.log)
         appends.append("first", BULK, LARGE)

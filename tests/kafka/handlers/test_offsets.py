@@ -14,7 +14,7 @@ from tests.support.kafka.group_requests import (
     commit,
     fetch,
     in_every_version,
-    once,
+    run_once,
     serving,
     topic_of,
 )
@@ -61,7 +61,7 @@ async def test_offset_commit_rejects_only_the_unknown_partitions(version: int) -
         assert codes == [[ErrorCode.none, unknown], [unknown_topic]]
 
 
-@once
+@run_once
 async def test_committed_offset_can_decrease_and_be_negative() -> None:
     """KafkaJS commits -1 for latest and -2 for earliest, and reads them back."""
     async with serving() as broker:
@@ -72,7 +72,7 @@ async def test_committed_offset_can_decrease_and_be_negative() -> None:
             assert fetched.topics[0].partitions[0].committed_offset == offset
 
 
-@once
+@run_once
 async def test_offset_commit_with_oversized_metadata_is_rejected() -> None:
     async with serving() as broker:
         for size, code in ((0, ErrorCode.none), (1, ErrorCode.offset_metadata_too_large)):
@@ -105,7 +105,7 @@ async def test_member_commit_to_an_unknown_group_is_rejected(version: int) -> No
         )
 
 
-@once
+@run_once
 async def test_offset_commit_storage_failure_returns_coordinator_not_available() -> None:
     class FullLog(TopicsAndGroupsLog):
         async def commit_offsets(self, *_: Any, **__: Any) -> None:
@@ -148,7 +148,7 @@ async def test_offset_fetch_of_an_unknown_topic_returns_no_offset(version: int) 
             assert (await fetch(broker, version, None)).topics == ()
 
 
-@once
+@run_once
 async def test_offset_fetch_returns_a_consistent_snapshot() -> None:
     """A large response is encoded lazily, while the log updates offsets in place."""
     async with serving() as broker:
@@ -167,7 +167,7 @@ async def test_offset_fetch_returns_a_consistent_snapshot() -> None:
         assert partition["committed_offset"] == 7
 
 
-@once
+@run_once
 async def test_offset_delete_rejects_subscribed_topics() -> None:
     async with serving() as broker:
         topics = [
@@ -209,7 +209,7 @@ def test_only_non_transactional_commits_may_have_an_empty_group_id() -> None:
     with_broker(scenario)
 
 
-@once
+@run_once
 async def test_offset_metadata_limit_counts_utf16_code_units() -> None:
     async with serving() as broker:
         for character, count_max in (("é", 4096), ("€", 4096), ("😀", 2048)):

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.batch_builders import MadeRecord, batch_of
+from tests.support.batch_builders import SampleRecord, batch_of
 from tests.support.kafka.broker_in_memory import broker_on, request_frame
 from tests.support.kafka.connection_harness import settle
 from tests.support.kafka.memory_transport import MemoryTransport
@@ -24,7 +24,7 @@ VALUES = [b"%d" % number for number in range(6)]
 def produce_frame(*values: bytes, version: int = 9, timeout_ms: int = 5000) -> bytes:
     """Return a Produce request with one value per partition, starting at partition 0."""
     partitions = [
-        {"index": index, "records": batch_of([MadeRecord(value=value)])}
+        {"index": index, "records": batch_of([SampleRecord(value=value)])}
         for index, value in enumerate(values)
     ]
     topics = [{"name": "a", "partition_data": partitions}]

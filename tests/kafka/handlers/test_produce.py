@@ -7,16 +7,16 @@ from typing import Any
 import pytest
 from kio.schema.errors import ErrorCode
 
-from tests.support.batch_builders import FIRST_MS, MadeRecord, batch_of
+from tests.support.batch_builders import FIRST_MS, SampleRecord, batch_of
 from tests.support.kafka.broker_in_memory import (
-    ANSWER_BYTES_MAX,
     CLUSTER_ID,
     PEER,
-    answer_bytes,
+    RESPONSE_BYTES_MAX,
     broker_on,
     call,
     read_response,
     request_frame,
+    response_bytes,
 )
 from tests.support.kafka.records_log import RecordsLog
 from tests.support.kafka.supported_versions import versions_of
@@ -34,7 +34,7 @@ from tidings.testing.loop import run
 from tidings.types import Offset, TopicPartition
 
 A0 = TopicPartition("a", 0)
-VALID = batch_of([MadeRecord(5), MadeRecord(7)])
+VALID = batch_of([SampleRecord(5), SampleRecord(7)])
 CORRUPT = VALID[:-1] + b"?"
 VERSIONS = versions_of("produce")
 HOUR_MS = 60 * 60 * 1000
@@ -147,10 +147,10 @@ def test_batch_above_max_message_bytes_is_rejected() -> None:
 
 def test_batch_above_the_default_size_limit_is_rejected() -> None:
     estimate = 1024 * 1024 - 200
-    largest = estimate + 1024 * 1024 + 12 - len(batch_of([MadeRecord(0, bytes(estimate))]))
+    largest = estimate + 1024 * 1024 + 12 - len(batch_of([SampleRecord(0, bytes(estimate))]))
     log = RecordsLog(a=1)
-    assert produce(log, batch_of([MadeRecord(0, bytes(largest))]))[0]["code"] == ErrorCode.none
-    too_large = batch_of([MadeRecord(0, bytes(largest + 1))])
+    assert produce(log, batch_of([SampleRecord(0, bytes(largest))]))[0]["code"] == ErrorCode.none
+    too_large = batch_of([SampleRecord(0, bytes(largest + 1))])
     assert produce(log, too_large)[0]["code"] == ErrorCode.message_too_large
 
 
@@ -160,7 +160,7 @@ def test_log_append_time_overrides_record_timestamps() -> None:
     broker = broker_on(log)
     now_ms = broker.clock.now_ms()
     response = run(
-        call(broker, "produce", 9, **request_body(batch_of([MadeRecord(now_ms + 2 * HOUR_MS)])))
+        call(broker, "produce", 9, **request_body(batch_of([SampleRecord(now_ms + 2 * HOUR_MS)])))
     )
     (partition,) = response.responses[0].partition_responses
     assert partition.log_append_time.timestamp() * 1000 == now_ms
@@ -190,11 +190,11 @@ def test_record_timestamp_outside_the_allowed_range_is_rejected(
     log = RecordsLog(a=1)
     log.state.topics["a"].configs = dict(configs)
     now_ms = broker_on(log).clock.now_ms()
-    records = [MadeRecord(now_ms), MadeRecord(now_ms + delta_ms)]
+    records = [SampleRecord(now_ms), SampleRecord(now_ms + delta_ms)]
     assert produce(log, batch_of(records))[0]["code"] == code
 
 
-KEYED, KEYLESS = MadeRecord(FIRST_MS, key=b"k"), MadeRecord(FIRST_MS)
+KEYED, KEYLESS = SampleRecord(FIRST_MS, key=b"k"), SampleRecord(FIRST_MS)
 
 
 @pytest.mark.parametrize("policy", ["compact", "compact,delete", "delete,compact"])
@@ -206,7 +206,7 @@ def test_compacted_topic_rejects_records_without_keys(
     log = RecordsLog(a=2)
     configs = {"cleanup.policy": policy, "message.timestamp.type": timestamp_type}
     log.state.topics["a"].configs = configs
-    keyed = batch_of([KEYED, MadeRecord(FIRST_MS, None, key=b"")], attributes=compression)
+    keyed = batch_of([KEYED, SampleRecord(FIRST_MS, None, key=b"")], attributes=compression)
     keyless = batch_of([KEYED, KEYLESS, KEYED], attributes=compression)
     accepted, rejected = produce(log, keyed, keyless)
     assert accepted["code"] == ErrorCode.none
@@ -307,7 +307,7 @@ class SuspectedBroker(OneBroker):
     may_count_as_dead = True
 
 
-IDEMPOTENT = batch_of([MadeRecord(5)], producer=(7, 0, 0))
+IDEMPOTENT = batch_of([SampleRecord(5)], producer=(7, 0, 0))
 
 
 def test_possibly_evicted_broker_accepts_only_idempotent_batches() -> None:
@@ -347,7 +347,7 @@ def test_recalled_request_is_dropped_unless_idempotent(data: bytes) -> None:
 
 def produce_with_acks_0(broker: Broker, data: bytes) -> bytes:
     frame = request_frame("produce", 9, request_body(data, acks=0))
-    return run(answer_bytes(broker, frame))
+    return run(response_bytes(broker, frame))
 
 
 def test_acks_0_produce_is_appended_without_a_response() -> None:
@@ -379,9 +379,9 @@ CASES: dict[str, dict[str, Any]] = {
 def build_response(log: RecordsLog, frame: bytes, *, with_task: bool) -> bytes:
     broker = broker_on(log)
     if not with_task:
-        return run(answer_bytes(broker, frame))
+        return run(response_bytes(broker, frame))
     pending = accept(frame, broker.settings)
-    return b"".join(run(answer(broker, PEER, pending, ANSWER_BYTES_MAX)))
+    return b"".join(run(answer(broker, PEER, pending, RESPONSE_BYTES_MAX)))
 
 
 @pytest.mark.parametrize("version", VERSIONS)

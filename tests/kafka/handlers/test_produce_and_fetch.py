@@ -7,7 +7,7 @@ from typing import Any
 
 from kio.schema.errors import ErrorCode
 
-from tests.support.batch_builders import FIRST_MS, MadeRecord, batch_of
+from tests.support.batch_builders import FIRST_MS, SampleRecord, batch_of
 from tests.support.kafka.broker_in_memory import broker_on, call
 from tidings.deployment.standalone import NoPeers
 from tidings.engine.log import Log
@@ -82,7 +82,7 @@ async def offset_at(broker: Broker, timestamp_ms: int) -> tuple[int, int]:
 
 
 def idempotent_batch(base_sequence: int, epoch: int = 0) -> bytes:
-    return batch_of([MadeRecord(FIRST_MS + base_sequence)], producer=(9, epoch, base_sequence))
+    return batch_of([SampleRecord(FIRST_MS + base_sequence)], producer=(9, epoch, base_sequence))
 
 
 def test_pipelined_idempotent_batches_keep_their_order() -> None:
@@ -125,7 +125,7 @@ def test_list_offsets_and_fetch_reflect_delete_records() -> None:
         times = [(10, 30, 20), (40, 40)]
         for batch_times in times:
             await produce(
-                broker, batch_of([MadeRecord(FIRST_MS + time_ms) for time_ms in batch_times])
+                broker, batch_of([SampleRecord(FIRST_MS + time_ms) for time_ms in batch_times])
             )
         assert await offset_at(broker, FIRST_MS + 11) == (1, FIRST_MS + 30)
         assert await offset_at(broker, -3) == (3, FIRST_MS + 40)

@@ -7,7 +7,13 @@ from itertools import product
 import pytest
 
 from tests.support.batch_builders import with_changed_byte
-from tests.support.kafka.produce_requests import BATCHES, PLANS, TOPICS, compare, produce_frame
+from tests.support.kafka.produce_requests import (
+    BATCHES,
+    PLANS,
+    TOPICS,
+    compare_codecs,
+    produce_frame,
+)
 from tests.support.kafka.supported_versions import versions_of
 from tidings.kafka.handlers import produce_codec
 from tidings.kafka.handlers.produce import PARTITIONS_ON_LOOP_MAX
@@ -21,7 +27,7 @@ MULTI_TOPIC = [("a", [(0, PLAIN), (2, BATCHES["lz4"])]), ("b" * 200, [(1, BATCHE
 
 
 def takes_fast_path(frame):
-    request = compare(frame)
+    request = compare_codecs(frame)
     assert request == produce_codec.read_in_python(frame, PLANS)
     return request is not None
 
@@ -78,9 +84,9 @@ def test_has_producer_is_set_if_any_batch_is_idempotent(kinds):
 def test_corrupt_requests_are_declined_or_parsed_identically(version):
     frame = produce_frame(version, MULTI_TOPIC)
     for position in range(len(frame)):
-        assert compare(frame[:position]) is None
+        assert compare_codecs(frame[:position]) is None
         for mask in (1, 0x80, 0xFF):
-            compare(with_changed_byte(frame, position, mask))
+            compare_codecs(with_changed_byte(frame, position, mask))
 
 
 def test_codec_supports_only_advertised_versions():
@@ -94,7 +100,7 @@ def test_compiled_codec_does_not_leak_memory():
     def blocks_after(repeats):
         for _ in range(repeats):
             for request in frames:
-                compare(request)
+                compare_codecs(request)
         gc.collect()
         return sys.getallocatedblocks()
 

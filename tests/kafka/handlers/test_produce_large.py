@@ -8,10 +8,10 @@ from typing import Any, TypeVar
 import pytest
 from kio.schema.errors import ErrorCode
 
-from tests.support.batch_builders import MadeRecord, batch_of
+from tests.support.batch_builders import SampleRecord, batch_of
 from tests.support.kafka.broker_in_memory import call, request_frame
-from tests.support.kafka.lone_broker import lone_broker
 from tests.support.kafka.memory_transport import MemoryTransport
+from tests.support.kafka.single_broker import single_broker
 from tests.support.kafka.slow_stores import GatedOrder
 from tests.support.virtual_time import on_virtual_time
 from tidings.kafka.broker import Broker
@@ -27,9 +27,9 @@ from tidings.types import Offset, TopicPartition
 T = TypeVar("T")
 
 NEWS = TopicPartition("news", 0)
-LARGE = batch_of([MadeRecord(value=bytes(BYTES_ON_LOOP_MAX))], attributes=Compression.ZSTD)
+LARGE = batch_of([SampleRecord(value=bytes(BYTES_ON_LOOP_MAX))], attributes=Compression.ZSTD)
 PART = Random(1).randbytes(COMPRESSED_ON_LOOP_BYTES_MAX // 2)
-LARGE_IN_TOTAL = [batch_of([MadeRecord(value=PART)], attributes=Compression.ZSTD)] * 3
+LARGE_IN_TOTAL = [batch_of([SampleRecord(value=PART)], attributes=Compression.ZSTD)] * 3
 
 
 class SlowWorkers:
@@ -64,13 +64,13 @@ async def stored_batches(broker: Broker, name: TopicPartition = NEWS) -> Sequenc
 
 @on_virtual_time
 async def test_request_validated_on_a_thread_is_not_overtaken():
-    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker() as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("news")
         workers = broker.workers = SlowWorkers()
         connections = Connections(broker.settings)
         connection = Connection(broker, tasks, connections)
         connection.connection_made(MemoryTransport(connection))
-        small = [batch_of([MadeRecord(value=b"%d" % number)]) for number in range(3)]
+        small = [batch_of([SampleRecord(value=b"%d" % number)]) for number in range(3)]
         sent = [small[0], LARGE, small[1], small[2]]
         connection.data_received(b"".join(map(produce_frame, sent)))
         connection.connection_lost(None)
@@ -82,7 +82,7 @@ async def test_request_validated_on_a_thread_is_not_overtaken():
 @on_virtual_time
 async def test_produce_to_many_partitions_is_split_but_gets_one_response():
     count = PARTITIONS_ON_LOOP_MAX + 1
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await broker.log.create_topic("news", count - 1)
         response = await call(broker, "produce", 9, **request_body(*[batch_of()] * count))
         (topic,) = response.responses
@@ -104,7 +104,7 @@ async def test_large_compressed_batch_is_decompressed_once_on_a_thread(
 
     decompress_strictly = append_rules.decompress_strictly
     monkeypatch.setattr(append_rules, "decompress_strictly", decompress)
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await broker.log.create_topic("news", len(LARGE_IN_TOTAL))
         workers = broker.workers = SlowWorkers()
         await call(broker, "produce", 9, **request_body(*LARGE_IN_TOTAL))
@@ -114,7 +114,7 @@ async def test_large_compressed_batch_is_decompressed_once_on_a_thread(
 @on_virtual_time
 async def test_next_request_is_validated_while_a_large_one_is_appended():
     order = GatedOrder()
-    async with lone_broker(order=order) as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker(order=order) as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("news")
         workers = broker.workers = SlowWorkers()
         connections = Connections(broker.settings)
@@ -135,7 +135,7 @@ async def test_decompression_limit_applies_to_the_whole_request(
     monkeypatch: pytest.MonkeyPatch,
 ):
     monkeypatch.setattr(produce_handler, "DECOMPRESSED_BYTES_MAX", 2 * BYTES_ON_LOOP_MAX)
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await broker.log.create_topic("news", 3)
         response = await call(broker, "produce", 9, **request_body(LARGE, LARGE, batch_of()))
         codes = [partition.error_code for partition in response.responses[0].partition_responses]
@@ -144,7 +144,7 @@ async def test_decompression_limit_applies_to_the_whole_request(
 
 @on_virtual_time
 async def test_recompression_runs_on_a_thread():
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await broker.log.create_topic("news", configs={"compression.type": "gzip"})
         workers = broker.workers = SlowWorkers()
         response = await call(broker, "produce", 9, **request_body(batch_of()))

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.support.kafka.broker_in_memory import call
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import Operation
 from tidings.core.results import Result
@@ -93,7 +93,7 @@ def topics_with(**partition: Any) -> list[dict[str, Any]]:
 async def test_stale_request_does_not_change_a_recreated_topic(
     module: str, version: int, barriers_to_skip: int, values: dict[str, Any]
 ) -> None:
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         log = broker.log
         await log.create_topic("a")
         await log.append(PARTITION, b"old")
@@ -130,7 +130,7 @@ async def test_stale_request_does_not_change_a_recreated_topic(
 async def test_stale_request_does_not_change_the_offsets_of_a_recreated_topic(
     module: str, version: int, values: dict[str, Any]
 ) -> None:
-    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker() as broker, asyncio.TaskGroup() as tasks:
         running = tasks.create_task(broker.run())
         await broker.log.create_topic("a")
         await broker.log.commit_offsets("g", {PARTITION: Offset(0)})

@@ -5,9 +5,9 @@ import uuid
 import pytest
 from kio.schema.errors import ErrorCode
 
-from tests.support.batch_builders import MadeRecord, batch_of, with_changed_byte
+from tests.support.batch_builders import SampleRecord, batch_of, with_changed_byte
 from tests.support.kafka.broker_in_memory import call
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.kafka.handlers.produce import PARTITIONS_ON_LOOP_MAX
 
@@ -15,7 +15,7 @@ HELD_BACK = ErrorCode.not_leader_or_follower
 
 
 def batch(sequence, value=b"x"):
-    return batch_of([MadeRecord(value=value)], producer=(7, 0, sequence))
+    return batch_of([SampleRecord(value=value)], producer=(7, 0, sequence))
 
 
 async def produce(broker, records, *, version=9, topic_id=None, other_partitions=0):
@@ -32,7 +32,7 @@ async def produce(broker, records, *, version=9, topic_id=None, other_partitions
 @on_virtual_time
 async def test_r5_batch_is_held_back_after_unknown_topic_error(version, other_partitions):
     options = {"version": version, "other_partitions": other_partitions}
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         assert await produce(broker, batch(0), **options) == ErrorCode.unknown_topic_or_partition
         await broker.log.create_topic("a", 2)
         codes = [await produce(broker, batch(sequence), **options) for sequence in (1, 2, 0, 1)]
@@ -41,7 +41,7 @@ async def test_r5_batch_is_held_back_after_unknown_topic_error(version, other_pa
 
 @on_virtual_time
 async def test_r5_batch_is_held_back_after_unknown_topic_id_error():
-    async with lone_broker() as first, lone_broker() as second:
+    async with single_broker() as first, single_broker() as second:
         # Both brokers have the same seed, so their first topics get the same id.
         await first.log.create_topic("a")
         options = {"version": 13, "topic_id": uuid.UUID(bytes=first.log.state.topics["a"].topic_id)}
@@ -54,7 +54,7 @@ async def test_r5_batch_is_held_back_after_unknown_topic_id_error():
 @on_virtual_time
 async def test_r5_producer_may_skip_a_batch_of_a_deleted_topic():
     """In this case, librdkafka continues with the next sequence number in the same epoch."""
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         assert await produce(broker, batch(40)) == ErrorCode.unknown_topic_or_partition
         await broker.log.create_topic("a")
         assert [await produce(broker, batch(41)) for _ in range(2)] == [HELD_BACK, ErrorCode.none]
@@ -71,7 +71,7 @@ async def test_r5_producer_may_skip_a_batch_of_a_deleted_topic():
 @pytest.mark.parametrize("resent", [(0, 1), (1, 2)], ids=["repaired", "dropped"])
 @on_virtual_time
 async def test_r5_producer_may_resend_or_skip_a_rejected_first_batch(records, code, resent):
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await broker.log.create_topic("a", configs={"max.message.bytes": "1000"})
         assert await produce(broker, records) == code
         assert await produce(broker, batch(1)) == HELD_BACK

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from kio.schema.errors import ErrorCode
 
-from tests.support.batch_builders import MadeRecord, batch_of
+from tests.support.batch_builders import SampleRecord, batch_of
 from tests.support.kafka.broker_in_memory import broker_on, call
 from tests.support.kafka.records_log import RecordsLog
 from tests.support.kafka.supported_versions import versions_of
@@ -21,7 +21,7 @@ A0 = TopicPartition("a", 0)
 def log() -> RecordsLog:
     """Topic `a` with offsets 0 to 9 in partition 0; partition 1 is empty."""
     log = RecordsLog(a=2)
-    log.add(A0, batch_of([MadeRecord()] * 10))
+    log.add(A0, batch_of([SampleRecord()] * 10))
     return log
 
 

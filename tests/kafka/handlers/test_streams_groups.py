@@ -11,7 +11,7 @@ from kio.schema.errors import ErrorCode
 
 from tests.support.kafka.broker_in_memory import call, call_as
 from tests.support.kafka.guarded_broker import ALICE, allow, guarded_broker
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.levels import SHARED_LEVEL
 from tidings.core.membership.topology import TOPICS_MAX, TOPOLOGY_BYTES_MAX, StatusCode
@@ -68,7 +68,7 @@ async def running_coordinator(broker: Broker) -> AsyncIterator[Broker]:
 
 @asynccontextmanager
 async def serving(**settings: Any) -> AsyncIterator[Broker]:
-    async with lone_broker(**settings) as broker, running_coordinator(broker):
+    async with single_broker(**settings) as broker, running_coordinator(broker):
         await broker.log.create_topic("lines", 2)
         yield broker
 
@@ -271,7 +271,7 @@ async def test_missing_create_permission_is_reported_in_the_status() -> None:
 
 @on_virtual_time
 async def test_group_survives_a_coordinator_restart() -> None:
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await broker.log.create_topic("lines", 2)
         async with running_coordinator(broker):
             epoch = (await heartbeat(broker)).member_epoch

@@ -8,7 +8,7 @@ import pytest
 from kio.schema.errors import ErrorCode
 
 from tests.support.kafka.broker_in_memory import call
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.kafka.supported_versions import versions_of
 from tidings.inputs.topic_configs import TOPIC_CONFIGS
 from tidings.kafka.broker import Broker
@@ -27,7 +27,7 @@ class TwoBrokers(OneBroker):
 
 def with_broker(scenario: Callable[[Broker], Awaitable[None]], **settings: Any) -> None:
     async def main() -> None:
-        async with lone_broker(**settings) as broker:
+        async with single_broker(**settings) as broker:
             await scenario(broker)
 
     run(main())

@@ -13,7 +13,7 @@ import pytest
 from kio.schema.errors import ErrorCode
 
 from tests.support.kafka.broker_in_memory import call
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tidings.errors import Unavailable
 from tidings.kafka.broker import Broker
 from tidings.ports import AppendOutcome
@@ -99,7 +99,7 @@ class World:
         self._starts += 1
         seed = f"{self._seed}/{self._starts}"
         async with (
-            lone_broker(order=self.disk, blobs=self._blobs, seed=seed) as broker,
+            single_broker(order=self.disk, blobs=self._blobs, seed=seed) as broker,
             asyncio.TaskGroup() as self._tasks,
         ):
             await broker.log.wait_until_recovered()
@@ -127,7 +127,7 @@ class World:
     async def committed(self) -> Counter[bytes]:
         """Return the records that a `read_committed` consumer sees."""
         values: Counter[bytes] = Counter()
-        async with lone_broker(order=self.disk, blobs=self._blobs, seed="judge") as broker:
+        async with single_broker(order=self.disk, blobs=self._blobs, seed="judge") as broker:
             await broker.log.wait_until_recovered()
             state = broker.log.state
             for partition in [TopicPartition(topic, 0) for topic in STABLE_TOPICS]:

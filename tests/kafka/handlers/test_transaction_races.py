@@ -10,7 +10,7 @@ import pytest
 from kio.schema.errors import ErrorCode
 
 from tests.support.kafka.broker_in_memory import call
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tidings.core.entry import EndTransaction, InTransaction, ProducerStamp
 from tidings.core.results import TransactionEnded
 from tidings.core.transactions import Status
@@ -86,7 +86,7 @@ def test_delayed_abort_does_not_affect_the_next_transaction(
             assert (transaction.status, transaction.number) == (Status.OPEN, 2), name
 
     async def main() -> None:
-        async with lone_broker() as broker:
+        async with single_broker() as broker:
             await scenario(broker)
 
     run(main())

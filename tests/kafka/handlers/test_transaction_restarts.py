@@ -4,7 +4,7 @@ import pytest
 from kio.schema.errors import ErrorCode
 
 from tests.kafka.handlers.test_transactions import TransactionalProducer
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.loop import run
 
@@ -12,14 +12,14 @@ from tidings.testing.loop import run
 def run_across_restart(before, after, *, moves_to_a_cluster):
     async def main():
         order, blobs = MemoryOrderStore(is_exclusive=True), MemoryBlobStore()
-        async with lone_broker(order=order, blobs=blobs) as broker:
+        async with single_broker(order=order, blobs=blobs) as broker:
             await broker.log.create_topic("a")
             await broker.log.create_topic("b")
             client = TransactionalProducer(broker, uses_v2=False)
             await client.init()
             await before(client)
         order.is_exclusive = not moves_to_a_cluster
-        async with lone_broker(order=order, blobs=blobs, seed="next") as client.broker:
+        async with single_broker(order=order, blobs=blobs, seed="next") as client.broker:
             await client.broker.log.wait_until_recovered()
             await after(client)
 

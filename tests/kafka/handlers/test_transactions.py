@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 from kio.schema.errors import ErrorCode
 
-from tests.support.kafka.broker_in_memory import answer_bytes, call, request_frame
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.broker_in_memory import call, request_frame, response_bytes
+from tests.support.kafka.single_broker import single_broker
 from tidings.core.entry import Operation
 from tidings.core.levels import FENCED_LEVEL, NEWEST_LEVEL
 from tidings.core.needed_levels import needed_level
@@ -39,7 +39,7 @@ def with_broker(scenario: Callable[[Broker], Awaitable[None]], **settings: Any) 
     """Run a scenario on a broker with the topics `a` and `b`."""
 
     async def main() -> None:
-        async with lone_broker(**settings) as broker:
+        async with single_broker(**settings) as broker:
             await broker.log.create_topic("a")
             await broker.log.create_topic("b")
             async with asyncio.TaskGroup() as tasks:
@@ -510,7 +510,7 @@ def test_init_producer_id_clears_the_transaction_start_time() -> None:
         async def has_started() -> bool:
             """Decode with our own reader, because kio cannot parse a start time of -1."""
             frame = request_frame("describe_transactions", 0, {"transactional_ids": ["t"]})
-            cursor = Cursor(await answer_bytes(broker, frame))
+            cursor = Cursor(await response_bytes(broker, frame))
             cursor.take(RESPONSE_HEADER_BYTES)
             response = reader_of(response_class("describe_transactions", 0))(cursor)
             return response.transaction_states[0].transaction_start_time is not None

@@ -9,8 +9,8 @@ import pytest
 import yaml
 
 from tests import ROOT
-from tests.support.servers import fetched
-from tests.support.servers.obtaining import needed
+from tests.support.servers import dependencies
+from tests.support.servers.skipping import skip_if_missing
 
 pytestmark = pytest.mark.real
 
@@ -45,8 +45,8 @@ SERIES = {
 
 
 def promtool(*arguments: object) -> None:
-    with needed():
-        program = fetched.program("promtool")
+    with skip_if_missing():
+        program = dependencies.find_program("promtool")
     command = [program, *map(str, arguments)]
     result = subprocess.run(command, capture_output=True, text=True, check=False)
     assert result.returncode == 0, result.stdout + result.stderr

@@ -22,7 +22,7 @@ from kafka.admin import ACLPermissionType as Permission
 from kafka.admin import ACLResourcePatternType as Pattern
 from kafka.admin import ResourceType as Kind
 
-from tests.support.kafka.broker_in_a_thread import Addresses, threaded_broker
+from tests.support.kafka.threaded_broker import Addresses, threaded_broker
 from tidings.cli import main
 
 pytestmark = pytest.mark.real

@@ -12,8 +12,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.name import _ASN1Type
 from cryptography.x509.oid import NameOID
 
-from tests.support.servers import fetched
-from tests.support.servers.obtaining import needed
+from tests.support.servers import dependencies
+from tests.support.servers.skipping import skip_if_missing
 from tidings.errors import InvalidRequest
 from tidings.kafka.security.certificate_names import MappingRules, distinguished_name, name_of
 
@@ -109,8 +109,8 @@ def test_random_distinguished_names_match_the_installed_java(tmp_path: Path) -> 
         ]
 
     names = [name(*(part() for _ in range(rng.randrange(1, 4)))) for _ in range(2000)]
-    with needed():
-        compiler, java = fetched.program("javac"), fetched.java()
+    with skip_if_missing():
+        compiler, java = dependencies.find_program("javac"), dependencies.java()
     source = Path(__file__).with_name("Names.java")
     subprocess.run([compiler, "-d", str(tmp_path), str(source)], check=True)
     text = "".join(f"{subject.hex()}\n" for subject in names)

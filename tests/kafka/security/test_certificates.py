@@ -15,8 +15,8 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from tests.support.kafka.secure_broker import Authority
-from tests.support.servers import fetched
-from tests.support.servers.obtaining import needed
+from tests.support.servers import dependencies
+from tests.support.servers.skipping import skip_if_missing
 from tidings.errors import InvalidRequest
 from tidings.protocol.security.certificates import Certificates, client_rejection
 from tidings.protocol.security.settings import ClientAuth, PemText, TlsSettings
@@ -179,8 +179,8 @@ def test_weak_certificate_is_not_reported_as_a_wrong_password(
         str(path)
         for path in (authority.issue("x"), *(tmp_path / name for name in ("key", "csr", "pem")))
     )
-    with needed():
-        openssl = fetched.program("openssl")
+    with skip_if_missing():
+        openssl = dependencies.find_program("openssl")
     create_request = [
         "req",
         "-newkey",

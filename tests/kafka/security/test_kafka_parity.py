@@ -13,8 +13,8 @@ from click.testing import CliRunner
 
 from tests.support.kafka.broker_in_memory import read_response
 from tests.support.kafka.secure_broker import Client
-from tests.support.servers import brokers, fetched
-from tests.support.servers.obtaining import obtained
+from tests.support.servers import brokers, dependencies
+from tests.support.servers.skipping import start_or_skip
 from tidings.cli import main
 
 pytestmark = pytest.mark.real
@@ -45,7 +45,10 @@ def kafka() -> Iterator[int]:
     listeners = [f"SASL_PLAINTEXT://127.0.0.1:{port}"]
     format_options = ["--add-scram", user]
     with brokers.kafka(
-        settings=settings, formatted=format_options, more_listeners=listeners, is_measured=False
+        settings=settings,
+        format_options=format_options,
+        more_listeners=listeners,
+        is_measured=False,
     ):
         yield port
 
@@ -64,7 +67,7 @@ def tidings(folder: Path) -> Iterator[int]:
 def ports(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[int, int]]:
     """The ports of Tidings and of Kafka."""
     with ExitStack() as stack:
-        kafka_port = stack.enter_context(obtained(kafka))
+        kafka_port = stack.enter_context(start_or_skip(kafka))
         yield stack.enter_context(tidings(tmp_path_factory.mktemp("tidings"))), kafka_port
 
 
@@ -171,10 +174,10 @@ async def outcome(port: int, scenario: Callable[[Client], Awaitable[Any]]) -> tu
             response = await scenario(client)
             code = response if response == CLOSED else response.error_code
             if code == CLOSED or code.value not in (0, 34):
-                return code, await client.is_cut_off()
+                return code, await client.is_disconnected()
         try:
             async with asyncio.timeout(CLOSE_GRACE_S):
-                return code, await client.is_cut_off()
+                return code, await client.is_disconnected()
         except TimeoutError:
             return code, False
     finally:
@@ -215,7 +218,7 @@ def test_kafka_configs_tool_creates_a_scram_user(ports: tuple[int, int], tmp_pat
         "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\n"
         f"sasl.jaas.config={login}\n"
     )
-    java = fetched.java("-cp", f"{fetched.kafka_jars()}/*")
+    java = dependencies.java("-cp", f"{dependencies.kafka_jars()}/*")
     tool = [*java, "kafka.admin.ConfigCommand", "--bootstrap-server", address]
     user = ["--command-config", str(config), "--entity-type", "users", "--entity-name", "bob"]
     added = subprocess.run(

@@ -14,9 +14,9 @@ from tests.support.kafka.secure_broker import (
     LOOPS,
     Authority,
     Client,
-    Running,
-    in_time,
+    RunningSecureBroker,
     secure_broker,
+    with_timeout,
 )
 from tests.support.servers.private_network import private_network
 from tidings.deployment.standalone import new_memory
@@ -42,17 +42,17 @@ Run = Callable[[Coroutine[Any, Any, None]], None]
 def run(request: pytest.FixtureRequest) -> Run:
     def run_coroutine(coroutine: Coroutine[Any, Any, None]) -> None:
         with asyncio.Runner(loop_factory=request.param) as runner:
-            runner.run(in_time(coroutine))
+            runner.run(with_timeout(coroutine))
 
     return run_coroutine
 
 
 async def handshake(client: Client, mechanism: str, version: int = 1) -> ErrorCode:
-    return (await client.ask("sasl_handshake", version, mechanism=mechanism)).error_code
+    return (await client.request("sasl_handshake", version, mechanism=mechanism)).error_code
 
 
 async def authenticate(client: Client, message: bytes, version: int = 2) -> Any:
-    return await client.ask("sasl_authenticate", version, auth_bytes=message)
+    return await client.request("sasl_authenticate", version, auth_bytes=message)
 
 
 async def log_in(client: Client, password: str = "secret", user: str = "alice") -> Any:
@@ -73,13 +73,13 @@ async def log_in_with_scram(client: Client, password: str, user: str = "alice") 
     return last
 
 
-def login_counts(broker: Running) -> Any:
+def login_counts(broker: RunningSecureBroker) -> Any:
     assert broker.serving.connections.guests is not None
     return broker.serving.connections.guests.logins
 
 
 def with_sasl_broker(
-    scenario: Callable[[Running], Coroutine[Any, Any, None]], **options: Any
+    scenario: Callable[[RunningSecureBroker], Coroutine[Any, Any, None]], **options: Any
 ) -> Any:
     async def main() -> None:
         settings = LoginSettings(first_users=SETTINGS.first_users, **options)
@@ -90,14 +90,16 @@ def with_sasl_broker(
 
 
 def test_plain_and_scram_logins_set_the_principal(run: Run) -> None:
-    async def scenario(broker: Running) -> None:
+    async def scenario(broker: RunningSecureBroker) -> None:
         for method in (log_in, log_in_with_scram):
             client = await broker.connect(SASL)
-            assert (await client.ask("api_versions", 4, **SOFTWARE)).error_code is ErrorCode.none
+            assert (
+                await client.request("api_versions", 4, **SOFTWARE)
+            ).error_code is ErrorCode.none
             response = await method(client, "secret")
             assert (response.error_code, response.session_lifetime.total_seconds()) == (0, 0)
-            await client.ask("metadata", 12, topics=None)
-            assert broker.asked[-1].client.principal == "User:alice"
+            await client.request("metadata", 12, topics=None)
+            assert broker.request_peers[-1].client.principal == "User:alice"
 
     run(with_sasl_broker(scenario))
 
@@ -112,10 +114,10 @@ def test_login_works_over_sasl_ssl(run: Run, tmp_path: Any) -> None:
         protocol = SecurityProtocol.SASL_SSL
         tls = authority.settings()
         async with secure_broker(protocol, login=SETTINGS, tls=tls) as broker:
-            client = await broker.connect(protocol, authority.trusting())
+            client = await broker.connect(protocol, authority.client_context())
             assert (await log_in(client)).error_code is ErrorCode.none
-            await client.ask("metadata", 12, topics=None)
-            assert broker.asked[-1].client.principal == "User:alice"
+            await client.request("metadata", 12, topics=None)
+            assert broker.request_peers[-1].client.principal == "User:alice"
 
     run(main())
 
@@ -123,7 +125,7 @@ def test_login_works_over_sasl_ssl(run: Run, tmp_path: Any) -> None:
 def test_wrong_passwords_and_unknown_users_get_the_same_error(
     run: Run, caplog: pytest.LogCaptureFixture
 ) -> None:
-    async def scenario(broker: Running) -> None:
+    async def scenario(broker: RunningSecureBroker) -> None:
         for method in (log_in, log_in_with_scram):
             messages = []
             for user, password in (("alice", "Secret"), ("carol", "secret"), ("bob", "secret")):
@@ -131,9 +133,9 @@ def test_wrong_passwords_and_unknown_users_get_the_same_error(
                 response = await method(client, password, user)
                 assert response.error_code is ErrorCode.sasl_authentication_failed
                 messages.append(response.error_message)
-                assert await client.is_cut_off()
+                assert await client.is_disconnected()
             assert len(set(messages)) == 1
-        assert not broker.asked
+        assert not broker.request_peers
 
     run(with_sasl_broker(scenario))
     rejections = [message for message in caplog.messages if message.startswith("rejected ")]
@@ -141,37 +143,37 @@ def test_wrong_passwords_and_unknown_users_get_the_same_error(
 
 
 def test_unsupported_mechanism_allows_a_limited_number_of_retries(run: Run) -> None:
-    async def scenario(broker: Running) -> None:
+    async def scenario(broker: RunningSecureBroker) -> None:
         client = await broker.connect(SASL)
-        response = await client.ask("sasl_handshake", 1, mechanism="GSSAPI")
+        response = await client.request("sasl_handshake", 1, mechanism="GSSAPI")
         assert response.error_code is ErrorCode.unsupported_sasl_mechanism
         assert list(response.mechanisms) == ["SCRAM-SHA-256"]
         assert (await log_in_with_scram(client, "secret")).error_code is ErrorCode.none
         client = await broker.connect(SASL)
         for _ in range(authentication.HANDSHAKES_MAX):
             assert await handshake(client, "PLAIN") is ErrorCode.unsupported_sasl_mechanism
-        assert await client.is_cut_off()
+        assert await client.is_disconnected()
 
     run(with_sasl_broker(scenario, mechanisms=(SCRAM,)))
 
 
 def test_handshake_v0_uses_raw_sasl_frames(run: Run) -> None:
-    async def scenario(broker: Running) -> None:
+    async def scenario(broker: RunningSecureBroker) -> None:
         client = await broker.connect(SASL)
         assert await handshake(client, "PLAIN", version=0) is ErrorCode.none
         client.write_frame(b"\0alice\0secret")
         assert await client.read() == bytes(4)
-        await client.ask("metadata", 12, topics=None)
+        await client.request("metadata", 12, topics=None)
         client = await broker.connect(SASL)
         assert await handshake(client, "PLAIN", version=0) is ErrorCode.none
         client.write_frame(b"\0alice\0wrong")
-        assert await client.is_cut_off()
+        assert await client.is_disconnected()
 
     run(with_sasl_broker(scenario))
 
 
 def test_invalid_input_before_login_closes_the_connection(run: Run) -> None:
-    async def scenario(broker: Running) -> None:
+    async def scenario(broker: RunningSecureBroker) -> None:
         async def metadata(client: Client) -> None:
             client.write("metadata", 12, topics=None)
 
@@ -180,12 +182,12 @@ def test_invalid_input_before_login_closes_the_connection(run: Run) -> None:
 
         async def metadata_after_handshake(client: Client) -> None:
             await handshake(client, "PLAIN")
-            response = await client.ask("metadata", 12, topics=[{"name": "news"}])
+            response = await client.request("metadata", 12, topics=[{"name": "news"}])
             assert [topic.error_code for topic in response.topics] == [ErrorCode.illegal_sasl_state]
 
         async def api_versions_after_handshake(client: Client) -> None:
             await handshake(client, "PLAIN")
-            response = await client.ask("api_versions", 2)
+            response = await client.request("api_versions", 2)
             assert response.error_code is ErrorCode.illegal_sasl_state
             assert not response.api_keys
 
@@ -213,51 +215,51 @@ def test_invalid_input_before_login_closes_the_connection(run: Run) -> None:
         ):
             client = await broker.connect(SASL)
             await send_invalid(client)
-            assert await client.is_cut_off(), send_invalid.__name__
-        assert not broker.asked
+            assert await client.is_disconnected(), send_invalid.__name__
+        assert not broker.request_peers
 
     run(with_sasl_broker(scenario))
 
 
 def test_request_pipelined_after_the_login_is_answered(run: Run) -> None:
-    async def scenario(broker: Running) -> None:
+    async def scenario(broker: RunningSecureBroker) -> None:
         client = await broker.connect(SASL)
         await handshake(client, "PLAIN")
         client.write("sasl_authenticate", 2, auth_bytes=b"\0alice\0secret")
         client.write("metadata", 12, topics=None)
         await client.read()
         await client.read()
-        assert broker.asked[-1].client.principal == "User:alice"
+        assert broker.request_peers[-1].client.principal == "User:alice"
 
     run(with_sasl_broker(scenario))
 
 
 def test_unexpected_sasl_request_returns_illegal_sasl_state(run: Run) -> None:
-    async def scenario(broker: Running) -> None:
+    async def scenario(broker: RunningSecureBroker) -> None:
         authenticated = await broker.connect(SASL)
         await log_in(authenticated)
         for client in (authenticated, await broker.connect("")):
             assert await handshake(client, "PLAIN") is ErrorCode.illegal_sasl_state
             response = await authenticate(client, b"\0alice\0secret")
             assert response.error_code is ErrorCode.illegal_sasl_state
-            await client.ask("metadata", 12, topics=None)
+            await client.request("metadata", 12, topics=None)
 
     run(with_sasl_broker(scenario))
 
 
 def test_active_session_can_reauthenticate(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def scenario(broker: Running) -> None:
+    async def scenario(broker: RunningSecureBroker) -> None:
         client = await broker.connect(SASL)
         assert (await log_in(client)).session_lifetime.total_seconds() == 3600
         # An immediate second reauthentication is rejected.
         assert await handshake(client, "PLAIN") is ErrorCode.illegal_sasl_state
         monkeypatch.setattr(login, "RENEWAL_INTERVAL_S", 0.0)
         assert (await log_in(client)).session_lifetime.total_seconds() == 3600
-        await client.ask("metadata", 12, topics=None)
+        await client.request("metadata", 12, topics=None)
         response = await log_in(client, "hidden", "bob")
         assert response.error_code is ErrorCode.sasl_authentication_failed
-        assert await client.is_cut_off()
-        assert {peer.client.principal for peer in broker.asked} == {"User:alice"}
+        assert await client.is_disconnected()
+        assert {peer.client.principal for peer in broker.request_peers} == {"User:alice"}
         await log_in(await broker.connect(SASL), "wrong")
         assert login_counts(broker) == {"succeeded": 2, "failed": 2, "expired": 0}
 
@@ -266,7 +268,7 @@ def test_active_session_can_reauthenticate(run: Run, monkeypatch: pytest.MonkeyP
 
 async def request_forever(client: Client) -> None:
     while True:
-        await client.ask("metadata", 12, topics=None)
+        await client.request("metadata", 12, topics=None)
 
 
 def test_expired_session_allows_only_reauthentication(
@@ -274,7 +276,7 @@ def test_expired_session_allows_only_reauthentication(
 ) -> None:
     monkeypatch.setattr(login, "RENEWAL_INTERVAL_S", 0.0)
 
-    async def scenario(broker: Running) -> None:
+    async def scenario(broker: RunningSecureBroker) -> None:
         client = await broker.connect(SASL)
         for _ in range(2):
             assert (await log_in(client)).error_code is ErrorCode.none
@@ -297,9 +299,9 @@ def test_expired_session_cannot_produce_on_the_fast_path(run: Run, reauth_ms_max
             await asyncio.sleep(0.01)
             topics = [{"name": "t", "partition_data": [{"index": 0, "records": batch_of()}]}]
             with suppress(asyncio.IncompleteReadError, ConnectionError):
-                await client.ask("produce", 9, acks=-1, timeout=5000, topic_data=topics)
+                await client.request("produce", 9, acks=-1, timeout=5000, topic_data=topics)
             assert bool(log.state.end_offset(TopicPartition("t", 0))) is (reauth_ms_max > 1)
-            assert broker.asked == [], "the request did not take the fast path"
+            assert broker.request_peers == [], "the request did not take the fast path"
 
     run(main())
 
@@ -375,10 +377,10 @@ def test_existing_users_can_log_in_while_a_new_user_cannot_be_stored(
 def test_tls_or_http_on_a_sasl_plaintext_listener_is_logged(
     run: Run, caplog: pytest.LogCaptureFixture, prefix: bytes, reason: str
 ) -> None:
-    async def scenario(broker: Running) -> None:
+    async def scenario(broker: RunningSecureBroker) -> None:
         client = await broker.connect(SASL)
         client.writer.write(prefix)
-        assert await client.is_cut_off()
+        assert await client.is_disconnected()
 
     run(with_sasl_broker(scenario))
     assert f"rejected 127.0.0.1: {reason}" in caplog.text

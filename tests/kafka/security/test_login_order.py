@@ -9,8 +9,8 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from tests.support.kafka.broker_in_memory import request_frame
-from tests.support.kafka.lone_broker import lone_broker
 from tests.support.kafka.memory_transport import MemoryTransport
+from tests.support.kafka.single_broker import single_broker
 from tidings.errors import InvalidRequest
 from tidings.kafka.security.authenticator import Authenticator
 from tidings.kafka.security.login import Login
@@ -79,7 +79,7 @@ def should_authenticate(names: Sequence[str]) -> bool:
 
 async def login_after(stream: bytes, size: int) -> Login:
     """Send `stream` in chunks of `size` bytes and disconnect; return the login state."""
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         authenticator = Authenticator(
             broker.log,
             users=broker.users,

@@ -12,8 +12,8 @@ from kio.schema.errors import ErrorCode
 from tests.support.batch_builders import batch_of
 from tests.support.kafka.broker_in_memory import call, read_response
 from tests.support.kafka.connection_harness import frame, settle
-from tests.support.kafka.lone_broker import lone_broker
 from tests.support.kafka.memory_transport import MemoryTransport
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.errors import InvalidRequest
 from tidings.kafka.broker import Broker
@@ -203,7 +203,7 @@ async def until(condition: Any) -> None:
 )
 @on_virtual_time
 async def test_client_over_quota_is_throttled_and_muted(module, version, build_request, limit):
-    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker() as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("news")
         await call(broker, "produce", 9, **produce_values())
         connection = Connection(broker, tasks, Connections(broker.settings))
@@ -238,7 +238,7 @@ def produce_values() -> dict[str, Any]:
 
 @on_virtual_time
 async def test_acks_0_producer_over_quota_is_muted():
-    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker() as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("news")
         await set_quota(broker, entity(user=None), producer_byte_rate=5.0)
         connection = Connection(broker, tasks, Connections(broker.settings))
@@ -252,7 +252,7 @@ async def test_acks_0_producer_over_quota_is_muted():
 
 @on_virtual_time
 async def test_queued_requests_run_when_a_throttled_client_disconnects():
-    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker() as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("news")
         await set_quota(broker, entity(user=None), producer_byte_rate=5.0)
         connections = Connections(broker.settings)
@@ -276,7 +276,7 @@ def fetch_arguments() -> tuple[Any, Any, int]:
 
 @on_virtual_time
 async def test_connection_creation_rate_is_limited_per_ip():
-    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker() as broker, asyncio.TaskGroup() as tasks:
         await set_quota(broker, entity(ip=None), connection_creation_rate=1.0)
         connections = Connections(broker.settings)
         transports = []
@@ -293,7 +293,7 @@ async def test_connection_creation_rate_is_limited_per_ip():
 
 @on_virtual_time
 async def test_controller_mutation_quota_throttles_topic_creation():
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await set_quota(broker, entity(user=None), controller_mutation_rate=1.0)
 
         async def create(name: str, version: int = 7) -> ErrorCode:
@@ -375,7 +375,7 @@ async def describe_quotas(
 
 @on_virtual_time
 async def test_quotas_can_be_set_filtered_and_removed():
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         alice, pair = entity(user="alice"), entity(user="alice", client_id=None)
         assert (
             await set_quota(broker, alice, producer_byte_rate=5.0, request_percentage=0.5) == NONE

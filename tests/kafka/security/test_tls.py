@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.kafka.secure_broker import LOOPS, Authority, Client, in_time, secure_broker
+from tests.support.kafka.secure_broker import LOOPS, Authority, Client, secure_broker, with_timeout
 from tidings.kafka.server import entrance, guest
 from tidings.protocol.security import certificates
 from tidings.protocol.security.principal import ANONYMOUS
@@ -30,23 +30,26 @@ def authority(tmp_path: Path) -> Authority:
 def run(request: pytest.FixtureRequest) -> Run:
     def run_coroutine(coroutine: Coroutine[Any, Any, None]) -> None:
         with asyncio.Runner(loop_factory=request.param) as runner:
-            runner.run(in_time(coroutine))
+            runner.run(with_timeout(coroutine))
 
     return run_coroutine
 
 
 async def broker_addresses(client: Client) -> list[tuple[str, int]]:
-    metadata = await client.ask("metadata", 12, topics=None)
+    metadata = await client.request("metadata", 12, topics=None)
     return [(broker.host, broker.port) for broker in metadata.brokers]
 
 
 def test_each_listener_advertises_its_own_address(run: Run, authority: Authority) -> None:
     async def main() -> None:
         async with secure_broker(SSL, tls=authority.settings()) as broker:
-            for name, context in (("SSL", authority.trusting()), ("", None)):
+            for name, context in (("SSL", authority.client_context()), ("", None)):
                 client = await broker.connect(name, context)
-                assert await broker_addresses(client) == [tuple(broker.told(name)[:2])]
-            assert [peer.client.principal for peer in broker.asked] == [ANONYMOUS, ANONYMOUS]
+                assert await broker_addresses(client) == [tuple(broker.address_of(name)[:2])]
+            assert [peer.client.principal for peer in broker.request_peers] == [
+                ANONYMOUS,
+                ANONYMOUS,
+            ]
 
     run(main())
 
@@ -56,7 +59,7 @@ def test_failed_broker_closes_its_listeners(run: Run, authority: Authority) -> N
 
     async def run_and_fail() -> None:
         async with secure_broker(SSL, tls=authority.settings()) as broker:
-            addresses.extend(broker.told(name)[:2] for name in ("SSL", ""))
+            addresses.extend(broker.address_of(name)[:2] for name in ("SSL", ""))
             raise ValueError
 
     async def main() -> None:
@@ -73,7 +76,7 @@ def test_failed_broker_closes_its_listeners(run: Run, authority: Authority) -> N
 def test_large_requests_and_responses_work_over_tls(run: Run, authority: Authority) -> None:
     async def main() -> None:
         async with secure_broker(SSL, tls=authority.settings()) as broker:
-            client = await broker.connect("SSL", authority.trusting())
+            client = await broker.connect("SSL", authority.client_context())
             topics = [
                 {
                     "name": f"{number:0200}",
@@ -84,8 +87,10 @@ def test_large_requests_and_responses_work_over_tls(run: Run, authority: Authori
                 }
                 for number in range(3000)
             ]
-            await client.ask("create_topics", 5, topics=topics, timeout=30_000, validate_only=False)
-            assert len((await client.ask("metadata", 12, topics=None)).topics) == 3000
+            await client.request(
+                "create_topics", 5, topics=topics, timeout=30_000, validate_only=False
+            )
+            assert len((await client.request("metadata", 12, topics=None)).topics) == 3000
 
     run(main())
 
@@ -100,9 +105,9 @@ def test_client_certificate_determines_the_principal(
             names = {"organization_name": "Example, Inc", "common_name": "Alice"}
             for unit in ("it", "sales"):
                 file = authority.issue(unit, organization_unit_name=unit, **names)
-                client = await broker.connect("SSL", authority.trusting(file))
+                client = await broker.connect("SSL", authority.client_context(file))
                 await broker_addresses(client)
-        principals = [peer.client.principal for peer in broker.asked]
+        principals = [peer.client.principal for peer in broker.request_peers]
         assert principals == ["User:alice", r"User:CN=Alice,OU=sales,O=Example\, Inc"]
 
     run(main())
@@ -116,20 +121,20 @@ def test_listeners_have_independent_tls_and_sasl_settings(run: Run, tmp_path: Pa
 
     async def main() -> None:
         async with secure_broker(
-            SSL, SASL_SSL, own={SASL_SSL: sasl}, tls=inside.settings()
+            SSL, SASL_SSL, listener_settings={SASL_SSL: sasl}, tls=inside.settings()
         ) as broker:
-            await broker_addresses(await broker.connect("SSL", inside.trusting()))
-            context = outside.trusting(outside.issue("client", common_name="x"))
+            await broker_addresses(await broker.connect("SSL", inside.client_context()))
+            context = outside.client_context(outside.issue("client", common_name="x"))
             client = await broker.connect("SASL_SSL", context)
-            response = await client.ask("sasl_handshake", 1, mechanism="SCRAM-SHA-256")
+            response = await client.request("sasl_handshake", 1, mechanism="SCRAM-SHA-256")
             assert response.mechanisms == ("PLAIN",)
-            await client.ask("sasl_handshake", 1, mechanism="PLAIN")
-            await client.ask("sasl_authenticate", 1, auth_bytes=b"\0alice\0secret")
+            await client.request("sasl_handshake", 1, mechanism="PLAIN")
+            await client.request("sasl_authenticate", 1, auth_bytes=b"\0alice\0secret")
             await broker_addresses(client)
             # SASL determines the principal, but the certificate is still required.
-            assert broker.asked[-1].client.principal == "User:alice"
-            client = await broker.connect("SASL_SSL", outside.trusting())
-            assert await client.is_cut_off()
+            assert broker.request_peers[-1].client.principal == "User:alice"
+            client = await broker.connect("SASL_SSL", outside.client_context())
+            assert await client.is_disconnected()
 
     run(main())
 
@@ -139,14 +144,14 @@ def test_missing_client_certificate_is_anonymous_unless_required(
 ) -> None:
     async def main() -> None:
         async with secure_broker(SSL, tls=authority.settings(ClientAuth.REQUESTED)) as broker:
-            client = await broker.connect("SSL", authority.trusting())
+            client = await broker.connect("SSL", authority.client_context())
             await broker_addresses(client)
-            assert broker.asked[0].client.principal == ANONYMOUS
+            assert broker.request_peers[0].client.principal == ANONYMOUS
         async with secure_broker(SSL, tls=authority.settings(ClientAuth.REQUIRED)) as broker:
-            client = await broker.connect("SSL", authority.trusting())
+            client = await broker.connect("SSL", authority.client_context())
             with pytest.raises((ssl.SSLError, ConnectionError, asyncio.IncompleteReadError)):
                 await broker_addresses(client)
-            assert not broker.asked
+            assert not broker.request_peers
 
     run(main())
     assert "rejected 127.0.0.1: it sent no certificate" in caplog.text
@@ -159,8 +164,8 @@ def test_certificate_without_a_matching_mapping_rule_is_rejected(
         settings = authority.settings(ClientAuth.REQUIRED, "RULE:CN=a/a/")
         async with secure_broker(SSL, tls=settings) as broker:
             file = authority.issue("client", common_name="b")
-            client = await broker.connect("SSL", authority.trusting(file))
-            assert await client.is_cut_off()
+            client = await broker.connect("SSL", authority.client_context(file))
+            assert await client.is_disconnected()
 
     run(main())
     assert "no rule matches the name in its certificate" in caplog.text
@@ -173,7 +178,7 @@ def test_stalled_handshakes_do_not_affect_other_clients(
 
     async def main() -> None:
         async with secure_broker(SSL, tls=authority.settings()) as broker:
-            established = await broker.connect("SSL", authority.trusting())
+            established = await broker.connect("SSL", authority.client_context())
             await broker_addresses(established)
             idle = [await broker.connect("SSL") for _ in range(50)]
             for client in idle[::2]:
@@ -181,8 +186,8 @@ def test_stalled_handshakes_do_not_affect_other_clients(
                 client.writer.write(b"\x16\x03\x01\x02\x00\x01")
             # The oldest pending connections are closed to make room for new ones.
             for client in idle[:30]:
-                assert await client.is_cut_off()
-            newcomer = await broker.connect("SSL", authority.trusting())
+                assert await client.is_disconnected()
+            newcomer = await broker.connect("SSL", authority.client_context())
             assert await broker_addresses(newcomer) == await broker_addresses(established)
 
     run(main())
@@ -199,7 +204,7 @@ def test_connection_is_closed_after_the_handshake_timeout(
 
     async def main() -> None:
         async with secure_broker(SSL, tls=authority.settings()) as broker:
-            assert await (await broker.connect("SSL")).is_cut_off()
+            assert await (await broker.connect("SSL")).is_disconnected()
 
     run(main())
     assert "it did not authenticate within" in caplog.text
@@ -214,11 +219,11 @@ def test_each_distinct_client_error_is_logged_once(
             for _ in range(3):
                 client = await broker.connect("SSL")
                 client.writer.write(b"\0\0\0\x0a\0\x12\0\0\0\0\0\1\xff\xff")
-                assert await client.is_cut_off()
+                assert await client.is_disconnected()
             # Another client at the same address has a different error.
             untrusted = Authority(tmp_path / "other").issue("eve", common_name="eve")
-            client = await broker.connect("SSL", authority.trusting(untrusted))
-            assert await client.is_cut_off()
+            client = await broker.connect("SSL", authority.client_context(untrusted))
+            assert await client.is_disconnected()
 
     run(main())
     rejections = [message for message in caplog.messages if message.startswith("rejected ")]
@@ -241,7 +246,7 @@ def test_new_connections_get_the_reloaded_certificate(
     caplog.set_level(logging.INFO)
 
     async def serial_number(broker: Any) -> int:
-        client = await broker.connect("SSL", authority.trusting())
+        client = await broker.connect("SSL", authority.client_context())
         return client.writer.get_extra_info("peercert")["serialNumber"]
 
     async def main() -> None:

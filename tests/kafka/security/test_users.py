@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from tests.support.kafka.broker_in_memory import call
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.kafka.broker import Broker
 from tidings.kafka.security.users import NAME_CHARACTERS_MAX
@@ -50,7 +50,7 @@ async def describe(broker: Broker, *names: str) -> dict[str, Any]:
 
 @on_virtual_time
 async def test_credentials_are_stored_per_mechanism() -> None:
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         assert await describe(broker) == {}
         assert await alter(broker, [upsertion("bob"), upsertion("amy", Scram.SHA_512)]) == {
             "bob": 0,
@@ -86,7 +86,7 @@ async def test_credentials_are_stored_per_mechanism() -> None:
 )
 @on_virtual_time
 async def test_invalid_credential_does_not_affect_other_users(change: Any, code: int) -> None:
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         assert await alter(broker, [change, upsertion("good")]) == {change["name"]: code, "good": 0}
         assert await describe(broker) == {"good": [(1, 4096)]}
 
@@ -103,7 +103,7 @@ async def test_invalid_credential_does_not_affect_other_users(change: Any, code:
 )
 @on_virtual_time
 async def test_unusual_credentials_are_accepted_as_in_kafka(change: Any) -> None:
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         assert await alter(broker, [change]) == {change["name"]: 0}
         assert await describe(broker) == {change["name"]: [(1, 4096)]}
         assert await alter(broker, deletions=[deletion(change["name"])]) == {change["name"]: 0}
@@ -127,7 +127,7 @@ async def test_unusual_credentials_are_accepted_as_in_kafka(change: Any) -> None
 async def test_first_error_for_a_user_is_reported(
     deletions: list[Any], upsertions: list[Any], code: int
 ) -> None:
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await alter(broker, [upsertion("bob")])
         (error_code,) = (await alter(broker, upsertions, deletions)).values()
         assert error_code == code
@@ -136,7 +136,7 @@ async def test_first_error_for_a_user_is_reported(
 
 @on_virtual_time
 async def test_unknown_and_duplicate_users_are_rejected() -> None:
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         duplicates = [upsertion("bob"), upsertion("bob", Scram.SHA_512)]
         assert await alter(broker, duplicates) == {"bob": 92}
         assert await alter(broker, [], [deletion("bob")]) == {"bob": 91}
@@ -148,7 +148,7 @@ async def test_unknown_and_duplicate_users_are_rejected() -> None:
 
 @on_virtual_time
 async def test_unknown_user_gets_a_plausible_and_stable_decoy_salt() -> None:
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         users = broker.users
         new = users.new_credentials("secret")
         await users.change("amy", new)

@@ -6,8 +6,8 @@ import uuid
 import pytest
 
 from tests.support.kafka.connection_harness import frame, settle
-from tests.support.kafka.lone_broker import lone_broker
 from tests.support.kafka.memory_transport import MemoryTransport
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.kafka.server.connection import Connection
 from tidings.kafka.server.connections import Connections
@@ -26,7 +26,7 @@ def fetch(topics: list[dict], epoch: int, min_bytes: int = 1, session_id: int = 
 async def test_only_a_closing_fetch_completes_the_pending_fetch(
     kind: str, iterations_between: int, *, is_closing: bool
 ) -> None:
-    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker() as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("a", PARTITIONS_MIN)
         count = PARTITIONS_MIN if kind == "session" else 1
         topic_id = uuid.UUID(bytes=broker.log.state.topics["a"].topic_id)

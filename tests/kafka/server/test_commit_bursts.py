@@ -9,7 +9,7 @@ from kio.schema.errors import ErrorCode
 
 from tests.kafka.server.test_produce_rounds import Clients
 from tests.support.kafka.broker_in_memory import read_response, request_frame
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.errors import Fenced, Unavailable
 from tidings.kafka.metrics.requests import RequestMetrics
@@ -53,7 +53,7 @@ class RemoteStore(MemoryOrderStore):
 
 @asynccontextmanager
 async def connected_clients(order=None, *, has_rivals=False, handler=REQUEST_HANDLER):
-    async with lone_broker(order=order or RemoteStore()) as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker(order=order or RemoteStore()) as broker, asyncio.TaskGroup() as tasks:
         broker.coordinator._groups._has_rivals = has_rivals
         running = tasks.create_task(broker.run())
         await broker.log.create_topic("a", PARTITIONS)

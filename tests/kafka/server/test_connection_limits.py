@@ -7,11 +7,16 @@ import pytest
 from kio.schema.errors import ErrorCode
 
 from tests.support.kafka.broker_in_memory import call
-from tests.support.kafka.connection_harness import Scene, frame, play, settle
+from tests.support.kafka.connection_harness import (
+    ConnectionHarness,
+    frame,
+    run_with_connection,
+    settle,
+)
 from tidings.kafka.server.connections import ADMISSION_DELAY_S_MAX
 
 
-async def alter(scene: Scene, configs: dict[str, str]) -> Any:
+async def alter(scene: ConnectionHarness, configs: dict[str, str]) -> Any:
     changes = [{"name": name, "config_operation": 0, "value": configs[name]} for name in configs]
     resource = {"resource_type": 4, "resource_name": "", "configs": changes}
     response = await call(scene.broker, "incremental_alter_configs", 1, resources=[resource])
@@ -36,7 +41,7 @@ async def alter(scene: Scene, configs: dict[str, str]) -> Any:
     ],
 )
 def test_connections_above_a_limit_are_rejected_until_one_closes(configs, limit, count) -> None:
-    async def scenario(scene: Scene) -> None:
+    async def scenario(scene: ConnectionHarness) -> None:
         host = scene.transport.get_extra_info("peername")[0]
         changes = {name: value.replace("HOST", host) for name, value in configs.items()}
         assert (await alter(scene, changes)).error_code is ErrorCode.none
@@ -49,11 +54,11 @@ def test_connections_above_a_limit_are_rejected_until_one_closes(configs, limit,
         scene.connect()
         assert scene.connections.count == count
 
-    play(scenario)
+    run_with_connection(scenario)
 
 
 def test_connection_rate_limit_delays_and_then_rejects() -> None:
-    async def scenario(scene: Scene) -> None:
+    async def scenario(scene: ConnectionHarness) -> None:
         await alter(scene, {"max.connection.creation.rate": "2"})
         await asyncio.sleep(5)
         transports = []
@@ -67,7 +72,7 @@ def test_connection_rate_limit_delays_and_then_rejects() -> None:
         assert sum(bool(transport.sent) for transport in transports) == 6
         assert scene.connections.refusals["rate"] == 30 - 2 * (1 + ADMISSION_DELAY_S_MAX)
 
-    play(scenario)
+    run_with_connection(scenario)
 
 
 @pytest.mark.parametrize(
@@ -80,19 +85,19 @@ def test_connection_rate_limit_delays_and_then_rejects() -> None:
     ],
 )
 def test_invalid_connection_limit_is_rejected(name, value, message) -> None:
-    async def scenario(scene: Scene) -> None:
+    async def scenario(scene: ConnectionHarness) -> None:
         result = await alter(scene, {name: value})
         assert (result.error_code, scene.broker.configs.changed) == (ErrorCode.invalid_request, {})
         assert message in result.error_message
 
-    play(scenario)
+    run_with_connection(scenario)
 
 
 @pytest.mark.parametrize(("idle_s", "count"), [(-0.001, 1), (60, 0)])
 def test_negative_idle_timeout_disables_idle_disconnects(idle_s: float, count: int) -> None:
-    async def scenario(scene: Scene) -> None:
+    async def scenario(scene: ConnectionHarness) -> None:
         scene.connection.check_timeouts(10**6)
         await settle()
         assert scene.connections.count == count
 
-    play(scenario, idle_patience_s=idle_s)
+    run_with_connection(scenario, idle_patience_s=idle_s)

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.batch_builders import MadeRecord, batch_of
+from tests.support.batch_builders import SampleRecord, batch_of
 from tests.support.kafka.broker_in_memory import request_frame
 from tests.support.servers.private_network import private_network
 from tidings.deployment.standalone import new_memory
@@ -56,7 +56,7 @@ def with_size_prefix(frame: bytes) -> bytes:
 
 
 def produce(acks: int) -> bytes:
-    partition = {"index": 0, "records": batch_of([MadeRecord(value=b"1")])}
+    partition = {"index": 0, "records": batch_of([SampleRecord(value=b"1")])}
     topics = [{"name": "a", "partition_data": [partition]}]
     return with_size_prefix(
         request_frame("produce", 9, {"acks": acks, "timeout": 30_000, "topic_data": topics})

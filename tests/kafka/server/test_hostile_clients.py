@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.support.kafka.broker_in_memory import read_response
-from tests.support.kafka.hostile_world import HostileWorld, framed, requests
+from tests.support.kafka.fuzzed_broker import FuzzedBroker, framed, requests
 
 REQUESTS = requests()
 API_VERSIONS = next(data for data in REQUESTS if data[4:8] == b"\0\x12\0\0")
@@ -15,17 +15,17 @@ API_VERSIONS = next(data for data in REQUESTS if data[4:8] == b"\0\x12\0\0")
 
 @pytest.fixture(scope="module")
 def world():
-    with closing(HostileWorld()) as hostile_world:
+    with closing(FuzzedBroker()) as hostile_world:
         yield hostile_world
 
 
-def assert_still_serves(world: HostileWorld) -> None:
+def assert_still_serves(world: FuzzedBroker) -> None:
     response = read_response("api_versions", 0, world.send([API_VERSIONS]).sent)
     assert len(response.api_keys) > 5
 
 
 def test_broker_survives_an_empty_request_of_every_api_version(
-    world: HostileWorld,
+    world: FuzzedBroker,
 ) -> None:
     for data in REQUESTS:
         world.send([data])
@@ -34,7 +34,7 @@ def test_broker_survives_an_empty_request_of_every_api_version(
 
 @settings(deadline=None, max_examples=200)
 @given(chunks=st.lists(st.binary(max_size=200), max_size=5))
-def test_broker_survives_random_bytes(world: HostileWorld, chunks: list[bytes]) -> None:
+def test_broker_survives_random_bytes(world: FuzzedBroker, chunks: list[bytes]) -> None:
     world.send(chunks)
     assert_still_serves(world)
 
@@ -42,7 +42,7 @@ def test_broker_survives_random_bytes(world: HostileWorld, chunks: list[bytes]) 
 @settings(deadline=None, max_examples=200)
 @given(head=st.sampled_from(REQUESTS), tail=st.binary(max_size=100), cut=st.integers(0, 30))
 def test_broker_survives_random_request_bodies(
-    world: HostileWorld, head: bytes, tail: bytes, cut: int
+    world: FuzzedBroker, head: bytes, tail: bytes, cut: int
 ) -> None:
     world.send([framed(head[4 : max(12, len(head) - cut)] + tail)])
     assert_still_serves(world)
@@ -50,7 +50,7 @@ def test_broker_survives_random_request_bodies(
 
 @settings(deadline=None, max_examples=200)
 @given(data=st.data())
-def test_broker_survives_corrupted_requests(world: HostileWorld, data: st.DataObject) -> None:
+def test_broker_survives_corrupted_requests(world: FuzzedBroker, data: st.DataObject) -> None:
     stream = bytearray(b"".join(data.draw(st.lists(st.sampled_from(REQUESTS), max_size=4))))
     for position in data.draw(st.lists(st.integers(0, max(0, len(stream) - 1)), max_size=4)):
         if stream:

@@ -8,13 +8,13 @@ import pytest
 from kio.schema.errors import ErrorCode
 
 from tests.kafka.security.test_quotas import entity, set_quota
-from tests.support.batch_builders import MadeRecord, batch_of
+from tests.support.batch_builders import SampleRecord, batch_of
 from tests.support.engine.distant_blobs import DistantBlobs
 from tests.support.kafka.broker_in_memory import read_response
 from tests.support.kafka.guarded_broker import ALICE, allow, guarded_broker
-from tests.support.kafka.lone_broker import lone_broker
 from tests.support.kafka.memory_transport import MemoryTransport
 from tests.support.kafka.produce_requests import BATCHES, PARTITIONS, TOPICS, produce_frame
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.kafka.handlers import produce_codec
 from tidings.kafka.known_brokers import OneBroker
@@ -69,14 +69,14 @@ class Clients:
 
 @asynccontextmanager
 async def connected_clients(broker_context=None, handler=REQUEST_HANDLER):
-    async with broker_context or lone_broker() as broker, asyncio.TaskGroup() as tasks:
+    async with broker_context or single_broker() as broker, asyncio.TaskGroup() as tasks:
         for name, configs in TOPICS.items():
             await broker.log.create_topic(name, PARTITIONS, configs=configs)
         yield Clients(broker, tasks, handler)
 
 
 def produce_request(value=b"x", *, producer=(-1, -1, -1), attributes=0, topic="a", **values):
-    batch = batch_of([MadeRecord(value=value)], producer=producer, attributes=attributes)
+    batch = batch_of([SampleRecord(value=value)], producer=producer, attributes=attributes)
     return produce_frame(9, [(topic, [(0, batch)])], **values)
 
 
@@ -174,7 +174,7 @@ async def test_round_size_is_bounded_in_batches_and_bytes(monkeypatch):
 @on_virtual_time
 async def test_blob_upload_does_not_delay_other_connections():
     order, blobs = MemoryOrderStore(inline_bytes_max=300), DistantBlobs(latency_s=1)
-    async with connected_clients(lone_broker(order=order, blobs=blobs)) as clients:
+    async with connected_clients(single_broker(order=order, blobs=blobs)) as clients:
         uploading, other = (
             clients.send(produce_request(bytes(400)), produce_request()),
             clients.send(produce_request()),
@@ -191,7 +191,7 @@ async def test_blob_upload_does_not_delay_other_connections():
 @on_virtual_time
 async def test_only_idempotent_batches_are_appended_after_their_timeout():
     order = GatedStore()
-    async with connected_clients(lone_broker(order=order)) as clients:
+    async with connected_clients(single_broker(order=order)) as clients:
         order.gate.clear()
         clients.send(produce_request(timeout=60_000))
         await asyncio.sleep(0.1)

@@ -5,7 +5,7 @@ import struct
 
 import pytest
 
-from tests.support.kafka.connection_harness import Scene, play
+from tests.support.kafka.connection_harness import ConnectionHarness, run_with_connection
 
 
 def request(key: int, version: int, client_id: bytes | None) -> bytes:
@@ -17,13 +17,13 @@ def logged_reasons(caplog: pytest.LogCaptureFixture, *requests: bytes) -> list[s
     """Send each request on a new connection; return the logged reasons for closing it."""
     caplog.set_level(logging.INFO, "tidings.kafka")
 
-    async def scenario(scene: Scene) -> None:
+    async def scenario(scene: ConnectionHarness) -> None:
         for frame in requests:
             connection, transport = scene.connect()
             connection.data_received(len(frame).to_bytes(4, "big") + frame)
             assert transport.state == "aborted"
 
-    play(scenario)
+    run_with_connection(scenario)
     assert {record.levelno for record in caplog.records} == {logging.WARNING}
     return [record.getMessage().partition(": ")[2] for record in caplog.records]
 

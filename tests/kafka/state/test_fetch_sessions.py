@@ -11,7 +11,7 @@ from kio.schema.errors import ErrorCode
 from tests.support.batch_builders import batch_of
 from tests.support.kafka.broker_in_memory import call_as
 from tests.support.kafka.guarded_broker import ADMIN, ALICE, allow, guarded_broker
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import Append, Entry, Inline, Submission, encode_entry
 from tidings.engine.log import NewBatch
@@ -118,7 +118,7 @@ class Consumer:
 
 @on_virtual_time
 async def test_incremental_response_omits_idle_partitions():
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await broker.log.create_topic("news", PARTITION_COUNT)
         consumer = Consumer(broker)
         assert set(await consumer.fetch()) == set(range(PARTITION_COUNT))
@@ -132,7 +132,7 @@ async def test_incremental_response_omits_idle_partitions():
 
 @on_virtual_time
 async def test_client_with_few_partitions_gets_no_session():
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await broker.log.create_topic("news", PARTITION_COUNT)
         consumer = Consumer(broker, PARTITION_COUNT - 1)
         for _ in range(2):
@@ -142,7 +142,7 @@ async def test_client_with_few_partitions_gets_no_session():
 
 @on_virtual_time
 async def test_incremental_fetch_waits_on_all_session_partitions():
-    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker() as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("news", PARTITION_COUNT)
         consumer = Consumer(broker)
         await consumer.fetch()
@@ -166,7 +166,7 @@ async def append_to_all(broker: Broker, after_s: float) -> None:
 
 @on_virtual_time
 async def test_records_above_max_bytes_arrive_in_later_fetches():
-    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker() as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("news", PARTITION_COUNT)
         consumer = Consumer(broker)
         await consumer.fetch()
@@ -181,7 +181,7 @@ async def test_records_above_max_bytes_arrive_in_later_fetches():
 @pytest.mark.parametrize("is_due", [False, True])
 @on_virtual_time
 async def test_records_read_too_slowly_arrive_in_the_next_fetch(is_due, monkeypatch):
-    async with lone_broker() as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker() as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("news", PARTITION_COUNT)
         consumer = Consumer(broker)
         await consumer.fetch()
@@ -204,7 +204,7 @@ async def test_records_read_too_slowly_arrive_in_the_next_fetch(is_due, monkeypa
 
 @on_virtual_time
 async def test_append_during_the_partition_scan_is_not_missed(monkeypatch):
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         count = 2 * fetch_sessions.PARTITIONS_PER_TURN
         await broker.log.create_topic("news", count)
         watch, state = broker.log.watch, broker.log.state
@@ -224,7 +224,7 @@ async def test_append_during_the_partition_scan_is_not_missed(monkeypatch):
 
 @on_virtual_time
 async def test_partition_error_is_repeated_until_it_is_resolved():
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await broker.log.create_topic("news", PARTITION_COUNT)
         consumer = Consumer(broker)
         await consumer.fetch()
@@ -240,7 +240,7 @@ async def test_partition_error_is_repeated_until_it_is_resolved():
 
 @on_virtual_time
 async def test_log_start_offset_change_is_reported_in_a_session():
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await broker.log.create_topic("news", PARTITION_COUNT)
         await append(broker, 1)
         consumer = Consumer(broker)
@@ -253,7 +253,7 @@ async def test_log_start_offset_change_is_reported_in_a_session():
 
 @on_virtual_time
 async def test_session_closes_when_its_last_partition_is_forgotten():
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await broker.log.create_topic("news", PARTITION_COUNT)
         consumer = Consumer(broker)
         await consumer.fetch()
@@ -268,7 +268,7 @@ async def test_session_closes_when_its_last_partition_is_forgotten():
 
 @on_virtual_time
 async def test_client_recovers_from_session_errors_with_a_full_fetch():
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await broker.log.create_topic("news", PARTITION_COUNT)
         consumer = Consumer(broker)
         await consumer.fetch()
@@ -290,7 +290,7 @@ async def test_client_recovers_from_session_errors_with_a_full_fetch():
 @on_virtual_time
 async def test_idle_session_is_evicted_when_the_cache_is_full(monkeypatch):
     monkeypatch.setattr(fetch_sessions, "SESSIONS_MAX", 2)
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await broker.log.create_topic("news", PARTITION_COUNT)
         consumers = [Consumer(broker) for _ in range(4)]
         for consumer in consumers[:3]:
@@ -308,7 +308,7 @@ async def test_idle_session_is_evicted_when_the_cache_is_full(monkeypatch):
 @on_virtual_time
 async def test_session_above_the_partition_limit_is_closed(monkeypatch):
     monkeypatch.setattr(fetch_sessions, "PARTITIONS_MAX", PARTITION_COUNT + 5)
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await broker.log.create_topic("news", 100)
         consumer = Consumer(broker)
         await consumer.fetch()
@@ -320,7 +320,7 @@ async def test_session_above_the_partition_limit_is_closed(monkeypatch):
 
 @on_virtual_time
 async def test_invalid_topic_name_gets_no_session():
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         consumer = Consumer(broker, topic="x" * 10_000)
         assert len(await consumer.fetch()) == PARTITION_COUNT
         assert consumer.session_id == 0
@@ -351,7 +351,7 @@ step = st.one_of(
 @given(st.lists(step, max_size=40))
 def test_consumer_reads_every_record_once_under_random_events(steps: list[tuple[str, int]]) -> None:
     async def main() -> None:
-        async with lone_broker() as broker:
+        async with single_broker() as broker:
             await broker.log.create_topic("news", PARTITION_COUNT + 2)
             consumer, written = Consumer(broker), Counter[int]()
             dropped: dict[int, int] = {}

@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from tests.support.batch_builders import MadeRecord, batch_of
+from tests.support.batch_builders import SampleRecord, batch_of
 from tests.support.kafka.broker_in_memory import call
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.errors import InvalidRequest
 from tidings.kafka.server.connections import Connections
@@ -14,7 +14,7 @@ from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.state.large_responses import SMALL_BYTES_MAX, LargeResponses, ResponseSize
 from tidings.types import TopicPartition
 
-BATCH = batch_of([MadeRecord()] * 3)
+BATCH = batch_of([SampleRecord()] * 3)
 
 
 @on_virtual_time
@@ -57,7 +57,7 @@ async def test_responses_count_against_memory_while_they_are_built():
 
 @on_virtual_time
 async def test_records_count_against_memory_once_they_are_read():
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         broker.large_answers.memory = connections = Connections(broker.settings)
         await broker.log.create_topic("t")
         await broker.log.append(TopicPartition("t", 0), BATCH)
@@ -74,7 +74,7 @@ async def test_records_count_against_memory_once_they_are_read():
 
 @on_virtual_time
 async def test_response_larger_than_the_memory_limit_is_rejected():
-    async with lone_broker(memory_bytes_max=100_000) as broker:
+    async with single_broker(memory_bytes_max=100_000) as broker:
         for number in range(50):
             await broker.log.create_topic(f"t{number}")
         resources = [{"resource_type": 2, "resource_name": f"t{number}"} for number in range(50)]

@@ -8,7 +8,7 @@ from typing import TypeVar
 
 import pytest
 
-from tests.support.migration_world import SMALL_PAGES, World
+from tests.support.migration_simulation import SMALL_PAGES, MigrationSimulation
 from tidings.engine.log import Log
 from tidings.errors import Corrupt, Fenced, InvalidRequest, Unavailable
 from tidings.maintenance.verify.report import Report
@@ -31,7 +31,9 @@ def verify_copy(stores: MemoryStores) -> Report:
     return verify_stores(stores, SMALL_PAGES)
 
 
-async def move(world: World, rng: Random, failing: float, kill_after: int | None) -> int:
+async def move(
+    world: MigrationSimulation, rng: Random, failing: float, kill_after: int | None
+) -> int:
     """Restart the copier until it finishes; return the number of kills."""
     kill_count = 0
     while True:
@@ -49,24 +51,24 @@ async def move(world: World, rng: Random, failing: float, kill_after: int | None
 
 
 async def run_move(seed: int, *, failing: float, kill_after: int | None) -> None:
-    world = World(f"{seed}/{failing}/{kill_after}")
+    world = MigrationSimulation(f"{seed}/{failing}/{kill_after}")
     async with asyncio.timeout(600), asyncio.TaskGroup() as tasks:
         nodes = [tasks.create_task(world.node(world.old, name)) for name in ("a", "b")]
         clients = [
             tasks.create_task(world.write(KEPT)),
-            tasks.create_task(world.write(SHORT_LIVED, keeps=30)),
+            tasks.create_task(world.write(SHORT_LIVED, retained=30)),
             tasks.create_task(world.transact(TRANSACTIONAL)),
             tasks.create_task(world.consume(KEPT)),
         ]
         await asyncio.sleep(4)
-        await world.keep_table_file()
+        await world.store_table_file()
         move_task = tasks.create_task(move(world, Random(seed), failing, kill_after))
         await world.await_claim()
         nodes.append(tasks.create_task(world.node(world.new, "c")))
         kill_count = await move_task
         sent_at_move = {name: len(sent) for name, sent in world.sent.items()}
         await asyncio.sleep(4)
-        world.is_over = True
+        world.should_stop = True
         for client in clients:
             await client
         assert kill_after is None or kill_count > 0, "no copier was killed"
@@ -76,8 +78,8 @@ async def run_move(seed: int, *, failing: float, kill_after: int | None) -> None
         assert not progress_blobs or kill_count, "the copier left progress blobs behind"
         for node in nodes:
             node.cancel()
-    assert len(world.farewells) == 2, "both old nodes must stop"
-    assert all("has moved it to other stores" in message for message in world.farewells)
+    assert len(world.stop_errors) == 2, "both old nodes must stop"
+    assert all("has moved it to other stores" in message for message in world.stop_errors)
     report = verify_copy(world.new)
     assert report.is_sound, report.lines()
 
@@ -91,7 +93,7 @@ async def read_all(log: Log, name: TopicPartition) -> list[bytes]:
     return records
 
 
-async def check_records(world: World) -> None:
+async def check_records(world: MigrationSimulation) -> None:
     """Compare the stored records with the acknowledged ones."""
     (log,) = world.logs
     assert world.new.blobs._blobs["table/writer/1"] == b"rows"
@@ -121,26 +123,26 @@ def test_copier_resumes_after_a_kill_at_any_step(kill_after: int) -> None:
 
 async def run_backup(seed: int) -> None:
     """Back up a log under write load, and compare the copy with the sent records."""
-    world = World(f"backup {seed}")
+    world = MigrationSimulation(f"backup {seed}")
     async with asyncio.timeout(600), asyncio.TaskGroup() as tasks:
         nodes = [tasks.create_task(world.node(world.old, name)) for name in ("a", "b")]
         clients = [
             tasks.create_task(world.write(KEPT)),
-            tasks.create_task(world.write(SHORT_LIVED, keeps=30)),
+            tasks.create_task(world.write(SHORT_LIVED, retained=30)),
             tasks.create_task(world.transact(TRANSACTIONAL)),
         ]
         await asyncio.sleep(8)
         before = {name: len(sent) for name, sent in world.sent.items()}
         clients.append(tasks.create_task(world.create_and_delete("gone")))
         await world.copier(CopyFaults(Random(seed))).back_up()
-        world.is_over = True
+        world.should_stop = True
         for client in clients:
             await client
         for node in nodes:
             node.cancel()
         world.logs.clear()
         node = tasks.create_task(world.node(world.new, "c"))
-        await world.surely(lambda log: log.create_topic("more"))
+        await world.retry(lambda log: log.create_topic("more"))
         (log,) = world.logs
         for name, sent in world.sent.items():
             start, end = log.state.log_start_offset(name), log.state.end_offset(name)
@@ -158,16 +160,16 @@ def test_backup_of_a_busy_log_is_a_consistent_snapshot(seed: int) -> None:
 
 def test_restored_backup_does_not_reuse_producer_ids() -> None:
     async def main() -> None:
-        world = World("restored")
+        world = MigrationSimulation("restored")
         async with asyncio.TaskGroup() as tasks:
             old = tasks.create_task(world.node(world.old, "a"))
-            await world.surely(lambda log: log.allocate_producer_id())
+            await world.retry(lambda log: log.allocate_producer_id())
             await world.copier(CopyFaults(Random(1))).back_up()
-            later_id = await world.surely(lambda log: log.allocate_producer_id())
+            later_id = await world.retry(lambda log: log.allocate_producer_id())
             old.cancel()
             world.logs.clear()
             new = tasks.create_task(world.node(world.new, "c"))
-            assert await world.surely(lambda log: log.allocate_producer_id()) > later_id
+            assert await world.retry(lambda log: log.allocate_producer_id()) > later_id
             new.cancel()
 
     run(main())
@@ -178,17 +180,17 @@ def test_full_source_disk_error_names_the_source() -> None:
         raise Unavailable("the disk is full")
 
     async def main() -> None:
-        world = World("full")
+        world = MigrationSimulation("full")
         async with asyncio.TaskGroup() as tasks:
             node = tasks.create_task(world.node(world.old, "a"))
-            await world.surely(lambda log: log.create_topic("kept"))
+            await world.retry(lambda log: log.create_topic("kept"))
             copier = world.copier(CopyFaults(Random(1)))
             async with copier._source.acquire() as source:
                 source.order.append = refuse  # type: ignore[method-assign]
             with pytest.raises(Unavailable, match="cannot write to old: the disk is full"):
                 await copier.move()
             # The source keeps working.
-            await world.surely(lambda log: log.append(KEPT, b"more"))
+            await world.retry(lambda log: log.append(KEPT, b"more"))
             node.cancel()
 
     run(main())
@@ -210,7 +212,7 @@ class StallingFaults(CopyFaults):
         return await super().call(function)
 
 
-async def back_up_expecting_fenced(world: World, faults: CopyFaults) -> None:
+async def back_up_expecting_fenced(world: MigrationSimulation, faults: CopyFaults) -> None:
     with pytest.raises(Fenced, match="another `tidings copy` has taken over"):
         await world.copier(faults).back_up()
 
@@ -218,27 +220,27 @@ async def back_up_expecting_fenced(world: World, faults: CopyFaults) -> None:
 @pytest.mark.parametrize("at_call", range(25, 100, 15))
 def test_stalled_copier_is_fenced_after_another_finishes(at_call: int) -> None:
     async def main() -> None:
-        world = World("stalled")
+        world = MigrationSimulation("stalled")
         async with asyncio.TaskGroup() as tasks:
             old = tasks.create_task(world.node(world.old, "a"))
-            await world.surely(lambda log: log.create_topic("kept"))
+            await world.retry(lambda log: log.create_topic("kept"))
             for _ in range(40):
-                await world.surely(lambda log: log.append(KEPT, b"." * 300))
+                await world.retry(lambda log: log.append(KEPT, b"." * 300))
             await asyncio.sleep(1)
             stalled = StallingFaults(at_call)
             first = tasks.create_task(back_up_expecting_fenced(world, stalled))
             await stalled.stalled.wait()
             await world.copier(CopyFaults(Random(2))).back_up()
             for _ in range(40):
-                await world.surely(lambda log: log.append(KEPT, b"old" * 100))
+                await world.retry(lambda log: log.append(KEPT, b"old" * 100))
             old.cancel()
             world.logs.clear()
             new = tasks.create_task(world.node(world.new, "c"))
-            await world.surely(lambda log: log.append(KEPT, b"new" * 100))
+            await world.retry(lambda log: log.append(KEPT, b"new" * 100))
             stalled.released.set()
             await first
             for _ in range(40):
-                await world.surely(lambda log: log.append(KEPT, b"new" * 100))
+                await world.retry(lambda log: log.append(KEPT, b"new" * 100))
             await asyncio.sleep(1)
             (log,) = world.logs
             assert await read_all(log, KEPT) == [b"." * 300] * 40 + [b"new" * 100] * 41
@@ -251,12 +253,12 @@ def test_stalled_copier_is_fenced_after_another_finishes(at_call: int) -> None:
 @pytest.mark.parametrize("count", [3, 30])
 def test_move_fails_on_missing_blob_until_its_records_are_deleted(count: int) -> None:
     async def main() -> None:
-        world = World("lost")
+        world = MigrationSimulation("lost")
         async with asyncio.TaskGroup() as tasks:
             node = tasks.create_task(world.node(world.old, "a"))
-            await world.surely(lambda log: log.create_topic("kept"))
+            await world.retry(lambda log: log.create_topic("kept"))
             for _ in range(count):
-                await world.surely(lambda log: log.append(KEPT, b"." * 300))
+                await world.retry(lambda log: log.append(KEPT, b"." * 300))
             await asyncio.sleep(1)
             (log,) = world.logs
             blobs = world.old.blobs._blobs
@@ -274,10 +276,10 @@ def test_move_fails_on_missing_blob_until_its_records_are_deleted(count: int) ->
 
 def test_backup_finishes_while_log_grows_as_fast_as_it_is_read() -> None:
     async def main() -> None:
-        world = World("growing")
+        world = MigrationSimulation("growing")
         async with asyncio.timeout(60), asyncio.TaskGroup() as tasks:
             node = tasks.create_task(world.node(world.old, "a"))
-            await world.surely(lambda log: log.create_topic("kept"))
+            await world.retry(lambda log: log.create_topic("kept"))
             node.cancel()
             order = world.old.order
             read = order.read
@@ -298,10 +300,10 @@ def test_backup_gives_up_if_retention_always_outruns_it(
 ) -> None:
     async def main() -> None:
         monkeypatch.setattr("tidings.maintenance.copy.copier.INCOMPLETE_ROUNDS_MAX", 3)
-        world = World("deleting")
+        world = MigrationSimulation("deleting")
         async with asyncio.timeout(600), asyncio.TaskGroup() as tasks:
             node = tasks.create_task(world.node(world.old, "a"))
-            await world.surely(lambda log: log.create_topic("kept"))
+            await world.retry(lambda log: log.create_topic("kept"))
             client = tasks.create_task(replace_topics(world))
             await asyncio.sleep(1)
             copier = world.copier(CopyFaults(Random(1)))
@@ -316,14 +318,14 @@ def test_backup_gives_up_if_retention_always_outruns_it(
             blobs.get = slow_get  # type: ignore[method-assign]
             with pytest.raises(Unavailable, match="deletes records faster than they can be copied"):
                 await copier.back_up()
-            world.is_over = True
+            world.should_stop = True
             await client
             node.cancel()
 
     run(main())
 
 
-async def replace_topics(world: World) -> None:
+async def replace_topics(world: MigrationSimulation) -> None:
     """Keep replacing short-lived topics, each with one large record."""
     (log,) = world.logs
     for number in count():
@@ -331,6 +333,6 @@ async def replace_topics(world: World) -> None:
         await log.append(TopicPartition(f"topic-{number}", 0), b"." * 300)
         if number:
             await log.delete_topic(f"topic-{number - 1}")
-        if world.is_over:
+        if world.should_stop:
             return
         await asyncio.sleep(0.05)

@@ -14,7 +14,7 @@ from confluent_kafka.cimpl import NewTopic
 from tests.support.servers import databases
 from tests.support.servers.brokers import free_port
 from tests.support.servers.databases import Server
-from tests.support.servers.obtaining import obtained
+from tests.support.servers.skipping import start_or_skip
 
 pytestmark = pytest.mark.real
 
@@ -99,7 +99,7 @@ def broker(port: int, output: "tempfile._TemporaryFileWrapper[bytes]", *options:
 def test_broker_moves_to_postgresql_without_losing_records(tmp_path: Path) -> None:
     port, folder = free_port(), str(tmp_path / "data")
     with (
-        obtained(databases.postgres) as database,
+        start_or_skip(databases.postgres) as database,
         tempfile.TemporaryFile() as old_output,
         tempfile.TemporaryFile() as new_output,
     ):

@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from tests.maintenance.copy.test_copying import read_all
-from tests.support.migration_world import SETTINGS, SMALL_PAGES, copier_between, new_stores
+from tests.support.migration_simulation import SETTINGS, SMALL_PAGES, copier_between, new_stores
 from tidings.core.levels import AMENDED_LEVEL, NEWEST_LEVEL
 from tidings.deployment.standalone import NoPeers
 from tidings.engine.log import Log

@@ -167,7 +167,7 @@ class Nemesis:
             self._cluster.network.cut(sender, receiver)
         yield target
         for sender, receiver in links:
-            self._cluster.network.mend(sender, receiver)
+            self._cluster.network.restore(sender, receiver)
 
     def _cut_from(self, fault: Fault, others: Sequence[Host]) -> AbstractContextManager[str]:
         """Disconnect brokers from the given other hosts."""

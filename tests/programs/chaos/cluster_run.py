@@ -47,9 +47,9 @@ from tests.programs.chaos.history import Recorder
 from tests.programs.chaos.java_clients import java_clients, java_command, java_copier
 from tests.programs.chaos.judge import Judgement, judge
 from tests.programs.chaos.load import Load, running_clients, wait_for_commit
-from tests.support.servers import fetched
-from tests.support.servers.fetched import Missing
-from tests.support.servers.hosts import Network, alone, why_not
+from tests.support.servers import dependencies
+from tests.support.servers.dependencies import Missing
+from tests.support.servers.hosts import Network, in_namespaces, namespaces_unavailable_reason
 from tidings.challenge.checker.history import save_history
 
 BROKERS = 3
@@ -93,21 +93,21 @@ def install_dependencies(store: str, *, has_java: bool = True) -> None:
         java_command()
         go_copier()
     if store == ETCD:
-        fetched.program("etcd")
-        fetched.versitygw()
+        dependencies.find_program("etcd")
+        dependencies.versitygw()
 
 
 def go_copier() -> list[str]:
     """Return the command of the franz-go copier.
 
     Raises:
-        Missing: See `fetched.franz_go_copier`.
+        Missing: See `dependencies.franz_go_copier`.
     """
-    return [str(fetched.franz_go_copier())]
+    return [str(dependencies.franz_go_copier())]
 
 
 class ClusterChaos:
-    """One run. The program must have been started with `hosts.alone`."""
+    """One run. The program must have been started with `hosts.in_namespaces`."""
 
     def __init__(self, settings: Settings, print_line: Callable[[str], None]) -> None:
         self._settings = settings
@@ -204,7 +204,9 @@ def main() -> int:
         if reason is not None:
             print_line(reason)
             return CANNOT_RUN
-        command = alone([sys.executable, "-m", __spec__.name, *sys.argv[1:], _ISOLATED_FLAG])
+        command = in_namespaces(
+            [sys.executable, "-m", __spec__.name, *sys.argv[1:], _ISOLATED_FLAG]
+        )
         os.execvp(command[0], command)
 
     def run(folder: Path) -> Judgement:
@@ -226,7 +228,7 @@ def unsupported_reason(store: str, *, has_java: bool) -> str | None:
         install_dependencies(store, has_java=has_java)
     except Missing as missing:
         return str(missing)
-    return why_not()
+    return namespaces_unavailable_reason()
 
 
 if __name__ == "__main__":

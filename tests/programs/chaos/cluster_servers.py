@@ -11,7 +11,7 @@ from pathlib import Path
 from tests.programs.chaos.broker import BrokerProcess
 from tests.support.servers import databases
 from tests.support.servers.databases import Server
-from tests.support.servers.fetched import Missing
+from tests.support.servers.dependencies import Missing
 from tests.support.servers.hosts import Host, Network
 
 BROKER_PORT = 9092

@@ -25,7 +25,7 @@ from tests.programs.chaos.clients import (
 )
 from tests.programs.chaos.judge import IDEMPOTENT, ONCE, RETRYING
 from tests.programs.chaos.load import Load
-from tests.support.servers import fetched
+from tests.support.servers import dependencies
 
 _PRODUCER_CONFIGS: dict[str, dict[str, Any]] = {
     # Java's defaults, with a delivery timeout longer than any fault.
@@ -49,9 +49,9 @@ def java_command() -> list[str]:
     Raises:
         Missing: Java is not installed, or the registry is unreachable.
     """
-    path = f"{fetched.java_client()}:{fetched.kafka_jars()}/*"
+    path = f"{dependencies.java_client()}:{dependencies.kafka_jars()}/*"
     log_level = "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"
-    return fetched.java("-Xmx128m", log_level, "-cp", path, "Remote")
+    return dependencies.java("-Xmx128m", log_level, "-cp", path, "Remote")
 
 
 def java_copier() -> list[str]:

@@ -12,12 +12,17 @@ from importlib import import_module
 
 from tests import ROOT
 from tests.support.clients.kafka_broker import serving
-from tests.support.clients.python_client import COMPRESSIONS, RECORDS, STRANGE, ClientRecord
+from tests.support.clients.python_client import (
+    COMPRESSIONS,
+    EDGE_CASE_RECORDS,
+    RECORDS,
+    ClientRecord,
+)
 from tests.support.kafka.broker_in_memory import read_response, request_frame
 
 FOLDER = ROOT / "tests/protocol/batches/captured"
 LIBRARIES = ("confluent_kafka", "kafka_python", "aiokafka")
-SENT = [*RECORDS, *STRANGE, ClientRecord(b"large", bytes(500), 2_000_000)]
+SENT = [*RECORDS, *EDGE_CASE_RECORDS, ClientRecord(b"large", bytes(500), 2_000_000)]
 VERSION = 11
 
 

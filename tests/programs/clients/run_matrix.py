@@ -20,7 +20,7 @@ from tests import ROOT
 from tests.programs.clients.matrix_page import page
 from tests.support.clients import matrix
 from tests.support.clients.releases import RELEASES, Release
-from tests.support.servers.fetched import Missing
+from tests.support.servers.dependencies import Missing
 
 RESULTS = ROOT / "build" / "clients"
 PAGE = ROOT / "docs" / "clients.md"

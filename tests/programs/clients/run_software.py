@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests import ROOT
-from tests.support.servers import brokers, fetched
+from tests.support.servers import brokers, dependencies
 from tidings.types import Json
 
 PROGRAMS = Path(__file__).with_name("software")
@@ -79,7 +79,7 @@ def program(name: str, package: str) -> Callable[[str], Json]:
 
     def run(address: str) -> Json:
         command = [sys.executable, str(PROGRAMS / f"{name}.py"), address]
-        environment = {**os.environ, "PYTHONPATH": str(fetched.software_packages(package))}
+        environment = {**os.environ, "PYTHONPATH": str(dependencies.software_packages(package))}
         process = subprocess.run(
             command,
             capture_output=True,
@@ -101,8 +101,8 @@ def program(name: str, package: str) -> Callable[[str], Json]:
 @contextlib.contextmanager
 def java(*arguments: str) -> Iterator[None]:
     """Run a Java program until the block ends."""
-    jars = fetched.software_jars()
-    command = fetched.java("-Xmx500m", "-cp", f"{jars}/*:{jars}", *arguments)
+    jars = dependencies.software_jars()
+    command = dependencies.java("-Xmx500m", "-cp", f"{jars}/*:{jars}", *arguments)
     with (
         tempfile.TemporaryFile() as output,
         subprocess.Popen(command, stdout=output, stderr=subprocess.STDOUT) as process,
@@ -257,7 +257,7 @@ def _plugins(folder: Path, name: str) -> str:
     plugin = folder / "plugins" / name
     if not plugin.exists():
         plugin.mkdir(parents=True)
-        (jar,) = fetched.software_jars().glob(f"{name}-*.jar")
+        (jar,) = dependencies.software_jars().glob(f"{name}-*.jar")
         (plugin / jar.name).symlink_to(jar)
     return str(plugin.parent)
 

@@ -22,7 +22,7 @@ from typing import NamedTuple
 import pytest
 
 from tests.support.cli.serve_command import Command
-from tests.support.servers import brokers, fetched
+from tests.support.servers import brokers, dependencies
 from tidings.client.connection import Connection, connect
 from tidings.inputs.config_type import Config, ConfigType, InvalidConfig
 from tidings.inputs.topic_configs import TOPIC_CONFIGS
@@ -96,9 +96,9 @@ async def accepts(connection: Connection, kind: str, name: str, value: str) -> b
 
 
 def run_kafka_validators(lines: Sequence[str]) -> list[str]:
-    jars = fetched.kafka_jars()
-    classes = fetched.java_classes(HERE / "StartupConfigs.java", jars)
-    command = [*fetched.java(), "-cp", f"{classes}:{jars}/*", "StartupConfigs"]
+    jars = dependencies.kafka_jars()
+    classes = dependencies.java_classes(HERE / "StartupConfigs.java", jars)
+    command = [*dependencies.java(), "-cp", f"{classes}:{jars}/*", "StartupConfigs"]
     result = subprocess.run(
         command, input="\n".join(lines), capture_output=True, text=True, check=True
     )

@@ -72,7 +72,7 @@ class Caller:
         """Send a request, retrying until the group coordinator is ready."""
         async with asyncio.timeout(WAIT_TIMEOUT_S):
             while True:
-                response = await self._client.ask(module, version, **values)
+                response = await self._client.request(module, version, **values)
                 actual = list(compared_values(response))
                 if not any(code.name in actual for code in COORDINATOR_ERRORS):
                     break

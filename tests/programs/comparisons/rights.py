@@ -57,9 +57,9 @@ async def log_in(address: str, user: str) -> Client:
     async with asyncio.timeout(WAIT_TIMEOUT_S):
         while True:
             client = Client(*await asyncio.open_connection(host, int(port)))
-            await client.ask("sasl_handshake", 1, mechanism="PLAIN")
+            await client.request("sasl_handshake", 1, mechanism="PLAIN")
             message = f"\0{user}\0{USERS[user]}".encode()
-            response = await client.ask("sasl_authenticate", 2, auth_bytes=message)
+            response = await client.request("sasl_authenticate", 2, auth_bytes=message)
             if response.error_code == ErrorCode.none:
                 return client
             await asyncio.sleep(0.2)
@@ -69,7 +69,7 @@ async def send_until_success(client: Client, module: str, version: int, **values
     """Retry a request until it succeeds, since a new broker may not be ready."""
     async with asyncio.timeout(WAIT_TIMEOUT_S):
         while True:
-            response = await client.ask(module, version, **values)
+            response = await client.request(module, version, **values)
             if set(codes(response)) <= {ErrorCode.none, ErrorCode.topic_already_exists}:
                 return response
             await asyncio.sleep(0.2)
@@ -99,7 +99,7 @@ async def create_resources(admin: Client) -> None:
     producer = {"transactional_id": TRANSACTION, "transaction_timeout": 1000}
     await send_until_success(admin, "init_producer_id", 0, **producer)
     # The commit fails if the group has members, but then the group exists.
-    await admin.ask("offset_commit", 8, **commit(generation_id_or_member_epoch=-1))
+    await admin.request("offset_commit", 8, **commit(generation_id_or_member_epoch=-1))
 
 
 Rule = tuple[object, ...]
@@ -134,7 +134,7 @@ async def set_acls(admin: Client, *rules: Rule) -> None:
     await send_until_success(admin, "create_acls", 1, creations=creations)
     async with asyncio.timeout(WAIT_TIMEOUT_S):
         while True:
-            resources = (await admin.ask("describe_acls", 1, **MATCH_ALL_FILTER)).resources
+            resources = (await admin.request("describe_acls", 1, **MATCH_ALL_FILTER)).resources
             if {rule_of(resource, acl) for resource in resources for acl in resource.acls} == set(
                 rules
             ):
@@ -151,7 +151,7 @@ async def compare_refusals(address: str) -> int:
             continue
         client = await log_in(address, "alice")
         async with asyncio.timeout(WAIT_TIMEOUT_S):
-            actual = set(codes(await client.ask(module, version, **values)))
+            actual = set(codes(await client.request(module, version, **values)))
         if actual != expected:
             count += 1
             print_line(f"{module}: Apache Kafka returned {actual}, expected {expected}")
@@ -186,7 +186,7 @@ async def outcome(client: Client, module: str, version: int, **values: Any) -> t
     """Return a response's authorization errors, and the names it reveals beyond the request's."""
     try:
         async with asyncio.timeout(WAIT_TIMEOUT_S):
-            response = await client.ask(module, version, **values)
+            response = await client.request(module, version, **values)
     except (TimeoutError, asyncio.IncompleteReadError):
         return NO_RESPONSE
     errors = {code for code in codes(response) if ErrorCode(code).name.endswith("ation_failed")}
@@ -238,7 +238,9 @@ async def operations(client: Client) -> dict[str, set[str] | ErrorCode]:
     """Return a client's authorized operations on each topic, or the error."""
     request: dict[str, Any] = {"topics": [{"name": name} for name in TOPICS]}
     request["allow_auto_topic_creation"] = False
-    response = await client.ask("metadata", 9, **request, include_topic_authorized_operations=True)
+    response = await client.request(
+        "metadata", 9, **request, include_topic_authorized_operations=True
+    )
     return {
         topic.name: topic.error_code
         or {

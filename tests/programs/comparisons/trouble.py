@@ -22,11 +22,11 @@ from pathlib import Path
 import aiokafka
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic
 
-from tests.support.servers import brokers, fetched
+from tests.support.servers import brokers, dependencies
 from tests.support.servers.ports import free_port
 from tests.support.trouble.causes import CAUSES, CONFIG_PAUSE_S, Proxy, Stage
-from tests.support.trouble.copying import ORDERS, copy, run
-from tests.support.trouble.forcing import forced, kind_named
+from tests.support.trouble.copy_application import ORDERS, copy, run
+from tests.support.trouble.forced_trouble import forced, kind_named
 from tests.support.trouble.scenarios import SCENARIOS, KafkaCluster, Scenario, read_invoices
 from tests.support.trouble.wire_scenarios import COMPACTED, WIRE_SCENARIOS
 from tidings.embedded import NewRecord
@@ -166,7 +166,7 @@ def _second_node(first: Path, advertise: str) -> Iterator[brokers.Broker]:
         }
         properties = Path(folder) / "server.properties"
         properties.write_text("".join(f"{name}={value}\n" for name, value in configs.items()))
-        java = fetched.java(brokers.HEAP, "-cp", f"{fetched.kafka_jars()}/*")
+        java = dependencies.java(brokers.HEAP, "-cp", f"{dependencies.kafka_jars()}/*")
         format_arguments = ["format", "--cluster-id", CLUSTER_ID, "--config", str(properties)]
         subprocess.run(
             [*java, "kafka.tools.StorageTool", *format_arguments], check=True, capture_output=True
@@ -185,7 +185,7 @@ async def kafka_cluster() -> AsyncIterator[KafkaCluster]:
         tempfile.TemporaryDirectory(prefix="tidings-kafka-") as folder,
         brokers.kafka(
             advertise=addresses[0],
-            kept=Path(folder),
+            data_folder=Path(folder),
             settings=[
                 "log.cleaner.backoff.ms=100",
                 "transaction.abort.timed.out.transaction.cleanup.interval.ms=500",

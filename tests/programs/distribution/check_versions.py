@@ -25,13 +25,13 @@ TESTS = [
 
 NEED_EXTENSIONS = [
     "test_readers.py::test_duckdb_joins_two_tables_and_cannot_write",
-    "test_readers.py::test_rebuild_corrects_a_type_without_the_topic",
-    "test_released_table.py::test_released_table_grows_joins_and_gets_integers",
-    "test_same_rows.py::test_query_table_and_export_agree_with_the_records",
+    "test_readers.py::test_rebuild_changes_type_after_topic_is_purged",
+    "test_released_table.py::test_released_table_supports_append_join_and_rebuild",
+    "test_same_rows.py::test_query_table_and_export_match_produced_records",
 ]
 """Tests that need DuckDB extensions, whose packages work only with the locked DuckDB version."""
 
-NEED_LOCKED_CLICK = ["test_outline_completes_the_same_words"]
+NEED_LOCKED_CLICK = ["test_outline_completions_match_real_completions"]
 """The help outline was generated with the locked click; other versions may differ."""
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import atheris
 
 with atheris.instrument_imports(include=["tidings.kafka"]):
-    from tests.support.kafka.hostile_world import HostileWorld, requests
+    from tests.support.kafka.fuzzed_broker import FuzzedBroker, requests
 
 INPUTS_PER_WORLD = 2000
 """The broker is replaced after this many inputs, because inputs create topics."""
@@ -22,14 +22,14 @@ class Target:
     """Feeds inputs to brokers."""
 
     def __init__(self) -> None:
-        self._world = HostileWorld()
+        self._world = FuzzedBroker()
         self._input_count = 0
 
     def __call__(self, data: bytes) -> None:
         self._input_count += 1
         if self._input_count % INPUTS_PER_WORLD == 0:
             self._world.close()
-            self._world = HostileWorld()
+            self._world = FuzzedBroker()
         # Split the input, so that a frame can span two reads.
         middle = len(data) // 2
         self._world.send([data[:middle], data[middle:]])

@@ -13,7 +13,7 @@ import atheris
 
 with atheris.instrument_imports(include=["tidings"]):
     from tests.programs.fuzz.batches import DECOMPRESSED_BYTES_MAX, with_valid_header
-    from tests.support.kafka.produce_requests import BATCHES, compare, produce_frame
+    from tests.support.kafka.produce_requests import BATCHES, compare_codecs, produce_frame
     from tidings.kafka.handlers.produce_codec import VERSIONS
     from tidings.protocol.batches.compression import decompress
     from tidings.protocol.batches.record_batch import HEADER_BYTES
@@ -21,9 +21,9 @@ with atheris.instrument_imports(include=["tidings"]):
 
 def try_input(data: bytes) -> None:
     """Compare the codecs on the input, both as a request and as a batch."""
-    compare(data)
+    compare_codecs(data)
     if len(data) >= HEADER_BYTES:
-        compare(produce_frame(9, [("a", [(0, with_valid_header(data))])]))
+        compare_codecs(produce_frame(9, [("a", [(0, with_valid_header(data))])]))
 
 
 def main() -> None:

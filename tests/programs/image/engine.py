@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from tests import ROOT
-from tests.support.servers import fetched
+from tests.support.servers import dependencies
 
 BASE_IMAGE = "tidings-test-base"
 
@@ -37,18 +37,18 @@ _POSTGRES = Path(__file__).with_name("postgres.Dockerfile")
 
 def prepare() -> tuple[Path, Path]:
     """Return the engine's programs and the base image's archive. This needs the network."""
-    programs = fetched.kept("docker-engine", _ENGINE_PACKAGES, _unpack_engine)
-    base = fetched.kept(
+    programs = dependencies.cached_build("docker-engine", _ENGINE_PACKAGES, _unpack_engine)
+    base = dependencies.cached_build(
         "docker-base", [*_BASE_PACKAGES, _LOCK], lambda folder: _build_base(programs, folder)
     )
-    fetched.conda_programs("docker-compose")
+    dependencies.conda_programs("docker-compose")
     return programs, base / "root.tar"
 
 
 def _unpack_engine(folder: Path) -> None:
-    fetched.run([fetched.program("apt-get"), "download", *_ENGINE_PACKAGES], folder)
+    dependencies.run([dependencies.find_program("apt-get"), "download", *_ENGINE_PACKAGES], folder)
     for package in folder.glob("*.deb"):
-        fetched.run(["dpkg", "--extract", str(package), str(folder)])
+        dependencies.run(["dpkg", "--extract", str(package), str(folder)])
         package.unlink()
     (folder / "usr/sbin/iptables").symlink_to("xtables-legacy-multi")
 
@@ -57,7 +57,7 @@ def _build_base(programs: Path, folder: Path) -> None:
     root = folder / "root"
     query = ["apt-get", "indextargets", "--format", "$(CODENAME) $(REPO_URI)", "Label: Debian"]
     release, mirror = min(subprocess.check_output(query, text=True).splitlines()).split()
-    fetched.run(
+    dependencies.run(
         [
             *("env", f"DEBOOTSTRAP_DIR={programs}/usr/share/debootstrap"),
             *(f"{programs}/usr/sbin/debootstrap", "--variant=minbase"),
@@ -73,11 +73,11 @@ def _build_base(programs: Path, folder: Path) -> None:
         f"--python-version={version}",
         "--require-hashes",
     ]
-    fetched.run([sys.executable, "-m", "pip", *download, f"-r{_LOCK}", f"-d{root}/wheelhouse"])
+    dependencies.run([sys.executable, "-m", "pip", *download, f"-r{_LOCK}", f"-d{root}/wheelhouse"])
     (root / "etc/pip.conf").write_text(
         "[global]\nno-index = true\nfind-links = /wheelhouse\nbreak-system-packages = true\n"
     )
-    fetched.run(["tar", "-cf", "root.tar", "--remove-files", "-C", "root", "."], folder)
+    dependencies.run(["tar", "-cf", "root.tar", "--remove-files", "-C", "root", "."], folder)
 
 
 @contextlib.contextmanager
@@ -100,7 +100,7 @@ def private_engine(programs: Path, base: Path) -> Iterator[dict[str, str]]:
             ["mount", "-t", "overlay", "-o", layers, "overlay", f"/{directory}"], check=True
         )
     with tempfile.TemporaryDirectory() as folder:
-        compose = fetched.conda_programs("docker-compose")
+        compose = dependencies.conda_programs("docker-compose")
         libraries = next(programs.glob("usr/lib/*/xtables"))
         environment = os.environ | {
             "DOCKER_HOST": f"unix://{folder}/docker.sock",
@@ -130,7 +130,7 @@ def _wait_for(engine: subprocess.Popen[bytes], environment: dict[str, str]) -> N
     deadline_s = time.perf_counter() + START_TIMEOUT_S
     while not _succeeds(environment, "docker", "version"):
         if engine.poll() is not None or time.perf_counter() > deadline_s:
-            raise fetched.Missing("the Docker engine did not start")
+            raise dependencies.Missing("the Docker engine did not start")
         time.sleep(0.2)
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from tests import ROOT
 from tests.programs.image import engine
-from tests.support.servers import fetched
+from tests.support.servers import dependencies
 
 _IS_ISOLATED = "TIDINGS_IMAGE_IS_ISOLATED"
 
@@ -25,7 +25,7 @@ def main(image: str, *options: str) -> int:
     programs, base = engine.prepare()
     if _IS_ISOLATED not in os.environ:
         # The new namespace has no network, so fetch the clients first.
-        fetched.testcontainers_programs()
+        dependencies.testcontainers_programs()
         isolated = ["unshare", "--net", "--mount", *sys.orig_argv]
         return subprocess.call(isolated, env=os.environ | {_IS_ISOLATED: "true"})
     with engine.private_engine(programs, base) as environment:

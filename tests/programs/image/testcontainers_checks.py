@@ -8,7 +8,7 @@ import pytest
 
 from tests import ROOT
 from tests.programs.image.docker import IMAGE, TIMEOUT_S, consume, produce, run
-from tests.support.servers import fetched
+from tests.support.servers import dependencies
 
 TAGGED = f"{IMAGE.partition(':')[0]}:7.9.0"
 """Some modules refuse KRaft mode unless the tag is that of a recent Confluent release."""
@@ -26,7 +26,7 @@ OFFLINE = {
 @contextlib.contextmanager
 def running_container(library, *arguments):
     run("docker", "tag", IMAGE, TAGGED)
-    command = [*fetched.testcontainers_programs()[library], TAGGED, *arguments]
+    command = [*dependencies.testcontainers_programs()[library], TAGGED, *arguments]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
     with subprocess.Popen(command, env=os.environ | OFFLINE, **pipes) as client:
         address = client.stdout.readline().strip()

@@ -21,8 +21,8 @@ from pathlib import Path
 
 from tests import ROOT
 from tests.programs.kafka_suite.suite_results import Expectations, Results, summary_table
-from tests.support.servers import databases, fetched
-from tests.support.servers.hosts import alone, why_not
+from tests.support.servers import databases, dependencies
+from tests.support.servers.hosts import in_namespaces, namespaces_unavailable_reason
 
 HERE = Path(__file__).parent
 
@@ -49,19 +49,28 @@ def class_path() -> str:
 
     def fetch(folder: Path) -> None:
         goal = ["dependency:copy-dependencies", "-DincludeScope=runtime"]
-        maven = [fetched.program("mvn"), "--batch-mode", "--quiet", "-f", str(recipe)]
-        fetched.run([*maven, *goal, f"-DoutputDirectory={folder}"])
+        maven = [dependencies.find_program("mvn"), "--batch-mode", "--quiet", "-f", str(recipe)]
+        dependencies.run([*maven, *goal, f"-DoutputDirectory={folder}"])
 
-    jars = fetched.kept("kafka-suite-jars", [recipe], fetch)
+    jars = dependencies.cached_build("kafka-suite-jars", [recipe], fetch)
 
     def compile_sources(folder: Path) -> None:
-        javac = [fetched.program("javac"), "-proc:none", "-cp", f"{jars}/*", "-d", str(folder)]
-        fetched.run([*javac, *map(str, sources)])
+        javac = [
+            dependencies.find_program("javac"),
+            "-proc:none",
+            "-cp",
+            f"{jars}/*",
+            "-d",
+            str(folder),
+        ]
+        dependencies.run([*javac, *map(str, sources)])
         for path, content in RESOURCES.items():
             (folder / path).parent.mkdir(parents=True, exist_ok=True)
             (folder / path).write_text(content)
 
-    return f"{fetched.kept('kafka-suite', [recipe, *sources], compile_sources)}:{jars}/*"
+    return (
+        f"{dependencies.cached_build('kafka-suite', [recipe, *sources], compile_sources)}:{jars}/*"
+    )
 
 
 @contextlib.contextmanager
@@ -84,7 +93,7 @@ def launcher(postgres_address: str, folder: Path, log):
 @contextlib.contextmanager
 def jvm(folder: Path, log) -> Iterator[subprocess.Popen[str]]:
     with tempfile.TemporaryDirectory(dir=folder) as scratch:
-        java = fetched.java(
+        java = dependencies.java(
             "-Xmx2g",
             "-XX:-UsePerfData",
             f"-Djava.io.tmpdir={scratch}",
@@ -146,12 +155,12 @@ def run_classes(names: list[str], results: Results) -> None:
 def run_workers(names: list[str], results: Results, jobs: int) -> None:
     """Run the classes in parallel processes, each of which has only a loopback network."""
     class_path()
-    if reason := why_not():
-        raise fetched.Missing(reason)
+    if reason := namespaces_unavailable_reason():
+        raise dependencies.Missing(reason)
     for name in names:
         results.release(name)
     options = ["--worker", "--results", str(results.folder), *names]
-    command = alone([sys.executable, "-m", __spec__.name, *options])
+    command = in_namespaces([sys.executable, "-m", __spec__.name, *options])
     with contextlib.ExitStack() as workers:
         for _ in range(min(jobs, len(names))):
             workers.enter_context(subprocess.Popen(command))
@@ -192,7 +201,7 @@ def main() -> int:
                     results.clear(name)
             pending = [name for name in names if not results.is_complete(name)]
             run_workers(pending, results, arguments.jobs)
-    except (fetched.Missing, LookupError) as error:
+    except (dependencies.Missing, LookupError) as error:
         print(error, file=sys.stderr)
         return 2
     print(summary_table(names, results, expectations))

@@ -12,7 +12,7 @@ from pathlib import Path
 from urllib.error import URLError
 
 from tests import ROOT
-from tests.support.servers.fetched import Missing, java, kept, run, spark, trino
+from tests.support.servers.dependencies import Missing, cached_build, java, run, spark, trino
 from tests.support.servers.ports import free_port
 
 HERE = Path(__file__).parent
@@ -80,7 +80,7 @@ def clickhouse() -> Path:
         options = ["--quiet", "--no-deps", "--target", str(folder), CHDB]
         run([sys.executable, "-m", "pip", "install", *options])
 
-    return kept("clickhouse", [CHDB], install)
+    return cached_build("clickhouse", [CHDB], install)
 
 
 def query_clickhouse(catalog: str, query: str) -> Row:

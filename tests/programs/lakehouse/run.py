@@ -26,7 +26,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from tests.programs.chaos.broker import START_TIMEOUT_S, BrokerProcess
 from tests.programs.chaos.command import print_line
 from tests.programs.lakehouse.readers import Row, query_clickhouse, query_spark, query_trino
-from tests.support.servers.fetched import Missing
+from tests.support.servers.dependencies import Missing
 from tests.support.servers.ports import free_port
 
 PARTITIONS = 4

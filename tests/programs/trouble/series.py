@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests import ROOT
-from tests.support.servers.fetched import Missing
+from tests.support.servers.dependencies import Missing
 from tidings.testing.real_broker import RunningBroker
 from tidings.testing.trouble.history import Event, save_events
 from tidings.testing.trouble.plan import BASELINE, Plan

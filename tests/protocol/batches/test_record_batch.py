@@ -4,7 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from kio.schema.errors import ErrorCode
 
-from tests.support.batch_builders import FIRST_MS, MadeRecord, batch_of, with_changed_byte
+from tests.support.batch_builders import FIRST_MS, SampleRecord, batch_of, with_changed_byte
 from tidings.core.entry import ProducerStamp
 from tidings.protocol.batches.record_batch import (
     HEADER_BYTES,
@@ -37,7 +37,7 @@ def error_code_of(data: bytes | None, **limits: int) -> ErrorCode:
 
 
 def test_check_returns_header_of_valid_batch() -> None:
-    data = batch_of([MadeRecord(FIRST_MS + 5), MadeRecord(FIRST_MS)], producer=(7, 1, 40))
+    data = batch_of([SampleRecord(FIRST_MS + 5), SampleRecord(FIRST_MS)], producer=(7, 1, 40))
     header = check_batch(data)
     assert isinstance(header, BatchHeader)
     assert header.record_count == 2
@@ -57,7 +57,7 @@ def test_batch_without_a_producer_id_needs_no_sequence() -> None:
 
 @pytest.mark.parametrize("code", list(Compression))
 def test_check_accepts_every_compression_codec(code: Compression) -> None:
-    header = check_batch(batch_of([MadeRecord()] * 10, attributes=code))
+    header = check_batch(batch_of([SampleRecord()] * 10, attributes=code))
     assert isinstance(header, BatchHeader)
     assert header.compression_code == code
 
@@ -120,7 +120,7 @@ def test_size_limit_applies_to_whole_batch() -> None:
 
 
 def test_check_skips_minimum_record_size_for_compressed_batch() -> None:
-    data = batch_of([MadeRecord()] * 1000, attributes=GZIP)
+    data = batch_of([SampleRecord()] * 1000, attributes=GZIP)
     assert len(data) < 1000 * RECORD_BYTES_MIN
     assert error_code_of(data) == ErrorCode.none
 
@@ -158,11 +158,11 @@ def expected_plain(data: bytes) -> PlainBatch | None:
 
 PLAIN_BATCHES = {
     "plain": VALID_BATCH,
-    "two records": batch_of([MadeRecord(FIRST_MS + 5), MadeRecord(FIRST_MS)]),
+    "two records": batch_of([SampleRecord(FIRST_MS + 5), SampleRecord(FIRST_MS)]),
     "idempotent": batch_of(producer=(7, 1, 40)),
     "idempotent from the start": batch_of(producer=(0, 0, 0)),
     "no producer, no sequence": batch_of(producer=(-1, -1, -1)),
-    "many, compressed": batch_of([MadeRecord()] * 1000, attributes=GZIP),
+    "many, compressed": batch_of([SampleRecord()] * 1000, attributes=GZIP),
     "zstd": batch_of(attributes=ZSTD),
 }
 
@@ -195,7 +195,7 @@ def with_valid_crc(data: bytes) -> bytes:
 batches = st.builds(
     batch_of,
     st.lists(
-        st.builds(MadeRecord, st.integers(0, 2**40), st.none() | st.binary(max_size=30)),
+        st.builds(SampleRecord, st.integers(0, 2**40), st.none() | st.binary(max_size=30)),
         min_size=1,
         max_size=20,
     ),

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from tests.support.batch_builders import (
     FIRST_MS,
-    MadeRecord,
+    SampleRecord,
     batch_of,
     compress,
     record_bytes,
@@ -23,13 +23,13 @@ from tidings.protocol.batches.record_batch import Compression, read_header, with
 from tidings.protocol.batches.record_times import RecordTime, record_times
 
 CODECS = list(Compression)
-RECORDS = [MadeRecord(FIRST_MS + number, b"x" * 40, b"key") for number in (0, 7, -3, 7)]
+RECORDS = [SampleRecord(FIRST_MS + number, b"x" * 40, b"key") for number in (0, 7, -3, 7)]
 
 
 @given(
     st.lists(
         st.builds(
-            MadeRecord,
+            SampleRecord,
             st.integers(0, 2**45),
             st.none() | st.binary(max_size=200),
             st.none() | st.binary(max_size=9),
@@ -40,7 +40,7 @@ RECORDS = [MadeRecord(FIRST_MS + number, b"x" * 40, b"key") for number in (0, 7,
     st.sampled_from(CODECS),
 )
 def test_record_times_returns_each_records_timestamp(
-    records: list[MadeRecord], codec: Compression
+    records: list[SampleRecord], codec: Compression
 ) -> None:
     times = list(record_times(batch_of(records, attributes=codec)))
     assert times == [RecordTime(delta, record.timestamp_ms) for delta, record in enumerate(records)]

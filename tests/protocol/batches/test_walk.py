@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.support.batch_builders import GOOD_RECORDS, MadeRecord, record_bytes, varint
+from tests.support.batch_builders import VALID_RECORDS, SampleRecord, record_bytes, varint
 from tidings.errors import InvalidRequest
 from tidings.protocol.batches import walk
 from tidings.protocol.batches.varints import read_varint
@@ -75,7 +75,7 @@ MALFORMED = {
 @each_walk
 @pytest.mark.parametrize("data", MALFORMED.values(), ids=MALFORMED.keys())
 def test_malformed_record_ends_the_walk(walk_records: Walk, data: bytes) -> None:
-    good = record_bytes(0, 0, MadeRecord(0))
+    good = record_bytes(0, 0, SampleRecord(0))
     result = walk_records(good + data + good, 0, 3, 0, NO_LIMITS)
     assert result[2] is not None
     # Some malformed records consume part of the next one.
@@ -94,14 +94,19 @@ def test_timestamp_overflow_is_malformed(walk_records: Walk) -> None:
 
 @each_walk
 def test_walk_reports_bytes_after_the_last_record(walk_records: Walk) -> None:
-    good = record_bytes(0, 0, MadeRecord(0))
+    good = record_bytes(0, 0, SampleRecord(0))
     assert walk_records(good + b"zz", 0, 1, 0, NO_LIMITS)[2] == [(1, len(good))]
     assert walk_records(good + good, 0, 1, 0, NO_LIMITS)[2] == [(1, len(good))]
 
 
 @each_walk
 def test_walk_reports_max_timestamp_offset_order_and_limit_violations(walk_records: Walk) -> None:
-    records = [MadeRecord(50, key=b"k"), MadeRecord(-1), MadeRecord(70), MadeRecord(-9, key=b"")]
+    records = [
+        SampleRecord(50, key=b"k"),
+        SampleRecord(-1),
+        SampleRecord(70),
+        SampleRecord(-9, key=b""),
+    ]
     parts = [record_bytes(index, 50, source_record) for index, source_record in enumerate(records)]
     data, starts = b"..." + b"".join(parts), [3 + len(b"".join(parts[:n])) for n in range(4)]
 
@@ -115,13 +120,13 @@ def test_walk_reports_max_timestamp_offset_order_and_limit_violations(walk_recor
     assert faults(-8, 70, False) == [3]
     assert faults(-9, 69, False) == [2]
     assert faults(-9, 70, True) == [1, 2]
-    swapped = record_bytes(1, 0, MadeRecord(-5)) + record_bytes(0, 0, MadeRecord(-6))
+    swapped = record_bytes(1, 0, SampleRecord(-5)) + record_bytes(0, 0, SampleRecord(-6))
     assert walk_records(swapped, 0, 2, 0, NO_LIMITS) == (-1, False, None)
 
 
 @each_walk
 def test_walk_stops_at_the_error_limit(walk_records: Walk) -> None:
-    data = b"".join(record_bytes(index, 0, MadeRecord(0)) for index in range(FAULTS_MAX + 5))
+    data = b"".join(record_bytes(index, 0, SampleRecord(0)) for index in range(FAULTS_MAX + 5))
     result = walk_records(data, 0, FAULTS_MAX + 5, 0, (0, 0, True))
     assert result[2] is not None
     assert len(result[2]) == FAULTS_MAX
@@ -135,9 +140,9 @@ def test_c_and_python_walks_agree_on_arbitrary_bytes(
     assert len(results) == 1
 
 
-@given(GOOD_RECORDS, st.data(), limits)
+@given(VALID_RECORDS, st.data(), limits)
 def test_c_and_python_walks_agree_on_corrupt_records(
-    originals: list[MadeRecord], data: st.DataObject, limits: Limits
+    originals: list[SampleRecord], data: st.DataObject, limits: Limits
 ) -> None:
     intact = b"".join(
         record_bytes(index, 0, source_record) for index, source_record in enumerate(originals)

@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 from kio.schema.errors import ErrorCode
 
-from tests.support.batch_builders import MadeRecord, batch_of
+from tests.support.batch_builders import SampleRecord, batch_of
 from tests.support.kafka.broker_in_memory import CLUSTER_ID, PEER, call
 from tests.support.kafka.guarded_broker import guarded_broker
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.kafka.broker import Broker
 from tidings.protocol.security.acls import Operation, PatternType, Permission, ResourceType
@@ -44,7 +44,7 @@ async def test_offset_commit_v1_stores_offset_and_metadata() -> None:
 
 @on_virtual_time
 async def test_delete_topics_v0_deletes_topic_then_reports_it_unknown() -> None:
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await create_topic(broker)
         for expected in (NONE, ErrorCode.unknown_topic_or_partition):
             response = await call(broker, "delete_topics", 0, topic_names=["a"])
@@ -53,7 +53,7 @@ async def test_delete_topics_v0_deletes_topic_then_reports_it_unknown() -> None:
 
 @on_virtual_time
 async def test_describe_configs_v0_marks_defaults() -> None:
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await create_topic(broker, retention_ms="5")
         keys = ["retention.ms", "cleanup.policy"]
         resource = {"resource_type": 2, "resource_name": "a", "configuration_keys": keys}
@@ -78,9 +78,9 @@ async def test_describe_configs_v0_marks_defaults() -> None:
 async def test_list_offsets_v0_returns_a_list(
     topic: str, timestamp: int, max_num_offsets: int, expected: tuple[ErrorCode, tuple[int, ...]]
 ) -> None:
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         await create_topic(broker, retention_ms="-1")
-        records = batch_of([MadeRecord(10), MadeRecord(20)])
+        records = batch_of([SampleRecord(10), SampleRecord(20)])
         data = [{"name": "a", "partition_data": [{"records": records}]}]
         await call(broker, "produce", 3, acks=-1, timeout=5000, topic_data=data)
         partition = {"timestamp": timestamp, "max_num_offsets": max_num_offsets}
@@ -112,7 +112,7 @@ async def test_acls_v0_create_and_match_only_literal_patterns() -> None:
         response = await call(broker, "describe_acls", version, **every_acl)
         return [resource.resource_name for resource in response.resources]
 
-    async with lone_broker(super_users=(PEER.client.principal,)) as broker:
+    async with single_broker(super_users=(PEER.client.principal,)) as broker:
         for version, name in ((0, "literal"), (1, "prefixed")):
             creation = {**acl, "resource_name": name, "resource_pattern_type": PatternType.PREFIXED}
             await call(broker, "create_acls", version, creations=[creation])
@@ -138,7 +138,7 @@ async def test_api_versions_v5_checks_the_cluster_id(
     cluster_id: str | None, node_id: int, expected: ErrorCode
 ) -> None:
     request = {"client_software_name": "java", "client_software_version": "4.4.0"}
-    async with lone_broker() as broker:
+    async with single_broker() as broker:
         response = await call(
             broker, "api_versions", 5, cluster_id=cluster_id, node_id=node_id, **request
         )

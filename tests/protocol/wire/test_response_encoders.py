@@ -10,7 +10,7 @@ from kio.schema.errors import ErrorCode
 from kio.serial import entity_reader
 from msgspec.structs import astuple
 
-from tests.support.batch_builders import MadeRecord, batch_of
+from tests.support.batch_builders import SampleRecord, batch_of
 from tests.support.kafka.supported_versions import versions_of
 from tidings.core.isolation import AbortedTransaction
 from tidings.protocol.batches.record_batch import stamped
@@ -41,7 +41,7 @@ produced_topics = st.builds(
     ProducedTopic, texts, ids, st.lists(produced_partitions, max_size=LIST_SIZE_MAX)
 )
 
-SMALL, LARGE = batch_of(), batch_of([MadeRecord(value=bytes(10_000))])
+SMALL, LARGE = batch_of(), batch_of([SampleRecord(value=bytes(10_000))])
 fetched_batches = st.builds(
     FetchedBatch, st.integers(0, 2**63 - 1).map(Offset), st.sampled_from([SMALL, LARGE])
 )

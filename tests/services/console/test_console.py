@@ -17,7 +17,7 @@ from confluent_kafka.schema_registry import SchemaRegistryClient, header_schema_
 from confluent_kafka.schema_registry.avro import AvroSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 
-from tests.support.servers.consoles import OWN_PAGE, Console, running_console
+from tests.support.servers.consoles import CSRF_HEADER, Console, running_console
 from tidings.client import topics
 from tidings.client.cluster import join
 from tidings.embedded import NewRecord
@@ -171,8 +171,8 @@ def test_record_is_produced_from_fields_or_copied_from_offset(
         (("h", b"1"), ("n", None)),
     )
     assert (second.key, second.value, second.headers) == (None, first.value, first.headers)
-    assert console.ask(f"/api/{path}/0/0", {"download": "value"}) == (200, b"\x00\xff")
-    assert console.ask(f"/api/{path}/0/7")[0] == 404
+    assert console.request(f"/api/{path}/0/0", {"download": "value"}) == (200, b"\x00\xff")
+    assert console.request(f"/api/{path}/0/7")[0] == 404
 
 
 # Topics -----------------------------------------------------------------------------------------
@@ -194,7 +194,7 @@ def test_topic_is_created_altered_purged_and_deleted(
     assert topic["records"] == 0
     assert not any(config["is_set"] for config in topic["configs"])
     console.send("DELETE", "topics/made")
-    assert console.ask("/api/topics/made")[0] == 404
+    assert console.request("/api/topics/made")[0] == 404
 
 
 def test_stale_topic_id_does_not_affect_recreated_topic(
@@ -210,12 +210,12 @@ def test_stale_topic_id_does_not_affect_recreated_topic(
         ("DELETE", "again/records", None, 409),
         ("PATCH", "again", {"partitions": 2}, 409),
     ]:
-        response = console.ask(f"/api/topics/{path}", {"id": old_id}, method=method, body=body)
+        response = console.request(f"/api/topics/{path}", {"id": old_id}, method=method, body=body)
         assert (response[0], b"deleted" in response[1]) == (status, True)
     topic = console.get("topics/again")
     assert (topic["records"], len(topic["partitions"])) == (1, 1)
     console.send("DELETE", "topics/again", id=topic["id"])
-    assert console.ask("/api/topics/again")[0] == 404
+    assert console.request("/api/topics/again")[0] == 404
 
 
 def test_records_before_timestamp_are_deleted(console: Console, kafka: RunningBroker) -> None:
@@ -253,10 +253,10 @@ def test_topic_summaries_can_be_used_on_another_connection(kafka: RunningBroker)
 
 
 def test_rejected_topic_creation_returns_reason(console: Console) -> None:
-    status, body = console.ask("/api/topics", method="POST", body={"name": "news"})
+    status, body = console.request("/api/topics", method="POST", body={"name": "news"})
     assert status == 409
     assert "TOPIC_ALREADY_EXISTS" in json.loads(body)["error"]
-    status, body = console.ask("/api/topics", method="POST", body={"name": "x", "size": 1})
+    status, body = console.request("/api/topics", method="POST", body={"name": "x", "size": 1})
     assert status == 400
     assert "size" in json.loads(body)["error"]
 
@@ -292,7 +292,7 @@ def test_group_offsets_are_previewed_reset_and_deleted(
     consumer = Consumer({"bootstrap.servers": kafka.bootstrap_servers, "group.id": group})
     consumer.subscribe(["news"])
     assert consumer.poll(60) is not None
-    status, body = console.ask(
+    status, body = console.request(
         "/api/group", {"id": group}, method="POST", body={**reset, "is_try": False}
     )
     assert (status, "stop them first" in json.loads(body)["error"]) == (409, True)
@@ -361,7 +361,7 @@ def test_broker_list_has_addresses_and_total_size(console: Console, kafka: Runni
 def test_cross_site_write_is_rejected(
     console: Console, headers: dict[str, str], reason: str
 ) -> None:
-    status, body = console.ask("/api/topics/news", method="DELETE", headers=headers)
+    status, body = console.request("/api/topics/news", method="DELETE", headers=headers)
     assert status == 403
     assert reason in json.loads(body)["error"]
     assert console.get("topics", find="news")["count"] == 1
@@ -381,7 +381,7 @@ def test_unknown_host_header_is_rejected(kafka: RunningBroker) -> None:
     options = ["--broker", kafka.bootstrap_servers, "--name", "a.example, B.example"]
     with running_console(*options) as console:
         for host, status in [("b.example:80", 200), ("localhost", 200), ("c.example", 403)]:
-            assert console.ask("/api/topics", headers={"Host": host})[0] == status
+            assert console.request("/api/topics", headers={"Host": host})[0] == status
 
 
 def test_embedded_console_works_with_unreachable_advertised_address() -> None:
@@ -399,7 +399,7 @@ def test_embedded_console_works_with_unreachable_advertised_address() -> None:
             console.send("POST", "topics/news/records", {"value": {"text": "hello"}})
             (record,), _ = console.lines("news")
             assert record["value"]["text"] == "hello"
-            assert console.ask("/api/group", {"id": "nobody"})[0] == 404
+            assert console.request("/api/group", {"id": "nobody"})[0] == 404
             process.send_signal(signal.SIGTERM)
             assert process.wait(30) == 0
         finally:
@@ -432,7 +432,7 @@ def test_avro_values_are_decoded_searched_and_produced(
     console.send("POST", "topics/fruits/records", {"value": changed})
     assert kafka.records("fruits")[-1].value == values[1]
     invalid = {"value": {**changed, "text": '{"fruit": 5}'}}
-    status, body = console.ask("/api/topics/fruits/records", method="POST", body=invalid)
+    status, body = console.request("/api/topics/fruits/records", method="POST", body=invalid)
     assert (status, "field fruit" in json.loads(body)["error"]) == (400, True)
 
 
@@ -453,7 +453,7 @@ def test_search_decodes_values_with_schema_id_in_header(
 
 def test_download_returns_all_matches_as_json_lines(console: Console) -> None:
     path = "/api/topics/news/records.jsonl"
-    status, body = console.ask(path, {"find": '"number": 1'})
+    status, body = console.request(path, {"find": '"number": 1'})
     lines = [json.loads(line) for line in body.splitlines()]
     assert status == 200
     assert sorted(json.loads(line["value"])["number"] for line in lines) == [
@@ -462,13 +462,13 @@ def test_download_returns_all_matches_as_json_lines(console: Console) -> None:
     first = lines[0]
     assert list(first) == ["partition", "offset", "timestamp", "key", "value", "headers"]
     assert (first["key"], first["headers"]) == ("key 1", [["Trace", "1"]])
-    partition_lines = console.ask(path, {"partition": 1, "order": "oldest", "offset": 5})[
+    partition_lines = console.request(path, {"partition": 1, "order": "oldest", "offset": 5})[
         1
     ].splitlines()
     assert [json.loads(line)["offset"] for line in partition_lines] == list(
         range(5, len(partition_lines) + 5)
     )
-    assert console.ask("/api/topics/nothing/records.jsonl")[0] == 404
+    assert console.request("/api/topics/nothing/records.jsonl")[0] == 404
 
 
 # Schemas ----------------------------------------------------------------------------------------
@@ -478,12 +478,12 @@ def test_schema_changes_require_schema_registry_option(
     console: Console, kafka: RunningBroker
 ) -> None:
     path, schema = "registry/subjects/a: b?/versions", {"schema": '"int"'}
-    status, body = console.ask(f"/api/{path}", method="POST", body=schema)
+    status, body = console.request(f"/api/{path}", method="POST", body=schema)
     assert (status, "--schema-registry" in json.loads(body)["message"]) == (403, True)
     options = ["--broker", kafka.bootstrap_servers, "--schema-registry", kafka.schema_registry_url]
     with running_console(*options) as writable_console:
         schema_id = writable_console.send("POST", path, schema)["id"]
-        status, body = writable_console.ask(f"/api/{path}/7")
+        status, body = writable_console.request(f"/api/{path}/7")
         assert (status, json.loads(body)["error_code"]) == (404, 40402)
     latest = console.get(f"{path}/latest")
     assert (latest["schema"], latest["id"]) == ('"int"', schema_id)
@@ -493,7 +493,7 @@ def test_schema_changes_require_schema_registry_option(
 
 
 def auth_headers(credentials: str) -> dict[str, str]:
-    return {"Authorization": f"Basic {b64encode(credentials.encode()).decode()}", **OWN_PAGE}
+    return {"Authorization": f"Basic {b64encode(credentials.encode()).decode()}", **CSRF_HEADER}
 
 
 def test_console_authenticates_users_and_enforces_acls(tmp_path: Path) -> None:
@@ -510,25 +510,25 @@ def test_console_authenticates_users_and_enforces_acls(tmp_path: Path) -> None:
             console = Console(match[1])
             new = {"name": "news"}
             for user, status in [("admin:wrong", 401), ("alice:alice-secret", 403)]:
-                response = console.ask(
+                response = console.request(
                     "/api/topics", method="POST", body=new, headers=auth_headers(user)
                 )
                 assert response[0] == status, response
             assert "AUTHORIZATION_FAILED" in response[1].decode()
             admin = auth_headers("admin:admin-secret")
-            assert console.ask("/api/topics", method="POST", body=new, headers=admin)[0] == 201
-            assert b'"news"' in console.ask("/api/topics", headers=admin)[1]
+            assert console.request("/api/topics", method="POST", body=new, headers=admin)[0] == 201
+            assert b'"news"' in console.request("/api/topics", headers=admin)[1]
             assert (
                 b'"news"'
-                not in console.ask("/api/topics", headers=auth_headers("alice:alice-secret"))[1]
+                not in console.request("/api/topics", headers=auth_headers("alice:alice-secret"))[1]
             )
-            assert console.ask("/")[0] == 401
+            assert console.request("/")[0] == 401
             subjects, new = "/api/registry/subjects", {"schema": '"int"'}
             for user, status in [("admin:admin-secret", 200), ("alice:alice-secret", 403)]:
                 path, headers = f"{subjects}/a/versions", auth_headers(user)
-                assert console.ask(path, method="POST", body=new, headers=headers)[0] == status
-                assert console.ask(subjects, headers=headers)[0] == status
+                assert console.request(path, method="POST", body=new, headers=headers)[0] == status
+                assert console.request(subjects, headers=headers)[0] == status
             cross_site = {**admin, "Sec-Fetch-Site": "cross-site"}
-            assert console.ask(f"{subjects}/a", method="DELETE", headers=cross_site)[0] == 403
+            assert console.request(f"{subjects}/a", method="DELETE", headers=cross_site)[0] == 403
         finally:
             process.kill()

@@ -10,7 +10,7 @@ from confluent_kafka import Consumer, Producer
 
 from tests.support.servers import brokers
 from tests.support.servers.consoles import running_console
-from tests.support.servers.fetched import Missing
+from tests.support.servers.dependencies import Missing
 from tidings.clock import SystemClock
 
 pytestmark = pytest.mark.real

@@ -95,11 +95,11 @@ def test_every_page_fits_viewport_and_loads_no_external_resources(
 ) -> None:
     for path, text in PAGES.items():
         page = Page(browser, console.url + path, width=width, dark=dark)
-        page.sees_text(text)
+        page.wait_for_text(text)
         assert browser.run("document.documentElement.scrollWidth") <= width, path
         cells = "[...document.querySelectorAll('tbody td:not(.none)')]"
         assert browser.run(f"{cells}.every((each) => each.checkVisibility())"), path
-        assert browser.complaints() == [], path
+        assert browser.logged_errors() == [], path
         assert all(url.startswith(console.url) for url in browser.requests())
         brightness = browser.run(
             "getComputedStyle(document.body).backgroundColor.match(/\\d+/g).map(Number)"
@@ -112,11 +112,11 @@ def test_produced_record_appears_in_list(
 ) -> None:
     kafka.create_topic("empty")
     page = Page(browser, console.url + "/topics/empty")
-    page.sees_text("There are no records here")
+    page.wait_for_text("There are no records here")
     page.click("Produce")
-    page.sees("((document.querySelector('dialog textarea').value = 'apples'), true)")
-    page.sees("(document.querySelector('dialog .primary').click(), true)")
-    page.sees("document.querySelector('.records .row').innerText.includes('apples')")
+    page.wait_for("((document.querySelector('dialog textarea').value = 'apples'), true)")
+    page.wait_for("(document.querySelector('dialog .primary').click(), true)")
+    page.wait_for("document.querySelector('.records .row').innerText.includes('apples')")
 
 
 def test_file_is_previewed_and_uploaded(
@@ -127,20 +127,20 @@ def test_file_is_previewed_and_uploaded(
     page.click("⋯")
     page.click("Upload a file…")
     cp1252_bytes = list("Orders\n\nid;city;total\n007;Köln;1,5\n".encode("cp1252"))
-    page.sees(f"""(() => {{
+    page.wait_for(f"""(() => {{
       const input = document.querySelector("input[type=file]");
       const transfer = new DataTransfer();
       transfer.items.add(new File([new Uint8Array({cp1252_bytes})], "orders.csv"));
       input.files = transfer.files;
       return input.dispatchEvent(new Event("change"));
     }})()""")
-    page.sees_text("line 4 is not UTF-8")
+    page.wait_for_text("line 4 is not UTF-8")
     page.type("input[name=encoding]", "windows-1252")
     page.type("input[name=key]", "id")
-    page.sees_text("The header is on line 3")
+    page.wait_for_text("The header is on line 3")
     assert kafka.records("uploads") == []
     page.click("Upload")
-    page.sees_text("1 record stored")
+    page.wait_for_text("1 record stored")
     (record,) = kafka.records("uploads")
     assert (record.key, record.value.decode()) == (b"007", '{"id":"007","city":"Köln","total":1.5}')
 
@@ -152,16 +152,20 @@ def test_console_works_behind_reverse_proxy_sub_path(
     with reverse_proxy(console.url, "/tools/kafka", strips=strips) as url:
         page = Page(browser, f"{url}/topics/news/groups")
         page.click("ann")
-        page.sees("location.pathname === '/tools/kafka/groups/ann'")
+        page.wait_for("location.pathname === '/tools/kafka/groups/ann'")
         page.click("Tidings")
         page.click("news")
-        page.sees_text("line 79")
-        assert page.sees("document.querySelector('header [aria-current]').innerText") == "Topics"
+        page.wait_for_text("line 79")
+        assert (
+            page.wait_for("document.querySelector('header [aria-current]').innerText") == "Topics"
+        )
 
 
 def test_record_list_shows_browser_time_zone(browser: Browser, console: Console) -> None:
     page = Page(browser, f"{console.url}/topics/news")
-    page.sees_text("Times in " + page.sees("Intl.DateTimeFormat().resolvedOptions().timeZone"))
+    page.wait_for_text(
+        "Times in " + page.wait_for("Intl.DateTimeFormat().resolvedOptions().timeZone")
+    )
 
 
 def test_aborted_records_are_marked_and_can_be_hidden(
@@ -183,9 +187,9 @@ def test_aborted_records_are_marked_and_can_be_hidden(
     producer.flush()
     page = Page(browser, console.url + "/topics/paid")
     rows = "[...document.querySelectorAll('.row .value')].map((each) => each.innerText)"
-    page.sees(f"{rows}.join() === 'open undecided,aborted gone,kept'")
+    page.wait_for(f"{rows}.join() === 'open undecided,aborted gone,kept'")
     page.click_label("Only committed")
-    page.sees(f"{rows}.join() === 'kept'")
+    page.wait_for(f"{rows}.join() === 'kept'")
     producer.abort_transaction()
 
 
@@ -194,32 +198,34 @@ def test_bidi_control_characters_are_escaped(
 ) -> None:
     kafka.create_topic("marks")
     kafka.append("marks", [b"invoice\xe2\x80\xaegpj.exe"])
-    Page(browser, console.url + "/topics/marks").sees_text("invoice\\u202egpj.exe")
+    Page(browser, console.url + "/topics/marks").wait_for_text("invoice\\u202egpj.exe")
 
 
 def test_record_content_is_rendered_verbatim(browser: Browser, console: Console) -> None:
     page = Page(browser, console.url + "/topics/news?find=onerror")
-    page.sees_text(XSS_PAYLOAD)
-    page.sees("document.querySelector('.value mark').innerText === 'onerror'")
-    page.sees("(document.querySelector('.row').click(), true)")
-    page.sees(f"document.querySelector('pre').innerText === {json.dumps(XSS_PAYLOAD)}")
+    page.wait_for_text(XSS_PAYLOAD)
+    page.wait_for("document.querySelector('.value mark').innerText === 'onerror'")
+    page.wait_for("(document.querySelector('.row').click(), true)")
+    page.wait_for(f"document.querySelector('pre').innerText === {json.dumps(XSS_PAYLOAD)}")
     assert browser.run("document.querySelectorAll('main img, main script').length") == 0
     assert "evil" not in browser.run("document.title")
-    assert browser.complaints() == []
+    assert browser.logged_errors() == []
     page = Page(browser, console.url + "/topics/news?find=big")
-    page.sees("(document.querySelector('.row').click(), true)")
-    page.sees_text(f'{{\n  "n": {BIG_INTEGER},\n  "list": []\n}}')
-    assert browser.complaints() == []
+    page.wait_for("(document.querySelector('.row').click(), true)")
+    page.wait_for_text(f'{{\n  "n": {BIG_INTEGER},\n  "list": []\n}}')
+    assert browser.logged_errors() == []
 
 
 def test_details_and_forms_fit_narrow_screen(browser: Browser, console: Console) -> None:
     # The record has a long header name, and the second topic has a long schema label.
     page = Page(browser, console.url + "/topics/news?find=onerror", width=390)
-    page.sees("(document.querySelector('.row').click(), true)")
-    page.sees("document.querySelector('.details dd').getBoundingClientRect().width > 150")
+    page.wait_for("(document.querySelector('.row').click(), true)")
+    page.wait_for("document.querySelector('.details dd').getBoundingClientRect().width > 150")
     page = Page(browser, console.url + "/topics/orders", width=390)
     page.click("Produce")
-    page.sees("document.querySelector('dialog select').selectedOptions[0].text.includes('Avro')")
+    page.wait_for(
+        "document.querySelector('dialog select').selectedOptions[0].text.includes('Avro')"
+    )
     assert browser.run("document.querySelector('dialog').scrollWidth") <= 390
 
 
@@ -231,9 +237,9 @@ def test_large_json_value_is_shown_in_full(
     page = Page(browser, console.url + "/topics/long")
     row = "document.querySelector('.row')"
     # Collapse and reopen the row while the full value is still loading.
-    page.sees(f"({row}.click(), {row}.click(), {row}.click(), true)")
-    page.sees("/ 99999\\s+]\\s+}$/.test(document.querySelector('pre').textContent)")
-    assert browser.complaints() == []
+    page.wait_for(f"({row}.click(), {row}.click(), {row}.click(), true)")
+    page.wait_for("/ 99999\\s+]\\s+}$/.test(document.querySelector('pre').textContent)")
+    assert browser.logged_errors() == []
 
 
 def test_copied_record_matches_consume_json_output(
@@ -242,10 +248,10 @@ def test_copied_record_matches_consume_json_output(
     kafka.create_topic("mixed")
     kafka.append("mixed", [NewRecord(b"\xff\0", b"one", [("trace", None)], timestamp_ms=7)])
     page = Page(browser, console.url + "/topics/mixed")
-    page.sees("(navigator.clipboard.writeText = (text) => { window.copied = text; }, true)")
-    page.sees("(document.querySelector('.row').click(), true)")
+    page.wait_for("(navigator.clipboard.writeText = (text) => { window.copied = text; }, true)")
+    page.wait_for("(document.querySelector('.row').click(), true)")
     page.click("Copy record")
-    copied = json.loads(str(page.sees("window.copied")))
+    copied = json.loads(str(page.wait_for("window.copied")))
     printed = CliRunner().invoke(
         main, ["consume", "mixed", "--json", "--broker", kafka.bootstrap_servers]
     )
@@ -258,37 +264,37 @@ def test_avro_record_can_be_produced_again_as_plain_text(
     order = {"text": '{"id": 7}', "subject": "orders-value", "version": 1}
     console.send("POST", "topics/orders/records", {"value": order})
     page = Page(browser, console.url + "/topics/orders")
-    page.sees("(document.querySelector('.row').click(), true)")
+    page.wait_for("(document.querySelector('.row').click(), true)")
     page.click("Produce again…")
     page.choose("Format of the value", "Plain text")
     page.click("Produce")
-    page.sees("document.querySelectorAll('.row').length === 2")
+    page.wait_for("document.querySelectorAll('.row').length === 2")
     assert json.loads(kafka.records("orders")[-1].value or b"") == {"id": 7}
 
 
 def test_topic_is_found_and_read_with_keyboard_only(browser: Browser, console: Console) -> None:
     page = Page(browser, console.url + "/groups")
     page.click("Topics")
-    page.sees("document.activeElement.matches('input[type=search]')")
+    page.wait_for("document.activeElement.matches('input[type=search]')")
     page.press("w")
-    page.sees("location.search === '?find=w'")
+    page.wait_for("location.search === '?find=w'")
     page.press("Enter")
-    page.sees_text("line 79")
+    page.wait_for_text("line 79")
     page.press("/")
     page.press("7")
-    page.sees_text("Scanned 82. The search is complete.")
+    page.wait_for_text("Scanned 82. The search is complete.")
     page.press("ArrowDown")
-    page.sees("document.activeElement === document.querySelector('.row')")
+    page.wait_for("document.activeElement === document.querySelector('.row')")
     page.press("ArrowDown")
     page.press("Enter")
-    page.sees("document.querySelectorAll('.row')[1].ariaExpanded === 'true'")
+    page.wait_for("document.querySelectorAll('.row')[1].ariaExpanded === 'true'")
 
 
 def test_older_records_are_loaded_on_demand(browser: Browser, console: Console) -> None:
     page = Page(browser, console.url + "/topics/news")
-    page.sees("document.querySelectorAll('.row').length === 50")
+    page.wait_for("document.querySelectorAll('.row').length === 50")
     page.click("Older records")
-    page.sees("document.querySelectorAll('.row').length === 82")
+    page.wait_for("document.querySelectorAll('.row').length === 82")
 
 
 def test_new_records_appear_in_live_view(
@@ -296,14 +302,14 @@ def test_new_records_appear_in_live_view(
 ) -> None:
     kafka.create_topic("live")
     page = Page(browser, console.url + "/topics/live")
-    page.sees_text("There are no records here.")
+    page.wait_for_text("There are no records here.")
     page.click("Live")
-    page.sees("document.querySelector('.live').ariaPressed === 'true'")
+    page.wait_for("document.querySelector('.live').ariaPressed === 'true'")
     page.click("Produce")
-    page.sees("document.activeElement.matches('dialog textarea')")
+    page.wait_for("document.activeElement.matches('dialog textarea')")
     page.press("x")
     browser.run("document.activeElement.form.requestSubmit()")
-    page.sees("document.querySelector('.row .value').innerText === 'x'")
+    page.wait_for("document.querySelector('.row .value').innerText === 'x'")
     assert [record.value for record in kafka.records("live")] == [b"x"]
 
 
@@ -316,24 +322,24 @@ def test_topic_deletion_requires_confirmation(
     for button in ("Keep it", "Delete topic"):
         page.click("⋯")
         page.click("Delete topic…")
-        page.sees_text("1 record and all committed offsets for the topic will be deleted")
+        page.wait_for_text("1 record and all committed offsets for the topic will be deleted")
         assert browser.run("document.activeElement.innerText") == "Keep it"
         page.click(button)
-        page.sees("document.querySelector('dialog') === null")
+        page.wait_for("document.querySelector('dialog') === null")
         if button == "Keep it":
             assert kafka.records("old")
-    page.sees("location.pathname === '/topics'")
+    page.wait_for("location.pathname === '/topics'")
     assert console.get("topics", find="old")["count"] == 0
 
 
 def test_offset_reset_dialog_applies_preview(browser: Browser, console: Console) -> None:
     console.send("POST", "group", {"to": "start", "topic": "news", "is_try": False}, id="bob")
     page = Page(browser, console.url + "/groups/bob")
-    page.sees_text("lag 82")
+    page.wait_for_text("lag 82")
     page.click("Reset offsets…")
-    page.sees_text("will be reset:")
+    page.wait_for_text("will be reset:")
     page.click("Reset")
-    page.sees_text("lag 0")
+    page.wait_for_text("lag 0")
 
 
 def test_offset_reset_applies_to_single_partition(
@@ -343,11 +349,11 @@ def test_offset_reset_applies_to_single_partition(
     before = kafka.committed("cid", "news")
     page = Page(browser, console.url + "/groups/cid")
     reset_button = "[aria-label='Reset the offset of partition 1']"
-    page.sees(f"(document.querySelector({json.dumps(reset_button)}).click(), true)")
+    page.wait_for(f"(document.querySelector({json.dumps(reset_button)}).click(), true)")
     page.choose("To", "earliest: everything again")
-    page.sees_text("1 partition will be reset:")
+    page.wait_for_text("1 partition will be reset:")
     page.click("Reset")
-    page.sees("document.querySelector('dialog') === null")
+    page.wait_for("document.querySelector('dialog') === null")
     assert kafka.committed("cid", "news") == {**before, 1: 0}
 
 
@@ -360,12 +366,12 @@ def test_group_page_shows_uncommitted_partitions_and_links_to_next_record(
     reset = {"to": "offset", "value": 1, "topic": "parcels", "partition": 0, "is_try": False}
     console.send("POST", "group", reset, id="couriers")
     for path in ("/groups", "/topics/parcels/groups"):
-        Page(browser, console.url + path).sees_text("2 + 5 without a commit")
+        Page(browser, console.url + path).wait_for_text("2 + 5 without a commit")
     page = Page(browser, console.url + "/groups/couriers")
-    page.sees_text("lag 2 · 5 more records in 1 partition without a commit")
+    page.wait_for_text("lag 2 · 5 more records in 1 partition without a commit")
     page.click("2")
     values = "[...document.querySelectorAll('.row .value')].map((value) => value.innerText).join()"
-    assert page.sees(values) == "next,later"
+    assert page.wait_for(values) == "next,later"
 
 
 def test_sql_page_filters_topics_and_suggests_no_internal_topic(
@@ -375,10 +381,10 @@ def test_sql_page_filters_topics_and_suggests_no_internal_topic(
     topic_names = (
         "[...document.querySelectorAll('aside summary')].map((s) => s.firstChild.data).join()"
     )
-    assert page.sees(topic_names).endswith(",_schemas")
-    assert "_schemas" not in page.sees("document.querySelector('textarea').value")
+    assert page.wait_for(topic_names).endswith(",_schemas")
+    assert "_schemas" not in page.wait_for("document.querySelector('textarea').value")
     page.type("aside input", "ORD ers")
-    assert page.sees(topic_names) == "orders"
+    assert page.wait_for(topic_names) == "orders"
 
 
 def test_search_continues_page_by_page_until_complete(
@@ -387,11 +393,11 @@ def test_search_continues_page_by_page_until_complete(
     kafka.create_topic("many", 1)
     kafka.append("many", [b"x%d" % number for number in range(120)])
     page = Page(browser, console.url + "/topics/many?find=x")
-    page.sees_text("50 records found.")
+    page.wait_for_text("50 records found.")
     page.click("Continue")
-    page.sees_text("100 records found.")
+    page.wait_for_text("100 records found.")
     page.click("Continue")
-    page.sees_text("120 records found. Scanned 120. The search is complete.")
+    page.wait_for_text("120 records found. Scanned 120. The search is complete.")
     offsets = (
         "[...document.querySelectorAll('.row .offset')].map((each) => Number(each.textContent))"
     )
@@ -402,28 +408,28 @@ def test_any_two_schema_versions_can_be_compared(browser: Browser, console: Cons
     page = Page(browser, console.url + "/schemas/orders-value")
     lines = "[...document.querySelectorAll('.%s')].map((each) => each.innerText).join()"
     page.choose("Compared with", "Changes since version 1")
-    page.sees(f"/note[^]*more/.test({lines % 'added'})")
+    page.wait_for(f"/note[^]*more/.test({lines % 'added'})")
     page.choose("Version", "Version 2")
-    page.sees(f"{lines % 'added'}.includes('note') && !{lines % 'added'}.includes('more')")
+    page.wait_for(f"{lines % 'added'}.includes('note') && !{lines % 'added'}.includes('more')")
     page.choose("Compared with", "Changes since version 3")
-    page.sees(f"{lines % 'removed'}.includes('more')")
+    page.wait_for(f"{lines % 'removed'}.includes('more')")
 
 
 def test_new_topic_form_validates_while_typing(browser: Browser, console: Console) -> None:
     page = Page(browser, console.url + "/topics")
     page.click("New topic")
     page.type("dialog input", "a b")
-    page.sees_text("characters other than ASCII letters, digits, '.', '_' and '-'")
+    page.wait_for_text("characters other than ASCII letters, digits, '.', '_' and '-'")
     page.type("dialog input", "news")
-    page.sees_text("already exists")
+    page.wait_for_text("already exists")
     page.type("dialog input", "with.configs")
-    page.sees_text("This topic can be created.")
+    page.wait_for_text("This topic can be created.")
     page.choose("cleanup.policy", "compact")
     page.type("dialog [aria-label='retention.ms']", "2d")
     page.choose("Add a config", "compression.type")
     page.choose("compression.type", "zstd")
     page.click("Create topic")
-    page.sees("location.pathname === '/topics/with.configs'")
+    page.wait_for("location.pathname === '/topics/with.configs'")
     configs = console.get("topics/with.configs")["configs"]
     assert {config["name"]: config["value"] for config in configs if config["is_set"]} == {
         "cleanup.policy": "compact",
@@ -445,9 +451,9 @@ def test_schema_form_checks_compatibility_while_typing(browser: Browser, console
           text.value = text.value.replaceAll({json.dumps(old)}, {json.dumps(new)});
           text.dispatchEvent(new Event("input"));
         }})()""")
-        page.sees_text(verdict)
+        page.wait_for_text(verdict)
     browser.run("document.querySelector('dialog form').requestSubmit()")
-    page.sees_text("incompatible with an earlier schema")
+    page.wait_for_text("incompatible with an earlier schema")
     page.click("Cancel")
     assert console.get("registry/subjects/orders-value/versions") == [1, 2, 3]
 
@@ -456,9 +462,9 @@ def test_page_recovers_when_broker_becomes_reachable(browser: Browser) -> None:
     port = free_port()
     with running_console("--broker", f"127.0.0.1:{port}") as console:
         page = Page(browser, console.url + "/groups")
-        page.sees_text("no broker can be reached")
+        page.wait_for_text("no broker can be reached")
         with broker(port=port):
-            page.sees_text("no consumer groups")
+            page.wait_for_text("no consumer groups")
             assert browser.run("document.title") == "Groups · Tidings"
 
 
@@ -472,11 +478,11 @@ def test_brokers_page_shows_cpu_and_request_activity(browser: Browser) -> None:
             match = re.search(r"console is at (\S+)", output)
             assert match, output
             page = Page(browser, f"{match[1]}/brokers")
-            page.sees_text("of a core")
+            page.wait_for_text("of a core")
             # The page itself causes Metadata requests.
-            page.sees_text("Metadata")
+            page.wait_for_text("Metadata")
             process.kill()
-            page.sees_text("The console is not responding")
+            page.wait_for_text("The console is not responding")
         finally:
             process.kill()
 
@@ -484,24 +490,24 @@ def test_brokers_page_shows_cpu_and_request_activity(browser: Browser) -> None:
 def test_sql_page_charts_sorts_and_cancels_queries(browser: Browser, console: Console) -> None:
     query = "select left(value, 4) as word, count(*) as n from news group by 1 order by 2 desc"
     page = Page(browser, console.url + f"/sql?q={quote(query)}")
-    page.sees_text("3 rows. Read")
+    page.wait_for_text("3 rows. Read")
     rows = "[...document.querySelectorAll('.answer tbody tr')].map((each) => each.innerText)"
-    assert str(page.sees(rows)[0]).split()[0] == "line"  # type: ignore[index]
-    assert page.sees("document.querySelectorAll('.bars rect').length") == 3
+    assert str(page.wait_for(rows)[0]).split()[0] == "line"  # type: ignore[index]
+    assert page.wait_for("document.querySelectorAll('.bars rect').length") == 3
     series = "select to_timestamp(range // 3 * 60), 'c' || range % 3, range from range(12)"
     page.type("textarea", series)
     page.click("Run")
-    page.sees("document.querySelectorAll('.series path').length === 3")
+    page.wait_for("document.querySelectorAll('.series path').length === 3")
     ticks = "[...document.querySelectorAll('.chart .%s')].map((tick) => tick.textContent)"
-    assert page.sees(ticks % "y") == ["0", "5", "10", "15"]
-    assert len(page.sees(ticks % "x")) == 4  # one tick per minute
-    page.sees_text("Download CSV")
+    assert page.wait_for(ticks % "y") == ["0", "5", "10", "15"]
+    assert len(page.wait_for(ticks % "x")) == 4  # one tick per minute
+    page.wait_for_text("Download CSV")
     page.type("textarea", "select * from (values (10.5), (null), (2.5)) as sizes(size)")
     page.click("Run")
     for _ in range(2):
         page.click("size")
-    page.sees(f"{rows}.join().startsWith('2.5,10.5,')")
+    page.wait_for(f"{rows}.join().startsWith('2.5,10.5,')")
     page.type("textarea", "select count(*) from range(1000000000000), range(1000)")
     page.click("Run")
     page.click("Stop")
-    page.sees_text("Stopped.")
+    page.wait_for_text("Stopped.")

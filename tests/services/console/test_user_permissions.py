@@ -22,7 +22,7 @@ from click.testing import CliRunner, Result
 from tests import ROOT
 from tests.support.servers.browser import Browser
 from tests.support.servers.console_pages import Page
-from tests.support.servers.consoles import OWN_PAGE, Console
+from tests.support.servers.consoles import CSRF_HEADER, Console
 from tidings.cli import main
 from tidings.client.cluster import reach
 from tidings.client.security import OPEN, ClientLogin, ClientSecurity
@@ -179,9 +179,9 @@ def run(server: Server, user: str | None, *command: str) -> Result:
 
 def headers_of(user: str | None) -> dict[str, str]:
     if user is None:
-        return OWN_PAGE
+        return CSRF_HEADER
     login = b64encode(f"{user}:{PASSWORDS[user]}".encode()).decode()
-    return {**OWN_PAGE, "Authorization": f"Basic {login}"}
+    return {**CSRF_HEADER, "Authorization": f"Basic {login}"}
 
 
 @pytest.fixture(scope="module")
@@ -220,7 +220,9 @@ def populate(server: Server) -> None:
         result = run(server, "admin", "acls", "add", "--principal", "reader", *right, *names)
         assert result.exit_code == 0, result.output
     path, schema = "/subjects/hidden-plans-value/versions", {"schema": '"string"'}
-    status, _ = server.registry.ask(path, method="POST", body=schema, headers=headers_of("admin"))
+    status, _ = server.registry.request(
+        path, method="POST", body=schema, headers=headers_of("admin")
+    )
     assert status == 200
 
 
@@ -351,7 +353,7 @@ def test_console_endpoints_deny_changes_and_leak_nothing(server: Server, user: s
                 target = target.replace(f"{{{name}}}", value)
             url, _, query = target.partition("?")
             pairs = dict([query.split("=")]) if query else None
-            status, response = server.console.ask(
+            status, response = server.console.request(
                 url, pairs, method=method, body=body, headers=headers_of(caller)
             )
             if caller == "admin":
@@ -360,7 +362,7 @@ def test_console_endpoints_deny_changes_and_leak_nothing(server: Server, user: s
             assert not has_secret(response.decode(), *SECRETS.values()), (target, response)
             assert (status == 401) == (user is None), (target, status)
             assert method == "GET" or status >= 400, (method, target, response)
-    status, response = server.registry.ask("/subjects", headers=headers_of(user))
+    status, response = server.registry.request("/subjects", headers=headers_of(user))
     assert status == (401 if user is None else 403), response
     assert admin_view(server) == before
 
@@ -368,30 +370,30 @@ def test_console_endpoints_deny_changes_and_leak_nothing(server: Server, user: s
 def test_user_and_acls_created_in_console_take_effect(server: Server, browser: Browser) -> None:
     def ask_as_alice(path: str) -> int:
         login = b64encode(b"alice:secret").decode()
-        return server.console.ask(path, headers={"Authorization": f"Basic {login}"})[0]
+        return server.console.request(path, headers={"Authorization": f"Basic {login}"})[0]
 
     page = Page(browser, url_for(server, "admin", "/access"))
     page.click("New user")
     page.type("dialog input", "alice")
     page.type("dialog input[type=password]", "secret")
     browser.run("document.querySelector('dialog form').requestSubmit()")
-    page.sees("document.activeElement === document.querySelectorAll('dialog input')[1]")
+    page.wait_for("document.activeElement === document.querySelectorAll('dialog input')[1]")
     assert ask_as_alice("/api/topics/news") == 403
     page.type("dialog input:focus", "new*")
     browser.run("document.querySelector('dialog form').requestSubmit()")
-    page.sees("document.querySelector('dialog') === null")
+    page.wait_for("document.querySelector('dialog') === null")
     assert ask_as_alice("/api/topics/news") == 200
     assert ask_as_alice("/api/topics/hidden-plans") == 403
     page.click("alice")
     rows = "[...document.querySelectorAll('tbody tr')].map((each) => each.innerText)"
-    page.sees(f"{rows}.length === 2 && /alice\\s+read\\s+topics new\\*/.test({rows}[0])")
+    page.wait_for(f"{rows}.length === 2 && /alice\\s+read\\s+topics new\\*/.test({rows}[0])")
     page.click("Users")
-    page.sees_text("SCRAM-SHA-256")
+    page.wait_for_text("SCRAM-SHA-256")
     # `page.click` would pick the button in the last row, which belongs to `stranger`.
-    page.sees("(document.querySelectorAll('tbody tr')[1].querySelector('.bad').click(), true)")
-    page.sees_text("Delete the user alice?")
+    page.wait_for("(document.querySelectorAll('tbody tr')[1].querySelector('.bad').click(), true)")
+    page.wait_for_text("Delete the user alice?")
     page.click("Delete user")
-    page.sees_text("Deleted alice")
+    page.wait_for_text("Deleted alice")
     assert ask_as_alice("/api/topics/news") == 401
     assert "alice" not in run(server, "admin", "acls", "list").output
 
@@ -407,13 +409,13 @@ def test_authorization_error_page_names_missing_acl(server: Server, browser: Bro
         ("/groups/it's", "describe", "the group it's", r"--group 'it'\''s'"),
     ):
         page = Page(browser, url_for(server, "reader", path))
-        page.sees_text(f"This requires the right {right} on {resource}.")
-        page.sees_text(f"--principal reader --allow {right} {option}")
+        page.wait_for_text(f"This requires the right {right} on {resource}.")
+        page.wait_for_text(f"--principal reader --allow {right} {option}")
 
 
 def test_reader_sees_authorized_topic_and_group(server: Server) -> None:
     for path in ("/api/topics", "/api/topics/news", "/api/topics/news/records", "/api/groups"):
-        status, response = server.console.ask(path, headers=headers_of("reader"))
+        status, response = server.console.request(path, headers=headers_of("reader"))
         assert status == 200
         assert b"error" not in response
         assert b"news" in response or CONTENT.encode() in response

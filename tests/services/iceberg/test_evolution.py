@@ -7,7 +7,7 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from tests.support.iceberg.in_memory_table import KeptTable, batch_of
+from tests.support.iceberg.in_memory_table import InMemoryTable, batch_of
 from tests.support.row_oracle import random_records, recoverable, same
 from tidings.protocol.batches.records import RecordFields
 from tidings.services.iceberg.format import Names
@@ -16,11 +16,11 @@ from tidings.topics.compaction_keys import KeyedBatches
 
 
 @pytest.fixture
-def table() -> KeptTable:
-    return KeptTable()
+def table() -> InMemoryTable:
+    return InMemoryTable()
 
 
-def test_evolving_records_add_fields_and_lose_no_data(table: KeptTable) -> None:
+def test_evolving_records_add_fields_and_lose_no_data(table: InMemoryTable) -> None:
     versions = [
         {"id": "a", "total": 4},
         {"id": "b", "total": 7.5},  # a float in an integer field
@@ -48,7 +48,7 @@ def test_evolving_records_add_fields_and_lose_no_data(table: KeptTable) -> None:
     assert (values[4]["id"], values[4]["total"], values[4]["city"]["name"]) == ("e", None, "Ulm")
 
 
-def test_malformed_records_do_not_affect_rest_of_batch(table: KeptTable) -> None:
+def test_malformed_records_do_not_affect_rest_of_batch(table: InMemoryTable) -> None:
     table.append_json({"n": 0})
     lines = [b'{"n": %d}' % number for number in range(1, 200)]
     lines[10:10] = [
@@ -81,7 +81,7 @@ def test_malformed_records_do_not_affect_rest_of_batch(table: KeptTable) -> None
     ],
 )
 def test_first_values_determine_column_type(
-    table: KeptTable, first: bytes, second: bytes, expected_raw: bytes | None
+    table: InMemoryTable, first: bytes, second: bytes, expected_raw: bytes | None
 ) -> None:
     table.append([first], keys=[first])
     table.append([second], keys=[second])
@@ -91,13 +91,13 @@ def test_first_values_determine_column_type(
         assert table.column("raw_key")[1] == expected_raw
 
 
-def test_ambiguous_field_names_go_to_raw(table: KeptTable) -> None:
+def test_ambiguous_field_names_go_to_raw(table: InMemoryTable) -> None:
     table.append_json({"a": {"b": 1}})
     table.append_json({"a.b": 1}, {"A": 1}, {"": 1}, {"a": {"c.d": 1}})
     assert [cell is None for cell in table.column("raw")] == [True, False, False, False, True]
 
 
-def test_fields_with_same_sanitized_name_stay_distinct(table: KeptTable) -> None:
+def test_fields_with_same_sanitized_name_stay_distinct(table: InMemoryTable) -> None:
     first, second = {"a b": 1, "a_x20b": 2, "1": 3}, {"_1": 4, "a b": 5}
     table.append_json(first)
     table.append_json(second)
@@ -105,13 +105,13 @@ def test_fields_with_same_sanitized_name_stay_distinct(table: KeptTable) -> None
     assert table.column("value") == [missing | first, missing | second]
 
 
-def test_null_value_does_not_determine_field_type(table: KeptTable) -> None:
+def test_null_value_does_not_determine_field_type(table: InMemoryTable) -> None:
     table.append_json({"id": 1, "ID": None, "": None}, {"id": 2, "more": None}, {"more": "x"})
     assert table.column("raw") == [None] * 3
     assert [value["more"] for value in table.column("value")] == [None, None, "x"]
 
 
-def test_struct_with_too_many_keys_stops_growing_until_rebuilt_as_map(table: KeptTable) -> None:
+def test_struct_with_too_many_keys_stops_growing_until_rebuilt_as_map(table: InMemoryTable) -> None:
     table.append_json({"stock": {"first": 1}})
     table.append_json(*({"n": 1, "stock": {f"sku{number}": 1}} for number in range(1100)))
     assert table.column("value")[1] == {"stock": {"first": None}, "n": 1}
@@ -134,7 +134,7 @@ FILLED = {
 }
 
 
-def test_empty_lists_and_objects_get_types_from_later_records(table: KeptTable) -> None:
+def test_empty_lists_and_objects_get_types_from_later_records(table: InMemoryTable) -> None:
     table.append_json(*[ALWAYS_EMPTY] * 2)
     assert table.column("value") == [ALWAYS_EMPTY | {"more": "{}"}] * 2
     table.append_json(FILLED)
@@ -152,7 +152,7 @@ def test_empty_lists_and_objects_get_types_from_later_records(table: KeptTable) 
 
 
 def test_large_table_stores_late_typed_values_as_json_until_rebuild(
-    table: KeptTable, monkeypatch: pytest.MonkeyPatch
+    table: InMemoryTable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(append, "RETYPED_BYTES_MAX", 0)
     for value in (ALWAYS_EMPTY, FILLED, FILLED):
@@ -165,7 +165,7 @@ def test_large_table_stores_late_typed_values_as_json_until_rebuild(
     assert values == [([], {"a": None}), *[([{"n": 1}], {"a": 1})] * 2]
 
 
-def test_type_hint_applies_to_existing_fields_only_after_rebuild(table: KeptTable) -> None:
+def test_type_hint_applies_to_existing_fields_only_after_rebuild(table: InMemoryTable) -> None:
     table.append_json({"id": "n/a", "total": 4, "at": "2026-01-31", "more": {"a": [1]}})
     table.hints = (
         "value.id:long,value.total:double,value.new:double,value.at:date,value.more:string"
@@ -195,20 +195,20 @@ def test_type_hint_applies_to_existing_fields_only_after_rebuild(table: KeptTabl
     assert others == [None, b"not JSON", None, None]
 
 
-def test_empty_object_can_become_map(table: KeptTable) -> None:
+def test_empty_object_can_become_map(table: InMemoryTable) -> None:
     table.append_json({"stock": {}})
     table.hints = "value.stock:map"
     table.append_json({"stock": {"a": 1}})
     assert [row["value"]["stock"] for row in table.rows()] == [[], [("a", 1)]]
 
 
-def test_type_hint_with_different_case_leaves_field_unchanged(table: KeptTable) -> None:
+def test_type_hint_with_different_case_leaves_field_unchanged(table: InMemoryTable) -> None:
     table.append_json({"userId": 1})
     table.rebuild("value.userid:double")
     assert (table.column("value"), table.column("raw")) == ([{"userId": 1}], [None])
 
 
-def test_rebuild_converts_string_column_to_struct(table: KeptTable) -> None:
+def test_rebuild_converts_string_column_to_struct(table: InMemoryTable) -> None:
     table.append([b"hello"], keys=[b"k"])
     table.append_json({"id": 1})
     table.rebuild("value.id:long")
@@ -216,7 +216,7 @@ def test_rebuild_converts_string_column_to_struct(table: KeptTable) -> None:
     assert table.column("key") == ["k", None]
 
 
-def test_append_prepared_before_rebuild_is_discarded(table: KeptTable) -> None:
+def test_append_prepared_before_rebuild_is_discarded(table: InMemoryTable) -> None:
     table.append_json({"n": 1})
     addition = append.Addition(table.topic, table.base, table.schemas, table.store)
     addition.add([batch_of([RecordFields(0, None, b'{"n": 2}', ())], 1)])
@@ -227,7 +227,7 @@ def test_append_prepared_before_rebuild_is_discarded(table: KeptTable) -> None:
 
 @pytest.mark.parametrize("seed", range(10))
 def test_every_record_is_recoverable_after_commits_merges_and_rebuilds(
-    seed: int, table: KeptTable, monkeypatch: pytest.MonkeyPatch
+    seed: int, table: InMemoryTable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     rng = Random(seed)
     monkeypatch.setattr(upkeep, "MERGED_FILES_MIN", 2)
@@ -246,7 +246,7 @@ def test_every_record_is_recoverable_after_commits_merges_and_rebuilds(
     assert len(table.read()) == len(produced)
 
 
-def test_tombstones_and_empty_objects_do_not_determine_type(table: KeptTable) -> None:
+def test_tombstones_and_empty_objects_do_not_determine_type(table: InMemoryTable) -> None:
     table.append([None])
     assert "value" not in table.read().column_names
     table.append([b"{}", b'{"a":{}}', None])
@@ -262,7 +262,7 @@ def test_tombstones_and_empty_objects_do_not_determine_type(table: KeptTable) ->
 
 
 def test_commit_size_is_limited_by_row_count(
-    table: KeptTable, monkeypatch: pytest.MonkeyPatch
+    table: InMemoryTable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(append, "ROWS_MAX", 3)
     addition = append.Addition(table.topic, None, table.schemas, table.store)
@@ -270,7 +270,7 @@ def test_commit_size_is_limited_by_row_count(
     assert [addition.add([batch, batch]) for _ in range(2)] == [2, 0]
 
 
-def test_corrupt_batch_is_kept_as_raw_row(table: KeptTable) -> None:
+def test_corrupt_batch_is_kept_as_raw_row(table: InMemoryTable) -> None:
     good = [batch_of([RecordFields(0, None, b'{"n":%d}' % n, ())], n) for n in range(6)]
     broken = replace(good[3], data=good[3].data[:-3])
     empty = replace(good[4], data=KeyedBatches().empty(good[4].data))
@@ -279,7 +279,7 @@ def test_corrupt_batch_is_kept_as_raw_row(table: KeptTable) -> None:
     assert table.column("raw") == [None, None, None, broken.data, None]
 
 
-def test_non_utf8_header_value_goes_to_raw(table: KeptTable) -> None:
+def test_non_utf8_header_value_goes_to_raw(table: InMemoryTable) -> None:
     table.append([b"x"], headers=[("a", b""), ("b", b"\xff"), ("c", None)])
     (headers,) = table.column("headers")
     assert [tuple(header.values()) for header in headers] == [
@@ -289,12 +289,12 @@ def test_non_utf8_header_value_goes_to_raw(table: KeptTable) -> None:
     ]
 
 
-def rows_as_text(table: KeptTable) -> str:
+def rows_as_text(table: InMemoryTable) -> str:
     """Return all rows as text. PyIceberg 0.12 reads a null list of objects as an empty one."""
     return str(table.read().to_pylist()).replace("[]", "None")
 
 
-def test_merge_preserves_rows_across_schema_versions(table: KeptTable) -> None:
+def test_merge_preserves_rows_across_schema_versions(table: InMemoryTable) -> None:
     for number in range(16):
         table.append_json({"n": number, f"f{number % 3}": [{"x": str(number)}]})
     before = rows_as_text(table)
@@ -306,7 +306,7 @@ def test_merge_preserves_rows_across_schema_versions(table: KeptTable) -> None:
     assert summary["total-records"] == "16"
 
 
-def test_snapshot_expiry_deletes_unused_files_and_schemas(table: KeptTable) -> None:
+def test_snapshot_expiry_deletes_unused_files_and_schemas(table: InMemoryTable) -> None:
     table.append_json({"old": 1})
     first = table.names()
     table.now_ms += 25 * 60 * 60 * 1000
@@ -318,7 +318,7 @@ def test_snapshot_expiry_deletes_unused_files_and_schemas(table: KeptTable) -> N
     assert len(table.column("value")) == 2
 
 
-def test_table_retention_drops_files_by_newest_record(table: KeptTable) -> None:
+def test_table_retention_drops_files_by_newest_record(table: InMemoryTable) -> None:
     start_ms = table.now_ms
     for number in range(4):
         table.append_json({"n": number}, {"n": number})
@@ -333,7 +333,7 @@ def test_table_retention_drops_files_by_newest_record(table: KeptTable) -> None:
     assert table.column("offset") == [9]
 
 
-def test_files_are_stored_under_table_location(table: KeptTable) -> None:
+def test_files_are_stored_under_table_location(table: InMemoryTable) -> None:
     """DuckDB uses vended credentials only for paths under the table location."""
     table.append_json({"n": 1})
     assert table.base is not None

@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from tests.support.iceberg.in_memory_table import KeptTable
+from tests.support.iceberg.in_memory_table import InMemoryTable
 from tests.support.row_oracle import same
 
 HINTS = [
@@ -31,14 +31,14 @@ def random_values(rng: Random) -> list:
     return [*typical, *rng.sample(other, rng.randrange(2)), None]
 
 
-def build_table(values: list, hint: str = "") -> KeptTable:
-    table = KeptTable()
+def build_table(values: list, hint: str = "") -> InMemoryTable:
+    table = InMemoryTable()
     table.hints = hint and f"value.x:{hint}"
     table.append_json(*({"id": number, "x": value} for number, value in enumerate(values)))
     return table
 
 
-def cells(table: KeptTable) -> list:
+def cells(table: InMemoryTable) -> list:
     return [row["value"]["x"] for row in table.rows()]
 
 

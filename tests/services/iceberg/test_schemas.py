@@ -9,7 +9,7 @@ from typing import Any
 import fastavro
 import pytest
 
-from tests.support.iceberg.in_memory_table import KeptTable
+from tests.support.iceberg.in_memory_table import InMemoryTable
 from tidings.data.columns.registered import declared_types
 from tidings.data.columns.registered.avro import is_known
 from tidings.data.schemas.avro_types import AvroReader
@@ -19,7 +19,7 @@ from tidings.data.schemas.topic_records import SCHEMA, Key, SchemaVersion
 MOMENT = datetime(2026, 12, 24, 18, 0, tzinfo=UTC)
 
 
-def register(table: KeptTable, *schemas: tuple[str, str]) -> None:
+def register(table: InMemoryTable, *schemas: tuple[str, str]) -> None:
     """Register schemas with the ids 1, 2 and so on."""
     changes = {
         Key(SCHEMA, "orders-value", number): SchemaVersion(
@@ -47,11 +47,11 @@ def encode_avro(text: str, value: object) -> bytes:
 
 
 @pytest.fixture
-def table() -> KeptTable:
-    return KeptTable()
+def table() -> InMemoryTable:
+    return InMemoryTable()
 
 
-def test_avro_schema_determines_column_types(table: KeptTable) -> None:
+def test_avro_schema_determines_column_types(table: InMemoryTable) -> None:
     text = avro_schema(
         ("id", "int"),
         ("at", {"type": "long", "logicalType": "timestamp-millis"}),
@@ -69,7 +69,7 @@ def test_avro_schema_determines_column_types(table: KeptTable) -> None:
     assert table.column("raw") == [None, None, framed(9, b"")]
 
 
-def test_new_schema_version_adds_fields_and_widens_numbers(table: KeptTable) -> None:
+def test_new_schema_version_adds_fields_and_widens_numbers(table: InMemoryTable) -> None:
     texts = [
         avro_schema(("id", "int")),
         avro_schema(("id", "long"), ("name", "string")),
@@ -91,7 +91,7 @@ def test_new_schema_version_adds_fields_and_widens_numbers(table: KeptTable) -> 
     assert table.column("raw") == [None, None, values[2]]
 
 
-def test_decimal_precision_widens_but_scale_is_fixed(table: KeptTable) -> None:
+def test_decimal_precision_widens_but_scale_is_fixed(table: InMemoryTable) -> None:
     prices = [(3, 2, "1.50"), (20, 2, "123456789012345678.90"), (9, 3, "0.250"), (9, 3, "0.125")]
     decimal = {"type": "bytes", "logicalType": "decimal"}
     texts = [avro_schema(("price", decimal | {"precision": p, "scale": s})) for p, s, _ in prices]
@@ -105,7 +105,7 @@ def test_decimal_precision_widens_but_scale_is_fixed(table: KeptTable) -> None:
     assert [value["price"] for value in table.column("value")] == [Decimal(p) for *_, p in prices]
 
 
-def test_union_and_time_of_day_columns_are_strings(table: KeptTable) -> None:
+def test_union_and_time_of_day_columns_are_strings(table: InMemoryTable) -> None:
     text = avro_schema(
         ("either", ["string", "long"]), ("at", {"type": "int", "logicalType": "time-millis"})
     )
@@ -118,7 +118,7 @@ def test_union_and_time_of_day_columns_are_strings(table: KeptTable) -> None:
     assert table.column("raw") == [None] * 3
 
 
-def test_protobuf_schema_determines_column_types(table: KeptTable) -> None:
+def test_protobuf_schema_determines_column_types(table: InMemoryTable) -> None:
     text = (
         'syntax = "proto3"; import "google/protobuf/timestamp.proto"; enum Kind { A = 0; B = 1; } '
         "message Order { int32 id = 1; Kind kind = 2; repeated string tags = 3; Order parent = 4; "
@@ -140,7 +140,7 @@ def test_protobuf_schema_determines_column_types(table: KeptTable) -> None:
     }
 
 
-def test_json_schema_determines_integer_type(table: KeptTable) -> None:
+def test_json_schema_determines_integer_type(table: InMemoryTable) -> None:
     schema = {"type": "object", "properties": {"id": {"type": "integer"}, "more": {}}}
     register(table, ("JSON", json.dumps(schema)))
     table.append([framed(1, b'{"id": 1, "more": {"x": "y"}, "new": true}'), b'{"id": 2}'])
@@ -164,7 +164,9 @@ def doubling_schema(count: int) -> dict[str, Any]:
     return schema
 
 
-def test_schema_with_billions_of_fields_falls_back_to_raw(table: KeptTable, monkeypatch) -> None:
+def test_schema_with_billions_of_fields_falls_back_to_raw(
+    table: InMemoryTable, monkeypatch
+) -> None:
     monkeypatch.setattr(declared_types, "FIELDS_MAX", 100)
     schema = doubling_schema(40)
     register(table, ("AVRO", json.dumps(schema)))

@@ -14,9 +14,9 @@ from pyiceberg.catalog import load_catalog
 from tests.support.iceberg.table_broker import TableBroker, duckdb_reader, eventually
 from tests.support.servers import databases
 from tests.support.servers.databases import Server
-from tests.support.servers.members import member
-from tests.support.servers.obtaining import obtained
+from tests.support.servers.members import cluster_member
 from tests.support.servers.ports import free_port
+from tests.support.servers.skipping import start_or_skip
 from tidings.kafka.cluster.preferences import preferred
 
 pytestmark = pytest.mark.real
@@ -38,7 +38,7 @@ def two_brokers() -> Iterator[dict[int, tuple[Server, str]]]:
             port = free_port()
             options = ["--store", store, "--node-id", str(node), "--tables-port", str(port)]
             options += ["--no-console", "--no-schema-registry"]
-            by_node[node] = member(stack, options), f"http://127.0.0.1:{port}"
+            by_node[node] = cluster_member(stack, options), f"http://127.0.0.1:{port}"
         for broker, _ in by_node.values():
             broker.begin_start()
         for broker, _ in by_node.values():
@@ -69,7 +69,7 @@ def wait_for_rows(catalog: str, count: int) -> None:
 
 
 def test_table_has_each_record_once_after_writer_is_killed() -> None:
-    with obtained(two_brokers) as brokers:
+    with start_or_skip(two_brokers) as brokers:
         writer = preferred("table/orders", NODES)
         (other,) = (node for node in NODES if node != writer)
         (victim, _), (survivor, catalog) = brokers[writer], brokers[other]
@@ -94,13 +94,13 @@ def broker_on_s3() -> Iterator[TableBroker]:
         blobs = databases.s3_url(stack.enter_context(databases.s3()).address)
         port = free_port()
         options = ["--order", order, "--blobs", blobs, "--tables-port", str(port)]
-        broker = member(stack, [*options, "--no-console", "--no-schema-registry"])
+        broker = cluster_member(stack, [*options, "--no-console", "--no-schema-registry"])
         broker.start()
         yield TableBroker(None, broker.address, f"http://127.0.0.1:{port}", "")
 
 
 def test_duckdb_joins_two_tables_in_same_s3_location() -> None:
-    with obtained(broker_on_s3) as broker, duckdb_reader(broker.catalog) as connection:
+    with start_or_skip(broker_on_s3) as broker, duckdb_reader(broker.catalog) as connection:
         producer = Producer({"bootstrap.servers": broker.address})
         for topic in ("orders", "payments"):
             producer.produce(topic, b'{"id": 7}')

@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from tests.support.iceberg.plain_format import BATCHES_MAX, PlainFormat
-from tests.support.iceberg.table_world import CONFIGS, DAY_S, TOPIC, Archive, TableWorld
+from tests.support.iceberg.table_simulation import CONFIGS, DAY_S, TOPIC, ArchivingBlobs, TableWorld
 from tidings.core.table_documents import committed_files
 from tidings.engine.write.reserve import RESERVE_BYTES
 from tidings.errors import Corrupt, UnknownTopicOrPartition
@@ -29,7 +29,7 @@ CLEANUP_S = 30.0
 class SlowBlobs:
     """A blob store that acknowledges its first put only after that blob has been deleted."""
 
-    def __init__(self, inner: Archive) -> None:
+    def __init__(self, inner: ArchivingBlobs) -> None:
         self._inner = inner
         self._pause_s = 2 * CLEANUP_S
 
@@ -53,10 +53,12 @@ def short_delays(monkeypatch: pytest.MonkeyPatch) -> None:
 
 async def check_files_are_verified(world: TableWorld) -> None:
     """Check that `verify` and `copy` cover every live file, and that reads detect damage."""
-    assert sorted(dict(committed_files(world.log.state))) == sorted(world.files_needed())
+    assert sorted(dict(committed_files(world.log.state))) == sorted(world.referenced_files())
     copier = BlobCopier(MemoryBlobStore(), check_claim=lambda: asyncio.sleep(0))
-    assert set(await copier.copy(MemoryBlobStore(), world.log.state)) >= set(world.files_needed())
-    for name in world.files_needed():
+    assert set(await copier.copy(MemoryBlobStore(), world.log.state)) >= set(
+        world.referenced_files()
+    )
+    for name in world.referenced_files():
         damaged = MemoryBlobStore()
         await damaged.put(name, b"other bytes")
         with pytest.raises(Corrupt, match=f"blob {name} is damaged"):
@@ -75,11 +77,11 @@ def test_table_has_each_committed_record_once_under_faults(seed: int) -> None:
                 for node in ("n0", "n1"):
                     faults.create_task(world.keep_writing(node, 0.03, FAULTS_S))
             healthy_writer = tasks.create_task(world.write("n0", 0, None, None))
-            document = await world.written()
+            document = await world.wait_until_written()
             assert len(document.offsets) == 2
             await asyncio.sleep(CLEANUP_S)
-            world.judge()
-            assert world.files_left() == world.files_needed()
+            world.check_history()
+            assert world.stored_files() == world.referenced_files()
             await check_files_are_verified(world)
             assert len(world.states) > 10, f"too few commits to the table of {TOPIC}"
             healthy_writer.cancel()
@@ -108,18 +110,18 @@ def test_rebuilds_lose_no_row_under_faults(seed: int) -> None:
                     faults.create_task(world.keep_writing(node, 0.03, FAULTS_S))
             healthy_writer = tasks.create_task(world.write("n0", 0, None, None))
             await world.produce(0, 1)
-            before = await world.written()
+            before = await world.wait_until_written()
             await world.log.alter_topic(TOPIC, {"table.rebuild": "true"})
             await asyncio.sleep(CLEANUP_S)
             assert "table.rebuild" not in world.log.state.topics[TOPIC].configs
             old, new = (
                 json.loads(world.blobs.all[document.metadata])[-1]
-                for document in (before, await world.written())
+                for document in (before, await world.wait_until_written())
             )
             assert new
             assert not {*old} & {*new}, "some files were not rewritten"
-            world.judge()
-            assert world.files_left() == world.files_needed()
+            world.check_history()
+            assert world.stored_files() == world.referenced_files()
             healthy_writer.cancel()
             driver.cancel()
 
@@ -143,11 +145,11 @@ def test_file_cleaned_up_before_slow_writer_commits_is_rewritten() -> None:
             for _ in range(int(CLEANUP_S)):
                 await asyncio.sleep(1)
                 await cleaner.look(lambda _: True)
-            assert not world.files_left()
+            assert not world.stored_files()
             await slow_append
             await table.append()
-            assert (await world.written()).offsets == [3, 0]
-            world.judge()
+            assert (await world.wait_until_written()).offsets == [3, 0]
+            world.check_history()
             driver.cancel()
 
     run(main())
@@ -163,7 +165,7 @@ def test_partial_commit_is_followed_immediately_by_next_commit() -> None:
             for _ in range(3 * BATCHES_MAX):
                 await world.produce(0, 1)
             writer_task = tasks.create_task(world.write("n0", 0, None, None))
-            assert (await world.written()).offsets == [3 * BATCHES_MAX, 0]
+            assert (await world.wait_until_written()).offsets == [3 * BATCHES_MAX, 0]
             writer_task.cancel()
             driver.cancel()
 
@@ -178,11 +180,11 @@ def test_other_broker_writes_table_if_preferred_broker_does_not() -> None:
             await world.create()
             await world.produce(0, 3)
             writer_task = tasks.create_task(world.write("n0", 0, None, None, is_preferred=False))
-            assert (await world.written()).offsets == [3, 0]
+            assert (await world.wait_until_written()).offsets == [3, 0]
             await world.log.delete_topic(TOPIC)
             await asyncio.sleep(CLEANUP_S)
             await world.log.barrier()
-            assert not world.files_left()
+            assert not world.stored_files()
             assert not [name for name in world.log.state.shared.by_name if "table" in name]
             writer_task.cancel()
             driver.cancel()
@@ -204,11 +206,11 @@ def test_table_writes_pause_when_disk_is_nearly_full() -> None:
             world.order.free_bytes = RESERVE_BYTES - 1
             writer_task = tasks.create_task(table_writer.run())
             await asyncio.sleep(10)
-            assert not world.files_left()
+            assert not world.stored_files()
             # Retention may free space even though the records are not in the table yet.
             assert TableRetention(world.log, lambda: 0).first(TopicPartition(TOPIC, 0)) is None
             world.order.free_bytes = 10**12
-            assert (await world.written()).offsets == [3, 0]
+            assert (await world.wait_until_written()).offsets == [3, 0]
             writer_task.cancel()
             driver.cancel()
 
@@ -228,14 +230,14 @@ def test_records_dropped_by_table_retention_are_not_added_again(
             await world.log.alter_topic(TOPIC, {**CONFIGS, "table.retention": "20s"})
             await world.produce(0, 3)
             writer_task = tasks.create_task(world.write("n0", 0, None, None))
-            assert (await world.written()).files == 1
+            assert (await world.wait_until_written()).files == 1
             await asyncio.sleep(writer.DROP_INTERVAL_S + 1)
             await world.log.barrier()
             dropped = world.states[-1][1]
             # SQL queries read the topic, which still has these records.
             assert (dropped.offsets, dropped.files, dropped.data_files) == ([3, 0], 0, None)
             await world.produce(0, 2)
-            document = await world.written()
+            document = await world.wait_until_written()
             assert (document.offsets, document.files) == ([5, 0], 1)
             writer_task.cancel()
             driver.cancel()

@@ -9,8 +9,8 @@ from click.testing import CliRunner
 from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 
 from tests import ROOT
-from tests.support.servers import fetched
-from tests.support.servers.obtaining import needed
+from tests.support.servers import dependencies
+from tests.support.servers.skipping import skip_if_missing
 from tidings.cli import main
 from tidings.testing import broker
 
@@ -28,8 +28,8 @@ def test_copied_topic_preserves_schemas_and_ids():
     create, copy = re.findall(
         r"^(tidings topics create.*|kcat .*)$", DOCUMENT.read_text(), re.MULTILINE
     )
-    with needed():
-        fetched.program("kcat")
+    with skip_if_missing():
+        dependencies.find_program("kcat")
     with broker() as old, broker() as new:
         with SchemaRegistryClient({"url": old.schema_registry_url}) as registry:
             for name in ("kept", "gone", "hidden"):

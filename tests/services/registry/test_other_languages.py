@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.servers import fetched
-from tests.support.servers.obtaining import needed
+from tests.support.servers import dependencies
+from tests.support.servers.skipping import skip_if_missing
 from tidings.testing import broker
 
 pytestmark = pytest.mark.real
@@ -31,8 +31,8 @@ def run_client(*command: str) -> Iterator[tuple[str, Any]]:
 
 
 def test_registry_works_with_franz_go() -> None:
-    with needed():
-        client = fetched.registry_go_client()
+    with skip_if_missing():
+        client = dependencies.registry_go_client()
     order = {"type": "record", "name": "Order", "fields": [{"name": "id", "type": "long"}]}
     results = dict(run_client(str(client)))
     assert json.loads(results.pop("by id")) == order
@@ -54,9 +54,9 @@ def test_registry_works_with_franz_go() -> None:
 
 
 def test_registry_works_with_npm_clients() -> None:
-    with needed():
-        script = fetched.registry_npm_client()
-    assert dict(run_client(fetched.program("node"), str(script))) == {
+    with skip_if_missing():
+        script = dependencies.registry_npm_client()
+    assert dict(run_client(dependencies.find_program("node"), str(script))) == {
         "confluent avro": {"id": 7},
         "confluent json": {"id": 7},
         "confluent registers by itself": {"id": 7},

@@ -19,7 +19,7 @@ import avro.schema
 import pytest
 from click.testing import CliRunner
 
-from tests.support.cluster.real_cluster import until
+from tests.support.cluster.real_cluster import wait_until
 from tidings.cli import main
 
 pytestmark = pytest.mark.real
@@ -162,7 +162,7 @@ def test_two_instances_share_the_partitions(proxy: Proxy) -> None:
         assignment = proxy.request("GET", f"{instance}/assignments").body
         return [entry["partition"] for entry in assignment["partitions"]]
 
-    until(lambda: sorted(map(partitions_of, instances)) == [[0], [1]])
+    wait_until(lambda: sorted(map(partitions_of, instances)) == [[0], [1]])
     for partition in range(2):
         records = {"records": [{"value": partition}]}
         proxy.request("POST", f"/topics/halved/partitions/{partition}", records, "json")

@@ -6,9 +6,14 @@ from pathlib import Path
 import pytest
 
 from tests.support.servers import databases
-from tests.support.servers.obtaining import obtained
+from tests.support.servers.skipping import start_or_skip
 from tests.support.stores.real_loop import run_real
-from tests.support.stores.remote_stores import Ear, etcd_stores, read, settled
+from tests.support.stores.remote_stores import (
+    NotificationRecorder,
+    append_until_settled,
+    etcd_stores,
+    read,
+)
 from tidings.errors import InvalidRequest, Unavailable
 from tidings.ports import Appended
 from tidings.stores.etcd import EtcdAddress
@@ -26,22 +31,22 @@ def test_password_authentication_survives_server_restart() -> None:
         url = f"etcd://root:s%40cret@{server.address}"
         async with etcd_stores(url, 2) as (store, other):
             assert await store.append(Slot(0), b"a") == Appended()
-            listener = Ear()
+            listener = NotificationRecorder()
             async with asyncio.TaskGroup() as tasks:
                 following = tasks.create_task(other.follow(listener))
-                await listener.of(0)
+                await listener.wait_for(0)
                 following.cancel()
             # A restart invalidates the server's auth tokens.
             server.kill()
             server.start()
             assert await read(store) == [b"a"]
-            assert await settled(store, Slot(1), b"b") == Appended()
+            assert await append_until_settled(store, Slot(1), b"b") == Appended()
         for bad_url in ("etcd://", "etcd://root:guess@"):
             with pytest.raises(Unavailable):
                 async with etcd_stores(f"{bad_url}{server.address}", 1):
                     pass
 
-    with obtained(databases.etcd) as server:
+    with start_or_skip(databases.etcd) as server:
         run_real(main(server))
 
 
@@ -69,7 +74,7 @@ def test_mutual_tls_requires_client_certificate(tmp_path: Path) -> None:
 
     options = [f"--cert-file={cert}", f"--key-file={key}", f"--trusted-ca-file={cert}"]
     options.append("--client-cert-auth")
-    with obtained(lambda: databases.etcd(*options, scheme="https")) as server:
+    with start_or_skip(lambda: databases.etcd(*options, scheme="https")) as server:
         run_real(main(server.address))
 
 

@@ -9,13 +9,13 @@ from contextlib import asynccontextmanager
 import pytest
 
 from tests.support.servers import databases
-from tests.support.servers.obtaining import obtained
+from tests.support.servers.skipping import start_or_skip
 from tests.support.stores.real_loop import run_real
 from tests.support.stores.remote_stores import (
-    PATIENT_S,
+    LONG_TIMEOUT_S,
+    append_until_settled,
     etcd_url,
     new_journal,
-    settled,
     with_retries,
 )
 from tidings.errors import Indeterminate, Unavailable
@@ -30,7 +30,7 @@ pytestmark = pytest.mark.real
 class RecordingClient(EtcdClient):
     """A client that records the member of each request."""
 
-    def __init__(self, address: EtcdAddress, *, timeout_s: float = PATIENT_S) -> None:
+    def __init__(self, address: EtcdAddress, *, timeout_s: float = LONG_TIMEOUT_S) -> None:
         super().__init__(address, timeout_s=timeout_s)
         self.called: list[int] = []
 
@@ -47,20 +47,20 @@ class RecordingClient(EtcdClient):
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[list[databases.Server]]:
     """An etcd cluster of three members."""
-    with obtained(lambda: databases.etcd_cluster(3, is_current=True)) as members:
+    with start_or_skip(lambda: databases.etcd_cluster(3, is_current=True)) as members:
         yield members
 
 
 @asynccontextmanager
 async def open_store(
-    cluster: Sequence[databases.Server], *, first: int = 0, timeout_s: float = PATIENT_S
+    cluster: Sequence[databases.Server], *, first: int = 0, timeout_s: float = LONG_TIMEOUT_S
 ) -> AsyncIterator[tuple[EtcdOrderStore, RecordingClient]]:
     """Open a store whose journal has one slot, connected to the member at index `first`."""
     client = RecordingClient(EtcdAddress.parse(etcd_url(cluster)), timeout_s=timeout_s)
     store = EtcdOrderStore(client, new_journal())
     try:
         await with_retries(store.prepare)
-        assert await settled(store, Slot(0), b"a") in (Appended(), Occupied(b"a"))
+        assert await append_until_settled(store, Slot(0), b"a") in (Appended(), Occupied(b"a"))
         # Repeat if the client has moved away from a briefly slow member.
         while client.pop_calls()[-1:] != [first]:
             client._members.move_to(first)
@@ -79,7 +79,10 @@ def test_client_fails_over_from_killed_member(index: int, cluster: list[database
                 await wait_for_leader(store)
                 assert client._members.current != index
                 client.pop_calls()
-                assert await settled(store, Slot(1), b"b") in (Appended(), Occupied(b"b"))
+                assert await append_until_settled(store, Slot(1), b"b") in (
+                    Appended(),
+                    Occupied(b"b"),
+                )
                 assert await store.read(Slot(0), 9) == [b"a", b"b"]
                 assert index not in client.pop_calls()
             finally:
@@ -111,7 +114,10 @@ def test_hung_member_is_called_once_and_then_avoided(
                 assert called[0] == index
                 assert called[1] != index
                 assert client._members.current != index
-                assert await settled(store, Slot(1), b"b") in (Appended(), Occupied(b"b"))
+                assert await append_until_settled(store, Slot(1), b"b") in (
+                    Appended(),
+                    Occupied(b"b"),
+                )
                 assert client.pop_calls()[0] != index
             finally:
                 cluster[index].resume()
@@ -134,7 +140,10 @@ def test_append_to_a_hung_member_is_indeterminate_and_sent_once(
                 with pytest.raises(Indeterminate):
                     await store.swap_cell("any", None, b"x")
                 assert client.pop_calls() == [index]
-                assert await settled(store, Slot(1), b"b") in (Appended(), Occupied(b"b"))
+                assert await append_until_settled(store, Slot(1), b"b") in (
+                    Appended(),
+                    Occupied(b"b"),
+                )
                 assert client.pop_calls()[0] != index
             finally:
                 cluster[index].resume()
@@ -169,7 +178,7 @@ def test_quorum_loss_fails_reads_and_leaves_appends_unsettled(
                 cluster[0].begin_start()
                 cluster[0].await_ready()
             await wait_for_leader(store)
-            assert await settled(store, Slot(1), b"b") in (Appended(), Occupied(b"b"))
+            assert await append_until_settled(store, Slot(1), b"b") in (Appended(), Occupied(b"b"))
             assert await store.read(Slot(0), 9) == [b"a", b"b"]
 
     run_real(main())
@@ -185,7 +194,7 @@ def test_member_that_hangs_during_handshake_is_skipped(
             client = RecordingClient(EtcdAddress.parse(etcd_url(cluster)))
             store = EtcdOrderStore(client, new_journal())
             await store.prepare()
-            assert await settled(store, Slot(0), b"a") in (Appended(), Occupied(b"a"))
+            assert await append_until_settled(store, Slot(0), b"a") in (Appended(), Occupied(b"a"))
             assert 0 not in client.pop_calls()
             await client.close()
         finally:

@@ -12,20 +12,20 @@ import grpc.aio
 import pytest
 
 from tests.support.servers import databases
-from tests.support.servers.obtaining import obtained
+from tests.support.servers.skipping import start_or_skip
 from tests.support.stores.real_loop import run_real
 from tests.support.stores.remote_stores import (
-    PATIENT_S,
-    Ear,
-    answered,
+    LONG_TIMEOUT_S,
+    NotificationRecorder,
+    append_until_settled,
+    append_with_retries,
     etcd_order,
     etcd_stores,
     etcd_url,
     fill_first,
     read,
-    settled,
 )
-from tests.support.stores.store_trouble import TIMEOUT_S, TroubledOrderStore, in_trouble
+from tests.support.stores.server_faults import TIMEOUT_S, FaultyOrderStore, with_faults
 from tidings.errors import Corrupt, Indeterminate, InvalidRequest, TidingsError, Unavailable
 from tidings.ports import Appended, Occupied, Trimmed, Unsettled
 from tidings.stores.etcd import EtcdAddress, EtcdOrderStore, open_etcd
@@ -55,7 +55,7 @@ LINEARIZABILITY_CHECKS = [name for name in CHECKS if name.endswith("linearizable
 def url(request: pytest.FixtureRequest) -> Iterator[str]:
     """The URL of a healthy etcd server, in an old and a current version."""
     is_current = request.param == "current"
-    with obtained(lambda: databases.etcd(is_current=is_current)) as server:
+    with start_or_skip(lambda: databases.etcd(is_current=is_current)) as server:
         yield f"etcd://{server.address}"
 
 
@@ -70,7 +70,7 @@ def test_order_store_passes_contract_check(name: str, url: str) -> None:
 @pytest.fixture(scope="module")
 def restartable_server() -> Iterator[databases.Server]:
     """An etcd server that tests may kill and pause."""
-    with obtained(databases.etcd) as server:
+    with start_or_skip(databases.etcd) as server:
         yield server
 
 
@@ -78,9 +78,9 @@ def restartable_server() -> Iterator[databases.Server]:
 def test_order_store_is_linearizable_under_kills_and_pauses(
     name: str, restartable_server: databases.Server
 ) -> None:
-    store_factory, faults = in_trouble(
+    store_factory, faults = with_faults(
         etcd_order(f"etcd://{restartable_server.address}", TIMEOUT_S),
-        TroubledOrderStore,
+        FaultyOrderStore,
         restartable_server,
     )
     run_real(CHECKS[name](store_factory))
@@ -102,7 +102,7 @@ def test_append_to_hung_server_is_unsettled_and_can_be_retried(
                     await store.read(Slot(0), 1)
             finally:
                 restartable_server.resume()
-            assert await settled(store, Slot(1), b"b") in (Appended(), Occupied(b"b"))
+            assert await append_until_settled(store, Slot(1), b"b") in (Appended(), Occupied(b"b"))
 
     run_real(main())
 
@@ -115,10 +115,10 @@ def test_store_is_unavailable_while_server_is_down_then_reconnects(
             assert await store.append(Slot(0), b"a") == Appended()
             restartable_server.kill()
             with pytest.raises(Unavailable):
-                await settled(store, Slot(1), b"b")
+                await append_until_settled(store, Slot(1), b"b")
             restartable_server.start()
             assert await read(store) == [b"a"]
-            assert await settled(store, Slot(1), b"b") == Appended()
+            assert await append_until_settled(store, Slot(1), b"b") == Appended()
 
     run_real(main())
 
@@ -129,7 +129,7 @@ def test_store_is_unavailable_while_server_is_down_then_reconnects(
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[list[databases.Server]]:
     """An etcd cluster of three members."""
-    with obtained(lambda: databases.etcd_cluster(3)) as members:
+    with start_or_skip(lambda: databases.etcd_cluster(3)) as members:
         yield members
 
 
@@ -147,7 +147,7 @@ def test_cluster_survives_loss_of_any_one_member(
                     member.pause()
                 for _ in range(5):
                     entry = b"%d" % slot
-                    assert await answered(store, slot) in (Appended(), Occupied(entry))
+                    assert await append_with_retries(store, slot) in (Appended(), Occupied(entry))
                     slot += 1
                 if fault == "kill":
                     member.begin_start()
@@ -208,10 +208,10 @@ def test_range_requests_are_limited_and_unsorted(url: str) -> None:
                 etcd_stores(f"etcd://127.0.0.1:{port}", 1) as (store,),
             ):
                 await fill(store, *[b"x"] * (TRIM_STEP_SLOTS + 5))
-                listener = Ear()
+                listener = NotificationRecorder()
                 async with asyncio.TaskGroup() as tasks:
                     following = tasks.create_task(store.follow(listener))
-                    await listener.of(TRIM_STEP_SLOTS + 4)
+                    await listener.wait_for(TRIM_STEP_SLOTS + 4)
                     following.cancel()
                 await store.trim(Slot(TRIM_STEP_SLOTS + 2))
                 assert await store.read(Slot(TRIM_STEP_SLOTS + 2), 9) == [b"x"] * 3
@@ -304,7 +304,7 @@ def test_exceeded_quota_rejects_writes_but_serves_reads() -> None:
             assert stored
             assert await store.read(Slot(0), 200) == stored
 
-    with obtained(lambda: databases.etcd("--quota-backend-bytes=4000000")) as server:
+    with start_or_skip(lambda: databases.etcd("--quota-backend-bytes=4000000")) as server:
         run_real(main(f"etcd://{server.address}"))
 
 
@@ -315,7 +315,7 @@ def test_request_over_max_request_bytes_names_the_option() -> None:
                 await store.append(Slot(0), bytes(1024 * 1024))
             assert await store.append(Slot(0), b"small") == Appended()
 
-    with obtained(lambda: databases.etcd("--max-request-bytes=50000")) as server:
+    with start_or_skip(lambda: databases.etcd("--max-request-bytes=50000")) as server:
         run_real(main(f"etcd://{server.address}"))
 
 
@@ -369,7 +369,7 @@ def test_grpc_error_is_definite_only_if_request_was_not_applied(
 ) -> None:
     async def main() -> None:
         async with failing_etcd(code, text) as port:
-            client = EtcdClient(EtcdAddress((f"127.0.0.1:{port}",)), timeout_s=PATIENT_S)
+            client = EtcdClient(EtcdAddress((f"127.0.0.1:{port}",)), timeout_s=LONG_TIMEOUT_S)
             try:
                 outcome: object = await EtcdOrderStore(client, "x").append(Slot(0), b"a")
             except TidingsError as error:

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.stores.real_loop import opened_blobs, run_real
+from tests.support.stores.real_loop import open_file_blobs, run_real
 from tidings.errors import Corrupt, Unavailable
 from tidings.stores.files import blob_files
 from tidings.stores.files.blob_files import BlobFiles
@@ -31,12 +31,12 @@ def files_in(folder: Path) -> list[Path]:
 
 def test_blob_survives_reopening(tmp_path: Path) -> None:
     async def main() -> None:
-        async with opened_blobs(tmp_path) as blobs:
+        async with open_file_blobs(tmp_path) as blobs:
             await blobs.put("page/1", DATA)
             await blobs.put("page/2", b"")
             await blobs.put("page/3", b"gone")
             await blobs.delete("page/3")
-        async with opened_blobs(tmp_path) as blobs:
+        async with open_file_blobs(tmp_path) as blobs:
             assert await blobs.get("page/1") == DATA
             assert await blobs.get("page/2") == b""
             assert await blobs.get("page/3") is None
@@ -77,7 +77,7 @@ def test_d1_disk_error_raises_unavailable_and_leaves_no_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, call: str
 ) -> None:
     async def main() -> None:
-        async with opened_blobs(tmp_path) as blobs:
+        async with open_file_blobs(tmp_path) as blobs:
             with monkeypatch.context() as patch:
                 patch.setattr(os, call, raise_enospc)
                 with pytest.raises(Unavailable, match="No space left"):
@@ -96,7 +96,7 @@ def raise_enospc(*_: Any) -> None:
 
 def test_d2_put_fails_if_folder_sync_fails(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def main() -> None:
-        async with opened_blobs(tmp_path) as blobs:
+        async with open_file_blobs(tmp_path) as blobs:
             await blobs.put("x", DATA)
             monkeypatch.setattr(os, "fsync", raise_enospc)
             for name in ("x", "y"):

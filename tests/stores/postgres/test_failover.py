@@ -9,14 +9,14 @@ import asyncpg
 import pytest
 
 from tests.support.servers import databases
-from tests.support.servers.obtaining import obtained
+from tests.support.servers.skipping import start_or_skip
 from tests.support.stores.real_loop import run_real
 from tests.support.stores.remote_stores import (
-    answered,
+    append_until_settled,
+    append_with_retries,
     fill_first,
     postgres_stores,
     read,
-    settled,
     with_retries,
 )
 from tidings.errors import Unavailable
@@ -33,8 +33,8 @@ Pair = tuple[databases.Server, databases.Server]
 def replicated() -> Iterator[Pair]:
     """Run a primary and a caught-up replica."""
     with (
-        obtained(databases.postgres) as primary,
-        obtained(lambda: databases.postgres_replica(primary)) as replica,
+        start_or_skip(databases.postgres) as primary,
+        start_or_skip(lambda: databases.postgres_replica(primary)) as replica,
     ):
         yield primary, replica
 
@@ -79,7 +79,7 @@ def test_client_fails_over_from_hung_primary_to_promoted_replica(pair: Pair) -> 
             try:
                 await fetch_value(replica, "SELECT pg_promote()")
                 for slot in range(1, 9):
-                    assert await answered(stores.order, slot) in (
+                    assert await append_with_retries(stores.order, slot) in (
                         Appended(),
                         Occupied(b"%d" % slot),
                     )
@@ -101,7 +101,7 @@ def test_old_primary_is_not_used_after_it_restarts(pair: Pair) -> None:
             await wait_for_replica(pair)
             primary.kill()
             await fetch_value(replica, "SELECT pg_promote()")
-            assert await answered(stores.order, 1) == Appended()
+            assert await append_with_retries(stores.order, 1) == Appended()
             primary.start()
             # Force a reconnect. Both old and new clients must choose the promoted replica.
             await fetch_value(
@@ -109,12 +109,12 @@ def test_old_primary_is_not_used_after_it_restarts(pair: Pair) -> None:
                 "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity"
                 " WHERE application_name = 'tidings'",
             )
-            assert await answered(stores.order, 2) in (Appended(), Occupied(b"2"))
+            assert await append_with_retries(stores.order, 2) in (Appended(), Occupied(b"2"))
             async with postgres_stores(host_list(pair), 1):
                 pass
             replica.kill()
             with pytest.raises(Unavailable, match="was replaced"):
-                await settled(stores.order, Slot(3), b"3")
+                await append_until_settled(stores.order, Slot(3), b"3")
             assert await fetch_value(primary, "SELECT max(end_slot) FROM tidings.journal") == 1
 
     run_real(main())
@@ -152,7 +152,7 @@ def test_lost_synchronous_replica_bounds_connections_and_hides_unreplicated_writ
             assert await with_retries(lambda: clients[1].blobs.get("0 0")) is None
 
             replica.start()
-            assert await answered(clients[0].order, 1) in (Appended(), Occupied(b"1"))
+            assert await append_with_retries(clients[0].order, 1) in (Appended(), Occupied(b"1"))
             assert await read(clients[1].order) == [b"0", b"1"]
 
     run_real(main())

@@ -11,7 +11,7 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 
 from tests.support.servers import databases
-from tests.support.servers.obtaining import obtained
+from tests.support.servers.skipping import start_or_skip
 from tests.support.stores.real_loop import run_real
 from tidings.errors import InvalidRequest, Unavailable
 from tidings.stores.postgres import open_postgres
@@ -23,7 +23,7 @@ pytestmark = pytest.mark.real
 
 @pytest.fixture(scope="module")
 def server() -> Iterator[databases.Server]:
-    with obtained(databases.postgres) as running:
+    with start_or_skip(databases.postgres) as running:
         yield running
 
 
@@ -128,7 +128,7 @@ def test_unsupported_option_error_names_the_option(
 
 def test_option_rejected_by_pgbouncer_is_named_in_error(server: databases.Server) -> None:
     with (
-        obtained(lambda: databases.pgbouncer(server.address)) as pooler,
+        start_or_skip(lambda: databases.pgbouncer(server.address)) as pooler,
         pytest.raises(InvalidRequest, match="lock_timeout"),
     ):
         open_with(pooler.address, "lock_timeout=8s")

@@ -11,26 +11,26 @@ import asyncpg
 import pytest
 
 from tests.support.servers import databases
-from tests.support.servers.obtaining import obtained
+from tests.support.servers.skipping import start_or_skip
 from tests.support.stores.real_loop import run_real
 from tests.support.stores.remote_stores import (
-    PATIENT_S,
-    Ear,
-    answered,
+    LONG_TIMEOUT_S,
+    NotificationRecorder,
+    append_until_settled,
+    append_with_retries,
     fill_first,
     new_journal,
     postgres_blobs,
     postgres_order,
     postgres_stores,
     read,
-    settled,
     with_retries,
 )
-from tests.support.stores.store_trouble import (
+from tests.support.stores.server_faults import (
     TIMEOUT_S,
-    TroubledBlobStore,
-    TroubledOrderStore,
-    in_trouble,
+    FaultyBlobStore,
+    FaultyOrderStore,
+    with_faults,
 )
 from tidings.errors import Corrupt, Indeterminate, InvalidRequest, TidingsError, Unavailable
 from tidings.ports import (
@@ -60,7 +60,7 @@ BLOB_CHECKS = blob_store_checks()
 @pytest.fixture(scope="module")
 def postgres_server() -> Iterator[databases.Server]:
     """A healthy PostgreSQL server."""
-    with obtained(databases.postgres) as server:
+    with start_or_skip(databases.postgres) as server:
         yield server
 
 
@@ -80,7 +80,7 @@ def test_blob_store_passes_contract_check(name: str, postgres_server: databases.
 @pytest.fixture(scope="module")
 def restartable_server() -> Iterator[databases.Server]:
     """A PostgreSQL server that tests may kill and pause."""
-    with obtained(databases.postgres) as server:
+    with start_or_skip(databases.postgres) as server:
         yield server
 
 
@@ -88,9 +88,9 @@ def restartable_server() -> Iterator[databases.Server]:
 def test_order_store_is_linearizable_under_kills_and_pauses(
     name: str, restartable_server: databases.Server
 ) -> None:
-    store_factory, faults = in_trouble(
+    store_factory, faults = with_faults(
         postgres_order(restartable_server.address, TIMEOUT_S),
-        TroubledOrderStore,
+        FaultyOrderStore,
         restartable_server,
     )
     run_real(ORDER_CHECKS[name](store_factory))
@@ -101,8 +101,8 @@ def test_order_store_is_linearizable_under_kills_and_pauses(
 def test_blob_store_is_linearizable_under_kills_and_pauses(
     name: str, restartable_server: databases.Server
 ) -> None:
-    store_factory, faults = in_trouble(
-        postgres_blobs(restartable_server.address, TIMEOUT_S), TroubledBlobStore, restartable_server
+    store_factory, faults = with_faults(
+        postgres_blobs(restartable_server.address, TIMEOUT_S), FaultyBlobStore, restartable_server
     )
     run_real(BLOB_CHECKS[name](store_factory))
     assert faults
@@ -124,7 +124,7 @@ def test_append_to_hung_server_is_unsettled_and_can_be_retried(
             finally:
                 restartable_server.resume()
             # On a busy machine, a new connection can take longer than the short timeout.
-            outcome = await with_retries(lambda: settled(stores.order, Slot(1), b"b"))
+            outcome = await with_retries(lambda: append_until_settled(stores.order, Slot(1), b"b"))
             assert outcome in (Appended(), Occupied(b"b"))
 
     run_real(main())
@@ -139,7 +139,7 @@ def test_stores_are_unavailable_while_server_is_down_then_reconnect(
             restartable_server.kill()
             # Pooled connections are found to be broken only when they are used.
             with pytest.raises(Unavailable):
-                await settled(stores.order, Slot(1), b"b")
+                await append_until_settled(stores.order, Slot(1), b"b")
             with pytest.raises(Unavailable):
                 await stores.order.swap_cell("x", None, b"1")
             with pytest.raises(Unavailable):
@@ -207,7 +207,7 @@ async def pool(address: str, count_max: int = 1) -> AsyncIterator[Connections]:
     servers = Servers(PostgresAddress.parse(databases.postgres_url(address)))
     async with asyncio.TaskGroup() as tasks:
         connections = Connections(
-            servers, Random(1), tasks, count_max=count_max, timeout_s=PATIENT_S
+            servers, Random(1), tasks, count_max=count_max, timeout_s=LONG_TIMEOUT_S
         )
         yield connections
         connections.close()
@@ -320,12 +320,12 @@ def test_follower_receives_the_latest_slot_and_new_ones(
         async with postgres_stores(postgres_server.address, 2) as (writer, reader):
             for slot in range(3):
                 await writer.order.append(Slot(slot), b"x")
-            listener = Ear()
+            listener = NotificationRecorder()
             async with asyncio.TaskGroup() as tasks:
                 following = tasks.create_task(reader.order.follow(listener))
-                await listener.of(2)
+                await listener.wait_for(2)
                 await writer.order.append(Slot(3), b"x")
-                await listener.of(3)
+                await listener.wait_for(3)
                 assert sorted({*listener.slots}) == [2, 3]
                 following.cancel()
 
@@ -338,14 +338,14 @@ def test_follower_resumes_after_a_server_restart(
     async def main() -> None:
         async with postgres_stores(restartable_server.address, 2) as (writer, reader):
             await writer.order.append(Slot(0), b"x")
-            listener = Ear()
+            listener = NotificationRecorder()
             async with asyncio.TaskGroup() as tasks:
                 following = tasks.create_task(reader.order.follow(listener))
-                await listener.of(0)
+                await listener.wait_for(0)
                 restartable_server.kill()
                 restartable_server.start()
-                await settled(writer.order, Slot(1), b"x")
-                await listener.of(1)
+                await append_until_settled(writer.order, Slot(1), b"x")
+                await listener.wait_for(1)
                 following.cancel()
 
     run_real(main())
@@ -357,7 +357,7 @@ def test_follower_resumes_after_a_server_restart(
 @pytest.fixture(scope="module")
 def pooler(postgres_server: databases.Server) -> Iterator[databases.Server]:
     """A PgBouncer that uses a different server connection for each transaction."""
-    with obtained(lambda: databases.pgbouncer(postgres_server.address)) as server:
+    with start_or_skip(lambda: databases.pgbouncer(postgres_server.address)) as server:
         yield server
 
 
@@ -374,7 +374,7 @@ def test_blob_store_is_linearizable_through_pgbouncer(name: str, pooler: databas
 def test_follow_returns_immediately_through_pgbouncer(pooler: databases.Server) -> None:
     async def main() -> None:
         async with postgres_stores(pooler.address, 1) as (stores,):
-            await stores.order.follow(Ear())
+            await stores.order.follow(NotificationRecorder())
 
     run_real(main())
 
@@ -386,7 +386,7 @@ def test_store_opens_through_pgbouncer_with_pool_size_1(
         async with postgres_stores(address, 1) as (stores,):
             assert await stores.order.append(Slot(0), b"a") == Appended()
 
-    with obtained(lambda: databases.pgbouncer(postgres_server.address, size=1)) as server:
+    with start_or_skip(lambda: databases.pgbouncer(postgres_server.address, size=1)) as server:
         run_real(main(server.address))
 
 
@@ -427,7 +427,7 @@ def test_concurrent_opens_create_the_tables_once() -> None:
             for number in range(8):
                 tasks.create_task(open_once(number))
 
-    with obtained(databases.postgres) as server:
+    with start_or_skip(databases.postgres) as server:
         run_real(main(server.address))
 
 
@@ -441,7 +441,7 @@ def test_newer_schema_version_is_refused() -> None:
             async with postgres_stores(server.address, 1):
                 pass
 
-    with obtained(databases.postgres) as server:
+    with start_or_skip(databases.postgres) as server:
         run_real(main(server))
 
 
@@ -462,7 +462,7 @@ def test_unsafe_server_settings_are_rejected(setting: str) -> None:
                 async with postgres_stores(hosts, 1):
                     pass
 
-    with obtained(lambda: databases.postgres(setting)) as server:
+    with start_or_skip(lambda: databases.postgres(setting)) as server:
         run_real(main(server.address))
 
 
@@ -473,7 +473,7 @@ def test_trust_storage_option_allows_fsync_off() -> None:
             assert await stores.order.append(Slot(0), b"a") == Appended()
             await stores.blobs.put("x", b"data")
 
-    with obtained(lambda: databases.postgres("fsync=off", "full_page_writes=off")) as server:
+    with start_or_skip(lambda: databases.postgres("fsync=off", "full_page_writes=off")) as server:
         run_real(main(server.address))
 
 
@@ -513,9 +513,9 @@ def test_writes_are_refused_after_settings_become_unsafe(setting: str) -> None:
             assert await fetch_column(server, "SELECT name FROM tidings.blob") == ["x"]
             await fetch_column(server, f"ALTER SYSTEM RESET {setting}")
             await fetch_column(server, "SELECT pg_reload_conf()")
-            assert await answered(stores.order, end) == Appended()
+            assert await append_with_retries(stores.order, end) == Appended()
 
-    with obtained(databases.postgres) as server:
+    with start_or_skip(databases.postgres) as server:
         run_real(main(server))
 
 

@@ -55,7 +55,7 @@ class CrashingProcess:
         self._error_rate = 0.02 if rng.random() < 0.5 else 0.0
         # The state that the next process must find.
         self.state_at_crash: Acknowledged | None = None
-        disk.tell = self._on_disk_call
+        disk.on_event = self._on_disk_call
 
     def _on_disk_call(self, operation: str) -> None:
         if self.state_at_crash is not None:
@@ -79,9 +79,9 @@ class CrashingProcess:
     def crash(self) -> None:
         """Simulate the crash. Later actions of this process have no effect."""
         self.state_at_crash = self.acked.copy()
-        seen, kept = self._disk.seen, self._disk.kept
+        seen, kept = self._disk.cached, self._disk.durable
         rng = self._rng if self._crash_kind == "power" else None
-        self._disk.end_life(seen.with_name(f"{seen.name}+"), kept.with_name(f"{kept.name}+"), rng)
+        self._disk.crash(seen.with_name(f"{seen.name}+"), kept.with_name(f"{kept.name}+"), rng)
 
     async def run(self, order: SqliteOrderStore) -> None:
         number = 0

@@ -15,7 +15,7 @@ import pytest
 from tests.support.stores.failing_disk import NAME, FailingDisk, failing_disk
 from tests.support.stores.lossy_disk import NAME as LOSSY
 from tests.support.stores.lossy_disk import LossyDisk, lossy_disk
-from tests.support.stores.real_loop import opened, run_real
+from tests.support.stores.real_loop import open_sqlite_order, run_real
 from tidings.clock import SystemClock
 from tidings.deployment.standalone import Stores
 from tidings.embedded.opening import running
@@ -52,7 +52,7 @@ async def fill(order: SqliteOrderStore, entries: list[bytes], start: int = 0) ->
 
 def test_store_reports_free_disk_space(path: Path) -> None:
     async def main() -> None:
-        async with opened(path) as order:
+        async with open_sqlite_order(path) as order:
             room = await order.room()
             assert 0 < room.free_bytes <= room.total_bytes
             assert room.total_bytes == shutil.disk_usage(path.parent).total
@@ -65,11 +65,11 @@ def test_store_reports_free_disk_space(path: Path) -> None:
 
 def test_slots_trim_boundary_and_cells_survive_reopen(path: Path) -> None:
     async def main() -> None:
-        async with opened(path) as order:
+        async with open_sqlite_order(path) as order:
             await fill(order, [b"a", b"b", b"c"])
             await order.trim(Slot(1))
             await order.swap_cell("x", None, b"1")
-        async with opened(path) as order:
+        async with open_sqlite_order(path) as order:
             assert await order.read(Slot(0), READ_ALL) == Trimmed()
             assert await order.read(Slot(1), READ_ALL) == [b"b", b"c"]
             assert await order.append(Slot(0), b"late") == Trimmed()
@@ -82,7 +82,7 @@ def test_slots_trim_boundary_and_cells_survive_reopen(path: Path) -> None:
 
 def test_append_past_end_raises_assertion_error(path: Path) -> None:
     async def main() -> None:
-        async with opened(path) as order:
+        async with open_sqlite_order(path) as order:
             with pytest.raises(AssertionError, match="gap"):
                 await order.append(Slot(1), b"b")
             await fill(order, [b"a"])
@@ -95,7 +95,7 @@ def test_append_past_end_raises_assertion_error(path: Path) -> None:
 
 def test_oversized_entry_is_rejected(path: Path) -> None:
     async def main() -> None:
-        async with opened(path) as order:
+        async with open_sqlite_order(path) as order:
             with pytest.raises(InvalidRequest, match="1048577"):
                 await order.append(Slot(0), bytes(order.entry_bytes_max + 1))
 
@@ -104,7 +104,7 @@ def test_oversized_entry_is_rejected(path: Path) -> None:
 
 def test_q1_fully_trimmed_journal_accepts_appends(path: Path) -> None:
     async def main() -> None:
-        async with opened(path) as order:
+        async with open_sqlite_order(path) as order:
             await order.trim(Slot(5))
             await fill(order, [b"a", b"b"])
             await order.trim(Slot(99))
@@ -118,10 +118,10 @@ def test_q1_fully_trimmed_journal_accepts_appends(path: Path) -> None:
 
 def test_q2_interrupted_trim_is_completed_by_next_trim(path: Path) -> None:
     async def main() -> None:
-        async with opened(path) as order:
+        async with open_sqlite_order(path) as order:
             await fill(order, [b"%d" % slot for slot in range(2 * store.TRIM_STEP_SLOTS + 9)])
             order._move_boundary(Slot(500))
-        async with opened(path) as order:
+        async with open_sqlite_order(path) as order:
             assert await order.append(Slot(499), b"late") == Trimmed()
             assert await order.read(Slot(499), 1) == Trimmed()
             assert await order.read(Slot(500), 1) == [b"500"]
@@ -154,7 +154,7 @@ def test_wal_size_stays_bounded_under_concurrent_reads(path: Path) -> None:
     stop = Event()
 
     async def main() -> None:
-        async with opened(path) as order:
+        async with open_sqlite_order(path) as order:
             longest = 0
             reader = Thread(target=overlap_reads, args=(path, stop), daemon=True)
             reader.start()
@@ -173,7 +173,7 @@ def test_wal_is_reused_instead_of_truncated(path: Path) -> None:
 
     async def main() -> None:
         sizes = []
-        async with opened(path) as order:
+        async with open_sqlite_order(path) as order:
             for slot in range(40):
                 await order.append(Slot(slot), bytes(order.entry_bytes_max // 2))
                 sizes.append(path.with_name(f"{path.name}-wal").stat().st_size)
@@ -189,7 +189,7 @@ def test_wal_is_preallocated_for_most_commits(path: Path) -> None:
     async def main() -> None:
         wal_path = path.with_name(f"{path.name}-wal")
         growth_count = 0
-        async with opened(path) as order:
+        async with open_sqlite_order(path) as order:
             for slot in range(100):
                 before = wal_path.stat().st_size
                 await order.append(Slot(slot), b"x")
@@ -213,9 +213,9 @@ def test_existing_page_size_is_kept_and_small_entry_writes_one_page(
             if version == 1:
                 patch.setattr(connection, "FORMAT_VERSION", version)
                 patch.setattr(connection, "PAGE_BYTES", page_bytes)
-            async with opened(path) as order:
+            async with open_sqlite_order(path) as order:
                 await fill(order, [b"a"])
-        async with opened(path) as order:
+        async with open_sqlite_order(path) as order:
             await fill(order, [b"b", b"c"], start=1)
             assert order._wal_bytes == 2 * page_bytes
             # A failed write truncates the WAL, which must keep the last commit.
@@ -229,7 +229,7 @@ def test_existing_page_size_is_kept_and_small_entry_writes_one_page(
 
 def test_calls_after_close_are_refused(path: Path) -> None:
     async def main() -> None:
-        async with opened(path) as order:
+        async with open_sqlite_order(path) as order:
             await fill(order, [b"a"])
         with pytest.raises(Unavailable, match="closed"):
             await order.append(Slot(1), b"b")
@@ -270,7 +270,7 @@ def test_failing_disk_rejects_writes_but_serves_reads(
         order = SqliteOrderStore(path, vfs=NAME)
         await fill(order, [b"a"])
         await order.swap_cell("x", None, b"1")
-        disk.mood = failure
+        disk.failure = failure
         for _ in range(3):
             with pytest.raises(Unavailable, match="disk"):
                 await order.append(Slot(1), b"b" * 100_000)
@@ -280,12 +280,12 @@ def test_failing_disk_rejects_writes_but_serves_reads(
                 await order.trim(Slot(1))
         assert await order.read(Slot(0), READ_ALL) == [b"a"]
         assert await order.read_cell("x") == b"1"
-        disk.mood = ""
+        disk.failure = ""
         await fill(order, [b"c"], start=1)
         assert await order.swap_cell("x", b"1", b"3")
         assert await order.read(Slot(0), READ_ALL) == [b"a", b"c"]
         await order.close()
-        async with opened(path) as reopened:
+        async with open_sqlite_order(path) as reopened:
             assert await reopened.read(Slot(0), READ_ALL) == [b"a", b"c"]
 
     run_real(main())
@@ -293,7 +293,7 @@ def test_failing_disk_rejects_writes_but_serves_reads(
 
 def test_appends_resume_after_database_full_error(path: Path) -> None:
     async def main() -> None:
-        async with opened(path) as order:
+        async with open_sqlite_order(path) as order:
             await fill(order, [b"a"])
             order._writer_connection.execute("PRAGMA max_page_count = 20")
             with pytest.raises(Unavailable, match="full"):
@@ -310,9 +310,9 @@ def test_checkpoint_on_a_full_disk_loses_nothing(path: Path, disk: FailingDisk) 
         order = SqliteOrderStore(path, vfs=NAME)
         await fill(order, [b"a", b"b"])
         order._wal_bytes = connection.WAL_BYTES_MAX
-        disk.mood = "full"
+        disk.failure = "full"
         await order._writer.call(order._checkpoint)
-        disk.mood = ""
+        disk.failure = ""
         assert await order.read(Slot(0), READ_ALL) == [b"a", b"b"]
         await fill(order, [b"c"], start=2)
         await order.close()
@@ -326,16 +326,16 @@ def test_q3_failed_sync_is_indeterminate_and_stops_all_writes(
     async def main() -> None:
         order = SqliteOrderStore(path, vfs=NAME)
         await fill(order, [b"a"])
-        disk.mood = "sync"
+        disk.failure = "sync"
         assert isinstance(await order.append(Slot(1), b"b"), Unsettled)
-        disk.mood = ""
+        disk.failure = ""
         with pytest.raises(Corrupt, match="is reopened"):
             await order.append(Slot(1), b"b")
         with pytest.raises(Corrupt, match="is reopened"):
             await order.swap_cell("x", None, b"1")
         assert (await order.read(Slot(0), 1)) == [b"a"]
         await order.close()
-        async with opened(path) as reopened:
+        async with open_sqlite_order(path) as reopened:
             assert await reopened.append(Slot(1), b"b") in (Appended(), Occupied(b"b"))
 
     run_real(main())
@@ -348,13 +348,13 @@ def test_q3_failed_sync_of_preallocated_space_stops_all_writes(
         raise OSError(errno.EIO, "injected error")
 
     async def main() -> None:
-        async with opened(path) as order:
+        async with open_sqlite_order(path) as order:
             monkeypatch.setattr(os, "fsync", fail)
             await fill(order, [b"a"])
             with pytest.raises(Corrupt, match="injected error"):
                 await order.append(Slot(1), b"b")
             monkeypatch.undo()
-        async with opened(path) as reopened:
+        async with open_sqlite_order(path) as reopened:
             assert await reopened.read(Slot(0), READ_ALL) == [b"a"]
 
     run_real(main())
@@ -363,10 +363,10 @@ def test_q3_failed_sync_of_preallocated_space_stops_all_writes(
 def test_q3_open_fails_while_sync_fails(path: Path, disk: FailingDisk) -> None:
     async def main() -> None:
         await write_sample(path, keep_wal=True)
-        disk.mood = "sync"
+        disk.failure = "sync"
         with pytest.raises(Unavailable, match="failed to sync"):
             SqliteOrderStore(path, vfs=NAME)
-        disk.mood = ""
+        disk.failure = ""
         order = SqliteOrderStore(path, vfs=NAME)
         assert await order.read(Slot(2), READ_ALL) == ENTRIES[2:]
         await order.close()
@@ -389,10 +389,10 @@ def test_open_retries_transient_read_error(path: Path, disk: FailingDisk) -> Non
 def test_q3_swap_is_indeterminate_if_sync_fails(path: Path, disk: FailingDisk) -> None:
     async def main() -> None:
         order = SqliteOrderStore(path, vfs=NAME)
-        disk.mood = "sync"
+        disk.failure = "sync"
         with pytest.raises(Indeterminate):
             await order.swap_cell("x", None, b"1")
-        disk.mood = ""
+        disk.failure = ""
         await order.close()
 
     run_real(main())
@@ -406,12 +406,12 @@ def test_q3_failed_sync_stops_log_and_reports_cause(path: Path, disk: FailingDis
         async def use() -> None:
             async with running(storage, SystemClock(), Random(1)) as log:
                 await log.create_topic("t")
-                disk.mood = "sync"
+                disk.failure = "sync"
                 await log.append("t", b"x")
 
         with pytest.raises(Corrupt, match="failed to sync"):
             await use()
-        disk.mood = ""
+        disk.failure = ""
         await order.close()
 
     run_real(main())
@@ -436,7 +436,7 @@ def test_q4_write_rejected_after_sync_stays_absent_after_crash(path: Path, tmp_p
             for suffix in ("", "-wal"):
                 shutil.copy(f"{path}{suffix}", f"{killed}{suffix}")
             await order.close()
-        async with opened(killed) as reopened:
+        async with open_sqlite_order(killed) as reopened:
             assert await reopened.read(Slot(0), READ_ALL) == [b"a"]
             assert await reopened.read_cell("x") is None
 
@@ -448,12 +448,12 @@ def fail_after_next_sync(disk: LossyDisk) -> None:
 
     def refuse(event: str) -> None:
         if event == "synced":
-            disk.tell = lambda _: None
+            disk.on_event = lambda _: None
             error = apsw.IOError("injected error")
             error.extendedresult = apsw.SQLITE_IOERR_SHMSIZE  # type: ignore[attr-defined]
             raise error
 
-    disk.tell = refuse
+    disk.on_event = refuse
 
 
 @pytest.mark.parametrize("error", [apsw.IOError, apsw.NoMemError, apsw.CantOpenError])
@@ -496,10 +496,10 @@ def test_transient_read_error_is_not_reported_as_damage(path: Path, disk: Failin
 def test_checkpoint_is_postponed_when_memory_runs_out(path: Path, disk: FailingDisk) -> None:
     async def main() -> None:
         order = SqliteOrderStore(path, vfs=NAME)
-        disk.mood = "memory"
+        disk.failure = "memory"
         entries = [bytes(order.entry_bytes_max)] * 20
         await fill(order, entries)
-        disk.mood = ""
+        disk.failure = ""
         await fill(order, [b"x"], start=20)
         assert await order.read(Slot(0), READ_ALL) == [*entries, b"x"]
         await order.close()
@@ -516,7 +516,7 @@ CELLS = {"checkpoint": b"page/4096", "y": b"2"}
 
 async def write_sample(path: Path, *, keep_wal: bool) -> None:
     """Create a sample database. With `keep_wal`, leave its WAL as a killed process would."""
-    async with opened(path.with_name("sample")) as order:
+    async with open_sqlite_order(path.with_name("sample")) as order:
         await fill(order, ENTRIES)
         for name, value in CELLS.items():
             await order.swap_cell(name, None, value)
@@ -529,7 +529,7 @@ async def write_sample(path: Path, *, keep_wal: bool) -> None:
 
 async def read_sample(path: Path) -> None:
     """Read everything back, or raise `Corrupt`."""
-    async with opened(path) as order:
+    async with open_sqlite_order(path) as order:
         assert await order.read(Slot(2), READ_ALL) == ENTRIES[2:]
         assert await order.read(Slot(1), READ_ALL) == Trimmed()
         assert await order.read(Slot(len(ENTRIES)), READ_ALL) == []
@@ -587,7 +587,7 @@ def test_reduced_row_count_in_leaf_page_is_detected(path: Path) -> None:
     """Losing the last row leaves no gap, so only a structural check can detect it."""
 
     async def main() -> None:
-        async with opened(path) as order:
+        async with open_sqlite_order(path) as order:
             await fill(order, [b"%d" % slot for slot in range(9)])
         damaged = bytearray(path.read_bytes())
         root = slot_root(path)
@@ -616,7 +616,7 @@ def test_torn_last_transaction_is_ignored(path: Path) -> None:
         await write_sample(path, keep_wal=True)
         wal_path = Path(f"{path}-wal")
         wal_path.write_bytes(wal_path.read_bytes()[:-100])
-        async with opened(path) as order:
+        async with open_sqlite_order(path) as order:
             assert await order.read(Slot(2), 3) == ENTRIES[2:5]
 
     run_real(main())
@@ -636,7 +636,7 @@ def test_repeated_torn_writes_to_wal_are_tolerated(
     async def main() -> None:
         torn = path
         for life, torn_entry_bytes in enumerate((900_000, 100_000)):
-            async with opened(torn) as order:
+            async with open_sqlite_order(torn) as order:
                 assert await order.read(Slot(0), READ_ALL) == [b"small"] * 5 * life
                 await fill(order, [b"small"] * 5, start=5 * life)
                 first_frame = wal.frames_used(torn)
@@ -650,7 +650,7 @@ def test_repeated_torn_writes_to_wal_are_tolerated(
             )
             wal_bytes[frame + 100 : frame + 5000] = bytes(4900)
             Path(f"{torn}-wal").write_bytes(wal_bytes)
-        async with opened(torn) as order:
+        async with open_sqlite_order(torn) as order:
             assert await order.read(Slot(0), READ_ALL) == [b"small"] * 10
 
     run_real(main())
@@ -699,7 +699,7 @@ def test_foreign_sqlite_database_is_rejected_and_unchanged(path: Path) -> None:
 
 def test_newer_file_format_is_rejected(path: Path) -> None:
     async def main() -> None:
-        async with opened(path) as order:
+        async with open_sqlite_order(path) as order:
             order._writer_connection.execute("PRAGMA user_version = 99")
         with pytest.raises(Corrupt, match="layout 99"):
             SqliteOrderStore(path)

@@ -12,7 +12,7 @@ EVENT_GAP_NS = 1_000_000_000
 Polled = Mapping[str, Sequence[tuple[int, Json]]]
 
 
-class Recorded:
+class HistoryBuilder:
     """A history under construction. Each operation returns the index of its completion."""
 
     def __init__(self) -> None:
@@ -24,10 +24,10 @@ class Recorded:
         self._invoked[process] = event
         return event.index
 
-    def complete(self, process: int, value: Json = None, *, ends: EventType = "ok") -> int:
+    def complete(self, process: int, value: Json = None, *, outcome: EventType = "ok") -> int:
         invocation = self._invoked.pop(process)
         value = invocation.value if value is None else value
-        return self._record(ends, process, invocation.f, value).index
+        return self._record(outcome, process, invocation.f, value).index
 
     def send(
         self,
@@ -36,22 +36,22 @@ class Recorded:
         message: Json,
         *,
         at: int | None = None,
-        ends: EventType = "ok",
+        outcome: EventType = "ok",
     ) -> int:
         self.invoke(process, "send", [["send", key, message]])
-        return self.complete(process, [sent(key, message, at)], ends=ends)
+        return self.complete(process, [sent(key, message, at)], outcome=outcome)
 
-    def poll(self, process: int, polled: Polled, *, ends: EventType = "ok") -> int:
+    def poll(self, process: int, polled: Polled, *, outcome: EventType = "ok") -> int:
         self.invoke(process, "poll", [["poll"]])
-        return self.complete(process, [["poll", polled]], ends=ends)
+        return self.complete(process, [["poll", polled]], outcome=outcome)
 
-    def txn(self, process: int, *micro_operations: Json, ends: EventType = "ok") -> int:
+    def txn(self, process: int, *micro_operations: Json, outcome: EventType = "ok") -> int:
         self.invoke(process, "txn", [_as_invoked(operation) for operation in micro_operations])
-        return self.complete(process, list(micro_operations), ends=ends)
+        return self.complete(process, list(micro_operations), outcome=outcome)
 
-    def assign(self, process: int, *keys: str, ends: EventType = "ok") -> int:
+    def assign(self, process: int, *keys: str, outcome: EventType = "ok") -> int:
         self.invoke(process, "assign", list(keys))
-        return self.complete(process, ends=ends)
+        return self.complete(process, outcome=outcome)
 
     def _record(self, kind: EventType, process: int, f: str, value: Json) -> Event:
         index = len(self.events)
@@ -75,12 +75,12 @@ def _as_invoked(micro_operation: Json) -> Json:
     return [kind, key, payload[1] if isinstance(payload, list) else payload]
 
 
-def names_of(history: Recorded) -> list[str]:
+def anomaly_names(history: HistoryBuilder) -> list[str]:
     """Return the names of all anomalies in a history."""
     return list(check(history.events).anomalies)
 
 
-def only_anomaly(history: Recorded, name: str) -> Anomaly:
+def only_anomaly(history: HistoryBuilder, name: str) -> Anomaly:
     """Assert that `name` is the history's only anomaly and makes it invalid; return it."""
     verdict = check(history.events)
     assert verdict.anomaly_counts == {name: 1}
@@ -89,7 +89,7 @@ def only_anomaly(history: Recorded, name: str) -> Anomaly:
     return verdict.anomalies[name][0]
 
 
-def proof(verdict: Verdict, name: str) -> list[int]:
+def anomaly_events(verdict: Verdict, name: str) -> list[int]:
     """Return the event indexes of an anomaly that occurs exactly once."""
     (anomaly,) = verdict.anomalies[name]
     return anomaly.event_indexes

@@ -17,7 +17,7 @@ PARTITION: list[tuple[Any, Any, str, Any]] = [
 ]
 HEALED: list[tuple[Any, Any, str, Any]] = [("nemesis", "info", "stop-partition", None)]
 
-SKIPPING: list[Event] = history(
+SKIPPING_HISTORY: list[Event] = history(
     *sent(0, "k", 0, 1),
     *PARTITION,
     *sent(1, "k", 1, 2),
@@ -29,7 +29,7 @@ SKIPPING: list[Event] = history(
 
 SETTINGS = {"name": "forgetful", "node_count": 2, "concurrency": 4, "time_limit_s": 5.0}
 
-EVIL = "</script><img src=x onerror=alert(1)>"
+HTML_INJECTION = "</script><img src=x onerror=alert(1)>"
 """Markup that must be escaped wherever it appears."""
 
 
@@ -39,7 +39,7 @@ def write_messages(path: Path, count: int = 40) -> None:
     log = MessageLog(path, lambda: times_s[0])
     log.begin()
     for number in range(count):
-        body = {"type": "send", "key": "k", "msg": number, "text": EVIL}
+        body = {"type": "send", "key": "k", "msg": number, "text": HTML_INJECTION}
         raw = msgspec.Raw(msgspec.json.encode(body))
         endpoints = ("c0", "n0") if number % 2 else ("n0", "lin-kv")
         times_s[0] = 0.01 * number
@@ -54,7 +54,7 @@ def write_messages(path: Path, count: int = 40) -> None:
 
 def store_run(folder: Path, events: list[Event] | None = None) -> Path:
     """Write the files of a run; return the path of its history."""
-    save_history(folder / HISTORY, SKIPPING if events is None else events)
+    save_history(folder / HISTORY, SKIPPING_HISTORY if events is None else events)
     results = {"settings": SETTINGS, "main_phase_s": 10.0, "main_phase_operations": 100}
     (folder / RESULTS).write_bytes(msgspec.json.encode(results))
     write_messages(folder / MESSAGES)
@@ -63,4 +63,4 @@ def store_run(folder: Path, events: list[Event] | None = None) -> Path:
 
 def record(events: list[Event] | None = None) -> RunRecord:
     """Return a `RunRecord` without settings or messages."""
-    return load_record(Path("run.jsonl"), SKIPPING if events is None else events)
+    return load_record(Path("run.jsonl"), SKIPPING_HISTORY if events is None else events)

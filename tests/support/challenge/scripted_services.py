@@ -71,7 +71,7 @@ class ScriptedNetwork:
         self.latency_s = 0.01
         self.calls: list[tuple[str, Body]] = []
         self.sent: list[tuple[str, Body]] = []
-        self.hears_peers = True
+        self.receives_peer_messages = True
         self.design: Design | None = None
         services.networks[node_id] = self
 
@@ -92,11 +92,11 @@ class ScriptedNetwork:
     def send(self, destination: str, body: Body) -> None:
         self.sent.append((destination, body))
         receiver = self._services.networks.get(destination)
-        if receiver is not None and receiver.design is not None and receiver.hears_peers:
+        if receiver is not None and receiver.design is not None and receiver.receives_peer_messages:
             receiver.design.handle_message(self.node_id, body)
 
 
-def is_first(service: str, type_: str, loss: Loss) -> LossRule:
+def lose_first(service: str, type_: str, loss: Loss) -> LossRule:
     """Return a rule that applies `loss` to the first request of this type to the service."""
     dropped: list[Body] = []
 

@@ -12,7 +12,7 @@ from tidings.kafka import serve
 from tidings.kafka.settings import BrokerSettings
 
 
-class Started(NamedTuple):
+class StartupConfig(NamedTuple):
     settings: BrokerSettings
     data: Path | None
 
@@ -22,10 +22,10 @@ class Command:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, file: Path) -> None:
         self._file = file
-        self._started: list[Started] = []
+        self._started: list[StartupConfig] = []
 
         def run(settings: BrokerSettings, data: Path | None, **_: object) -> None:
-            self._started.append(Started(settings, data))
+            self._started.append(StartupConfig(settings, data))
 
         monkeypatch.setattr(serve, "run", run)
 
@@ -38,13 +38,13 @@ class Command:
             config_option = ["--config", str(self._file)]
         return CliRunner().invoke(main, ["serve", *config_option, *options], env=variables)
 
-    def started(self, *options: str, **kwargs: object) -> Started:
+    def startup_config(self, *options: str, **kwargs: object) -> StartupConfig:
         """Run the command, assert that it succeeds, and return the broker's configuration."""
         result = self(*options, **kwargs)  # type: ignore[arg-type] # see __call__
         assert result.exit_code == 0, result.output
         return self._started.pop()
 
-    def refused(self, *options: str, **kwargs: object) -> str:
+    def usage_error(self, *options: str, **kwargs: object) -> str:
         """Run the command, assert that it fails with a usage error, and return its output."""
         result = self(*options, **kwargs)  # type: ignore[arg-type] # see __call__
         assert result.exit_code == 2, result.output

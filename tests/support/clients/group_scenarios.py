@@ -24,7 +24,7 @@ def _create_topic(address: str, name: str) -> None:
     admin.create_topics([NewTopic(name, PARTITIONS)])[name].result(timeout=30)
 
 
-def let_share_group_begin_at_the_start(address: str, group: str) -> None:
+def set_share_offset_reset_earliest(address: str, group: str) -> None:
     """Set `share.auto.offset.reset` to earliest. It is a group config, not a client config."""
     admin = AdminClient({"bootstrap.servers": address})
     entry = ConfigEntry(

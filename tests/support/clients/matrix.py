@@ -153,7 +153,7 @@ def kafka(version: str) -> Iterator[Target]:
             version=KAFKA_VERSIONS[version],
             is_measured=False,
             more_listeners=[f"SASL_SSL://{secure}"],
-            formatted=["--add-scram", f"SCRAM-SHA-256=[name={_USER},password={_PASSWORD}]"],
+            format_options=["--add-scram", f"SCRAM-SHA-256=[name={_USER},password={_PASSWORD}]"],
             settings=[
                 f"listener.security.protocol.map={protocols}",
                 "ssl.keystore.type=PEM",

@@ -126,7 +126,7 @@ RECORDS = [
     for number in range(COUNT)
 ]
 
-STRANGE = [
+EDGE_CASE_RECORDS = [
     ClientRecord(None, b"no key", 1234567),
     ClientRecord(b"gone", None, 1234567),
     ClientRecord(b"", b"", 1234567, [("h", b"1"), ("h", b"2")]),
@@ -161,8 +161,8 @@ def produce_with(compression: str) -> Callable[[Library, str], Json]:
 
 
 def edge_case_records(library: Library, topic: str) -> Json:
-    library.produce(topic, STRANGE)
-    records = read_from(library, topic, EARLIEST, len(STRANGE))
+    library.produce(topic, EDGE_CASE_RECORDS)
+    records = read_from(library, topic, EARLIEST, len(EDGE_CASE_RECORDS))
     return {
         "records": [
             {

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from tests import ROOT
 from tests.support.clients.scenarios import CLIENT_SCENARIOS, EXPECTED
-from tests.support.servers import fetched
+from tests.support.servers import dependencies
 
 HERE = Path(__file__).parent
 
@@ -25,7 +25,7 @@ class Release(NamedTuple):
     client: str
     version: str
     command: Callable[[], Sequence[str]]
-    """Fetches the release and returns its client program. Raises `fetched.Missing`."""
+    """Fetches the release and returns its client program. Raises `dependencies.Missing`."""
     scenarios: Sequence[str]
     """The scenarios to run. A login scenario repeats the first one on a SASL_SSL listener."""
 
@@ -60,19 +60,21 @@ def _library(
 
 
 def java_client_jars(version: str) -> Path:
-    """Return a folder with a release of the Java client. Raises `fetched.Missing`."""
-    return fetched.release_jars(HERE / "maven" / "kafka-clients.xml", version)
+    """Return a folder with a release of the Java client. Raises `dependencies.Missing`."""
+    return dependencies.release_jars(HERE / "maven" / "kafka-clients.xml", version)
 
 
 def _java(version: str) -> list[str]:
     jars = java_client_jars(version)
-    return fetched.java("-cp", f"{fetched.java_client()}:{jars}/*", "Client")
+    return dependencies.java("-cp", f"{dependencies.java_client()}:{jars}/*", "Client")
 
 
 def _application(pom: str, main_class: str, version: str) -> list[str]:
-    jars = fetched.release_jars(HERE / "maven" / f"{pom}.xml", version)
+    jars = dependencies.release_jars(HERE / "maven" / f"{pom}.xml", version)
     source = HERE / "applications" / f"{main_class.rpartition('.')[2]}.java"
-    return fetched.java("-cp", f"{fetched.java_classes(source, jars)}:{jars}/*", main_class)
+    return dependencies.java(
+        "-cp", f"{dependencies.java_classes(source, jars)}:{jars}/*", main_class
+    )
 
 
 _CODECS = (
@@ -91,38 +93,45 @@ def _python(package: str, first_for_3_11: str, version: str) -> list[str]:
     if package == "aiokafka" and not _is_at_least(version, "0.9"):
         # These releases use kafka-python's protocol classes, but set no upper bound on its version.
         requirements.append("kafka-python==2.0.2")
-    packages = fetched.python_packages(python, requirements)
+    packages = dependencies.python_packages(python, requirements)
     # -S hides the interpreter's own packages.
-    interpreter = ["env", f"PYTHONPATH={ROOT}{os.pathsep}{packages}", fetched.python(python), "-S"]
+    interpreter = [
+        "env",
+        f"PYTHONPATH={ROOT}{os.pathsep}{packages}",
+        dependencies.python(python),
+        "-S",
+    ]
     return [*interpreter, str(HERE / "python_program.py"), package.replace("-", "_")]
 
 
 def _sarama(version: str) -> list[str]:
     owner = "IBM" if _is_at_least(version, "1.40") else "Shopify"
-    return [str(fetched.go_client(f"github.com/{owner}/sarama", version, "sarama"))]
+    return [str(dependencies.go_client(f"github.com/{owner}/sarama", version, "sarama"))]
 
 
 def _kafka_go(version: str) -> list[str]:
-    return [str(fetched.go_client("github.com/segmentio/kafka-go", version, "kafka_go"))]
+    return [str(dependencies.go_client("github.com/segmentio/kafka-go", version, "kafka_go"))]
 
 
 def _franz_go(version: str) -> list[str]:
     extra_files = ["franz_go_consumer_protocol"] if _is_at_least(version, "1.19") else []
-    return [str(fetched.go_client("github.com/twmb/franz-go", version, "franz_go", *extra_files))]
+    return [
+        str(dependencies.go_client("github.com/twmb/franz-go", version, "franz_go", *extra_files))
+    ]
 
 
 def _kafkajs(version: str) -> list[str]:
-    return [fetched.program("node"), str(fetched.kafkajs_client(version))]
+    return [dependencies.find_program("node"), str(dependencies.kafkajs_client(version))]
 
 
 def _kcat() -> list[str]:
-    fetched.program("kcat")
+    dependencies.find_program("kcat")
     return [sys.executable, str(HERE / "kcat_client.py")]
 
 
 def _kafka_tools() -> list[str]:
-    path = f"{fetched.java_client()}:{fetched.kafka_jars()}/*"
-    java = fetched.java("-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", path)
+    path = f"{dependencies.java_client()}:{dependencies.kafka_jars()}/*"
+    java = dependencies.java("-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", path)
     return [sys.executable, str(HERE / "kafka_tools_client.py"), shlex.join(java)]
 
 

@@ -375,7 +375,7 @@ SCENARIOS: dict[str, Callable[[Producer], list[Any]]] = {
 }
 
 
-def make_mistakes(address: str, prefix: str) -> dict[str, list[Any]]:
+def run_invalid_requests(address: str, prefix: str) -> dict[str, list[Any]]:
     """Run all scenarios on a broker; return its error codes by scenario."""
     codes = {}
     for name, scenario in SCENARIOS.items():

@@ -18,7 +18,7 @@ from confluent_kafka import (
 from tests.support.cluster.real_cluster import WAIT_TIMEOUT_S, quiet
 from tests.support.servers import databases
 from tests.support.servers.databases import Server
-from tests.support.servers.members import member
+from tests.support.servers.members import cluster_member
 
 TOPIC = "orders"
 
@@ -43,7 +43,7 @@ def tidings(*arguments: str) -> tuple[int, str]:
 def postgres_tool(server: Server, tool: str, *arguments: str) -> None:
     """Run a PostgreSQL client program, such as `pg_dump`."""
     host, _, port = server.address.rpartition(":")
-    program = str(databases._postgres_programs() / tool)
+    program = str(databases.postgres_bin_folder() / tool)
     login = ["-h", host, "-p", port, "-U", "tidings"]
     subprocess.run([program, *login, *arguments], check=True, capture_output=True)
 
@@ -54,14 +54,14 @@ def new_database(server: Server, name: str, *options: str) -> str:
     return databases.postgres_url(server.address).replace("/postgres?", f"/{name}?")
 
 
-QUIET_BROKER = ("--no-console", "--no-schema-registry", "--no-tables")
+NO_SERVICES = ("--no-console", "--no-schema-registry", "--no-tables")
 
 
 @contextlib.contextmanager
 def serving(options: Sequence[str]) -> Iterator[Server]:
     """Run a broker, and shut it down gracefully when the block ends."""
     with contextlib.ExitStack() as stack:
-        broker = member(stack, [*QUIET_BROKER, *options])
+        broker = cluster_member(stack, [*NO_SERVICES, *options])
         broker.start()
         yield broker
         broker.stop()

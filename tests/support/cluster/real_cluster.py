@@ -15,7 +15,7 @@ from confluent_kafka.cimpl import NewTopic
 
 from tests.support.servers import databases
 from tests.support.servers.databases import Server
-from tests.support.servers.members import member
+from tests.support.servers.members import cluster_member
 from tests.support.servers.ports import free_port
 
 T = TypeVar("T")
@@ -39,12 +39,12 @@ class RealCluster:
     brokers: list[Server]
     metrics_ports: list[int]
 
-    def trouble(self, index: int) -> str:
+    def unready_reason(self, index: int) -> str:
         """Return why the broker at this index is not ready, or an empty string."""
         return self._health_error(index, "readyz")
 
     def is_ready(self, index: int) -> bool:
-        return not self.trouble(index)
+        return not self.unready_reason(index)
 
     def is_healthy(self, index: int) -> bool:
         return not self._health_error(index, "healthz")
@@ -85,17 +85,19 @@ def cluster_on(kind: str) -> Iterator[RealCluster]:
             options = ["--order", f"etcd://{order.address}"]
             options += ["--blobs", databases.s3_url(blobs.address)]
         metrics_ports = [free_port() for _ in range(BROKERS)]
-        brokers = [member(stack, [*options, "--metrics-port", str(port)]) for port in metrics_ports]
+        brokers = [
+            cluster_member(stack, [*options, "--metrics-port", str(port)]) for port in metrics_ports
+        ]
         for broker in brokers:
             broker.begin_start()
         for broker in brokers:
             broker.await_ready()
         cluster = RealCluster(order, blobs, brokers, metrics_ports)
-        until(lambda: all_know(brokers, BROKERS))
+        wait_until(lambda: all_know_broker_count(brokers, BROKERS))
         yield cluster
 
 
-def until(condition: Callable[[], object]) -> None:
+def wait_until(condition: Callable[[], object]) -> None:
     """Wait until a condition holds."""
     deadline = time.monotonic() + WAIT_TIMEOUT_S  # noqa: TID251 -- real processes
     while not condition():
@@ -103,7 +105,7 @@ def until(condition: Callable[[], object]) -> None:
         time.sleep(0.05)
 
 
-def printed(broker: Server) -> str:
+def output_of(broker: Server) -> str:
     """Return a broker's output since its last start."""
     return broker.read_output().decode()
 
@@ -161,7 +163,7 @@ def brokers_known_by(broker: Server) -> list[str]:
     return sorted(f"{node.host}:{node.port}" for node in brokers.values())
 
 
-def all_know(brokers: Sequence[Server], count: int) -> bool:
+def all_know_broker_count(brokers: Sequence[Server], count: int) -> bool:
     """Whether the metadata of each of these brokers lists `count` brokers.
 
     The brokers converge within a second. Until then, librdkafka fails calls to a broker that
@@ -250,7 +252,7 @@ class Load:
     def await_more(self, count: int = 300) -> None:
         """Wait for `count` more acknowledgements."""
         before = len(self.acknowledged)
-        until(lambda: len(self.acknowledged) >= before + count)
+        wait_until(lambda: len(self.acknowledged) >= before + count)
 
 
 def end_offset_of(consumer: Consumer, topic_partition: TopicPartition) -> int:
@@ -284,7 +286,7 @@ def read_all(address: str, topic: str) -> list[bytes]:
     return values
 
 
-def read_known(address: str, topic: str, count: int) -> list[bytes]:
+def read_count(address: str, topic: str, count: int) -> list[bytes]:
     """Return the given number of records without requesting the end offsets."""
     consumer = Consumer(
         quiet({"bootstrap.servers": address, "group.id": "reader", "enable.auto.commit": False})
@@ -299,7 +301,7 @@ def read_known(address: str, topic: str, count: int) -> list[bytes]:
                 values.append(message.value() or b"")
             return len(values) >= count
 
-        until(has_all)
+        wait_until(has_all)
     finally:
         consumer.close()
     return values

@@ -37,7 +37,7 @@ async def channel_to(
         yield Channel(reader, writer, await dial(reader, writer, identity, target, SystemRandom()))
 
 
-async def read_to_the_end(channel: Channel) -> None:
+async def read_until_closed(channel: Channel) -> None:
     """Read until the other side closes the connection."""
     try:
         while True:

@@ -40,7 +40,7 @@ def address_of(listening: socket.socket) -> PeerAddress:
     return PeerAddress(*listening.getsockname()[:2])
 
 
-async def until(condition: Callable[[], object]) -> None:
+async def wait_until(condition: Callable[[], object]) -> None:
     """Yield to the loop until a condition holds. `run_real` provides the timeout."""
     while not condition():  # noqa: ASYNC110 -- the condition has no event to wait on
         await asyncio.sleep(0.001)

@@ -74,18 +74,18 @@ class Broker:
         self.saved: list[AnyGroupDocument] = []
         self.group: Group | MixedGroup = Group(self.limits)
         self._tickets = itertools.count(1)
-        self.answers: dict[Ticket, Body] = {}
+        self.responses: dict[Ticket, Body] = {}
         for name, count in partition_counts.items():
             self.create(name, count)
 
     def create(self, name: str, count: int) -> None:
         self.topics[name] = Topic(topic_id(name), count, {}, 0, 0)
 
-    def known(self) -> SimpleNamespace:
+    def topic_metadata(self) -> SimpleNamespace:
         ids = {topic.topic_id: name for name, topic in self.topics.items()}
         return SimpleNamespace(topics=self.topics, topic_ids=ids)
 
-    def do(self, effects: list[Effect]) -> None:
+    def apply_effects(self, effects: list[Effect]) -> None:
         """Apply effects in order, as `LiveGroup` does."""
         if isinstance(self.group, MixedGroup) and self.group.is_classic:
             self.group, later_effects = self.group.downgrade(self.now_ms)
@@ -102,8 +102,8 @@ class Broker:
                 self.saved.append(decode_group(self.stored))
                 assert encode_group(self.saved[-1]) == encode_group(effect.document)
             elif isinstance(effect, Answer):
-                assert effect.ticket not in self.answers, "M1: answered twice"
-                self.answers[effect.ticket] = effect.body
+                assert effect.ticket not in self.responses, "M1: answered twice"
+                self.responses[effect.ticket] = effect.body
         if isinstance(self.group, MixedGroup):
             current = [stored(replace(member)) for member in self.group.members.all()]
             assert self.group.document.members == current, "the group document is stale"
@@ -112,9 +112,9 @@ class Broker:
     def epoch(document: AnyGroupDocument) -> int:
         return document.generation if isinstance(document, GroupDocument) else document.epoch
 
-    def beat(self, request: ConsumerHeartbeat) -> ConsumerAnswer:
+    def heartbeat(self, request: ConsumerHeartbeat) -> ConsumerAnswer:
         if isinstance(self.group, Group):
-            mixed = mixed_from(self.group.document, self.limits, self.known, self.now_ms)
+            mixed = mixed_from(self.group.document, self.limits, self.topic_metadata, self.now_ms)
             if mixed is None:
                 return ConsumerAnswer(error=GroupError.GROUP_ID_NOT_FOUND)
         else:
@@ -122,8 +122,8 @@ class Broker:
         ticket = Ticket(next(self._tickets))
         effects = mixed.consumer_heartbeat(ticket, request, self.now_ms)
         self.group, effects = after_heartbeat(self.group, mixed, effects)
-        self.do(effects)
-        response = self.answers[ticket]
+        self.apply_effects(effects)
+        response = self.responses[ticket]
         assert isinstance(response, ConsumerAnswer)
         return response
 
@@ -131,17 +131,17 @@ class Broker:
         if isinstance(self.group, MixedGroup) and not self.group.has_consumers:
             self.group = self.group.as_classic(self.now_ms)
         ticket = Ticket(next(self._tickets))
-        self.do(self.group.join(ticket, request, self.now_ms))
+        self.apply_effects(self.group.join(ticket, request, self.now_ms))
         return ticket
 
     def sync(self, request: SyncRequest) -> Ticket:
         ticket = Ticket(next(self._tickets))
-        self.do(self.group.sync(ticket, request, self.now_ms))
+        self.apply_effects(self.group.sync(ticket, request, self.now_ms))
         return ticket
 
     def leave(self, *claims: Claim) -> None:
         ticket = Ticket(next(self._tickets))
-        self.do(self.group.leave(ticket, list(claims), self.now_ms))
+        self.apply_effects(self.group.leave(ticket, list(claims), self.now_ms))
 
     def wait(self, duration_ms: int) -> None:
         end_ms = self.now_ms + duration_ms
@@ -151,14 +151,14 @@ class Broker:
                 self.now_ms = end_ms
                 return
             self.now_ms = max(self.now_ms, deadline_ms)
-            self.do(self.group.advance(self.now_ms))
+            self.apply_effects(self.group.advance(self.now_ms))
         raise AssertionError("M5: an expired deadline is never cleared")
 
     def restart(self) -> None:
         """Restart from the durable state."""
         document = self.saved[-1] if self.saved else None
         if isinstance(document, ConsumerGroupDocument):
-            self.group = MixedGroup(self.limits, self.known, document, self.now_ms)
+            self.group = MixedGroup(self.limits, self.topic_metadata, document, self.now_ms)
         else:
             self.group = Group(self.limits, document, self.now_ms)
 
@@ -179,17 +179,17 @@ class Client:
         self.assignor: str | None = None
         self.epoch = JOINS
         # The member's assigned partitions, and the partitions pending revocation.
-        self.reads: dict[TopicIdPartition, None] = {}
-        self.stops: dict[TopicIdPartition, None] = {}
+        self.owned: dict[TopicIdPartition, None] = {}
+        self.revoking: dict[TopicIdPartition, None] = {}
         # Whether the next heartbeat must be a full one, and whether its assignment has changed.
-        self.must_say_all = True
+        self.needs_full_heartbeat = True
         self.has_new_assignment = True
         self.last: ConsumerAnswer = ConsumerAnswer()
 
     def request(self, epoch: int | None = None) -> ConsumerHeartbeat:
-        is_full = self.must_say_all or self.epoch == JOINS
+        is_full = self.needs_full_heartbeat or self.epoch == JOINS
         # Report no partitions during a revocation, so that the member still owns them.
-        reports_owned = not self.stops and (is_full or self.has_new_assignment)
+        reports_owned = not self.revoking and (is_full or self.has_new_assignment)
         return ConsumerHeartbeat(
             member_id=self.name,
             epoch=self.epoch if epoch is None else epoch,
@@ -199,47 +199,47 @@ class Client:
             topics=self.topics if is_full else None,
             pattern=self.pattern if is_full else None,
             assignor=self.assignor if is_full else None,
-            owned=tuple(self.reads) if reports_owned else None,
+            owned=tuple(self.owned) if reports_owned else None,
         )
 
-    def beat(self, *, is_lost: bool = False) -> GroupError:
+    def heartbeat(self, *, is_lost: bool = False) -> GroupError:
         """Send a heartbeat and apply the response, unless it is lost."""
         request = self.request()
-        response = self.broker.beat(request)
+        response = self.broker.heartbeat(request)
         if is_lost:
-            self.must_say_all = True
+            self.needs_full_heartbeat = True
             return GroupError.NONE
         self.last = response
         if response.error is not GroupError.NONE:
             self.drop_all()
             return response.error
-        self.must_say_all = False
+        self.needs_full_heartbeat = False
         self.has_new_assignment = self.has_new_assignment and request.owned is None
         self.epoch = response.epoch
         if response.assignment is not None:
             target = dict.fromkeys(response.assignment)
-            self.stops = {name: None for name in self.reads if name not in target}
-            self.has_new_assignment |= list(target) != list(self.reads)
-            self.reads = {**target, **self.stops}
+            self.revoking = {name: None for name in self.owned if name not in target}
+            self.has_new_assignment |= list(target) != list(self.owned)
+            self.owned = {**target, **self.revoking}
         return response.error
 
-    def finish_stopping(self) -> None:
+    def finish_revoking(self) -> None:
         """Finish revoking partitions."""
-        for name in self.stops:
-            del self.reads[name]
-        self.stops = {}
+        for name in self.revoking:
+            del self.owned[name]
+        self.revoking = {}
 
     def drop_all(self) -> None:
-        self.epoch, self.must_say_all, self.has_new_assignment = JOINS, True, True
-        self.reads, self.stops = {}, {}
+        self.epoch, self.needs_full_heartbeat, self.has_new_assignment = JOINS, True, True
+        self.owned, self.revoking = {}, {}
 
     def step(self) -> None:
         """Perform all pending actions."""
-        self.beat()
-        self.finish_stopping()
+        self.heartbeat()
+        self.finish_revoking()
 
     def leave(self, epoch: int = LEAVES) -> GroupError:
-        response = self.broker.beat(self.request(epoch))
+        response = self.broker.heartbeat(self.request(epoch))
         self.drop_all()
         return response.error
 
@@ -255,7 +255,7 @@ class ClassicClient:
         self.broker = broker
         self.name, self.topics, self.is_eager = name, list(topics), is_eager
         self.generation = -1
-        self.reads: dict[TopicIdPartition, None] = {}
+        self.owned: dict[TopicIdPartition, None] = {}
         self._joining: Ticket | None = None
         self._syncing: Ticket | None = None
         self._has_joined = False
@@ -291,10 +291,10 @@ class ClassicClient:
             # Member ids are never reused.
             self.name += "'"
         if self.is_eager:
-            self.reads = {}
+            self.owned = {}
         owned: dict[str, list[int]] = {}
-        names = self.broker.known().topic_ids
-        for key, number in self.reads:
+        names = self.broker.topic_metadata().topic_ids
+        for key, number in self.owned:
             if key in names:
                 owned.setdefault(names[key], []).append(number)
         self._joining = self.broker.join(
@@ -311,9 +311,9 @@ class ClassicClient:
         self._handle_join_response()
 
     def _handle_join_response(self) -> None:
-        if self._joining not in self.broker.answers:
+        if self._joining not in self.broker.responses:
             return
-        join_response = self.broker.answers[self._joining]
+        join_response = self.broker.responses[self._joining]
         assert isinstance(join_response, JoinAnswer)
         self._joining = None
         if join_response.error is not GroupError.NONE:
@@ -352,9 +352,9 @@ class ClassicClient:
         )
 
     def _handle_sync_response(self) -> None:
-        if self._syncing not in self.broker.answers:
+        if self._syncing not in self.broker.responses:
             return
-        response = self.broker.answers[self._syncing]
+        response = self.broker.responses[self._syncing]
         assert isinstance(response, SyncAnswer)
         self._syncing = None
         if response.error is not GroupError.NONE:
@@ -365,14 +365,14 @@ class ClassicClient:
             return
         partitions = read_assignment(response.assignment)
         assert partitions is not None
-        before = self.reads
-        self.reads = {(topic_id(name), number): None for name, number in partitions}
-        if not self.is_eager and any(name not in self.reads for name in before):
+        before = self.owned
+        self.owned = {(topic_id(name), number): None for name, number in partitions}
+        if not self.is_eager and any(name not in self.owned for name in before):
             # A cooperative client revokes its lost partitions and rejoins immediately.
             self.join()
 
     def drop_all(self) -> None:
-        self.reads, self.generation, self._has_joined = {}, -1, False
+        self.owned, self.generation, self._has_joined = {}, -1, False
         self._joining = self._syncing = None
 
     @property
@@ -385,6 +385,6 @@ def check_owners(clients: list[Client | ClassicClient], group: Group | MixedGrou
     owners: dict[TopicIdPartition, str] = {}
     for client in clients:
         if client.name in group.members:
-            for name in client.reads:
+            for name in client.owned:
                 owner = owners.setdefault(name, client.name)
                 assert owner == client.name, f"M7: {owner} and {client.name} both own {name}"

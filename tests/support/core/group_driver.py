@@ -45,8 +45,8 @@ def join_request(
     *,
     new: str = "",
     instance: str | None = None,
-    knows: tuple[MemberProtocol, ...] = protocols("range"),
-    kind: str = "consumer",
+    member_protocols: tuple[MemberProtocol, ...] = protocols("range"),
+    protocol_type: str = "consumer",
     session_ms: int = SESSION_MS,
     rebalance_ms: int = REBALANCE_MS,
     must_know_id: bool = False,
@@ -60,8 +60,8 @@ def join_request(
         client_host="/127.0.0.1",
         session_timeout_ms=session_ms,
         rebalance_timeout_ms=rebalance_ms,
-        protocol_type=kind,
-        protocols=knows,
+        protocol_type=protocol_type,
+        protocols=member_protocols,
         must_know_id=must_know_id,
         can_skip_assignment=can_skip_assignment,
     )
@@ -75,19 +75,19 @@ class Driver:
         self.group = Group(self.limits)
         self.now_ms = 0
         self.saved: list[GroupDocument] = []
-        self.answers: dict[Ticket, Body] = {}
+        self.responses: dict[Ticket, Body] = {}
         # The member id of each pending request.
-        self.asked: dict[Ticket, str] = {}
+        self.pending: dict[Ticket, str] = {}
         self._ticket = 0
 
-    def do(self, effects: list[Effect]) -> None:
+    def apply_effects(self, effects: list[Effect]) -> None:
         for effect in effects:
             match effect:
                 case Answer(ticket, body):
-                    assert ticket in self.asked, f"M1: {ticket} has no pending request"
-                    del self.asked[ticket]
-                    self.answers[ticket] = body
-                    self.answered(body)
+                    assert ticket in self.pending, f"M1: {ticket} has no pending request"
+                    del self.pending[ticket]
+                    self.responses[ticket] = body
+                    self.on_response(body)
                 case Save(document):
                     self.saved.append(decode_group(encode_group(document)))
         self.check_waiting()
@@ -101,31 +101,31 @@ class Driver:
             waiting += is_waiting
         assert not waiting or self.group.next_deadline_ms is not None, "M5: no deadline"
 
-    def answered(self, body: Body) -> None:
+    def on_response(self, body: Body) -> None:
         """A hook that is called for each response."""
 
     def ticket(self, member_id: str) -> Ticket:
         self._ticket += 1
         ticket = Ticket(self._ticket)
-        self.asked[ticket] = member_id
+        self.pending[ticket] = member_id
         return ticket
 
     # Events -------------------------------------------------------------------------------------
 
     def join(self, request: JoinRequest) -> Ticket:
         ticket = self.ticket(request.member_id or request.new_member_id)
-        self.do(self.group.join(ticket, request, self.now_ms))
+        self.apply_effects(self.group.join(ticket, request, self.now_ms))
         return ticket
 
     def sync(self, request: SyncRequest) -> Ticket:
         ticket = self.ticket(request.claim.member_id)
-        self.do(self.group.sync(ticket, request, self.now_ms))
+        self.apply_effects(self.group.sync(ticket, request, self.now_ms))
         return ticket
 
     def leave(self, *claims: Claim) -> list[GroupError]:
         ticket = self.ticket("")
-        self.do(self.group.leave(ticket, list(claims), self.now_ms))
-        response = self.answers[ticket]
+        self.apply_effects(self.group.leave(ticket, list(claims), self.now_ms))
+        response = self.responses[ticket]
         assert isinstance(response, LeaveAnswer)
         assert [claim for claim, _ in response.members] == list(claims)
         return [error for _, error in response.members]
@@ -144,30 +144,30 @@ class Driver:
             if deadline_ms is None or deadline_ms > end_ms:
                 break
             self.now_ms = max(self.now_ms, deadline_ms)
-            self.do(self.group.advance(self.now_ms))
+            self.apply_effects(self.group.advance(self.now_ms))
         else:
             raise AssertionError("M5: an expired deadline is never cleared")
         self.now_ms = end_ms
 
     def restart(self) -> None:
         """Restart the group from its durable state. Pending requests get no response."""
-        self.asked.clear()
+        self.pending.clear()
         self.group = Group(self.limits, self.saved[-1] if self.saved else None, self.now_ms)
 
     # Queries ------------------------------------------------------------------------------------
 
     def joined(self, ticket: Ticket) -> JoinAnswer:
-        response = self.answers[ticket]
+        response = self.responses[ticket]
         assert isinstance(response, JoinAnswer)
         return response
 
     def synced(self, ticket: Ticket) -> SyncAnswer:
-        response = self.answers[ticket]
+        response = self.responses[ticket]
         assert isinstance(response, SyncAnswer)
         return response
 
     def error(self, ticket: Ticket) -> GroupError:
-        return self.answers[ticket].error
+        return self.responses[ticket].error
 
     # Composite steps ----------------------------------------------------------------------------
 
@@ -196,5 +196,5 @@ class Driver:
         for name in names[1:]:
             self.fetch_assignment(name, generation, static.get(name))
         self.assign(names[0], generation, **{name: name.encode() for name in names})
-        assert not self.asked, f"a stable group has pending requests: {self.asked}"
+        assert not self.pending, f"a stable group has pending requests: {self.pending}"
         return generation

@@ -14,7 +14,7 @@ from tidings.core.entry import (
 from tidings.core.results import Done, Placed, Reason, RecordsDeleted, Refused, Result
 from tidings.types import Offset, TopicPartition
 
-Where = tuple[int, int, int] | InBlob
+Location = tuple[int, int, int] | InBlob
 Batch = tuple[int, int, int]
 
 
@@ -24,7 +24,7 @@ class NaiveLog:
     def __init__(self) -> None:
         self.slot = 0
         self.topics: dict[str, int] = {}
-        self.records: dict[TopicPartition, list[Where]] = {}
+        self.records: dict[TopicPartition, list[Location]] = {}
         # Log start offsets.
         self.starts: dict[TopicPartition, int] = {}
         self.committed: dict[tuple[str, TopicPartition], int] = {}

@@ -33,11 +33,11 @@ SESSION_MS = 10_000
 REBALANCE_MS = 30_000
 
 
-def internal(name: str, partition_count: int = 0) -> InternalTopic:
+def internal_topic(name: str, partition_count: int = 0) -> InternalTopic:
     return InternalTopic(name, partition_count, 0, {})
 
 
-def part(
+def subtopology(
     name: str,
     *sources: str,
     repartitioned: tuple[InternalTopic, ...] = (),
@@ -45,18 +45,18 @@ def part(
     changelogs: tuple[str, ...] = (),
     joined: tuple[str, ...] = (),
 ) -> Subtopology:
-    changelog_topics = [internal(topic) for topic in changelogs]
+    changelog_topics = [internal_topic(topic) for topic in changelogs]
     copartition_groups = [list(joined)] if joined else []
     return Subtopology(
         name, list(sources), list(repartitioned), list(sinks), changelog_topics, copartition_groups
     )
 
 
-WORDS = Topology(
+WORD_COUNT = Topology(
     0,
     [
-        part("0", "lines", sinks=("words",)),
-        part("1", repartitioned=(internal("words"),), changelogs=("counts",)),
+        subtopology("0", "lines", sinks=("words",)),
+        subtopology("1", repartitioned=(internal_topic("words"),), changelogs=("counts",)),
     ],
 )
 """A word count topology, whose second subtopology is stateful."""
@@ -65,13 +65,13 @@ WORDS = Topology(
 class StreamsBroker:
     """The group's state machine, the topics, and the durable state."""
 
-    def __init__(self, topology: Topology = WORDS, **partition_counts: int) -> None:
+    def __init__(self, topology: Topology = WORD_COUNT, **partition_counts: int) -> None:
         self.topology = topology
         self.topics: dict[str, Topic] = {}
         self.limits = GroupLimits(size_max=6)
         self.now_ms = 0
         self.saved: list[AnyGroupDocument] = []
-        self.group = StreamsGroup(self.limits, self.known, new_document())
+        self.group = StreamsGroup(self.limits, self.topic_metadata, new_document())
         self.standby_count = self.initial_delay_ms = 0
         self._tickets = itertools.count(1)
         self._responses: dict[Ticket, object] = {}
@@ -82,7 +82,7 @@ class StreamsBroker:
         topic_id = f"{name}{count}".encode().ljust(16, b"\0")
         self.topics[name] = Topic(topic_id, count, {}, Slot(0), 0)
 
-    def known(self) -> SimpleNamespace:
+    def topic_metadata(self) -> SimpleNamespace:
         ids = {topic.topic_id: name for name, topic in self.topics.items()}
         return SimpleNamespace(topics=self.topics, topic_ids=ids)
 
@@ -102,7 +102,7 @@ class StreamsBroker:
         current = [stored(replace(member)) for member in self.group.members.all()]
         assert self.group.document.members == current, "the group document is stale"
 
-    def beat(self, request: StreamsHeartbeat) -> StreamsAnswer:
+    def heartbeat(self, request: StreamsHeartbeat) -> StreamsAnswer:
         ticket = Ticket(next(self._tickets))
         effects = self.group.streams_heartbeat(ticket, request, self.now_ms)
         self.apply_effects(effects)
@@ -126,7 +126,7 @@ class StreamsBroker:
         """Restart from the durable state."""
         document = self.saved[-1] if self.saved else new_document()
         assert isinstance(document, StreamsGroupDocument)
-        self.group = StreamsGroup(self.limits, self.known, document, self.now_ms)
+        self.group = StreamsGroup(self.limits, self.topic_metadata, document, self.now_ms)
 
 
 class Thread:
@@ -139,7 +139,7 @@ class Thread:
         self.epoch = JOINS
         # The assigned tasks, and the revoked tasks that are still closing.
         self.tasks: dict[Task, None] = {}
-        self.closes: dict[Task, None] = {}
+        self.closing: dict[Task, None] = {}
         # Whether to report the tasks, because they changed or a response may have been lost.
         self.must_report_tasks = True
         self.last: StreamsAnswer = StreamsAnswer()
@@ -155,16 +155,16 @@ class Thread:
             "process_id": self.process if is_joining else None,
             "endpoint": self.endpoint if is_joining else None,
             # Report no tasks while some are closing, so that the member still owns them.
-            "owned": tuple(self.tasks) if self.must_report_tasks and not self.closes else None,
+            "owned": tuple(self.tasks) if self.must_report_tasks and not self.closing else None,
             "standby_count": self.broker.standby_count,
             "initial_delay_ms": self.broker.initial_delay_ms,
         }
         return StreamsHeartbeat(**{**values, **overrides})  # type: ignore[arg-type]
 
-    def beat(self, *, is_lost: bool = False, **overrides: object) -> GroupError:
+    def heartbeat(self, *, is_lost: bool = False, **overrides: object) -> GroupError:
         """Send a heartbeat and apply the response, unless it is lost."""
         request = self.request(**overrides)
-        response = self.broker.beat(request)
+        response = self.broker.heartbeat(request)
         if is_lost:
             self.must_report_tasks = True
             return GroupError.NONE
@@ -176,31 +176,31 @@ class Thread:
         self.epoch = response.epoch
         if response.tasks is not None:
             target = dict.fromkeys(response.tasks)
-            self.closes = {task: None for task in self.tasks if task not in target}
+            self.closing = {task: None for task in self.tasks if task not in target}
             self.must_report_tasks |= list(target) != list(self.tasks)
-            self.tasks = {**target, **self.closes}
+            self.tasks = {**target, **self.closing}
         return response.error
 
     def finish_closing(self) -> None:
-        for task in self.closes:
+        for task in self.closing:
             del self.tasks[task]
-        self.closes = {}
+        self.closing = {}
 
     def drop_all(self) -> None:
         self.epoch, self.must_report_tasks = JOINS, True
-        self.tasks, self.closes = {}, {}
+        self.tasks, self.closing = {}, {}
 
     def step(self) -> None:
         """Perform all pending actions."""
-        self.beat()
+        self.heartbeat()
         self.finish_closing()
 
     def leave(self) -> GroupError:
-        response = self.broker.beat(self.request(epoch=LEAVES, topology=None, owned=None))
+        response = self.broker.heartbeat(self.request(epoch=LEAVES, topology=None, owned=None))
         self.drop_all()
         return response.error
 
-    def has(self, role: Role = Role.ACTIVE) -> list[str]:
+    def task_ids(self, role: Role = Role.ACTIVE) -> list[str]:
         """Return the ids of the tasks in a role, in Kafka's format, such as `0_1`."""
         return sorted(f"{task[1]}_{task.partition}" for task in self.tasks if task.role is role)
 

@@ -25,8 +25,8 @@ from itertools import islice
 from types import SimpleNamespace
 from typing import NamedTuple
 
-from tests.support.engine.lone_node import A, Midnight
 from tests.support.engine.producer_models import Batch, Code, Library, Producer, records_of
+from tests.support.engine.single_node import A, FrozenClock
 from tidings.core import producers
 from tidings.core.entry import Append, Inline, ProducerStamp, Submission
 from tidings.core.results import Placed, Reason, Refused
@@ -89,7 +89,7 @@ class _Broker:
         )
         self._observers = []
         journal = SimpleNamespace(state=state, observers=self._observers)
-        self._refused = refused_batches.RefusedBatches(journal, Midnight())
+        self._refused = refused_batches.RefusedBatches(journal, FrozenClock())
         self._refused.arrive(1000)
         for key, batches in world.refusals:
             for batch in batches:

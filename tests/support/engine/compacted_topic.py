@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from random import Random
 from typing import NamedTuple
 
-from tests.support.engine.lone_node import A, Mailbox, WatchedBlobs, WatchedOrder
+from tests.support.engine.single_node import A, RecordingPeers, WatchedBlobs, WatchedOrder
 from tidings.core.entry import InTransaction, ProducerStamp
 from tidings.core.pages import PageFormat
 from tidings.engine.log import Log, NewBatch
@@ -27,7 +27,11 @@ SETTINGS = Settings(
     collect_interval_s=1,
     rewrite_dead_bytes_min=1,
 )
-EAGER = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "segment.ms": "1"}
+EAGER_COMPACTION = {
+    "cleanup.policy": "compact",
+    "min.cleanable.dirty.ratio": "0",
+    "segment.ms": "1",
+}
 """Configs with which every pass compacts the whole topic."""
 
 
@@ -53,7 +57,7 @@ class Stores:
         return Log(
             self.order,
             blobs or self.blobs,
-            peers=Mailbox(),
+            peers=RecordingPeers(),
             clock=LoopClock(),
             rng=Random(f"life {self._node_count}"),
             settings=replace(self.settings, **settings),
@@ -75,11 +79,11 @@ class SlowReads(WatchedBlobs):
         self._blobs = stores.blobs._blobs
         self.is_open = asyncio.Event()
         self.is_open.set()
-        self.is_asked = asyncio.Event()
+        self.read_started = asyncio.Event()
 
     async def get_range(self, name: str, start: int, size: int) -> bytes | None:
         data = await super().get_range(name, start, size)
-        self.is_asked.set()
+        self.read_started.set()
         await self.is_open.wait()
         return data
 

@@ -24,20 +24,20 @@ class DistantBlobs(MemoryBlobStore):
         self.put_sizes: list[int] = []
         self.get_count = 0
         self.sent_bytes = 0
-        self.flying_bytes = self.flying_bytes_max = 0
+        self.in_flight_bytes = self.in_flight_bytes_max = 0
         self._link = asyncio.Lock()
 
     async def put(self, name: str, data: bytes) -> None:
         self.put_sizes.append(len(data))
-        self.flying_bytes += len(data)
-        self.flying_bytes_max = max(self.flying_bytes_max, self.flying_bytes)
+        self.in_flight_bytes += len(data)
+        self.in_flight_bytes_max = max(self.in_flight_bytes_max, self.in_flight_bytes)
         try:
             if self.hangs(data):
                 await asyncio.Event().wait()
             await self._send(len(data))
             await asyncio.sleep(self.latency_s)
         finally:
-            self.flying_bytes -= len(data)
+            self.in_flight_bytes -= len(data)
         if self.is_refusing:
             raise Unavailable("503 Slow Down")
         await super().put(name, data)

@@ -26,7 +26,7 @@ from tidings.services.iceberg.worker.upkeep import Merger, files_of, without_old
 NOW_MS = 1_700_000_000_000
 
 
-class KeptTable:
+class InMemoryTable:
     """The table of a single-partition topic."""
 
     def __init__(self) -> None:

@@ -18,7 +18,7 @@ from tidings.testing.clock import SimClock
 
 PEER = Peer(Client("127.0.0.1"), Listener("broker.test", 9092))
 CORRELATION_ID = 7
-ANSWER_BYTES_MAX = 2**30
+RESPONSE_BYTES_MAX = 2**30
 CLUSTER_ID = "tidings-test-cluster"
 
 
@@ -60,7 +60,7 @@ def read_response(module: str, version: int, data: bytes) -> Entity:
 async def call(broker: Broker, module: str, version: int, **values: Any) -> Entity:
     """Send a request to a broker and return the response."""
     frame = request_frame(module, version, values)
-    return read_response(module, version, await answer_bytes(broker, frame))
+    return read_response(module, version, await response_bytes(broker, frame))
 
 
 async def call_on(
@@ -68,7 +68,7 @@ async def call_on(
 ) -> Entity:
     """Send a request through one of the broker's listeners."""
     frame = request_frame(module, version, values)
-    data = await answer_bytes(broker, frame, Peer(Client("127.0.0.1"), listener))
+    data = await response_bytes(broker, frame, Peer(Client("127.0.0.1"), listener))
     return read_response(module, version, data)
 
 
@@ -78,11 +78,11 @@ async def call_as(
     """Send a request as an authenticated client."""
     frame = request_frame(module, version, values)
     return read_response(
-        module, version, await answer_bytes(broker, frame, PEER._replace(client=client))
+        module, version, await response_bytes(broker, frame, PEER._replace(client=client))
     )
 
 
-async def answer_bytes(broker: Broker, frame: bytes, peer: Peer = PEER) -> bytes:
+async def response_bytes(broker: Broker, frame: bytes, peer: Peer = PEER) -> bytes:
     """Return the response bytes for a request."""
     pending = accept(frame, broker.settings)
     work = begin(broker, peer, pending)
@@ -97,5 +97,5 @@ async def answer_bytes(broker: Broker, frame: bytes, peer: Peer = PEER) -> bytes
             raise
         buffers = work.answer()
     if buffers is None:
-        buffers = await answer(broker, peer, pending, ANSWER_BYTES_MAX)
+        buffers = await answer(broker, peer, pending, RESPONSE_BYTES_MAX)
     return b"".join(buffers)

@@ -28,7 +28,7 @@ class Gate:
 
     def __init__(self) -> None:
         # Client ids in the order in which their requests began.
-        self.begun: list[str | None] = []
+        self.started: list[str | None] = []
         self.cancelled: list[str | None] = []
         self._open: dict[str | None, asyncio.Event] = {}
 
@@ -41,7 +41,7 @@ class Gate:
     async def handle(self, broker: Broker, context: Context, request: Entity) -> Answer:
         del broker, request
         context.turn.end()
-        self.begun.append(context.client_id)
+        self.started.append(context.client_id)
         try:
             await self._event(context.client_id).wait()
         except asyncio.CancelledError:
@@ -56,18 +56,18 @@ def frame(module: str, version: int, client_id: str = "tests", **values: Any) ->
     return len(data).to_bytes(4, "big") + data
 
 
-def asking(client_id: str) -> bytes:
+def gated_request(client_id: str) -> bytes:
     """Return a Metadata request for the gate to handle."""
     return frame("metadata", 1, client_id, topics=[])
 
 
-def answering(client_id: str) -> bytes:
+def gated_response(client_id: str) -> bytes:
     """Return the gate's response to the request with this client id."""
     body = client_id.encode()
     return (4 + len(body)).to_bytes(4, "big") + (7).to_bytes(4, "big") + body
 
 
-def stand_in(monkeypatch: pytest.MonkeyPatch, **traits: bool) -> Gate:
+def install_gate(monkeypatch: pytest.MonkeyPatch, **traits: bool) -> Gate:
     """Replace the Metadata handler with a gate. `traits` are fields of its `Api`."""
     gate = Gate()
     api = Api(METADATA, "metadata", 0, 1, gate.handle, **traits)
@@ -81,7 +81,7 @@ async def settle() -> None:
         await asyncio.sleep(0)
 
 
-class Scene:
+class ConnectionHarness:
     """A broker with one connection on an in-memory transport."""
 
     def __init__(self, tasks: asyncio.TaskGroup, **settings: Any) -> None:
@@ -105,11 +105,11 @@ class Scene:
         await settle()
 
 
-def play(scenario: Callable[[Scene], Any], **settings: Any) -> Any:
-    """Run a scenario with a new `Scene` on virtual time."""
+def run_with_connection(scenario: Callable[[ConnectionHarness], Any], **settings: Any) -> Any:
+    """Run a scenario with a new `ConnectionHarness` on virtual time."""
 
     async def main() -> Any:
         async with asyncio.TaskGroup() as tasks:
-            return await scenario(Scene(tasks, **settings))
+            return await scenario(ConnectionHarness(tasks, **settings))
 
     return run(main())

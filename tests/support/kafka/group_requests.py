@@ -65,7 +65,7 @@ def in_every_version(
     return decorate
 
 
-def once(test: Callable[[], Coroutine[None, None, None]]) -> Callable[[], None]:
+def run_once(test: Callable[[], Coroutine[None, None, None]]) -> Callable[[], None]:
     """Run a test on virtual time."""
 
     def runs() -> None:

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from tests.support.kafka.lone_broker import lone_broker
+from tests.support.kafka.single_broker import single_broker
 from tidings.kafka.broker import Broker
 from tidings.protocol.security.acls import (
     CLUSTER_NAME,
@@ -25,7 +25,7 @@ ALICE = Client("127.0.0.1", "User:alice")
 async def guarded_broker(**settings: object) -> AsyncIterator[Broker]:
     """Run a broker without any ACLs, on which only the super user `ADMIN` has access."""
     settings = {"super_users": (ADMIN.principal,), **settings}
-    async with lone_broker(**settings) as broker, asyncio.TaskGroup() as tasks:
+    async with single_broker(**settings) as broker, asyncio.TaskGroup() as tasks:
         broker_task = tasks.create_task(broker.run())
         yield broker
         broker_task.cancel()

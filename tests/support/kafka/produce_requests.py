@@ -2,7 +2,7 @@
 
 import uuid
 
-from tests.support.batch_builders import FIRST_MS, MadeRecord, batch_of, with_changed_byte
+from tests.support.batch_builders import FIRST_MS, SampleRecord, batch_of, with_changed_byte
 from tests.support.kafka.broker_in_memory import request_frame
 from tidings.core.entry import Append, Inline
 from tidings.core.partition import Partition
@@ -26,8 +26,8 @@ TOPICS = {
 """Topic configs by topic name."""
 
 BATCHES = {
-    "plain": batch_of([MadeRecord(5, b"key"), MadeRecord(7, b"key")]),
-    "no key": batch_of([MadeRecord(5, None, bytes(200))]),
+    "plain": batch_of([SampleRecord(5, b"key"), SampleRecord(7, b"key")]),
+    "no key": batch_of([SampleRecord(5, None, bytes(200))]),
     "idempotent": batch_of(producer=(2**40, 2, 17)),
     "lz4": batch_of(attributes=Compression.LZ4),
     "zstd": batch_of(attributes=Compression.ZSTD),
@@ -38,7 +38,7 @@ BATCHES = {
     "magic": batch_of(magic=1),
     "last offset delta": batch_of(last_offset_delta=1),
     "max timestamp": batch_of(max_timestamp_ms=9),
-    "future": batch_of([MadeRecord(2**60)]),
+    "future": batch_of([SampleRecord(2**60)]),
     "no records": batch_of([]),
     "missing record": batch_of(record_count=2, last_offset_delta=1),
     "checksum": with_changed_byte(batch_of(), 17),
@@ -101,7 +101,7 @@ PLANS = Plans(
 )
 
 
-def compare(frame):
+def compare_codecs(frame):
     """Decode a frame with the fast codec, and check that the Python codec agrees with it.
 
     Returns None if the fast codec declines the frame.

@@ -44,7 +44,7 @@ class RecordsState(dict):
         self.partitions = self
         self.next_slot = 0
         # The number of end offset lookups per partition.
-        self.looks: Counter[TopicPartition] = Counter()
+        self.end_offset_lookups: Counter[TopicPartition] = Counter()
 
     def get(self, name: TopicPartition, default: Partition | None = None) -> Partition | None:
         """Return the partition state that a fetch reads."""
@@ -59,7 +59,7 @@ class RecordsState(dict):
         return topic is not None and 0 <= name.partition < topic.partition_count
 
     def end_offset(self, name: TopicPartition) -> Offset:
-        self.looks[name] += 1
+        self.end_offset_lookups[name] += 1
         batches = self.batches.get(name)
         return Offset(batches[-1].last_offset + 1) if batches else Offset(0)
 

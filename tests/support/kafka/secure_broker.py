@@ -28,7 +28,7 @@ LOOPS = [None, loop_factory()]
 WAIT_TIMEOUT_S = 60.0
 
 
-async def in_time(scenario: Coroutine[Any, Any, None]) -> None:
+async def with_timeout(scenario: Coroutine[Any, Any, None]) -> None:
     """Run a scenario with a timeout, whose traceback shows where the scenario was waiting."""
     async with asyncio.timeout(WAIT_TIMEOUT_S):
         await scenario
@@ -55,7 +55,7 @@ class Authority:
         certificate = self.issue("broker")
         return TlsSettings(certificate, None, None, self.certificate, client_auth, rules)
 
-    def trusting(self, certificate: Path | None = None) -> ssl.SSLContext:
+    def client_context(self, certificate: Path | None = None) -> ssl.SSLContext:
         """Return a client SSL context that trusts this CA, with an optional client certificate."""
         context = ssl.create_default_context(cafile=self.certificate)
         if certificate is not None:
@@ -77,7 +77,7 @@ class Client:
     def write_frame(self, frame: bytes) -> None:
         self.writer.write(len(frame).to_bytes(4, "big") + frame)
 
-    async def ask(self, module: str, version: int, **values: Any) -> Entity:
+    async def request(self, module: str, version: int, **values: Any) -> Entity:
         self.write(module, version, **values)
         return read_response(module, version, await self.read())
 
@@ -86,7 +86,7 @@ class Client:
         size = await self._reader.readexactly(4)
         return size + await self._reader.readexactly(int.from_bytes(size, "big"))
 
-    async def is_cut_off(self) -> bool:
+    async def is_disconnected(self) -> bool:
         """Wait for the broker to close the connection; return False if it sends data instead."""
         try:
             return await self._reader.read(1) == b""
@@ -94,21 +94,21 @@ class Client:
             return True
 
 
-class Running(NamedTuple):
+class RunningSecureBroker(NamedTuple):
     """A running broker, and the peer of each request that it has received."""
 
     serving: Serving
-    asked: list[Peer]
+    request_peers: list[Peer]
     clients: list[Client]
 
     async def connect(self, name: str, context: ssl.SSLContext | None = None) -> Client:
         """Connect to the listener with this name."""
-        host, port, _ = self.told(name)
+        host, port, _ = self.address_of(name)
         client = Client(*await asyncio.open_connection(host, port, ssl=context))
         self.clients.append(client)
         return client
 
-    def told(self, name: str) -> Any:
+    def address_of(self, name: str) -> Any:
         """Return the address of a listener."""
         return next(
             listener.told for listener in self.serving.listening if listener.told.name == name
@@ -119,14 +119,14 @@ class Running(NamedTuple):
 async def secure_broker(
     *protocols: SecurityProtocol,
     storage: Any = None,
-    own: Mapping[SecurityProtocol, Mapping[str, Any]] = MappingProxyType({}),
+    listener_settings: Mapping[SecurityProtocol, Mapping[str, Any]] = MappingProxyType({}),
     allows_rounds: bool = False,
     **settings: Any,
-) -> AsyncIterator[Running]:
+) -> AsyncIterator[RunningSecureBroker]:
     """Run a broker with an unauthenticated listener, and one named after each protocol.
 
-    `own` has per-listener settings. Requests that are handled in rounds are not recorded in
-    `asked`.
+    `listener_settings` overrides settings by protocol. Requests that are handled in rounds are not
+    recorded in `request_peers`.
     """
     request_peers: list[Peer] = []
 
@@ -135,7 +135,9 @@ async def secure_broker(
         return await answer(broker, peer, pending, size)
 
     listeners: Sequence[ListenerSettings] = [
-        ListenerSettings(protocol.value, "127.0.0.1", 0, protocol=protocol, **own.get(protocol, {}))
+        ListenerSettings(
+            protocol.value, "127.0.0.1", 0, protocol=protocol, **listener_settings.get(protocol, {})
+        )
         for protocol in protocols
     ]
     broker_settings = BrokerSettings(port=0, listeners=tuple(listeners), **settings)
@@ -143,7 +145,7 @@ async def secure_broker(
     async with serving(
         storage or new_memory(), broker_settings, open_listeners(broker_settings), handler
     ) as server:
-        running = Running(server, request_peers, [])
+        running = RunningSecureBroker(server, request_peers, [])
         try:
             yield running
         finally:

@@ -10,7 +10,7 @@ import random
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 
 from tests.support.kafka.groups_log import State, StoredGroup
-from tests.support.kafka.simulated_group import LostError, T, UnsettledLog, World
+from tests.support.kafka.simulated_group import GroupSimulation, LostError, T, UnsettledLog
 from tidings.core.entry import ANY_VERSION
 from tidings.core.levels import FIRST_LEVEL
 from tidings.core.membership.messages import GroupError
@@ -22,7 +22,7 @@ BROKERS = 3
 LAG_S_MAX = 2.0
 """The maximum lag of a running broker."""
 
-SLEEP_S_MAX = 40.0
+PAUSE_S_MAX = 40.0
 """The maximum lag of a partitioned or paused broker."""
 
 PAUSE_PROBABILITY = 0.2
@@ -122,10 +122,10 @@ class Broker:
             tasks.create_task(self.coordinator.run())
             while True:
                 is_paused = self._rng.random() < PAUSE_PROBABILITY
-                await asyncio.sleep(self._rng.uniform(0, SLEEP_S_MAX if is_paused else LAG_S_MAX))
+                await asyncio.sleep(self._rng.uniform(0, PAUSE_S_MAX if is_paused else LAG_S_MAX))
                 self.fold.catch_up()
                 if self.preferred != self._world.preferred:
-                    self._world.seen.count("moved late" if is_paused else "moved")
+                    self._world.observations.count("moved late" if is_paused else "moved")
                     self.preferred = self._world.preferred
                     self.coordinator.refresh_ownership()
 
@@ -136,7 +136,7 @@ def _task_name() -> str:
     return task.get_name()
 
 
-class Coordinators(World):
+class Coordinators(GroupSimulation):
     """A simulation with several brokers, of which one is the preferred coordinator."""
 
     def __init__(self, seed: str) -> None:

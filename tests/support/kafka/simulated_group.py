@@ -102,13 +102,13 @@ class Observations:
             assert owner == member, f"{owner} and {member} own {name} in generation {generation}"
 
 
-class World:
+class GroupSimulation:
     """A simulation of one coordinator that restarts, with its network and log."""
 
     def __init__(self, seed: str) -> None:
         self.network = random.Random(f"{seed}/network")
         self.log = UnsettledLog(random.Random(f"{seed}/journal"))
-        self.seen = Observations()
+        self.observations = Observations()
         # The percentage of lost responses, and the message latency.
         self.loss_percent = 0
         self.latency_s_max = 0.01
@@ -124,7 +124,7 @@ class World:
                 async with asyncio.timeout(lifetime_s):
                     await self._coordinator.run()
             except TimeoutError:
-                self.seen.count("restart")
+                self.observations.count("restart")
             self._coordinator = None
             await asyncio.sleep(self.network.uniform(0, 3))
 
@@ -143,10 +143,10 @@ class World:
                 response = await request(coordinator)
                 await self._network_delay()
         except TimeoutError:
-            self.seen.count("time-out")
+            self.observations.count("time-out")
             raise LostError from None
         if self.network.randrange(100) < self.loss_percent:
-            self.seen.count("lost answer")
+            self.observations.count("lost answer")
             raise LostError
         return response
 
@@ -160,10 +160,10 @@ class World:
 class Consumer:
     """A model consumer that joins, assigns partitions as leader, heartbeats and commits."""
 
-    def __init__(self, world: World, name: str, instance_id: str | None = None) -> None:
+    def __init__(self, world: GroupSimulation, name: str, instance_id: str | None = None) -> None:
         self.name = name
         self._world = world
-        self._rng = random.Random(f"{world.seen.counts}/{name}")
+        self._rng = random.Random(f"{world.observations.counts}/{name}")
         self._instance_id = instance_id
         self._member_id = ""
         # The generation and the assigned partitions; None without an assignment.
@@ -188,7 +188,7 @@ class Consumer:
                 error = GroupError.COORDINATOR_NOT_AVAILABLE
             finally:
                 self.owned = None
-            self._world.seen.count(error.name)
+            self._world.observations.count(error.name)
             if error is GroupError.FENCED_INSTANCE_ID:
                 return
             if error is GroupError.UNKNOWN_MEMBER_ID:
@@ -216,8 +216,10 @@ class Consumer:
         if response.error is GroupError.NONE:
             partitions = [PARTITIONS[number] for number in response.assignment]
             self.owned = join_response.generation, partitions
-            self._world.seen.record_ownership(self._identity, join_response.generation, partitions)
-            self._world.seen.count("assigned")
+            self._world.observations.record_ownership(
+                self._identity, join_response.generation, partitions
+            )
+            self._world.observations.count("assigned")
         return response.error
 
     def _request(self, broker: GroupCoordinator) -> JoinRequest:
@@ -266,11 +268,11 @@ class Consumer:
     async def _commit(
         self, broker: GroupCoordinator, generation: int, offsets: Mapping[TopicPartition, Offset]
     ) -> GroupError:
-        newest = max(generation for generation, _ in self._world.seen.owners)
+        newest = max(generation for generation, _ in self._world.observations.owners)
         error = await broker.commit(GROUP, self._claim, generation, offsets, {})
         if error is GroupError.NONE:
             assert newest == generation, f"committed in {generation} when {newest} had owners"
-            self._world.seen.count("commit")
+            self._world.observations.count("commit")
         return error
 
 

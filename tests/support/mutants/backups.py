@@ -1,6 +1,6 @@
 """Planted bugs in `tidings copy` and `tidings verify`."""
 
-from tests.support.mutants.planting import Mutant
+from tests.support.mutants.runner import Mutant
 from tidings.simulator.clients.compaction_churn import COMPACTION
 from tidings.simulator.focused_plans import UPKEEP
 
@@ -21,7 +21,7 @@ BACKUP_MUTANTS = [
         "maintenance/copy/slots.py",
         "            self.state.prune(index_entries_max=0)\n",
         "            pass\n",
-        test=f"{RESUMING}::test_records_of_a_page_rewritten_since_the_checkpoint_are_not_lost",
+        test=f"{RESUMING}::test_copy_includes_pages_rewritten_after_the_checkpoint",
     ),
     Mutant(
         "verify trusts index entries whose page was rewritten",
@@ -42,13 +42,13 @@ BACKUP_MUTANTS = [
         COPIER,
         "            if is_proven and original != await",
         "            if False and original != await",
-        test=f"{RESUMING}::test_older_backup_cannot_continue_the_restore_of_a_newer_one",
+        test=f"{RESUMING}::test_interrupted_restore_refuses_to_resume_from_older_backup",
     ),
     Mutant(
         "a copy forgets that its first lists may stem from another history",
         COPIER,
         "            await self._claim.update(unverified_lists=self.blobs.list_count)\n",
         "            pass\n",
-        test=f"{RESUMING}::test_trimmed_history_that_diverged_below_level_9_is_never_mixed_in",
+        test=f"{RESUMING}::test_diverged_trimmed_source_below_level_9_raises_conflict",
     ),
 ]

@@ -6,7 +6,7 @@ from tests.support.mutants.compaction import COMPACTION_MUTANTS
 from tests.support.mutants.damage import DAMAGE_MUTANTS
 from tests.support.mutants.delivery import DELIVERY_MUTANTS
 from tests.support.mutants.integrity import INTEGRITY_MUTANTS
-from tests.support.mutants.planting import Mutant
+from tests.support.mutants.runner import Mutant
 from tests.support.mutants.transactions import TRANSACTION_MUTANTS
 from tests.support.mutants.upkeep import UPKEEP_MUTANTS
 from tidings.simulator.faults.rollback import RESTORED
@@ -140,7 +140,7 @@ MUTANTS = [
         "of the store.\n            await self._journal.barrier()\n",
         "of the store.\n",
         test="tests/engine/upkeep/test_trimming.py::"
-        "test_j3_checkpoint_is_not_published_after_a_rollback_during_its_read",
+        "test_j3_checkpoint_is_not_published_if_store_rolls_back_during_read_back",
     ),
     Mutant(
         "sections are released twice",
@@ -168,7 +168,7 @@ MUTANTS = [
         "            return results or [Placed(0)] * len(operations)\n",
         PUBLISHING,
         test="tests/engine/write/test_submitter.py::"
-        "test_submission_that_expired_is_submitted_again_and_answered_once",
+        "test_expired_submission_is_resubmitted_and_applied_once",
     ),
     Mutant(
         "a submission is renewed while the old one can still be applied",
@@ -271,7 +271,7 @@ MUTANTS = [
         "if fate is Fate.UNUSED:",
         UPKEEP,
         test="tests/engine/upkeep/test_orphans.py::"
-        "test_blob_doomed_while_its_writer_was_paused_is_stored_again",
+        "test_paused_writer_stores_blob_again_if_its_number_was_doomed",
     ),
     Mutant(
         "a timeout is reported as a definite failure",

@@ -1,7 +1,7 @@
 """Planted bugs that simulated clusters must catch."""
 
 from tests.support.mutants.groups import GROUP_MUTANTS
-from tests.support.mutants.planting import Mutant
+from tests.support.mutants.runner import Mutant
 from tidings.simulator.cluster_plan import CLUSTER
 
 COORDINATOR = "kafka/groups/group_coordinator.py"
@@ -35,7 +35,7 @@ CLUSTER_MUTANTS = [
         "    except Unavailable as error:\n        return _not",
         CLUSTER,
         test="tests/kafka/groups/test_stale_coordinator.py::"
-        "test_coordinator_reads_the_journal_before_it_returns_offsets",
+        "test_offset_fetch_sees_commits_made_through_other_brokers",
     ),
     Mutant(
         "a publisher assumes that it wins every slot",
@@ -81,8 +81,8 @@ CLUSTER_MUTANTS = [
     Mutant(
         "a coordinator sends commits without the group's version",
         COORDINATOR,
-        "                    details=details,\n                    version=version,\n",
-        "                    details=details,\n",
+        "                details=details,\n                version=version,\n",
+        "                details=details,\n",
         CLUSTER,
     ),
     Mutant(

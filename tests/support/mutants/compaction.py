@@ -1,6 +1,6 @@
 """Planted bugs in compaction."""
 
-from tests.support.mutants.planting import Mutant
+from tests.support.mutants.runner import Mutant
 from tidings.simulator.clients.compaction_churn import COMPACTION as RUNS
 
 EXTENTS = "core/extents.py"
@@ -43,7 +43,7 @@ _MUTANTS = [
         COMPACTION,
         "        if not result.changed:\n            raise _Superseded\n",
         "",
-        test="tests/engine/upkeep/test_compaction.py::test_compaction_that_another_node_overtook_ends",
+        test="tests/engine/upkeep/test_compaction.py::test_compaction_stops_after_losing_race_to_another_node",
     ),
     Mutant(
         "compaction uses an incomplete key map",

@@ -1,6 +1,6 @@
 """Planted bugs that surface with damaged blobs, permanent outages or short-lived processes."""
 
-from tests.support.mutants.planting import Mutant
+from tests.support.mutants.runner import Mutant
 from tidings.simulator.focused_plans import UPKEEP
 
 DAMAGE_MUTANTS = [

@@ -1,6 +1,6 @@
 """Planted bugs between a producer's request and a consumer's response."""
 
-from tests.support.mutants.planting import Mutant
+from tests.support.mutants.runner import Mutant
 from tidings.simulator.delivery_simulation import DELIVERY
 
 SUBMITTER = "engine/write/submitter.py"
@@ -47,7 +47,7 @@ _MUTANTS = [
         "for position in held_back:",
         "for position in reversed(held_back):",
         test="tests/engine/write/test_refused_batches.py::"
-        "test_r5_holds_back_only_that_producer_epoch_and_partition",
+        "test_r5_holdback_is_per_producer_epoch_and_partition",
     ),
     Mutant(
         "a refusal on arrival hides an earlier one from a queued batch",
@@ -62,7 +62,7 @@ _MUTANTS = [
         "on_same_connection or earlier",
         "earlier",
         test="tests/engine/write/test_refused_batches.py::"
-        "test_r5_late_request_of_a_former_connection_is_not_taken_for_a_resend",
+        "test_r5_delayed_request_on_an_old_connection_is_not_a_retry",
     ),
     Mutant(
         "a producer that has given up on a batch is held back forever",
@@ -76,7 +76,7 @@ _MUTANTS = [
         "kafka/server/authentication.py",
         "return not self._has_ended() and self._inner",
         "return self._inner",
-        test="tests/kafka/security/test_login.py::test_expired_session_cannot_produce_in_a_round",
+        test="tests/kafka/security/test_login.py::test_expired_session_cannot_produce_on_the_fast_path",
     ),
     Mutant(
         "the compiled code takes has_producer from the last batch only",
@@ -84,7 +84,7 @@ _MUTANTS = [
         "*has_producer |= ",
         "*has_producer = ",
         test="tests/kafka/handlers/test_produce_codec.py::"
-        "test_request_has_a_producer_if_any_batch_is_idempotent",
+        "test_has_producer_is_set_if_any_batch_is_idempotent",
     ),
     Mutant(
         "a fetch session forgets a partition that woke it",

@@ -1,6 +1,6 @@
 """Planted bugs in groups with broker-side assignment."""
 
-from tests.support.mutants.planting import Mutant
+from tests.support.mutants.runner import Mutant
 from tidings.simulator.cluster_plan import CLUSTER
 from tidings.simulator.group_simulation import GROUPS
 
@@ -26,7 +26,7 @@ GROUP_MUTANTS = [
         "        self._effects += [Answer(ticket, body), *self._saved()]\n",
         CLUSTER,
         test="tests/core/membership/test_consumer_group.py::"
-        "test_h1_new_member_is_saved_before_it_gets_its_response",
+        "test_h1_new_member_is_saved_before_the_response",
     ),
     Mutant(
         "a silent member of a consumer group keeps its partitions",
@@ -99,6 +99,6 @@ GROUP_MUTANTS = [
         "level >= AMENDED_LEVEL:",
         "level >= EXACT_LEVEL:",
         test="tests/kafka/handlers/test_consumer_groups.py::"
-        "test_group_is_amended_only_if_all_brokers_can_read_amendments",
+        "test_incremental_group_saves_require_the_amendment_format_level",
     ),
 ]

@@ -1,6 +1,6 @@
 """Planted bugs that surface after an operator's mistake."""
 
-from tests.support.mutants.planting import Mutant
+from tests.support.mutants.runner import Mutant
 from tidings.simulator.mistake_simulation import MISTAKES
 
 INTEGRITY_MUTANTS = [
@@ -17,7 +17,7 @@ INTEGRITY_MUTANTS = [
         "        if history or not self._journal.state.page_format.has_segments:\n",
         "        if True:\n",
         test="tests/engine/upkeep/test_trimming.py::"
-        "test_k5_blobs_of_a_history_before_a_restore_are_not_served",
+        "test_k5_blobs_written_before_restore_are_not_served",
     ),
     Mutant(
         "batches are not compared with their checksums",
@@ -46,7 +46,7 @@ INTEGRITY_MUTANTS = [
         "deployment/ownership.py",
         "    if cell is None or (owner is not None and owner.claim == cell):\n",
         "    if True:\n",
-        test="tests/deployment/test_ownership.py::test_empty_store_is_refused_until_it_is_adopted",
+        test="tests/deployment/test_ownership.py::test_empty_blob_store_is_refused_until_adopted",
     ),
     Mutant(
         "a clone of the order store deletes blobs",

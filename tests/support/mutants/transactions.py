@@ -1,6 +1,6 @@
 """Planted bugs in transactions."""
 
-from tests.support.mutants.planting import Mutant
+from tests.support.mutants.runner import Mutant
 from tidings.simulator.clients.transaction_churn import TRANSACTIONS as RUNS
 
 STATE = "core/state.py"
@@ -114,7 +114,7 @@ _MUTANTS = [
         "        if is_exact and claim.number not in (ANY_TRANSACTION, known.number_for(claim)):\n",
         "        if False:\n",
         test="tests/core/test_transactions.py::"
-        "test_t7_late_operation_of_an_older_client_leaves_later_transactions_alone",
+        "test_t7_delayed_operations_do_not_affect_later_transactions",
     ),
     Mutant(
         "a delayed commit of an older client ends the next transaction",
@@ -122,7 +122,7 @@ _MUTANTS = [
         "        return await (self._try(end) if raises_epoch else end())\n",
         "        return await self._try(end)\n",
         test="tests/kafka/handlers/test_transaction_races.py::"
-        "test_late_commit_of_an_older_client_ends_no_later_transaction",
+        "test_delayed_v1_commit_does_not_end_the_next_transaction",
     ),
     Mutant(
         "a recreated topic requires sequence 0 from every producer",
@@ -156,7 +156,7 @@ _MUTANTS = [
         "    return None if known.status is ended else Refused(Reason.NO_TRANSACTION)\n",
         "    return Refused(Reason.NO_TRANSACTION)\n",
         test="tests/core/test_transactions.py::"
-        "test_t6_repeated_end_gets_the_same_answer_and_the_opposite_is_refused",
+        "test_t6_end_transaction_retry_is_idempotent_but_cannot_change_the_outcome",
     ),
     Mutant(
         "an EndTxn overtakes large records",

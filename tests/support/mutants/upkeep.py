@@ -1,6 +1,6 @@
 """Planted bugs in pages, checkpoints, retention and garbage collection."""
 
-from tests.support.mutants.planting import Mutant
+from tests.support.mutants.runner import Mutant
 from tidings.simulator.focused_plans import UPKEEP
 
 TRIMMING = "engine/upkeep/trimming.py"
@@ -145,7 +145,7 @@ UPKEEP_MUTANTS = [
         "CONCURRENT_DELETES_MAX = 16\n",
         "CONCURRENT_DELETES_MAX = 1\n",
         test="tests/engine/upkeep/test_chore.py::"
-        "test_blobs_are_deleted_concurrently_and_one_failure_does_not_block_others",
+        "test_delete_all_runs_concurrently_and_continues_after_failure",
     ),
     Mutant(
         "a small record that arrives during an upload waits for all its retries",
@@ -153,7 +153,7 @@ UPKEEP_MUTANTS = [
         "if blocked.isdisjoint(item.order_keys):",
         "if True:",
         test="tests/engine/write/test_submitter.py::"
-        "test_small_record_does_not_wait_for_the_first_try_to_store_a_large_one",
+        "test_small_record_does_not_wait_for_a_slow_blob_put",
     ),
     Mutant(
         "a page is rewritten without a live section",
@@ -214,7 +214,7 @@ UPKEEP_MUTANTS = [
         "            return condemned.collected_offset\n",
         "            return condemned.sealed_offset\n",
         test="tests/core/test_rewriting.py::"
-        "test_sections_of_a_deleted_topic_are_kept_until_they_are_released",
+        "test_sections_of_a_deleted_topic_are_kept_until_released",
     ),
     Mutant(
         "pages are forgotten before their blobs are deleted",

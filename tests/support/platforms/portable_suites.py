@@ -4,7 +4,7 @@ SUITES = {
     "stores": [
         "stores/test_contract.py",
         "stores/test_folder.py",
-        "stores/files/test_store.py::test_continuously_read_blob_can_be_deleted",
+        "stores/files/test_store.py::test_blob_can_be_deleted_during_concurrent_reads",
         "-k",
         "sqlite or file or folder",
     ],
@@ -13,6 +13,6 @@ SUITES = {
     "served": [
         "kafka/test_serve.py",
         "-k",
-        "sigterm_with_a_client or ctrl_c or what_a_killed_broker or folder_in_use or port_in_use",
+        "closes_client_connections or sigint or survive_sigkill or folder_in_use or port_in_use",
     ],
 }

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import IO
 
-from tests.support.servers import fetched
+from tests.support.servers import dependencies
 from tests.support.servers.ports import free_port
 
 START_TIMEOUT_S = 180.0
@@ -38,11 +38,11 @@ class Broker:
 
 @contextlib.contextmanager
 def tidings(
-    *options: str, advertise: str | None = None, patience_s: float | None = None
+    *options: str, advertise: str | None = None, timeout_s: float | None = None
 ) -> Iterator[Broker]:
     """Run Tidings without retention, in memory unless the options name a folder or a store.
 
-    `patience_s` is the timeout for startup and shutdown, for brokers with much data.
+    `timeout_s` is the timeout for startup and shutdown, for brokers with much data.
     """
     port = free_port()
     command = [sys.executable, "-m", "tidings", "serve", "--port", str(port)]
@@ -51,7 +51,7 @@ def tidings(
         command.append("--memory")
     if advertise:
         command += ["--advertise", advertise]
-    with _running(command, port, patience_s) as broker:
+    with _running(command, port, timeout_s) as broker:
         yield broker
 
 
@@ -60,11 +60,11 @@ def kafka(
     *,
     advertise: str | None = None,
     settings: Sequence[str] = (),
-    formatted: Sequence[str] = (),
+    format_options: Sequence[str] = (),
     more_listeners: Sequence[str] = (),
-    kept: Path | None = None,
+    data_folder: Path | None = None,
     heap: str = HEAP,
-    patience_s: float | None = None,
+    timeout_s: float | None = None,
     is_measured: bool = True,
     version: str | None = None,
 ) -> Iterator[Broker]:
@@ -74,20 +74,20 @@ def kafka(
         advertise: The advertised HOST:PORT.
         settings: Additional properties, such as `log.flush.interval.messages=1`.
         more_listeners: Additional listeners, such as `SASL_PLAINTEXT://127.0.0.1:9093`.
-        formatted: Additional options of `kafka-storage format`, such as initial users.
-        kept: A data folder that outlives the broker, for restarts.
+        format_options: Additional options of `kafka-storage format`, such as initial users.
+        data_folder: A data folder that outlives the broker, for restarts.
         heap: The JVM's maximum heap option.
-        patience_s: See `tidings`.
+        timeout_s: See `tidings`.
         is_measured: Whether to use the JVM's defaults instead of options for fast startup.
-        version: A release other than the default of `fetched.kafka_jars`.
+        version: A release other than the default of `dependencies.kafka_jars`.
 
     Raises:
-        Missing: See `fetched.kafka_jars`.
+        Missing: See `dependencies.kafka_jars`.
     """
-    jars = ["-cp", f"{fetched.kafka_jars(version)}/*"]
-    java = fetched.java(heap, *jars, is_measured=is_measured)
+    jars = ["-cp", f"{dependencies.kafka_jars(version)}/*"]
+    java = dependencies.java(heap, *jars, is_measured=is_measured)
     with tempfile.TemporaryDirectory(prefix="tidings-kafka-") as temporary:
-        folder = str(kept or temporary)
+        folder = str(data_folder or temporary)
         port = free_port()
         properties = Path(folder) / "server.properties"
         defaults = _kafka_properties(folder, port, advertise or f"127.0.0.1:{port}", more_listeners)
@@ -96,14 +96,14 @@ def kafka(
         identity = ["--cluster-id", "AAAAAAAAAAAAAAAAAAAAAA", "--config", str(properties)]
         identity.append("--ignore-formatted")
         format_command = [
-            *fetched.java(*jars),
+            *dependencies.java(*jars),
             "kafka.tools.StorageTool",
             "format",
             *identity,
-            *formatted,
+            *format_options,
         ]
         subprocess.run(format_command, check=True, capture_output=True, timeout=START_TIMEOUT_S)
-        with _running([*java, "kafka.Kafka", str(properties)], port, patience_s) as broker:
+        with _running([*java, "kafka.Kafka", str(properties)], port, timeout_s) as broker:
             yield broker
 
 
@@ -139,11 +139,11 @@ def kfake(folder: str | None = None, *, certificate: Path | None = None) -> Iter
     `certificate` is a file with a certificate and its key, and enables TLS.
 
     Raises:
-        Missing: See `fetched.kfake`.
+        Missing: See `dependencies.kfake`.
     """
     port = free_port()
     tls_options = ["-certificate", str(certificate)] if certificate else []
-    command = [str(fetched.kfake()), *tls_options, str(port)]
+    command = [str(dependencies.kfake()), *tls_options, str(port)]
     if folder:
         command.append(folder)
     with _running(command, port) as broker:
@@ -155,30 +155,28 @@ def tansu() -> Iterator[Broker]:
     """Run Tansu in memory.
 
     Raises:
-        Missing: See `fetched.tansu`.
+        Missing: See `dependencies.tansu`.
     """
     port = free_port()
     url = f"tcp://127.0.0.1:{port}"
     listeners = ["--listener-url", url, "--advertised-listener-url", url]
     storage = ["--storage-engine", "memory://tansu/"]
-    with _running([str(fetched.tansu()), "broker", *listeners, *storage], port) as broker:
+    with _running([str(dependencies.tansu()), "broker", *listeners, *storage], port) as broker:
         yield broker
 
 
 @contextlib.contextmanager
-def _running(
-    command: Sequence[str], port: int, patience_s: float | None = None
-) -> Iterator[Broker]:
+def _running(command: Sequence[str], port: int, timeout_s: float | None = None) -> Iterator[Broker]:
     with tempfile.TemporaryFile() as output:
         started_s = time.perf_counter()
         process = subprocess.Popen(
             command, stdout=output, stderr=subprocess.STDOUT, env=_environment_with_bytecode_cache()
         )
         try:
-            _await_port(process, port, output, patience_s or START_TIMEOUT_S)
+            _await_port(process, port, output, timeout_s or START_TIMEOUT_S)
             yield Broker(f"127.0.0.1:{port}", process, started_s)
         finally:
-            _stop(process, patience_s or STOP_TIMEOUT_S)
+            _stop(process, timeout_s or STOP_TIMEOUT_S)
 
 
 def _environment_with_bytecode_cache() -> dict[str, str]:
@@ -192,9 +190,9 @@ def _environment_with_bytecode_cache() -> dict[str, str]:
 
 
 def _await_port(
-    process: subprocess.Popen[bytes], port: int, output: IO[bytes], patience_s: float
+    process: subprocess.Popen[bytes], port: int, output: IO[bytes], timeout_s: float
 ) -> None:
-    deadline = time.monotonic() + patience_s  # noqa: TID251 -- a real process, in real time
+    deadline = time.monotonic() + timeout_s  # noqa: TID251 -- a real process, in real time
     while True:
         with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port)):
             return
@@ -206,10 +204,10 @@ def _await_port(
         time.sleep(_POLL_S)
 
 
-def _stop(process: subprocess.Popen[bytes], patience_s: float) -> None:
+def _stop(process: subprocess.Popen[bytes], timeout_s: float) -> None:
     process.terminate()
     try:
-        process.wait(patience_s)
+        process.wait(timeout_s)
     except subprocess.TimeoutExpired:
         process.kill()
         process.wait()

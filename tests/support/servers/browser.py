@@ -98,7 +98,7 @@ class Browser:
         os.close(self._in)
         os.close(self._out)
 
-    def look(self, *, width: int = 1200, height: int = 900, dark: bool = False) -> None:
+    def set_display(self, *, width: int = 1200, height: int = 900, dark: bool = False) -> None:
         """Set the window size and the preferred color scheme."""
         self._call(
             "Emulation.setDeviceMetricsOverride",
@@ -137,7 +137,7 @@ class Browser:
         self._call("Input.dispatchKeyEvent", type="keyDown", **key_event)
         self._call("Input.dispatchKeyEvent", type="keyUp", **key_event)
 
-    def complaints(self) -> list[str]:
+    def logged_errors(self) -> list[str]:
         """Return the page's exceptions and log messages since it was opened."""
         self.run("0")  # flush earlier events
         messages = []

@@ -12,10 +12,10 @@ class Page:
 
     def __init__(self, browser: Browser, url: str, **display: object) -> None:
         self.browser = browser
-        browser.look(**display)  # type: ignore[arg-type]
+        browser.set_display(**display)  # type: ignore[arg-type]
         browser.visit(url)
 
-    def sees(self, expression: str) -> object:
+    def wait_for(self, expression: str) -> object:
         """Wait until a JavaScript expression is truthy, and return its value."""
         return self.browser.run(f"""new Promise((resolve, reject) => {{
           const deadline = performance.now() + {WAIT_TIMEOUT_MS};
@@ -28,32 +28,32 @@ class Page:
           poll();
         }})""")
 
-    def sees_text(self, text: str) -> None:
+    def wait_for_text(self, text: str) -> None:
         """Wait until `text` is visible."""
-        self.sees(f"document.body.innerText.includes({json.dumps(text)})")
+        self.wait_for(f"document.body.innerText.includes({json.dumps(text)})")
 
     def click(self, text: str) -> None:
         """Wait for an element with this text, and click it."""
         element = f"""[...document.querySelectorAll("button, a, summary")].findLast(
             (each) => each.innerText.trim() === {json.dumps(text)} && each.checkVisibility())"""
-        self.sees(f"(({element}).click(), true)")
+        self.wait_for(f"(({element}).click(), true)")
 
     def click_label(self, text: str) -> None:
         """Click on the field with this label."""
         labels = "[...document.querySelectorAll('label')]"
         has_text = f"(each) => each.innerText.trim() === {json.dumps(text)}"
-        self.sees(f"({labels}.find({has_text}).click(), true)")
+        self.wait_for(f"({labels}.find({has_text}).click(), true)")
 
     def choose(self, label: str, text: str) -> None:
         """Select the option `text` in the drop-down list with this label."""
         select = f"document.querySelector('select[aria-label=\\'{label}\\']')"
         option = f"[...{select}.options].find((each) => each.text === {json.dumps(text)})"
         change = f"{select}.dispatchEvent(new Event('change'))"
-        self.sees(f"(({option}).selected = true, {change}, true)")
+        self.wait_for(f"(({option}).selected = true, {change}, true)")
 
     def type(self, selector: str, text: str) -> None:
         """Replace the text of an input."""
-        self.sees(f"""(() => {{
+        self.wait_for(f"""(() => {{
           const input = document.querySelector({json.dumps(selector)});
           input.value = {json.dumps(text)};
           return input.dispatchEvent(new Event("input", {{ bubbles: true }}));

@@ -15,7 +15,7 @@ from typing import Any
 from urllib.parse import quote, urlencode
 
 WAIT_TIMEOUT_S = 60.0
-OWN_PAGE = {"X-Tidings-Console": "1"}
+CSRF_HEADER = {"X-Tidings-Console": "1"}
 
 
 class Console:
@@ -24,7 +24,7 @@ class Console:
     def __init__(self, url: str) -> None:
         self.url = url
 
-    def ask(
+    def request(
         self,
         path: str,
         query: dict[str, object] | None = None,
@@ -36,7 +36,7 @@ class Console:
         """Send a request; return the response's status and body."""
         url = f"{self.url}{quote(path)}?{urlencode(query or {})}"
         data = None if body is None else json.dumps(body).encode()
-        headers = (OWN_PAGE if method != "GET" else {}) if headers is None else headers
+        headers = (CSRF_HEADER if method != "GET" else {}) if headers is None else headers
         request = urllib.request.Request(url, data, headers, method=method)
         try:
             with urllib.request.urlopen(request, timeout=WAIT_TIMEOUT_S) as response:
@@ -47,15 +47,15 @@ class Console:
 
     def get(self, path: str, **query: object) -> Any:
         """Send a GET request and return its body."""
-        return self._checked_json(self.ask(f"/api/{path}", query))
+        return self._checked_json(self.request(f"/api/{path}", query))
 
     def send(self, method: str, path: str, body: object = None, **query: object) -> Any:
         """Send a request that changes state."""
-        return self._checked_json(self.ask(f"/api/{path}", query, method=method, body=body))
+        return self._checked_json(self.request(f"/api/{path}", query, method=method, body=body))
 
     def lines(self, topic: str, **query: object) -> tuple[list[Any], dict[str, Any]]:
         """Return the records of a search, and its final status line."""
-        status, body = self.ask(f"/api/topics/{topic}/records", query)
+        status, body = self.request(f"/api/topics/{topic}/records", query)
         assert status == 200, body
         lines = [json.loads(line) for line in body.splitlines()]
         return [line for line in lines if "offset" in line], lines[-1]

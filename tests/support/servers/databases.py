@@ -21,8 +21,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import IO
 
-from tests.support.servers import distant_s3, fetched
-from tests.support.servers.fetched import Missing
+from tests.support.servers import dependencies, distant_s3
+from tests.support.servers.dependencies import Missing
 from tests.support.servers.hosts import LOOPBACK, Host
 from tests.support.servers.ports import free_port
 
@@ -179,7 +179,7 @@ def _process_tree(process: int) -> list[int]:
     return processes
 
 
-def end_children() -> None:
+def kill_descendants() -> None:
     """Kill all remaining descendants of this process."""
     for process in _process_tree(os.getpid())[1:]:
         with contextlib.suppress(ProcessLookupError):
@@ -220,7 +220,7 @@ def postgres(*settings: str, on: Host = LOOPBACK) -> Iterator[Server]:
     Raises:
         Missing: It is not installed.
     """
-    programs = _postgres_programs()
+    programs = postgres_bin_folder()
     # PostgreSQL refuses to run as root.
     user = "postgres" if os.geteuid() == 0 else None
     with _folder(user) as folder, tempfile.TemporaryFile() as output:
@@ -241,7 +241,7 @@ def postgres(*settings: str, on: Host = LOOPBACK) -> Iterator[Server]:
 @contextlib.contextmanager
 def postgres_replica(primary: Server) -> Iterator[Server]:
     """Run a streaming replica of a PostgreSQL on loopback. `pg_promote()` promotes it."""
-    programs = _postgres_programs()
+    programs = postgres_bin_folder()
     user = "postgres" if os.geteuid() == 0 else None
     with _folder(user) as folder, tempfile.TemporaryFile() as output:
         data, port = folder / "data", free_port()
@@ -273,14 +273,14 @@ def postgres_url(address: str) -> str:
     return f"postgres://tidings@{address}/postgres?sslmode=disable"
 
 
-def _postgres_programs() -> Path:
+def postgres_bin_folder() -> Path:
     servers = sorted(
         Path("/usr/lib/postgresql").glob("*/bin/postgres"),
         key=lambda path: int(path.parts[-3]),
     )
     if servers:
         return servers[-1].parent
-    return Path(fetched.program("postgres")).parent
+    return Path(dependencies.find_program("postgres")).parent
 
 
 def _initdb(programs: Path, data: Path, user: str | None) -> None:
@@ -303,7 +303,7 @@ def pgbouncer(address: str, *, size: int = 2) -> Iterator[Server]:
     Raises:
         Missing: It is not installed.
     """
-    program = fetched.program("pgbouncer")
+    program = dependencies.find_program("pgbouncer")
     user = "postgres" if os.geteuid() == 0 else None
     host, _, server_port = address.partition(":")
     with _folder(user) as folder, tempfile.TemporaryFile() as output:
@@ -363,7 +363,7 @@ def etcd_cluster(
     Raises:
         Missing: It is not installed, or cannot be built.
     """
-    program = str(fetched.current_etcd()) if is_current else fetched.program("etcd")
+    program = str(dependencies.current_etcd()) if is_current else dependencies.find_program("etcd")
     hosts = on or [LOOPBACK] * member_count
     names = [f"member{number}" for number in range(member_count)]
     peers = [f"http://{host.address}:{free_port()}" for host in hosts]
@@ -404,9 +404,9 @@ def s3(*options: str, on: Host = LOOPBACK) -> Iterator[Server]:
     `options` are versitygw's global options, such as `--cert=FILE`.
 
     Raises:
-        Missing: See `fetched.versitygw`.
+        Missing: See `dependencies.versitygw`.
     """
-    program = fetched.versitygw()
+    program = dependencies.versitygw()
     with _folder(None) as folder, tempfile.TemporaryFile() as output:
         buckets, sidecar = folder / "buckets", folder / "sidecar"
         (buckets / S3_BUCKET).mkdir(parents=True)
@@ -458,9 +458,9 @@ def azure() -> Iterator[Server]:
     """Run the Azure Blob Storage emulator Azurite in memory, with one container.
 
     Raises:
-        Missing: See `fetched.azurite`.
+        Missing: See `dependencies.azurite`.
     """
-    command = [fetched.program("node"), str(fetched.azurite())]
+    command = [dependencies.find_program("node"), str(dependencies.azurite())]
     port = free_port()
     command += ["--blobHost=127.0.0.1", f"--blobPort={port}", "--inMemoryPersistence"]
     command += ["--skipApiVersionCheck", "--disableTelemetry", "--silent"]
@@ -508,7 +508,14 @@ def make_certificate(folder: Path) -> tuple[Path, Path]:
         Missing: openssl is not installed.
     """
     cert, key = folder / "cert", folder / "key"
-    command = [fetched.program("openssl"), "req", "-x509", "-newkey", "rsa:2048", "-nodes"]
+    command = [
+        dependencies.find_program("openssl"),
+        "req",
+        "-x509",
+        "-newkey",
+        "rsa:2048",
+        "-nodes",
+    ]
     command += ["-days", "2", "-subj", "/CN=tidings", "-addext", "subjectAltName=IP:127.0.0.1"]
     # Some clients reject a CA certificate as a server certificate.
     command += ["-addext", "basicConstraints=critical,CA:FALSE"]

@@ -1,8 +1,8 @@
 """Simulates several hosts with network namespaces, and links between them that can be cut.
 
-Wrap a program with `alone` to run it in private namespaces. The kernel removes its processes and
-hosts when it exits for any reason. Inside, `Network` creates hosts on one bridge, to which the
-program is also connected.
+Wrap a program with `in_namespaces` to isolate it. The kernel removes its processes and hosts when
+it exits for any reason. Inside, `Network` creates hosts on one bridge, to which the program is also
+connected.
 
 A link is cut by giving the sender a wrong hardware address for the receiver. Packets are then
 dropped silently, and connections stay open.
@@ -35,7 +35,7 @@ LOOPBACK = Host("127.0.0.1")
 """The local host, which needs no `Network`."""
 
 
-def alone(command: Sequence[str]) -> list[str]:
+def in_namespaces(command: Sequence[str]) -> list[str]:
     """Wrap `command` in namespaces in which it can create a `Network`.
 
     The command cannot see outside processes. Its children are killed when it exits, and it is
@@ -47,13 +47,16 @@ def alone(command: Sequence[str]) -> list[str]:
     return ["unshare", *as_root, *namespaces, *command]
 
 
-def why_not() -> str | None:
+def namespaces_unavailable_reason() -> str | None:
     """Return the reason why network namespaces are unavailable, or None if they work."""
     try:
         # Try everything that `Network` needs: a mount, a bridge and another namespace.
         probe = "mount -t tmpfs none /run && ip link add try type bridge && ip netns add try"
         subprocess.run(
-            alone(["sh", "-c", probe]), check=True, capture_output=True, timeout=START_TIMEOUT_S
+            in_namespaces(["sh", "-c", probe]),
+            check=True,
+            capture_output=True,
+            timeout=START_TIMEOUT_S,
         )
     except FileNotFoundError as error:
         return f"{error.filename} is not installed; Debian has it in util-linux"
@@ -64,12 +67,12 @@ def why_not() -> str | None:
 
 
 class Network:
-    """Hosts on one bridge. The program must have been started with `alone`."""
+    """Hosts on one bridge. The program must have been started with `in_namespaces`."""
 
     def __init__(self) -> None:
         """Create a network whose only host is `here`."""
         if any(name != "lo" for _, name in socket.if_nameindex()):
-            raise AssertionError("this is a real network: start the program with `alone`")
+            raise AssertionError("this is a real network: start the program with `in_namespaces`")
         # Namespace names are files in /run, so a private mount hides them from other processes.
         _run("mount", "-t", "tmpfs", "none", "/run")
         self._interfaces: dict[Host, tuple[list[str], str]] = {}
@@ -101,7 +104,7 @@ class Network:
         """Drop packets from `sender` to `receiver`. The reverse direction is unaffected."""
         self._set_neighbor(sender, receiver, _UNUSED_MAC)
 
-    def mend(self, sender: Host, receiver: Host) -> None:
+    def restore(self, sender: Host, receiver: Host) -> None:
         """Restore the link from `sender` to `receiver`."""
         self._set_neighbor(sender, receiver, _mac_address(receiver))
 
@@ -110,8 +113,8 @@ class Network:
         self._interfaces[host] = ip, interface
         for other in self._interfaces:
             if other != host:
-                self.mend(host, other)
-                self.mend(other, host)
+                self.restore(host, other)
+                self.restore(other, host)
 
     def _set_neighbor(self, sender: Host, receiver: Host, mac_address: str) -> None:
         ip, interface = self._interfaces[sender]

@@ -77,7 +77,7 @@ def show_connectivity() -> None:
     show("whole")
     network.cut(hosts["one"], hosts["two"])
     show("cut")
-    network.mend(hosts["one"], hosts["two"])
+    network.restore(hosts["one"], hosts["two"])
     show("mended")
 
 
@@ -94,7 +94,7 @@ def show_silent_cut() -> None:
             connection.recv(1)
         except TimeoutError:
             print("silence")  # noqa: T201
-        network.mend(remote, network.here)
+        network.restore(remote, network.here)
         connection.settimeout(20.0)
         print(connection.recv(1).decode())  # noqa: T201
 

@@ -17,16 +17,16 @@ from typing import ParamSpec
 import pytest
 
 from tests import ROOT
-from tests.support.servers.fetched import Missing
-from tests.support.servers.hosts import alone, why_not
-from tests.support.servers.obtaining import needed
+from tests.support.servers.dependencies import Missing
+from tests.support.servers.hosts import in_namespaces, namespaces_unavailable_reason
+from tests.support.servers.skipping import skip_if_missing
 
 P = ParamSpec("P")
 
 _SKIPPED = 77
 _CLOUD_VARIABLES = ("AWS_", "AZURE_", "GOOGLE_")
 
-_unavailable_reason = functools.cache(why_not)
+_unavailable_reason = functools.cache(namespaces_unavailable_reason)
 
 
 def isolated(function: Callable[P, None]) -> Callable[P, None]:
@@ -34,7 +34,7 @@ def isolated(function: Callable[P, None]) -> Callable[P, None]:
 
     @functools.wraps(function)
     def run(*arguments: P.args, **keywords: P.kwargs) -> None:
-        with needed():
+        with skip_if_missing():
             if reason := _unavailable_reason():
                 raise Missing(reason)
         call = function.__module__, function.__name__, pickle.dumps((arguments, keywords))
@@ -43,7 +43,7 @@ def isolated(function: Callable[P, None]) -> Callable[P, None]:
             variables["AWS_CONFIG_FILE"] = f"{empty}/config"
             variables["AWS_EC2_METADATA_DISABLED"] = "true"
             result = subprocess.run(
-                alone([sys.executable, "-m", __spec__.name]),
+                in_namespaces([sys.executable, "-m", __spec__.name]),
                 input=pickle.dumps(call),
                 capture_output=True,
                 cwd=ROOT,

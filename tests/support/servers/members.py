@@ -10,7 +10,7 @@ from tests.support.servers.databases import Server
 from tests.support.servers.ports import free_port
 
 
-def member(stack: contextlib.ExitStack, options: Sequence[str]) -> Server:
+def cluster_member(stack: contextlib.ExitStack, options: Sequence[str]) -> Server:
     """Return a broker that has not been started.
 
     Args:

@@ -11,13 +11,13 @@ NAME = "failing disk"
 
 
 class FailingDisk(apsw.VFS):
-    """A VFS whose failure mode can be changed at any time through `mood`."""
+    """A VFS whose failure mode can be changed at any time through `failure`."""
 
     def __init__(self) -> None:
         super().__init__(NAME, "")
         # "full" and "broken" fail writes, "sync" fails syncs, and "memory" fails writes to the main
         # file. An empty string fails nothing.
-        self.mood = ""
+        self.failure = ""
         # The errors that the next reads raise.
         self.read_errors: list[apsw.Error] = []
 
@@ -39,16 +39,16 @@ class FailingFile(apsw.VFSFile):
         return super().xRead(amount, offset)
 
     def xWrite(self, data: bytes, offset: int) -> None:
-        if self._disk.mood == "memory" and self._is_main:
+        if self._disk.failure == "memory" and self._is_main:
             raise apsw.NoMemError("as the test says")
-        if self._disk.mood == "full":
+        if self._disk.failure == "full":
             raise apsw.FullError("as the test says")
-        if self._disk.mood == "broken":
+        if self._disk.failure == "broken":
             raise apsw.IOError("as the test says")
         super().xWrite(data, offset)
 
     def xSync(self, flags: int) -> None:
-        if self._disk.mood == "sync":
+        if self._disk.failure == "sync":
             error = apsw.IOError("as the test says")
             error.extendedresult = apsw.SQLITE_IOERR_FSYNC  # type: ignore[attr-defined] # see apsw
             raise error

@@ -1,6 +1,6 @@
 """A disk with a write cache, whose unsynced data can be lost in a power failure.
 
-Each instance serves one process. `end_life` produces the files that the next process sees.
+Each instance serves one process. `crash` produces the files that the next process sees.
 """
 
 import random
@@ -27,11 +27,11 @@ class LossyDisk(apsw.VFS):
 
     def __init__(self, cached: Path, durable: Path) -> None:
         super().__init__(NAME, "")
-        self.seen, self.kept = cached, durable
+        self.cached, self.durable = cached, durable
         # The writes to each file since its last sync.
         self.unsynced: dict[str, list[Write]] = {}
         # Called with "write" before a write, and "sync" and "synced" around a sync; may raise.
-        self.tell: Callable[[str], None] = lambda _: None
+        self.on_event: Callable[[str], None] = lambda _: None
 
     def xOpen(self, name: str | apsw.URIFilename | None, flags: list[int]) -> "LossyFile":
         return LossyFile(self, name, flags)
@@ -39,9 +39,9 @@ class LossyDisk(apsw.VFS):
     def xDelete(self, filename: str, syncdir: bool) -> None:
         super().xDelete(filename, syncdir)
         self.unsynced.pop(Path(filename).name, None)
-        (self.kept / Path(filename).name).unlink(missing_ok=True)
+        (self.durable / Path(filename).name).unlink(missing_ok=True)
 
-    def end_life(self, next_cached: Path, next_durable: Path, rng: random.Random | None) -> None:
+    def crash(self, next_cached: Path, next_durable: Path, rng: random.Random | None) -> None:
         """Simulate a kill, or with `rng` a power loss.
 
         Any subset of the unsynced sectors may have reached the disk.
@@ -49,10 +49,11 @@ class LossyDisk(apsw.VFS):
         if rng is not None:
             for name, writes in self.unsynced.items():
                 apply_writes(
-                    self.kept / name, [part for write in writes for part in torn_write(write, rng)]
+                    self.durable / name,
+                    [part for write in writes for part in torn_write(write, rng)],
                 )
-        shutil.copytree(self.kept, next_durable)
-        shutil.copytree(self.seen if rng is None else self.kept, next_cached)
+        shutil.copytree(self.durable, next_durable)
+        shutil.copytree(self.cached if rng is None else self.durable, next_cached)
         # SQLite recreates this file after every crash.
         for shared in next_cached.glob("*-shm"):
             shared.unlink()
@@ -71,7 +72,7 @@ class LossyFile(apsw.VFSFile):
         self._disk.unsynced.setdefault(self._name, []).append(write)
 
     def xWrite(self, data: bytes, offset: int) -> None:
-        self._disk.tell("write")
+        self._disk.on_event("write")
         super().xWrite(data, offset)
         self._record_write((offset, bytes(data)))
 
@@ -82,9 +83,9 @@ class LossyFile(apsw.VFSFile):
     def xSync(self, _flags: int) -> None:
         # Linux marks the pages as clean even if the sync fails.
         writes = self._disk.unsynced.pop(self._name, [])
-        self._disk.tell("sync")
-        apply_writes(self._disk.kept / self._name, writes)
-        self._disk.tell("synced")
+        self._disk.on_event("sync")
+        apply_writes(self._disk.durable / self._name, writes)
+        self._disk.on_event("synced")
 
 
 def torn_write(write: Write, rng: random.Random) -> list[Write]:

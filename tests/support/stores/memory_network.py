@@ -16,10 +16,10 @@ LATENCY_S_MAX = 0.05
 class MemoryNetwork:
     """Delivers messages with delay, reordering, duplication and loss."""
 
-    def __init__(self, seed: int, *, loss: float = 0, doubling: float = 0) -> None:
+    def __init__(self, seed: int, *, loss: float = 0, duplication: float = 0) -> None:
         self._rng = Random(f"{seed}/network")
         self._loss = loss
-        self._duplication = doubling
+        self._duplication = duplication
         self.nodes: dict[str, PeersNode] = {}
 
     def send(self, source: str, target: str, message: bytes) -> None:
@@ -91,7 +91,7 @@ class OmitsOwnNodeId(MemoryNetwork):
 
 
 @caught_by("messages_arrive_as_they_were_sent")
-class SendsText(MemoryNetwork):
+class DecodesMessagesAsText(MemoryNetwork):
     def send(self, source: str, target: str, message: bytes) -> None:
         super().send(source, target, message.decode(errors="replace").encode())
 

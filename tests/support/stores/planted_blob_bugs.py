@@ -16,10 +16,10 @@ MakeClients = Callable[[int, int], Sequence[BlobStore]]
 BUGS: list[tuple[str, str, MakeClients]] = []
 """The check that must catch each bug, the bug's name, and the store."""
 
-B = TypeVar("B", bound=type["Planted"])
+B = TypeVar("B", bound=type["BuggyBlobStore"])
 
 
-class Planted(MemoryBlobStore):
+class BuggyBlobStore(MemoryBlobStore):
     """The base class of the buggy in-memory stores."""
 
     @classmethod
@@ -36,7 +36,7 @@ def caught_by(check: str) -> Callable[[B], B]:
 
 
 @caught_by("blob_that_was_never_put_is_missing")
-class FindsByPrefix(Planted):
+class FindsByPrefix(BuggyBlobStore):
     async def get(self, name: str) -> bytes | None:
         return next(
             (data for stored_name, data in self._blobs.items() if stored_name.startswith(name)),
@@ -45,19 +45,19 @@ class FindsByPrefix(Planted):
 
 
 @caught_by("blob_that_was_never_put_is_missing")
-class ReturnsEmptyBytesForMissingBlob(Planted):
+class ReturnsEmptyBytesForMissingBlob(BuggyBlobStore):
     async def get(self, name: str) -> bytes | None:
         return self._blobs.get(name, b"")
 
 
 @caught_by("blob_is_found_by_its_writer")
-class AcknowledgesPutEarly(Planted):
+class AcknowledgesPutEarly(BuggyBlobStore):
     async def put(self, name: str, data: bytes) -> None:
         asyncio.get_running_loop().call_soon(self._blobs.__setitem__, name, data)
 
 
 @caught_by("blob_is_found_by_its_writer")
-class CachesMisses(Planted):
+class CachesMisses(BuggyBlobStore):
     def __init__(self) -> None:
         super().__init__()
         self._missing: dict[str, None] = {}
@@ -70,13 +70,13 @@ class CachesMisses(Planted):
 
 
 @caught_by("second_put_leaves_one_whole_version")
-class OverwritesWithoutTruncating(Planted):
+class OverwritesWithoutTruncating(BuggyBlobStore):
     async def put(self, name: str, data: bytes) -> None:
         self._blobs[name] = data + self._blobs.get(name, b"")[len(data) :]
 
 
 @caught_by("blob_is_found_by_every_other_client")
-class IsolatesClients(Planted):
+class IsolatesClients(BuggyBlobStore):
     @classmethod
     def clients(cls, count: int, _seed: int) -> Sequence[BlobStore]:
         return [cls() for _ in range(count)]
@@ -102,31 +102,31 @@ BUGS.append(
 
 
 @caught_by("blob_that_is_put_again_stays")
-class AppendsOnSecondPut(Planted):
+class AppendsOnSecondPut(BuggyBlobStore):
     async def put(self, name: str, data: bytes) -> None:
         self._blobs[name] = self._blobs.get(name, b"") + data
 
 
 @caught_by("blobs_of_every_size_come_back_byte_for_byte")
-class CutsBlobs(Planted):
+class TruncatesBlobs(BuggyBlobStore):
     async def put(self, name: str, data: bytes) -> None:
         await super().put(name, data[:65_535])
 
 
 @caught_by("blobs_of_every_size_come_back_byte_for_byte")
-class TreatsEmptyBlobAsMissing(Planted):
+class TreatsEmptyBlobAsMissing(BuggyBlobStore):
     async def get(self, name: str) -> bytes | None:
         return self._blobs.get(name) or None
 
 
 @caught_by("blobs_of_every_size_come_back_byte_for_byte")
-class StripsTrailingWhitespace(Planted):
+class StripsTrailingWhitespace(BuggyBlobStore):
     async def put(self, name: str, data: bytes) -> None:
         await super().put(name, data.rstrip())
 
 
 @caught_by("blobs_of_different_names_are_different")
-class NormalizesNames(Planted):
+class NormalizesNames(BuggyBlobStore):
     async def put(self, name: str, data: bytes) -> None:
         self._blobs[unicodedata.normalize("NFC", name)] = data
 
@@ -135,7 +135,7 @@ class NormalizesNames(Planted):
 
 
 @caught_by("blob_that_is_deleted_while_it_is_read_is_whole_or_missing")
-class ReadsInTwoSteps(Planted):
+class ReadsInTwoSteps(BuggyBlobStore):
     async def get(self, name: str) -> bytes | None:
         half = len(self._blobs.get(name, b"")) // 2
         begin = await self.get_range(name, 0, half)
@@ -145,33 +145,33 @@ class ReadsInTwoSteps(Planted):
 
 
 @caught_by("ranges_are_slices_of_the_blob")
-class TreatsSizeAsEnd(Planted):
+class TreatsSizeAsEnd(BuggyBlobStore):
     async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
         data = self._blobs.get(name)
         return None if data is None else data[position:size_bytes]
 
 
 @caught_by("ranges_are_slices_of_the_blob")
-class PadsRanges(Planted):
+class PadsRanges(BuggyBlobStore):
     async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
         data = await super().get_range(name, position, size_bytes)
         return None if data is None else data.ljust(min(size_bytes, 100), b"\0")
 
 
 @caught_by("range_of_a_missing_blob_is_missing")
-class ReturnsEmptyRangeForMissingBlob(Planted):
+class ReturnsEmptyRangeForMissingBlob(BuggyBlobStore):
     async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
         return self._blobs.get(name, b"")[position : position + size_bytes]
 
 
 @caught_by("blob_that_is_deleted_stays_gone")
-class DeletesNothing(Planted):
+class DeletesNothing(BuggyBlobStore):
     async def delete(self, name: str) -> None:
         pass
 
 
 @caught_by("blob_that_is_deleted_stays_gone")
-class DeletesByPrefix(Planted):
+class DeletesByPrefix(BuggyBlobStore):
     async def delete(self, name: str) -> None:
         self._blobs = {
             stored_name: data
@@ -181,12 +181,12 @@ class DeletesByPrefix(Planted):
 
 
 @caught_by("blob_that_is_deleted_stays_gone")
-class DeletesDespiteCanDeleteFalse(Planted):
+class DeletesDespiteCanDeleteFalse(BuggyBlobStore):
     can_delete = False
 
 
 @caught_by("blob_that_is_deleted_stays_gone")
-class ServesRangesOfDeletedBlobs(Planted):
+class ServesRangesOfDeletedBlobs(BuggyBlobStore):
     def __init__(self) -> None:
         super().__init__()
         self._undeleted: dict[str, bytes] = {}
@@ -201,19 +201,19 @@ class ServesRangesOfDeletedBlobs(Planted):
 
 
 @caught_by("blob_may_be_deleted_twice_or_never_have_been")
-class FailsToDeleteMissingBlob(Planted):
+class FailsToDeleteMissingBlob(BuggyBlobStore):
     async def delete(self, name: str) -> None:
         del self._blobs[name]
 
 
 @caught_by("store_with_a_blob_is_not_empty")
-class CountsOnlyOneFolder(Planted):
+class CountsOnlyOneFolder(BuggyBlobStore):
     async def is_empty(self) -> bool:
         return not any(name.startswith("data/") for name in self._blobs)
 
 
 @caught_by("deletes_that_race_are_linearizable")
-class DeletesLater(Planted):
+class DeletesLater(BuggyBlobStore):
     async def delete(self, name: str) -> None:
         async def later() -> None:
             await asyncio.sleep(0.003)
@@ -227,7 +227,7 @@ class DeletesLater(Planted):
 
 
 @caught_by("deletes_that_race_are_linearizable")
-class PutsInTwoSteps(Planted):
+class PutsInTwoSteps(BuggyBlobStore):
     async def put(self, name: str, data: bytes) -> None:
         self._blobs[name] = data[:3]
         await asyncio.sleep(0.003)
@@ -235,7 +235,7 @@ class PutsInTwoSteps(Planted):
 
 
 @caught_by("puts_and_gets_that_race_are_linearizable")
-class ServesStaleRanges(Planted):
+class ServesStaleRanges(BuggyBlobStore):
     def __init__(self) -> None:
         super().__init__()
         self._old: dict[str, bytes] = {}
@@ -248,7 +248,7 @@ class ServesStaleRanges(Planted):
 
 
 @caught_by("puts_and_gets_that_race_are_linearizable")
-class WritesInTwoSteps(Planted):
+class WritesInTwoSteps(BuggyBlobStore):
     async def put(self, name: str, data: bytes) -> None:
         self._blobs[name] = data[:3]
         await asyncio.sleep(0.003)
@@ -256,7 +256,7 @@ class WritesInTwoSteps(Planted):
 
 
 @caught_by("puts_and_gets_that_race_are_linearizable")
-class DeletesBeforeSecondPut(Planted):
+class DeletesBeforeSecondPut(BuggyBlobStore):
     async def put(self, name: str, data: bytes) -> None:
         self._blobs.pop(name, None)
         await asyncio.sleep(0.003)

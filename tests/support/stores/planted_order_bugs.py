@@ -18,10 +18,10 @@ MakeClients = Callable[[int, int], Sequence[OrderStore]]
 BUGS: list[tuple[str, str, MakeClients]] = []
 """The check that must catch each bug, the bug's name, and the store."""
 
-B = TypeVar("B", bound=type["Planted"])
+B = TypeVar("B", bound=type["BuggyOrderStore"])
 
 
-class Planted(MemoryOrderStore):
+class BuggyOrderStore(MemoryOrderStore):
     """The base class of the buggy in-memory stores."""
 
     @classmethod
@@ -45,7 +45,7 @@ async def short_delay() -> None:
 
 
 @caught_by("new_store_is_empty")
-class MixesJournals(Planted):
+class MixesJournals(BuggyOrderStore):
     def __init__(self) -> None:
         super().__init__()
         self._slots[Slot(0)] = b"from another journal"
@@ -53,41 +53,41 @@ class MixesJournals(Planted):
 
 
 @caught_by("append_after_another_entry_is_refused")
-class IgnoresPreviousSlot(Planted):
+class IgnoresPreviousSlot(BuggyOrderStore):
     async def append_after(self, slot: Slot, entry: bytes, before: bytes) -> AppendOutcome:
         del before
         return await self.append(slot, entry)
 
 
 @caught_by("loaded_slots_follow_or_begin_anew")
-class LoadsTwice(Planted):
+class LoadsTwice(BuggyOrderStore):
     async def load(self, start: Slot, entries: Sequence[bytes]) -> None:
         await super().load(Slot(max(start, self._end)), entries)
 
 
 @caught_by("loaded_slots_follow_or_begin_anew")
-class OverwritesOnLoad(Planted):
+class OverwritesOnLoad(BuggyOrderStore):
     async def load(self, start: Slot, entries: Sequence[bytes]) -> None:
         await super().load(start, entries)
         self._slots.update(zip(map(Slot, range(start, self._end)), entries, strict=False))
 
 
 @caught_by("loaded_slots_follow_or_begin_anew")
-class SkipsOverlappingLoad(Planted):
+class SkipsOverlappingLoad(BuggyOrderStore):
     async def load(self, start: Slot, entries: Sequence[bytes]) -> None:
         if start >= self._end:
             await super().load(start, entries)
 
 
 @caught_by("exclusive_store_has_one_client")
-class FalselyClaimsExclusivity(Planted):
+class FalselyClaimsExclusivity(BuggyOrderStore):
     @classmethod
     def clients(cls, count: int, _seed: int) -> Sequence[OrderStore]:
         return [cls(is_exclusive=True) for _ in range(count)]
 
 
 @caught_by("append_fills_an_empty_slot")
-class AcknowledgesAppendEarly(Planted):
+class AcknowledgesAppendEarly(BuggyOrderStore):
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         if slot == self._end:
             append = MemoryOrderStore.append
@@ -103,7 +103,7 @@ def run_now(call: Coroutine[Any, Any, object]) -> None:
 
 
 @caught_by("append_fills_an_empty_slot")
-class ReadsFromALaggingReplica(Planted):
+class ReadsFromALaggingReplica(BuggyOrderStore):
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
         entries = await super().read(start, count_max)
         at_end = not isinstance(entries, Trimmed) and start + len(entries) == self._end
@@ -111,7 +111,7 @@ class ReadsFromALaggingReplica(Planted):
 
 
 @caught_by("append_to_a_filled_slot_changes_nothing")
-class Overwrites(Planted):
+class Overwrites(BuggyOrderStore):
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         outcome = await super().append(slot, entry)
         if isinstance(outcome, Occupied):
@@ -120,46 +120,46 @@ class Overwrites(Planted):
 
 
 @caught_by("append_to_a_filled_slot_changes_nothing")
-class ReportsOccupiedAsAppended(Planted):
+class ReportsOccupiedAsAppended(BuggyOrderStore):
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         outcome = await super().append(slot, entry)
         return Appended() if isinstance(outcome, Occupied) else outcome
 
 
 @caught_by("append_to_a_filled_slot_changes_nothing")
-class ReturnsWrongOccupyingEntry(Planted):
+class ReturnsWrongOccupyingEntry(BuggyOrderStore):
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         outcome = await super().append(slot, entry)
         return Occupied(entry) if isinstance(outcome, Occupied) else outcome
 
 
 @caught_by("read_stops_at_the_count")
-class ReadsOneTooMany(Planted):
+class ReadsOneTooMany(BuggyOrderStore):
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
         return await super().read(start, count_max + 1)
 
 
 @caught_by("read_stops_at_the_first_empty_slot")
-class ReadsTheLastEntryForever(Planted):
+class ReadsTheLastEntryForever(BuggyOrderStore):
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
         return await super().read(Slot(min(start, max(0, self._end - 1))), count_max)
 
 
 @caught_by("read_of_many_slots_is_in_order")
-class OrdersSlotsAsText(Planted):
+class OrdersSlotsAsText(BuggyOrderStore):
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
         slots = sorted(self._slots, key=str)
         return [self._slots[slot] for slot in slots if slot >= start][:count_max]
 
 
 @caught_by("entries_come_back_byte_for_byte")
-class DecodesEntriesAsText(Planted):
+class DecodesEntriesAsText(BuggyOrderStore):
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         return await super().append(slot, entry.decode(errors="replace").encode())
 
 
 @caught_by("entries_come_back_byte_for_byte")
-class TreatsEmptyEntryAsEmptySlot(Planted):
+class TreatsEmptyEntryAsEmptySlot(BuggyOrderStore):
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
         entries = await super().read(start, count_max)
         return (
@@ -170,7 +170,7 @@ class TreatsEmptyEntryAsEmptySlot(Planted):
 
 
 @caught_by("largest_entry_fits")
-class RefusesTheLargestEntry(Planted):
+class RefusesTheLargestEntry(BuggyOrderStore):
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         return (
             Unsettled() if len(entry) >= self.entry_bytes_max else await super().append(slot, entry)
@@ -178,13 +178,13 @@ class RefusesTheLargestEntry(Planted):
 
 
 @caught_by("largest_entry_fits")
-class TruncatesEntries(Planted):
+class TruncatesEntries(BuggyOrderStore):
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         return await super().append(slot, entry[:65_535])
 
 
 @caught_by("too_large_entry_is_refused_or_kept_whole")
-class RefusesAfterWriting(Planted):
+class RefusesAfterWriting(BuggyOrderStore):
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         outcome = await super().append(slot, entry)
         if len(entry) > self.entry_bytes_max:
@@ -193,13 +193,13 @@ class RefusesAfterWriting(Planted):
 
 
 @caught_by("append_that_is_repeated_fills_one_slot")
-class FillsTheNextSlotInstead(Planted):
+class FillsTheNextSlotInstead(BuggyOrderStore):
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         return await super().append(max(slot, self._end), entry)
 
 
 @caught_by("append_that_arrives_late_changes_nothing")
-class AppendsRetryTwice(Planted):
+class AppendsRetryTwice(BuggyOrderStore):
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         if self._slots.get(slot) == entry:
             return await super().append(self._end, entry)
@@ -210,31 +210,31 @@ class AppendsRetryTwice(Planted):
 
 
 @caught_by("trim_lets_go_or_does_nothing")
-class IgnoresTrim(Planted):
+class IgnoresTrim(BuggyOrderStore):
     async def trim(self, below: Slot) -> None:
         del below
 
 
 @caught_by("trim_lets_go_or_does_nothing")
-class TrimsOneTooMany(Planted):
+class TrimsOneTooMany(BuggyOrderStore):
     async def trim(self, below: Slot) -> None:
         await super().trim(Slot(below + 1))
 
 
 @caught_by("trim_lets_go_or_does_nothing")
-class TrimsDespiteCanTrimFalse(Planted):
+class TrimsDespiteCanTrimFalse(BuggyOrderStore):
     can_trim = False
 
 
 @caught_by("trim_lets_go_or_does_nothing")
-class ReadsTrimmedAsEmpty(Planted):
+class ReadsTrimmedAsEmpty(BuggyOrderStore):
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
         entries = await super().read(start, count_max)
         return [] if isinstance(entries, Trimmed) else entries
 
 
 @caught_by("trimmed_slot_is_never_filled_again")
-class FillsTrimmedSlots(Planted):
+class FillsTrimmedSlots(BuggyOrderStore):
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         if slot < self._trimmed:
             return Appended()
@@ -242,7 +242,7 @@ class FillsTrimmedSlots(Planted):
 
 
 @caught_by("trim_boundary_never_moves_back")
-class MovesTheBoundaryBack(Planted):
+class MovesTheBoundaryBack(BuggyOrderStore):
     async def trim(self, below: Slot) -> None:
         self._trimmed = below
 
@@ -251,14 +251,14 @@ class MovesTheBoundaryBack(Planted):
 
 
 @caught_by("cell_is_set_only_from_what_it_holds")
-class SwapsUnconditionally(Planted):
+class SwapsUnconditionally(BuggyOrderStore):
     async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
         del old
         return await super().swap_cell(name, self._cells.get(name), new)
 
 
 @caught_by("cell_is_set_only_from_what_it_holds")
-class SwapsFromUnsetTwice(Planted):
+class SwapsFromUnsetTwice(BuggyOrderStore):
     """Lets a swap from the unset state succeed twice."""
 
     async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
@@ -266,13 +266,13 @@ class SwapsFromUnsetTwice(Planted):
 
 
 @caught_by("cell_is_set_only_from_what_it_holds")
-class TreatsEmptyCellAsUnset(Planted):
+class TreatsEmptyCellAsUnset(BuggyOrderStore):
     async def read_cell(self, name: str) -> bytes | None:
         return self._cells.get(name) or None
 
 
 @caught_by("cells_of_different_names_are_different")
-class IgnoresCase(Planted):
+class IgnoresCase(BuggyOrderStore):
     async def read_cell(self, name: str) -> bytes | None:
         return await super().read_cell(name.lower())
 
@@ -284,7 +284,7 @@ class IgnoresCase(Planted):
 
 
 @caught_by("appends_that_race_are_linearizable")
-class AppendsNonAtomically(Planted):
+class AppendsNonAtomically(BuggyOrderStore):
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         if slot < self._end:
             return await super().append(slot, entry)
@@ -295,7 +295,7 @@ class AppendsNonAtomically(Planted):
 
 
 @caught_by("appends_that_race_are_linearizable")
-class ServesStaleReads(Planted):
+class ServesStaleReads(BuggyOrderStore):
     """Passes the sequential checks. Only a read that overlaps an append reveals the bug."""
 
     def __init__(self) -> None:
@@ -349,7 +349,7 @@ BUGS.append(
 
 
 @caught_by("trims_that_race_are_linearizable")
-class ChecksTrimBoundaryTooEarly(Planted):
+class ChecksTrimBoundaryTooEarly(BuggyOrderStore):
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         if slot < self._trimmed:
             return Trimmed()
@@ -362,7 +362,7 @@ class ChecksTrimBoundaryTooEarly(Planted):
 
 
 @caught_by("swaps_that_race_are_linearizable")
-class LosesCellUpdates(Planted):
+class LosesCellUpdates(BuggyOrderStore):
     async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
         if self._cells.get(name) != old:
             return False
@@ -372,7 +372,7 @@ class LosesCellUpdates(Planted):
 
 
 @caught_by("swaps_that_race_are_linearizable")
-class SwapsTwice(Planted):
+class SwapsTwice(BuggyOrderStore):
     """The network duplicates a request long after its response."""
 
     async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:

@@ -28,7 +28,7 @@ def run_real(main: Coroutine[Any, Any, None]) -> None:
 
 
 @asynccontextmanager
-async def opened(path: Path) -> AsyncIterator[SqliteOrderStore]:
+async def open_sqlite_order(path: Path) -> AsyncIterator[SqliteOrderStore]:
     """Open an SQLite order store until the block ends."""
     store = SqliteOrderStore(path)
     try:
@@ -41,12 +41,12 @@ async def opened(path: Path) -> AsyncIterator[SqliteOrderStore]:
 async def sqlite_order(count: int) -> AsyncIterator[Sequence[OrderStore]]:
     """Yield `count` references to one new SQLite order store."""
     with TemporaryDirectory() as folder:
-        async with opened(Path(folder) / "journal.sqlite") as store:
+        async with open_sqlite_order(Path(folder) / "journal.sqlite") as store:
             yield [store] * count
 
 
 @asynccontextmanager
-async def opened_blobs(folder: Path, packed: str | None = None) -> AsyncIterator[FileBlobStore]:
+async def open_file_blobs(folder: Path, packed: str | None = None) -> AsyncIterator[FileBlobStore]:
     """Open a file blob store until the block ends."""
     store = FileBlobStore(folder, packed)
     try:
@@ -59,7 +59,7 @@ async def opened_blobs(folder: Path, packed: str | None = None) -> AsyncIterator
 async def file_blobs(count: int) -> AsyncIterator[Sequence[BlobStore]]:
     """Yield `count` references to one new file blob store."""
     with TemporaryDirectory() as folder:
-        async with opened_blobs(Path(folder)) as store:
+        async with open_file_blobs(Path(folder)) as store:
             yield [store] * count
 
 
@@ -67,5 +67,5 @@ async def file_blobs(count: int) -> AsyncIterator[Sequence[BlobStore]]:
 async def packed_blobs(count: int) -> AsyncIterator[Sequence[BlobStore]]:
     """Yield `count` references to one new file blob store that packs every blob."""
     with TemporaryDirectory() as folder:
-        async with opened_blobs(Path(folder), "") as store:
+        async with open_file_blobs(Path(folder), "") as store:
             yield [store] * count

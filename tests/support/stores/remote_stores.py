@@ -28,11 +28,11 @@ T = TypeVar("T")
 
 _journal_numbers = count()
 
-PATIENT_S = 20.0
+LONG_TIMEOUT_S = 20.0
 """The deadline for stores without faults, which allows for a busy machine."""
 
 
-class Ear:
+class NotificationRecorder:
     """Records a follower's notifications."""
 
     def __init__(self) -> None:
@@ -46,7 +46,7 @@ class Ear:
         self.entries.append(entry)
         self._wakeup.set()
 
-    async def of(self, slot: int) -> None:
+    async def wait_for(self, slot: int) -> None:
         """Wait for the notification of a slot."""
         while slot not in self.slots:
             self._wakeup.clear()
@@ -60,7 +60,7 @@ def new_journal() -> str:
 
 @asynccontextmanager
 async def postgres_stores(
-    address: str, client_count: int, *, timeout_s: float = PATIENT_S
+    address: str, client_count: int, *, timeout_s: float = LONG_TIMEOUT_S
 ) -> AsyncIterator[list[PostgresStores]]:
     """Open the given number of clients of a new journal."""
     journal = new_journal()
@@ -80,7 +80,7 @@ async def postgres_stores(
         ]
 
 
-def postgres_order(address: str, timeout_s: float = PATIENT_S) -> Make[OrderStore]:
+def postgres_order(address: str, timeout_s: float = LONG_TIMEOUT_S) -> Make[OrderStore]:
     """Return a factory of PostgreSQL order stores."""
 
     @asynccontextmanager
@@ -91,7 +91,7 @@ def postgres_order(address: str, timeout_s: float = PATIENT_S) -> Make[OrderStor
     return make
 
 
-def postgres_blobs(address: str, timeout_s: float = PATIENT_S) -> Make[BlobStore]:
+def postgres_blobs(address: str, timeout_s: float = LONG_TIMEOUT_S) -> Make[BlobStore]:
     """Return a factory of PostgreSQL blob stores."""
 
     @asynccontextmanager
@@ -104,7 +104,7 @@ def postgres_blobs(address: str, timeout_s: float = PATIENT_S) -> Make[BlobStore
 
 @asynccontextmanager
 async def etcd_stores(
-    url: str, client_count: int, *, timeout_s: float = PATIENT_S
+    url: str, client_count: int, *, timeout_s: float = LONG_TIMEOUT_S
 ) -> AsyncIterator[list[EtcdOrderStore]]:
     """Open the given number of clients of a new journal."""
     journal = new_journal()
@@ -115,7 +115,7 @@ async def etcd_stores(
         ]
 
 
-def etcd_order(url: str, timeout_s: float = PATIENT_S) -> Make[OrderStore]:
+def etcd_order(url: str, timeout_s: float = LONG_TIMEOUT_S) -> Make[OrderStore]:
     """Return a factory of etcd order stores."""
 
     @asynccontextmanager
@@ -126,7 +126,7 @@ def etcd_order(url: str, timeout_s: float = PATIENT_S) -> Make[OrderStore]:
     return make
 
 
-def s3_blobs(url: str, timeout_s: float = PATIENT_S) -> Make[BlobStore]:
+def s3_blobs(url: str, timeout_s: float = LONG_TIMEOUT_S) -> Make[BlobStore]:
     """Return a factory of S3 blob stores."""
 
     @asynccontextmanager
@@ -149,7 +149,7 @@ def etcd_url(members: Sequence[databases.Server]) -> str:
 # Calls under faults -------------------------------------------------------------------------------
 
 
-async def settled(store: OrderStore, slot: Slot, entry: bytes) -> AppendOutcome:
+async def append_until_settled(store: OrderStore, slot: Slot, entry: bytes) -> AppendOutcome:
     """Repeat an append until its outcome is known."""
     while isinstance(outcome := await store.append(slot, entry), Unsettled):
         pass
@@ -166,14 +166,14 @@ async def with_retries(call: Callable[[], Awaitable[T]]) -> T:
             await asyncio.sleep(0.01)
 
 
-async def answered(store: OrderStore, slot: int) -> AppendOutcome:
+async def append_with_retries(store: OrderStore, slot: int) -> AppendOutcome:
     """Append the slot's number, retrying through outages until the outcome is known."""
-    return await with_retries(lambda: settled(store, Slot(slot), b"%d" % slot))
+    return await with_retries(lambda: append_until_settled(store, Slot(slot), b"%d" % slot))
 
 
 async def fill_first(store: OrderStore) -> None:
     """Fill slot 0 with `0`, with retries in case the store's deadline is very short."""
-    assert await answered(store, 0) in (Appended(), Occupied(), Occupied(b"0"))
+    assert await append_with_retries(store, 0) in (Appended(), Occupied(), Occupied(b"0"))
 
 
 async def read(store: OrderStore) -> list[bytes] | Trimmed:

@@ -19,7 +19,7 @@ class SmallS3(ThreadingHTTPServer):
         self.objects: dict[str, tuple[bytes, str]] = {}
         self.requests: list[tuple[str, str]] = []
         # If set, the status and body of every response, as from an intercepting proxy.
-        self.in_the_way: tuple[int, bytes] | None = None
+        self.forced_response: tuple[int, bytes] | None = None
         # The status and body of an error response, by HTTP method.
         self.refusals: dict[str, tuple[int, bytes]] = {}
         # The HTTP methods that get no response.
@@ -76,7 +76,7 @@ class _Handler(BaseHTTPRequestHandler):
         self.server.authorization = self.headers.get("Authorization", "")
         if self.command in self.server.ignored:
             return
-        if refusal := self.server.in_the_way or self.server.refusals.get(self.command):
+        if refusal := self.server.forced_response or self.server.refusals.get(self.command):
             self._respond(*refusal)
         elif self.command == "POST":
             self._respond(501, b"<Error><Code>NotImplemented</Code></Error>")

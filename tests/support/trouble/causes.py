@@ -13,7 +13,7 @@ import aiokafka
 from kio.schema.errors import ErrorCode
 
 from tests.support.kafka.broker_in_memory import read_response, request_frame
-from tests.support.trouble.copying import ORDERS
+from tests.support.trouble.copy_application import ORDERS
 from tests.support.trouble.raw_client import batch_of
 from tidings.kafka.apis import API_OF_KEY
 from tidings.protocol.wire.codec import PRODUCE_KEY, decode, read_client_id
@@ -92,10 +92,10 @@ class MovesLeader(Cause):
         partition = {"partition_index": 0, "replicas": [node.other_id]}
         topics = [{"name": self._topic, "partitions": [partition]}]
         reassignment = {"timeout": MOVE_TIMEOUT_MS, "topics": topics}
-        assert not (await node.ask("alter_partition_reassignments", 0, reassignment)).error_code
+        assert not (await node.request("alter_partition_reassignments", 0, reassignment)).error_code
         query = {"topics": [{"name": self._topic}], "allow_auto_topic_creation": False}
         while True:
-            (topic,) = (await node.ask("metadata", 4, query)).topics
+            (topic,) = (await node.request("metadata", 4, query)).topics
             if [state.leader_id for state in topic.partitions] == [node.other_id]:
                 return
             await asyncio.sleep(POLL_S)
@@ -108,7 +108,7 @@ class RemovesMember(Cause):
         version = struct.unpack_from(">h", frame, 2)[0]
         commit = decode(self.module, version, frame).body
         members = [{"member_id": commit.member_id, "group_instance_id": None}]
-        await node.ask("leave_group", 3, {"group_id": commit.group_id, "members": members})
+        await node.request("leave_group", 3, {"group_id": commit.group_id, "members": members})
 
 
 class JoinCut(Cause):
@@ -138,18 +138,18 @@ async def lose_replica(node: "Proxy") -> None:
     """
     node.stage.may_replicate.clear()
     query = {"topics": [{"name": "invoices"}], "allow_auto_topic_creation": False}
-    (topic,) = (await node.ask("metadata", 4, query)).topics
+    (topic,) = (await node.request("metadata", 4, query)).topics
     leader_id = topic.partitions[0].leader_id
     partition = {"partition_index": 0, "replicas": [leader_id, 3 - leader_id]}
     topics = [{"name": "invoices", "partitions": [partition]}]
-    await node.ask(
+    await node.request(
         "alter_partition_reassignments", 0, {"timeout": MOVE_TIMEOUT_MS, "topics": topics}
     )
     await set_sink_config(node, "min.insync.replicas", 2)
     # A rejected probe leaves no record.
     data = [{"name": "invoices", "partition_data": [{"index": 0, "records": batch_of(b"probe")}]}]
     leader = node.stage.nodes[leader_id]
-    response = await leader.ask("produce", 8, {"acks": -1, "timeout": 1000, "topic_data": data})
+    response = await leader.request("produce", 8, {"acks": -1, "timeout": 1000, "topic_data": data})
     assert response.responses[0].partition_responses[0].error_code is ErrorCode.not_enough_replicas
 
 
@@ -164,7 +164,7 @@ async def set_sink_config(node: "Proxy", name: str, value: int) -> None:
     config = {"name": name, "config_operation": SET_CONFIG, "value": str(value)}
     resource = {"resource_type": TOPIC_RESOURCE, "resource_name": "invoices", "configs": [config]}
     request = {"resources": [resource], "validate_only": False}
-    await node.ask("incremental_alter_configs", 1, request)
+    await node.request("incremental_alter_configs", 1, request)
     await asyncio.sleep(CONFIG_PAUSE_S)
 
 
@@ -230,7 +230,7 @@ class Proxy:
         stage.nodes[node_id] = self
         self._clients: dict[asyncio.StreamWriter, None] = {}
 
-    async def ask(self, module: str, version: int, values: dict[str, object]) -> Entity:
+    async def request(self, module: str, version: int, values: dict[str, object]) -> Entity:
         """Send a request directly to the node, and return the response."""
         reader, writer = await asyncio.open_connection(*self._server)
         frame = request_frame(module, version, values)

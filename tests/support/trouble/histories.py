@@ -44,11 +44,11 @@ class History:
             )
         return self
 
-    def ask(self, *values: object, **fields: object) -> "History":
+    def write_input(self, *values: object, **fields: object) -> "History":
         """Produce to the source topic."""
         return self.write(SOURCE, *values, **fields)  # type: ignore[arg-type]
 
-    def answer(self, *values: object, **fields: object) -> "History":
+    def write_output(self, *values: object, **fields: object) -> "History":
         """Produce to the sink topic."""
         return self.write(SINK, *values, **fields)  # type: ignore[arg-type]
 

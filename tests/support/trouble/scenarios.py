@@ -26,8 +26,8 @@ from tests.support.trouble.causes import (
     regain_replica,
     set_sink_config,
 )
-from tests.support.trouble.copying import ORDERS, TIMEOUT_S
-from tests.support.trouble.forcing import forced, kind_named
+from tests.support.trouble.copy_application import ORDERS, TIMEOUT_S
+from tests.support.trouble.forced_trouble import forced, kind_named
 from tests.support.trouble.raw_client import call
 from tidings.clock import SystemClock
 from tidings.testing.real_broker import RunningBroker
@@ -210,7 +210,7 @@ def _refusal_with_tidings(kafka: RunningBroker) -> object:
 
 async def while_loading(cluster: KafkaCluster, retry: Callable[[str], object]) -> object:
     """Move the coordinator, and meanwhile call `retry` with the address of the new one."""
-    node = await cluster.proxies[0].ask("find_coordinator", 2, {"key": "loading"})
+    node = await cluster.proxies[0].request("find_coordinator", 2, {"key": "loading"})
     old, new = sorted(cluster.proxies, key=lambda proxy: proxy.other_id == node.node_id)
     for number in range(FILLER_COMMITS):
         await in_thread(_commit, old.server, f"filler-{number}", "x" * 4000)
@@ -264,7 +264,7 @@ def _second_member(name: str, settings: dict[str, object]) -> Scenario:
 
     async def with_kafka(cluster: KafkaCluster) -> object:
         topic = {"name": "pairs", "num_partitions": 2, "replication_factor": 1}
-        await cluster.proxies[0].ask("create_topics", 4, {"topics": [topic], "timeout": 30_000})
+        await cluster.proxies[0].request("create_topics", 4, {"topics": [topic], "timeout": 30_000})
         async with aiokafka.AIOKafkaProducer(bootstrap_servers=cluster.address) as producer:
             await producer.send_and_wait("pairs", b"1", partition=0)
         return await in_thread(_rebalance_callbacks, cluster.address, settings, is_real=True)

@@ -10,8 +10,8 @@ from typing import Any
 from kio.schema.errors import ErrorCode
 
 from tests.support.trouble.causes import Cause, Proxy
-from tests.support.trouble.copying import TIMEOUT_S
-from tests.support.trouble.forcing import forced, kind_named
+from tests.support.trouble.copy_application import TIMEOUT_S
+from tests.support.trouble.forced_trouble import forced, kind_named
 from tests.support.trouble.raw_client import batch_of, call, fetch, leader_of, produce
 from tests.support.trouble.scenarios import KafkaCluster, Scenario, in_thread, while_loading
 from tidings.protocol.batches.fetched import batches_of

@@ -4,7 +4,7 @@ import pytest
 
 import tidings.testing
 from tests.programs.trouble.applications.collection import PYTHON
-from tests.programs.trouble.applications.trying import run
+from tests.programs.trouble.applications.harness import run
 from tidings.testing.trouble import idle_detection
 from tidings.testing.trouble.plan import Plan
 from tidings.testing.trouble.promises.verdict import Breach

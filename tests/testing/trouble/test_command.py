@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from tests.support.trouble.forcing import forced, kind_named
+from tests.support.trouble.forced_trouble import forced, kind_named
 from tidings.cli import main
 from tidings.testing.trouble import idle_detection, search
 from tidings.testing.trouble.history import Content, Event, Recorder, What

@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock, patch
 import pytest
 from kio.schema.errors import ErrorCode
 
-from tests.support.trouble.forcing import forced, kind_named
+from tests.support.trouble.forced_trouble import forced, kind_named
 from tests.support.trouble.raw_client import (
     TIMEOUT_S,
     batch_of,

@@ -12,9 +12,9 @@ from click.testing import CliRunner
 
 from tests import ROOT
 from tests.support.servers import databases
-from tests.support.servers.fetched import Missing
+from tests.support.servers.dependencies import Missing
 from tests.support.servers.ports import free_port
-from tests.support.trouble.forcing import forced, kind_named
+from tests.support.trouble.forced_trouble import forced, kind_named
 from tests.testing.trouble.test_plugin import run_pytest
 from tidings.cli import main
 from tidings.testing.trouble import search

@@ -8,8 +8,8 @@ import aiokafka
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 
-from tests.support.trouble.copying import ORDERS, TIMEOUT_S, run
-from tests.support.trouble.forcing import forced, kind_named
+from tests.support.trouble.copy_application import ORDERS, TIMEOUT_S, run
+from tests.support.trouble.forced_trouble import forced, kind_named
 from tidings.testing import broker
 from tidings.testing.real_broker import RunningBroker
 from tidings.testing.trouble import second_member

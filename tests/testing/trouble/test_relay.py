@@ -6,7 +6,7 @@ from contextlib import suppress
 
 import pytest
 
-from tests.support.trouble.forcing import kind_named
+from tests.support.trouble.forced_trouble import kind_named
 from tidings.errors import InvalidRequest
 from tidings.testing.trouble.cluster import Cluster, Interruption
 from tidings.testing.trouble.moments import At

@@ -9,7 +9,7 @@ from xml.etree import ElementTree as ET
 import pytest
 from click.testing import CliRunner, Result
 
-from tests.support.trouble.forcing import forced, kind_named
+from tests.support.trouble.forced_trouble import forced, kind_named
 from tidings.cli import main
 from tidings.errors import InvalidRequest
 from tidings.testing import broker

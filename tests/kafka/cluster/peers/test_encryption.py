@@ -10,7 +10,7 @@ import pytest
 import trustme
 
 from tests.support.cluster.rogue_peers import connected_to, listening, relay
-from tests.support.cluster.tcp_nodes import Node, introduce, run_real, running, until
+from tests.support.cluster.tcp_nodes import Node, introduce, run_real, running, wait_until
 from tidings.kafka.cluster.peers import Encryption
 
 PLAINTEXT = b"only for the cluster " * 1000
@@ -46,9 +46,9 @@ def test_peer_messages_are_encrypted_with_certificates(new_encryption: Encryptio
             first.peers.tell({"n1": relay_address})
             second.peers.tell({"n0": first.address})
             first.peers.send("n1", PLAINTEXT)
-            await until(lambda: second.received)
+            await wait_until(lambda: second.received)
             second.peers.send("n0", b"and back")
-            await until(lambda: first.received)
+            await wait_until(lambda: first.received)
         assert second.received == [("n0", PLAINTEXT)]
         assert first.received == [("n1", b"and back")]
 
@@ -71,7 +71,7 @@ def test_tls_node_rejects_a_plaintext_peer(
         ]
         async with running(*nodes):
             introduce(*nodes)
-            await until(lambda: "certificate" in caplog.text)
+            await wait_until(lambda: "certificate" in caplog.text)
             assert [node.peers.connected() for node in nodes] == [[], []]
 
     run_real(main())
@@ -104,7 +104,7 @@ def test_node_detects_a_man_in_the_middle(
         ):
             first.peers.tell({"n1": proxy_address})
             second.peers.tell({"n0": first.address})
-            await until(lambda: "may be intercepted" in caplog.text)
+            await wait_until(lambda: "may be intercepted" in caplog.text)
             assert first.peers.connected() == []
 
     run_real(main())

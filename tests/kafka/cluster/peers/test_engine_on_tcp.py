@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from random import Random
 
-from tests.support.cluster.tcp_nodes import Node, introduce, run_real, until
+from tests.support.cluster.tcp_nodes import Node, introduce, run_real, wait_until
 from tidings.clock import SystemClock
 from tidings.engine.log import Log
 from tidings.engine.settings import Settings
@@ -40,7 +40,7 @@ async def cluster(names: list[str]) -> AsyncIterator[list[Log]]:
         for node, log in zip(nodes, logs, strict=True):
             tasks.append(group.create_task(node.peers.run(node.listening, log.handle_message)))
         try:
-            await until(
+            await wait_until(
                 lambda: all(len(node.peers.connected()) == len(nodes) - 1 for node in nodes)
             )
             yield logs

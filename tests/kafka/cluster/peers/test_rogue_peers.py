@@ -9,7 +9,7 @@ from random import Random, SystemRandom
 import msgspec
 import pytest
 
-from tests.support.cluster.rogue_peers import channel_to, connected_to, read_to_the_end, relay
+from tests.support.cluster.rogue_peers import channel_to, connected_to, read_until_closed, relay
 from tests.support.cluster.tcp_nodes import (
     CLUSTER,
     SECRET,
@@ -17,7 +17,7 @@ from tests.support.cluster.tcp_nodes import (
     introduce,
     run_real,
     running,
-    until,
+    wait_until,
 )
 from tidings.errors import InvalidRequest
 from tidings.kafka.cluster.peers import PeerAddress, PeerSettings, TcpPeers
@@ -71,8 +71,8 @@ def test_health_check_with_tcp_reset_is_not_counted_as_rejected(
                     reset = struct.pack("ii", 1, 0)
                     check.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, reset)
             introduce(first, second)
-            await until(lambda: second.peers.connected() == ["n0"])
-            await until(lambda: second.peers.guests == 0)
+            await wait_until(lambda: second.peers.connected() == ["n0"])
+            await wait_until(lambda: second.peers.guests == 0)
             assert second.peers.refused == 0
 
     run_real(main())
@@ -93,7 +93,7 @@ def test_invalid_handshake_is_rejected_without_affecting_peers(case: str) -> Non
                 except ConnectionResetError:
                     pass
             first.peers.send("n1", b"after that")
-            await until(lambda: second.received)
+            await wait_until(lambda: second.received)
         assert second.received == [("n0", b"after that")]
 
     run_real(main())
@@ -123,7 +123,7 @@ def test_write_to_a_closed_connection_raises_a_connection_error() -> None:
         async with running(node):
             async with channel_to(node.address, "n1") as channel:
                 channel.close()
-                await read_to_the_end(channel)
+                await read_until_closed(channel)
                 with pytest.raises(ConnectionResetError):
                     channel.write(Kind.BEAT, b"")
             async with connected_to(node.address) as (reader, writer):
@@ -142,7 +142,7 @@ def test_node_with_the_wrong_secret_cannot_send_or_receive() -> None:
             introduce(node, other)
             node.peers.send("n0", b"to a friend")
             other.peers.send("n1", b"from a stranger")
-            await until(lambda: node.peers.refused >= 3)
+            await wait_until(lambda: node.peers.refused >= 3)
             assert node.peers.connected() == other.peers.connected() == []
         assert node.received == other.received == []
 
@@ -194,7 +194,7 @@ def test_nodes_of_different_clusters_reject_each_other() -> None:
         async with running(node, other):
             introduce(node, other)
             other.peers.send("n1", b"of another journal")
-            await until(lambda: node.peers.refused >= 2 or node.received)
+            await wait_until(lambda: node.peers.refused >= 2 or node.received)
         assert node.received == []
 
     run_real(main())
@@ -206,7 +206,7 @@ def test_unexpected_node_at_a_peer_address_receives_no_messages() -> None:
         async with running(first, third):
             first.peers.tell({"n1": third.address})
             first.peers.send("n1", b"for n1")
-            await until(lambda: third.peers.refused >= 2 or third.received)
+            await wait_until(lambda: third.peers.refused >= 2 or third.received)
         assert third.received == []
 
     run_real(main())
@@ -224,7 +224,7 @@ def test_oversized_frame_closes_only_its_connection() -> None:
             with pytest.raises((EOFError, ConnectionResetError)):
                 await bad.read()
             good.write(Kind.MESSAGE, b"still here")
-            await until(lambda: node.received)
+            await wait_until(lambda: node.received)
         assert node.received == [("n1", b"still here")]
 
     run_real(main())
@@ -287,12 +287,12 @@ def test_queue_for_a_stalled_peer_is_bounded() -> None:
         node, other = Node("n1"), Node("n2")
         async with running(node, other), channel_to(node.address, "n1"):
             node.peers.tell({"n0": node.address, "n2": other.address})
-            await until(lambda: node.peers.connected() == ["n0", "n2"])
+            await wait_until(lambda: node.peers.connected() == ["n0", "n2"])
             for number in range(40):
                 node.peers.send("n0", bytes(MESSAGE_BYTES_MAX))
                 node.peers.send("n2", b"%d" % number)
                 await asyncio.sleep(0)
-            await until(lambda: len(other.received) == 40)
+            await wait_until(lambda: len(other.received) == 40)
             assert node.peers.dropped("n0") >= 20
             assert node.peers.dropped("n2") == 0
 
@@ -305,7 +305,7 @@ def test_silent_peer_is_disconnected() -> None:
         node = Node("n1", settings=settings)
         async with running(node), channel_to(node.address, "n1") as channel:
             assert await channel.read() == (Kind.BEAT, b"")
-            await read_to_the_end(channel)
+            await read_until_closed(channel)
 
     run_real(main())
 
@@ -325,12 +325,12 @@ def test_idle_unauthenticated_connections_do_not_block_peers() -> None:
         async with running(first, second), AsyncExitStack() as idle_connections:
             for _ in range(HANDSHAKES_MAX):
                 newest = await idle_connections.enter_async_context(connected_to(second.address))
-            await until(lambda: second.peers.guests == HANDSHAKES_MAX)
+            await wait_until(lambda: second.peers.guests == HANDSHAKES_MAX)
             async with channel_to(second.address, "n1", name="n00"):
                 pass
             assert second.peers.guests < HANDSHAKES_MAX
             introduce(first, second)
-            await until(lambda: second.peers.connected() == ["n0"])
+            await wait_until(lambda: second.peers.connected() == ["n0"])
             assert not newest[0].at_eof()
 
     run_real(main())

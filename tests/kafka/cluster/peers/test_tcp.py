@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.support.cluster.rogue_peers import channel_to
-from tests.support.cluster.tcp_nodes import Node, introduce, run_real, running, until
+from tests.support.cluster.tcp_nodes import Node, introduce, run_real, running, wait_until
 from tidings.kafka.cluster.peers import PeerAddress
 from tidings.kafka.cluster.peers.channel import Kind
 
@@ -17,15 +17,15 @@ async def restart_peer(name: str, survivor: str) -> None:
         async with running(peer):
             introduce(node, peer)
             node.peers.send(name, b"first life")
-            await until(lambda: peer.received)
-        await until(lambda: node.peers.connected() == [])
+            await wait_until(lambda: peer.received)
+        await wait_until(lambda: node.peers.connected() == [])
         restarted = Node(name, port=peer.address.port)
         async with running(restarted):
             introduce(node, restarted)
             restarted.peers.send(survivor, b"I am back")
-            await until(lambda: node.received)
+            await wait_until(lambda: node.received)
             node.peers.send(name, b"second life")
-            await until(lambda: restarted.received)
+            await wait_until(lambda: restarted.received)
     assert peer.received == [(survivor, b"first life")]
     assert restarted.received == [(survivor, b"second life")]
     assert node.received == [(name, b"I am back")]
@@ -49,12 +49,12 @@ async def disconnect_then_stop(name: str, survivor: str) -> list[list[str]]:
         async with running(peer):
             introduce(node, peer)
             # One side finishes the handshake slightly before the other.
-            await until(lambda: node.peers.connected() and peer.peers.connected())
+            await wait_until(lambda: node.peers.connected() and peer.peers.connected())
             link = node.peers._links[name]
             peer.peers._links[survivor].close()
-            await until(lambda: node.peers._links.get(name, link) is not link)
+            await wait_until(lambda: node.peers._links.get(name, link) is not link)
             snapshots.append(list(ended))
-        await until(lambda: ended)
+        await wait_until(lambda: ended)
         snapshots.append(list(ended))
     return snapshots
 
@@ -77,11 +77,11 @@ def test_never_connected_node_is_not_reported_dead() -> None:
         node.peers.end_observers.append(ended.append)
         async with running(node, other):
             node.peers.tell({"n1": PeerAddress("127.0.0.1", 1), "n2": other.address})
-            await until(node.peers.connected)
+            await wait_until(node.peers.connected)
             # n1 was dialed before n2, so that attempt has failed by now.
             other.peers.tell({"n0": node.address})
             other.peers.send("n0", b"later")
-            await until(lambda: node.received)
+            await wait_until(lambda: node.received)
             assert ended == []
 
     run_real(main())
@@ -104,14 +104,14 @@ def test_node_can_be_removed_while_its_connection_fails(
         async with running(node):
             async with running(peer):
                 introduce(node, peer)
-                await until(node.peers.connected)
+                await wait_until(node.peers.connected)
                 monkeypatch.setattr(node.peers, "_is_lost", remove_if_lost)
-            await until(lambda: node.peers.node_ids == ["n1"])
+            await wait_until(lambda: node.peers.node_ids == ["n1"])
             restarted = Node("n0")
             async with running(restarted):
                 introduce(node, restarted)
                 restarted.peers.send("n1", b"still there")
-                await until(lambda: node.received)
+                await wait_until(lambda: node.received)
 
     run_real(main())
 
@@ -121,10 +121,10 @@ def test_new_connection_from_a_peer_replaces_the_old_one() -> None:
         node = Node("n1")
         async with running(node), channel_to(node.address, "n1"):
             node.peers.tell({"n0": node.address})
-            await until(lambda: node.peers.connected() == ["n0"])
+            await wait_until(lambda: node.peers.connected() == ["n0"])
             async with channel_to(node.address, "n1") as second:
                 second.write(Kind.MESSAGE, b"from the second")
-                await until(lambda: node.received)
+                await wait_until(lambda: node.received)
                 node.peers.send("n0", b"to the second")
                 assert await second.read() == (Kind.MESSAGE, b"to the second")
 
@@ -137,10 +137,10 @@ def test_queued_message_is_sent_on_the_next_connection() -> None:
         async with running(node):
             node.peers.tell({"n0": node.address})
             async with channel_to(node.address, "n1"):
-                await until(node.peers.connected)
+                await wait_until(node.peers.connected)
                 node.peers._links["n0"].close()
                 node.peers.send("n0", b"not lost")
-                await until(lambda: not node.peers.connected())
+                await wait_until(lambda: not node.peers.connected())
             async with channel_to(node.address, "n1") as second:
                 assert await second.read() == (Kind.MESSAGE, b"not lost")
 
@@ -154,12 +154,12 @@ def test_node_added_at_runtime_receives_messages() -> None:
             assert second.peers.node_ids == ["n1"]
             first.peers.tell({"n1": second.address})
             first.peers.send("n1", b"before n1 knows of n0")
-            await until(lambda: second.received)
+            await wait_until(lambda: second.received)
             second.peers.send("n0", b"to nobody that it knows")
             second.peers.tell({"n0": first.address})
             assert second.peers.node_ids == ["n0", "n1"]
             second.peers.send("n0", b"to n0")
-            await until(lambda: first.received)
+            await wait_until(lambda: first.received)
         assert first.received == [("n1", b"to n0")]
 
     run_real(main())
@@ -170,13 +170,13 @@ def test_removed_node_is_disconnected_and_can_rejoin() -> None:
         first, second = Node("n0"), Node("n1")
         async with running(first, second):
             introduce(first, second)
-            await until(second.peers.connected)
+            await wait_until(second.peers.connected)
             first.peers.tell({})
             assert first.peers.node_ids == ["n0"]
-            await until(lambda: not first.peers.connected() and not second.peers.connected())
+            await wait_until(lambda: not first.peers.connected() and not second.peers.connected())
             introduce(first, second)
             second.peers.send("n0", b"again")
-            await until(lambda: first.received)
+            await wait_until(lambda: first.received)
 
     run_real(main())
 
@@ -188,7 +188,7 @@ def test_queued_message_follows_a_node_to_its_new_address() -> None:
             first.peers.tell({"n1": PeerAddress("127.0.0.1", 1)})
             first.peers.send("n1", b"wait for it")
             first.peers.tell({"n1": second.address})
-            await until(lambda: second.received)
+            await wait_until(lambda: second.received)
 
     run_real(main())
 
@@ -206,6 +206,6 @@ def test_invalid_peer_addresses_do_not_affect_other_peers() -> None:
                 }
             )
             first.peers.send("n1", b"all is well")
-            await until(lambda: second.received)
+            await wait_until(lambda: second.received)
 
     run_real(main())

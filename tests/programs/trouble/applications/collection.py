@@ -8,14 +8,14 @@ from tests.programs.trouble.applications import (
     with_confluent_kafka,
     with_kafka_python,
 )
-from tests.programs.trouble.applications.trying import (
+from tests.programs.trouble.applications.harness import (
     Application,
     ProcessApplication,
     ReusedProcessApplication,
     RunningApplication,
     ThreadApplication,
 )
-from tests.support.servers import fetched
+from tests.support.servers import dependencies
 
 EXACTLY_ONCE = {
     "exactly_once",
@@ -78,16 +78,16 @@ PYTHON = (
 
 
 def _java() -> list[str]:
-    path = f"{fetched.java_applications()}:{fetched.kafka_jars()}/*"
-    return fetched.java("-cp", path, "Applications")
+    path = f"{dependencies.java_applications()}:{dependencies.kafka_jars()}/*"
+    return dependencies.java("-cp", path, "Applications")
 
 
 def _go() -> list[str]:
-    return [str(fetched.go_applications())]
+    return [str(dependencies.go_applications())]
 
 
 def _javascript() -> list[str]:
-    return [fetched.program("node"), str(fetched.javascript_applications())]
+    return [dependencies.find_program("node"), str(dependencies.javascript_applications())]
 
 
 def _as_processes(

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 
-from tests.programs.trouble.applications import trying
+from tests.programs.trouble.applications import harness
 from tests.programs.trouble.applications.collection import ALL
 from tests.programs.trouble.series import (
     Details,
@@ -29,7 +29,7 @@ def start(index: int) -> Iterator[Runner]:
     with broker() as kafka:
 
         def run_plan(plan: Plan) -> Run[Details]:
-            verdict = trying.run(kafka, application, plan)
+            verdict = harness.run(kafka, application, plan)
             failure = ", ".join(breach.value for breach in verdict.counts)
             details = Details(failure, kafka.history())
             return Run(plan, bool(failure), kafka.trouble(), details, kafka.opportunities())

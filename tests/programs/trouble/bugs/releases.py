@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.support.servers import fetched
+from tests.support.servers import dependencies
 from tidings.testing import broker
 
 APPS = Path(__file__).parent / "apps"
@@ -50,61 +50,67 @@ class Release(NamedTuple):
         app = APPS / self.app
         name = f"bug-{self.name}-{self.version}{'+'.join(self.requirements)}"
         if self.registry == "pypi":
-            folder = fetched.kept(name, [], self._install_python)
+            folder = dependencies.cached_build(name, [], self._install_python)
             # Without cached bytecode, every start would compile the library again.
             variables = [f"PYTHONPATH={folder}", "PYTHONDONTWRITEBYTECODE="]
             return ["env", *variables, self._python, "-S", str(app)]
         if self.registry == "npm":
-            modules = fetched.kept(name, [], self._install_npm) / "node_modules"
-            return ["env", f"NODE_PATH={modules}", fetched.program("node"), str(app)]
+            modules = dependencies.cached_build(name, [], self._install_npm) / "node_modules"
+            return ["env", f"NODE_PATH={modules}", dependencies.find_program("node"), str(app)]
         if self.registry == "go":
-            return [str(fetched.kept(name, [app / "main.go"], self._build_go) / "app")]
-        libraries = fetched.kept(name, [], self._install_java)
-        folder = fetched.kept(f"{name}-app", [app], partial(self._build_java, libraries))
+            return [str(dependencies.cached_build(name, [app / "main.go"], self._build_go) / "app")]
+        libraries = dependencies.cached_build(name, [], self._install_java)
+        folder = dependencies.cached_build(
+            f"{name}-app", [app], partial(self._build_java, libraries)
+        )
         jars = ":".join(map(str, [folder / "app.jar", *sorted(libraries.glob("*.jar"))]))
-        classes = fetched.kept(f"{name}-classes", [jars], partial(self._archive_classes, jars))
-        return fetched.java(f"-XX:SharedArchiveFile={classes}/app.jsa", "-cp", jars, app.stem)
+        classes = dependencies.cached_build(
+            f"{name}-classes", [jars], partial(self._archive_classes, jars)
+        )
+        return dependencies.java(f"-XX:SharedArchiveFile={classes}/app.jsa", "-cp", jars, app.stem)
 
     @property
     def _python(self) -> str:
-        return fetched.python(self.python) if self.python else sys.executable
+        return dependencies.python(self.python) if self.python else sys.executable
 
     def _install_python(self, folder: Path) -> None:
         packages = [f"{self.package}=={self.version}", *self.requirements]
         # Compiled extensions are optional, and those of old releases do not build on new Pythons.
         pure = ["env", "NO_CYTHON=1", "AIOKAFKA_NO_EXTENSIONS=1"]
         pip = [self._python, "-m", "pip", "install", "--quiet", "--no-compile"]
-        fetched.run([*pure, *pip, "--target", str(folder), *packages])
+        dependencies.run([*pure, *pip, "--target", str(folder), *packages])
 
     def _install_npm(self, folder: Path) -> None:
         options = ["--no-audit", "--no-fund", "--ignore-scripts", "--prefix", str(folder)]
         package = f"{self.package}@{self.version}"
-        fetched.run([fetched.program("npm"), "install", *options, package])
+        dependencies.run([dependencies.find_program("npm"), "install", *options, package])
 
     def _build_go(self, folder: Path) -> None:
         # Sarama's module path changed in 2023.
         source = (APPS / self.app / "main.go").read_text()
         (folder / "main.go").write_text(source.replace("github.com/IBM/sarama", self.package))
-        go = fetched.program("go")
-        fetched.run([go, "mod", "init", "app"], folder)
-        fetched.run([go, "get", f"{self.package}@v{self.version}"], folder)
-        fetched.run([go, "build", "-trimpath", "-mod=mod", "-o", "app", "."], folder)
+        go = dependencies.find_program("go")
+        dependencies.run([go, "mod", "init", "app"], folder)
+        dependencies.run([go, "get", f"{self.package}@v{self.version}"], folder)
+        dependencies.run([go, "build", "-trimpath", "-mod=mod", "-o", "app", "."], folder)
 
     def _install_java(self, folder: Path) -> None:
         for artifact in (f"org.apache.kafka:{self.package}:{self.version}", *JAVA_LIBRARIES):
             options = [f"-Dartifact={artifact}", f"-DoutputDirectory={folder}"]
-            fetched.run([fetched.program("mvn"), *_MAVEN_COPY, *options], folder)
+            dependencies.run([dependencies.find_program("mvn"), *_MAVEN_COPY, *options], folder)
 
     def _build_java(self, libraries: Path, folder: Path) -> None:
         options = ["-cp", f"{libraries}/*", "-d", "."]
-        fetched.run([fetched.program("javac"), *options, str(APPS / self.app)], folder)
+        dependencies.run(
+            [dependencies.find_program("javac"), *options, str(APPS / self.app)], folder
+        )
         classes = [path.name for path in folder.glob("*.class")]
-        fetched.run([fetched.program("jar"), "cf", "app.jar", *classes], folder)
+        dependencies.run([dependencies.find_program("jar"), "cf", "app.jar", *classes], folder)
 
     def _archive_classes(self, jars: str, folder: Path) -> None:
         """Save the classes that the application loads, which makes each start cheaper."""
         listing = f"-XX:DumpLoadedClassList={folder}/classes"
-        command = fetched.java(listing, "-cp", jars, Path(self.app).stem, "RangeAssignor")
+        command = dependencies.java(listing, "-cp", jars, Path(self.app).stem, "RangeAssignor")
         with broker() as kafka:
             kafka.create_topic("orders")
             kafka.append("orders", [b"{}"])
@@ -116,4 +122,4 @@ class Release(NamedTuple):
                 finally:
                     process.terminate()
         options = [f"-XX:SharedClassListFile={folder}/classes", "-XX:SharedArchiveFile=app.jsa"]
-        fetched.run(fetched.java("-Xshare:dump", *options, "-cp", jars), folder)
+        dependencies.run(dependencies.java("-Xshare:dump", *options, "-cp", jars), folder)

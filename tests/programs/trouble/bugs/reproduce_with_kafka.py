@@ -125,7 +125,7 @@ async def running(
         # Otherwise the next application would wait for this one's session to expire.
         members = [{"member_id": name, "group_instance_id": None} for name in traffic.member_ids]
         for proxy in cluster.proxies:  # One of them is the coordinator.
-            await proxy.ask("leave_group", 3, {"group_id": "billing", "members": members})
+            await proxy.request("leave_group", 3, {"group_id": "billing", "members": members})
 
 
 async def kafkajs_loses_records(cluster: KafkaCluster) -> tuple[int, str]:

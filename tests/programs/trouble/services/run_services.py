@@ -22,7 +22,7 @@ from tests.programs.trouble.series import (
     write_section,
 )
 from tests.programs.trouble.services.catalog import BUGS, ORDER_COUNT, SCHEMA, Bug
-from tests.support.servers import databases, fetched
+from tests.support.servers import databases, dependencies
 from tidings.cli.promise_options import PromiseOptions
 from tidings.cli.trouble import task_of, trouble
 from tidings.testing import broker
@@ -39,10 +39,10 @@ def command_of(language: str) -> list[str]:
         Missing: It cannot be built.
     """
     if language == "Go":
-        return [str(fetched._go_program("go-services", HERE / "go"))]
+        return [str(dependencies._go_program("go-services", HERE / "go"))]
     if language == "JavaScript":
-        script = fetched._npm_program("javascript-services", HERE / "javascript")
-        return [fetched.program("node"), str(script)]
+        script = dependencies._npm_program("javascript-services", HERE / "javascript")
+        return [dependencies.find_program("node"), str(script)]
     return [sys.executable, str(HERE / "with_python.py")]
 
 
@@ -91,7 +91,7 @@ def main() -> int:
     all_series = [series_of(bug, variant) for variant in ("faulty", "fixed") for bug in BUGS]
     with databases.postgres("fsync=off", "max_connections=200") as server:
         # Debian's /usr/bin/psql is a script, which takes longer to start than the client itself.
-        os.environ["PATH"] = f"{databases._postgres_programs()}{os.pathsep}{os.environ['PATH']}"
+        os.environ["PATH"] = f"{databases.postgres_bin_folder()}{os.pathsep}{os.environ['PATH']}"
         host, _, port = server.address.rpartition(":")
         os.environ.update(PGHOST=host, PGPORT=port, PGUSER="tidings", PGSSLMODE="disable")
         selected = run_all(all_series, options)

@@ -12,7 +12,7 @@ from tidings.testing.trouble.history import What, save_events
 from tidings.testing.trouble.promises import judge, promise
 from tidings.testing.trouble.report import render_report
 
-LOST_RECORD_HISTORY = History().ask(1, 2).answer(1).commit(2)
+LOST_RECORD_HISTORY = History().write_input(1, 2).write_output(1).commit(2)
 PROMISE = ("--source", SOURCE, "--sink", SINK, "--key", "order_id")
 
 
@@ -36,7 +36,7 @@ def test_check_reports_lost_record_and_writes_report(path, tmp_path):
 def test_check_reads_the_promise_from_the_history(path):
     assert "add --source and --sink" in _check(path)[1]
     fields = {"source": SOURCE, "sink": SINK, "key": ["order_id"]}
-    history = History().add(What.EXPECTED, promise=fields).ask(1).answer(1)
+    history = History().add(What.EXPECTED, promise=fields).write_input(1).write_output(1)
     save_events(path, history.events)
     path.write_bytes(gzip.compress(path.read_bytes()))
     assert _check(path)[0] == 0
@@ -87,7 +87,7 @@ def test_check_accepts_non_string_keys_and_values(path):
 
 def test_report_escapes_user_text():
     script = "</script><script>alert(1)</script>"
-    history = History().ask({"order_id": script}, 2, key=script).answer(2)
+    history = History().write_input({"order_id": script}, 2, key=script).write_output(2)
     verdict = judge(promise(SOURCE, SINK, "order_id"), history.events)
     page = render_report(history.events, [verdict])
     assert "alert(1)" in page

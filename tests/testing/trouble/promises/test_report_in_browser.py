@@ -32,16 +32,16 @@ def browser(tmp_path):
 
 
 def test_timeline_highlights_lost_record(browser, tmp_path):
-    history = History().ask(*range(200), key=EVIL)
+    history = History().write_input(*range(200), key=EVIL)
     history.add(What.TROUBLE, kind="rebalance", words=EVIL)
-    history.answer(*range(100), *range(101, 200), key=EVIL)
+    history.write_output(*range(100), *range(101, 200), key=EVIL)
     verdict = judge(promise(SOURCE, SINK, "order_id"), history.events)
     write_report(tmp_path / "report.html", history.events, [verdict])
     for width, dark in ((390, False), (1200, True)):
-        browser.look(width=width, dark=dark)
+        browser.set_display(width=width, dark=dark)
         browser.open(tmp_path / "report.html")
         assert browser.run(WAIT_FOR_TIMELINE)
-        assert browser.complaints() == []
+        assert browser.logged_errors() == []
         assert browser.requests() == []
         assert browser.run("document.documentElement.scrollWidth") <= width
     assert browser.run("document.images.length") == 0

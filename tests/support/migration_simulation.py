@@ -57,7 +57,7 @@ def copier_between(
     return Copier(old, new, rng, lambda _text: None, page_format=SMALL_PAGES)
 
 
-class World:
+class MigrationSimulation:
     """Two nodes on the old stores, one node that waits for the new stores, and their clients."""
 
     def __init__(self, seed: str) -> None:
@@ -69,8 +69,8 @@ class World:
         self.sent: dict[TopicPartition, list[bytes]] = {}
         self.committed: dict[TopicPartition, Offset] = {}
         # The errors with which nodes have stopped.
-        self.farewells: list[str] = []
-        self.is_over = False
+        self.stop_errors: list[str] = []
+        self.should_stop = False
 
     def copier(self, faults: CopyFaults) -> Copier:
         return copier_between(self.old, self.new, faults, self.rng)
@@ -102,9 +102,9 @@ class World:
             await log.run()
         except* Corrupt as group:
             self.logs.remove(log)
-            self.farewells.append(repr(group))
+            self.stop_errors.append(repr(group))
 
-    async def surely(self, call: Callable[[Log], Awaitable[T]]) -> T:
+    async def retry(self, call: Callable[[Log], Awaitable[T]]) -> T:
         """Retry a request until a node responds, as an idempotent client does."""
         while True:
             if self.logs:
@@ -115,34 +115,34 @@ class World:
                     pass
             await asyncio.sleep(0.05)
 
-    async def keep_table_file(self) -> None:
+    async def store_table_file(self) -> None:
         """Store a file as a table writer does, leaving most reserved names unused."""
         await self.old.blobs.put("table/writer/1", b"rows")
         content = msgspec.msgpack.encode(ReservedFiles(0, [0, 1, 2]))
         name = reserved_name(b"t" * 16, "writer")
-        await self.surely(lambda log: log.save_documents({name: content}))
+        await self.retry(lambda log: log.save_documents({name: content}))
 
-    async def write(self, name: TopicPartition, *, keeps: int = 10**9) -> None:
-        """Append records with an idempotent producer, retaining only the newest `keeps`."""
-        await self.surely(lambda log: log.create_topic(name.topic))
-        producer_id = await self.surely(lambda log: log.allocate_producer_id())
+    async def write(self, name: TopicPartition, *, retained: int = 10**9) -> None:
+        """Append records with an idempotent producer, retaining only the newest `retained`."""
+        await self.retry(lambda log: log.create_topic(name.topic))
+        producer_id = await self.retry(lambda log: log.allocate_producer_id())
         sent = self.sent[name] = []
-        while not self.is_over:
+        while not self.should_stop:
             number = len(sent)
             data = b"%s %d " % (name.topic.encode(), number) + b"." * self.rng.choice([0, 30, 300])
             stamp = ProducerStamp(producer_id, 0, number)
-            offset = await self.surely(lambda log: log.append(name, data, producer=stamp))  # noqa: B023
+            offset = await self.retry(lambda log: log.append(name, data, producer=stamp))  # noqa: B023
             assert offset == number, f"{name} returned offset {offset}, not {number}"
             sent.append(data)
-            if number % 20 == 19 and number > keeps:
-                before = Offset(number - keeps)
-                await self.surely(lambda log: log.delete_records(name, before))  # noqa: B023
+            if number % 20 == 19 and number > retained:
+                before = Offset(number - retained)
+                await self.retry(lambda log: log.delete_records(name, before))  # noqa: B023
             await asyncio.sleep(self.rng.uniform(0, 0.05))
 
     async def create_and_delete(self, topic: str) -> None:
         """Repeatedly create a topic, append large records, and delete it."""
         log = self.logs[0]
-        while not self.is_over:
+        while not self.should_stop:
             await log.create_topic(topic)
             for _ in range(5):
                 await log.append(TopicPartition(topic, 0), b"." * 300)
@@ -151,26 +151,26 @@ class World:
 
     async def consume(self, name: TopicPartition) -> None:
         """Commit the offsets of the acknowledged records."""
-        while not self.is_over:
+        while not self.should_stop:
             offset = Offset(len(self.sent.get(name, ())))
             if offset:
-                await self.surely(lambda log: log.commit_offsets("readers", {name: offset}))  # noqa: B023
+                await self.retry(lambda log: log.commit_offsets("readers", {name: offset}))  # noqa: B023
                 self.committed[name] = offset
             await asyncio.sleep(0.03)
 
     async def transact(self, name: TopicPartition) -> None:
         """Commit and abort transactions of several records."""
-        await self.surely(lambda log: log.create_topic(name.topic))
+        await self.retry(lambda log: log.create_topic(name.topic))
         sent = self.sent[name] = []
-        while not self.is_over:
-            producer = await self.surely(
+        while not self.should_stop:
+            producer = await self.retry(
                 lambda log: log.register_producer(RegisterProducer("t", 60_000))
             )
             claim = InTransaction("t", producer.producer_id, producer.epoch, joins=True)
             for sequence in range(4):
                 stamp = ProducerStamp(producer.producer_id, producer.epoch, sequence)
                 batch = NewBatch(name, b"%d" % len(sent), producer=stamp, transaction=claim)
-                (offset,) = await self.surely(lambda log: log.append_all([batch]))  # noqa: B023
+                (offset,) = await self.retry(lambda log: log.append_all([batch]))  # noqa: B023
                 assert offset == len(sent), f"{name} returned offset {offset}, not {len(sent)}"
                 sent.append(batch.data)
                 await asyncio.sleep(self.rng.uniform(0, 0.1))
@@ -178,5 +178,5 @@ class World:
             end = EndTransaction(
                 "t", producer.producer_id, producer.epoch, is_commit, Inline(b"end")
             )
-            await self.surely(lambda log: log.end_transaction(end))  # noqa: B023
+            await self.retry(lambda log: log.end_transaction(end))  # noqa: B023
             sent.append(b"end")

@@ -48,7 +48,7 @@ class WatchedOrder:
         # reply" append is stored but returns `Unsettled`, and "unavailable" fails a read.
         self.script: list[str] = []
         # Whether an `Occupied` result includes the entry, which is optional for stores.
-        self.tells_entry = True
+        self.returns_occupying_entry = True
         # Called before each append takes effect.
         self.before_append: Callable[[Slot], None] = lambda _slot: None
 
@@ -64,7 +64,11 @@ class WatchedOrder:
         outcome = await self.inner.append(slot, entry)
         if step == "lost reply":
             return Unsettled()
-        return Occupied() if isinstance(outcome, Occupied) and not self.tells_entry else outcome
+        return (
+            Occupied()
+            if isinstance(outcome, Occupied) and not self.returns_occupying_entry
+            else outcome
+        )
 
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
         self.calls.append(f"read {start}")
@@ -96,7 +100,7 @@ class WatchedOrder:
         """Return the entries of all slots."""
         return [decode_entry(data) for data in self.inner._slots.values()]
 
-    def spoil(self, slot: int) -> None:
+    def corrupt(self, slot: int) -> None:
         """Corrupt the bytes of a slot."""
         self.inner._slots[Slot(slot)] += b"?"
 
@@ -116,10 +120,10 @@ class WatchedBlobs(MemoryBlobStore):
         self.lost_puts = 0
         self.stores_lost_puts = False
         # Whether deletes are refused.
-        self.keeps_all = False
+        self.refuses_deletes = False
 
     async def delete(self, name: str) -> None:
-        if self.keeps_all:
+        if self.refuses_deletes:
             raise Unavailable("no answer")
         await super().delete(name)
 
@@ -137,7 +141,7 @@ class WatchedBlobs(MemoryBlobStore):
         return list(map(without_history, self._blobs))
 
 
-class Mailbox:
+class RecordingPeers:
     """A fake `Peers` that records sent messages and delivers none."""
 
     def __init__(self, node_id: str = "n0", node_ids: tuple[str, ...] = ("n0",)) -> None:
@@ -149,7 +153,7 @@ class Mailbox:
         self.sent.append((node_id, message))
 
 
-class Midnight:
+class FrozenClock:
     """A frozen clock."""
 
     def now_ms(self) -> int:
@@ -160,7 +164,7 @@ def make_log(
     order: OrderStore,
     blobs: MemoryBlobStore,
     *,
-    peers: Mailbox | None = None,
+    peers: RecordingPeers | None = None,
     settings: Settings | None = None,
     life: int = 1,
     page_format: PageFormat = IN_PLACE,
@@ -170,8 +174,8 @@ def make_log(
     return Log(
         order,
         blobs,
-        peers=peers or Mailbox(),
-        clock=clock or Midnight(),
+        peers=peers or RecordingPeers(),
+        clock=clock or FrozenClock(),
         rng=Random(f"life {life}"),
         settings=settings or Settings(),
         page_format=page_format,

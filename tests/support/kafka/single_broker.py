@@ -18,7 +18,7 @@ from tidings.testing.clock import SimClock
 
 
 @asynccontextmanager
-async def lone_broker(
+async def single_broker(
     known_level: Callable[[], int] = lambda: NEWEST_LEVEL,
     *,
     order: MemoryOrderStore | None = None,

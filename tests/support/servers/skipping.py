@@ -8,13 +8,13 @@ from typing import TypeVar
 
 import pytest
 
-from tests.support.servers.fetched import Missing
+from tests.support.servers.dependencies import Missing
 
 T = TypeVar("T")
 
 
 @contextlib.contextmanager
-def needed() -> Iterator[None]:
+def skip_if_missing() -> Iterator[None]:
     """Skip the test if the block raises `Missing`; with CI=true, fail instead."""
     try:
         yield
@@ -25,9 +25,9 @@ def needed() -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def obtained(start: Callable[[], AbstractContextManager[T]]) -> Iterator[T]:
-    """Run a server until the block ends, or skip the test as `needed` does."""
+def start_or_skip(start: Callable[[], AbstractContextManager[T]]) -> Iterator[T]:
+    """Run a server until the block ends, or skip the test as `skip_if_missing` does."""
     with ExitStack() as stack:
-        with needed():
+        with skip_if_missing():
             server = stack.enter_context(start())
         yield server

@@ -97,7 +97,7 @@ class FaultInjector:
             self._wakeup.notify_all()
 
 
-class TroubledOrderStore:
+class FaultyOrderStore:
     """An order store client whose server is under faults."""
 
     def __init__(self, inner: OrderStore, injector: FaultInjector) -> None:
@@ -133,7 +133,7 @@ class TroubledOrderStore:
         return await self._injector.call(lambda: self._inner.swap_cell(name, old, new))
 
 
-class TroubledBlobStore:
+class FaultyBlobStore:
     """A blob store client whose server is under faults."""
 
     def __init__(self, inner: BlobStore, injector: FaultInjector) -> None:
@@ -158,7 +158,7 @@ class TroubledBlobStore:
         await self._injector.call(lambda: self._inner.delete(name))
 
 
-def in_trouble(
+def with_faults(
     make: Make[T], wrap: Callable[[T, FaultInjector], T], server: databases.Server
 ) -> tuple[Make[T], list[str]]:
     """Return a factory of store clients under faults, and the list of faults that occur."""

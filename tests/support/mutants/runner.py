@@ -27,7 +27,7 @@ STALE_MUTANT_ERRORS = ("NameError", "ImportError", "SyntaxError")
 class Mutant(NamedTuple):
     """A planted bug."""
 
-    what: str
+    description: str
     file: str
     old: str
     """Text that occurs exactly once in the file."""
@@ -55,7 +55,7 @@ def catch(mutant: Mutant, seeds: range) -> Catch | None:
     result = _run_child(mutant, seeds)
     if result is not None:
         assert not result.message.startswith(STALE_MUTANT_ERRORS), (
-            f"{mutant.what!r}: {result.message}"
+            f"{mutant.description!r}: {result.message}"
         )
         control = _run_without_bug(mutant.design, mutant.test, result.seed or 0)
         assert control is None, f"{mutant.design} fails without a planted bug: {control}"
@@ -76,7 +76,9 @@ def _run_child(mutant: Mutant, seeds: range) -> Catch | None:
         text=True,
         check=False,
     )
-    assert child.returncode == 0, f"cannot run {mutant.what!r}:\n{child.stdout}{child.stderr}"
+    assert child.returncode == 0, (
+        f"cannot run {mutant.description!r}:\n{child.stdout}{child.stderr}"
+    )
     result = json.loads(child.stdout.splitlines()[-1])
     return Catch(*result) if result else None
 

@@ -45,7 +45,7 @@ class _ErrorCollector(logging.Handler):
         self.records.append(record)
 
 
-class HostileWorld:
+class FuzzedBroker:
     """A broker that serves a sequence of clients, one at a time."""
 
     def __init__(self) -> None:

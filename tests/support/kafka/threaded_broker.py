@@ -31,7 +31,7 @@ def threaded_broker(*users: tuple[str, str], **settings: Any) -> Iterator[Addres
     async def serve() -> None:
         login = LoginSettings(first_users=users)
         async with secure_broker(SASL, login=login, **settings) as running:
-            listeners = [running.told(name) for name in (SASL.value, "")]
+            listeners = [running.address_of(name) for name in (SASL.value, "")]
             addresses.append(
                 Addresses(*(f"{listener.host}:{listener.port}" for listener in listeners))
             )

@@ -46,7 +46,7 @@ class SilentPeers:
         return
 
 
-class Archive(MemoryBlobStore):
+class ArchivingBlobs(MemoryBlobStore):
     """A blob store that keeps deleted blobs and their deletion times for the final check."""
 
     def __init__(self) -> None:
@@ -136,7 +136,7 @@ class FaultyOrder:
 class FaultyBlobs:
     can_delete = True
 
-    def __init__(self, inner: Archive, faults: FaultSchedule) -> None:
+    def __init__(self, inner: ArchivingBlobs, faults: FaultSchedule) -> None:
         self._inner, self._faults = inner, faults
 
     async def put(self, name: str, data: bytes) -> None:
@@ -161,7 +161,7 @@ class TableWorld:
     def __init__(self, seed: int, tasks: asyncio.TaskGroup) -> None:
         self.seed = seed
         self.rng = Random(f"tables {seed}")
-        self.order, self.blobs = OrderWithDisk(), Archive()
+        self.order, self.blobs = OrderWithDisk(), ArchivingBlobs()
         self.clock = SimClock(asyncio.get_running_loop().time)
         self.log = self._log("driver", self.order, self.blobs)
         self.lives = 0
@@ -321,7 +321,7 @@ class TableWorld:
 
     # Checks -------------------------------------------------------------------------------------
 
-    async def written(self) -> TableDocument:
+    async def wait_until_written(self) -> TableDocument:
         """Wait until the table has all records; return its document."""
         while True:
             await self.log.barrier()
@@ -331,7 +331,7 @@ class TableWorld:
                 return document
             await asyncio.sleep(0.5)
 
-    def judge(self) -> None:
+    def check_history(self) -> None:
         """Check every state that the table had."""
         for (_, before), (_, after) in pairwise(self.states):
             moved_back = any(a < b for a, b in zip(after.offsets, before.offsets, strict=False))
@@ -364,11 +364,11 @@ class TableWorld:
         assert len(lost) <= document.missed + before, f"{document} does not count {lost}"
         assert actual == {key: expected[key] for key in expected if key in actual}, document
 
-    def files_left(self) -> list[str]:
+    def stored_files(self) -> list[str]:
         """Return the names of all stored table files."""
         return sorted(name for name in self.blobs.names() if name.startswith(FOLDER))
 
-    def files_needed(self) -> list[str]:
+    def referenced_files(self) -> list[str]:
         """Return the names of all files that the latest table state references."""
         document = self.states[-1][1]
         snapshots = json.loads(self.blobs.all[document.metadata])
