@@ -330,6 +330,6 @@ def test_append_with_an_unstorable_producer_field_is_rejected(field: str, value:
         check_operation(Append(A, 1, Inline(b"x"), stamp))
 
 
-def test_size_estimate_of_a_transactional_commit_includes_its_offsets() -> None:
-    commit = CommitOffsets("g", [(A, Offset(2**62))] * 100, transaction=CLAIM)
-    assert len(msgspec.msgpack.encode(commit)) <= operation_size(commit)
+def test_size_estimate_of_a_transactional_append_includes_its_records() -> None:
+    append = Append(A, 1, Inline(bytes(1000)), transaction=CLAIM)
+    assert len(msgspec.msgpack.encode(append)) <= operation_size(append)

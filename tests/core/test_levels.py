@@ -165,3 +165,15 @@ def test_z3_rule_takes_effect_exactly_at_its_level(rule: str) -> None:
     expected = last_result(NEWEST_LEVEL, operations)
     assert last_result(level, operations) == expected
     assert last_result(level - 1, operations) != expected
+
+
+@pytest.mark.parametrize(("level", "expected"), [(STRICT_LEVEL - 1, 5), (STRICT_LEVEL, 7)])
+def test_z3_later_transactional_offset_wins_from_level_5(level: int, expected: int) -> None:
+    state = state_of_level(level)
+    fold(state, create("a"), REGISTER, RegisterProducer("u", 1000))
+    for name, producer_id, offset in (("t", 0, 5), ("u", 1, 7)):
+        claim = InTransaction(name, producer_id, 0, joins=True)
+        assert fold(state, CommitOffsets("g", [(A, Offset(offset))], transaction=claim)) == [Done()]
+    for name, producer_id in (("u", 1), ("t", 0)):
+        fold(state, EndTransaction(name, producer_id, 0, is_commit=True, marker=Inline(b"")))
+    assert state.committed_offset("g", A) == expected

@@ -23,7 +23,7 @@ from tidings.core.checkpoint import (
     take_checkpoint,
 )
 from tidings.core.entry import Append, BlobRange, InBlob, MarkPagesDurable, ReserveBlobs
-from tidings.core.pages import PageFormat
+from tidings.core.pages import ENTRY_BYTES, PageFormat
 from tidings.core.results import Done
 from tidings.core.segments import inline_places, move_to_segment
 from tidings.core.state import State
@@ -49,6 +49,22 @@ def test_page_is_sealed_at_its_batch_or_inline_byte_limit() -> None:
     assert ends == [5, 9, 10]
     assert [page.end_slot for page in state.unwritten.values()] == ends
     assert (state.open_page, state.open_slot) == (3, 10)
+
+
+@pytest.mark.parametrize(
+    "page_format",
+    [
+        PageFormat(100, 100, 30, has_segments=True),
+        PageFormat(100, 100, 1000, has_segments=True, stored_bytes_max=30 + 3 * ENTRY_BYTES),
+    ],
+    ids=["inline bytes", "stored bytes"],
+)
+def test_page_is_sealed_exactly_at_a_byte_limit(page_format: PageFormat) -> None:
+    state = new_state(page_format)
+    for _ in range(3):
+        assert state.open_page == 0
+        fold(state, batch(data=bytes(10)))
+    assert state.open_page == 1
 
 
 def test_page_is_sealed_at_its_stored_byte_limit() -> None:

@@ -309,12 +309,15 @@ def test_released_records_are_archived_if_compaction_removed_them() -> None:
     assert partition.first_available(RULES) == 9
 
 
-def test_last_delivery_attempt_is_not_combined_with_other_records() -> None:
+@pytest.mark.parametrize("batches", [[(0, 2)], [(0, 0), (1, 1), (2, 2)]])
+def test_last_delivery_attempt_is_not_combined_with_other_records(
+    batches: list[tuple[int, int]],
+) -> None:
     last_attempt = (1, RecordState.AVAILABLE, RULES.deliveries_max - 1)
     released = (1, RecordState.AVAILABLE, 1)
     partition = new_partition(released, last_attempt, released)
     for expected in [(0, 0, 2), (1, 1, RULES.deliveries_max), (2, 2, 2)]:
-        assert partition.acquire("m", [(0, 2)], 99, 0, RULES, looked_from=0) == [expected]
+        assert partition.acquire("m", batches, 99, 0, RULES, looked_from=0) == [expected]
 
 
 def test_m12_reload_archives_records_at_the_delivery_limit() -> None:

@@ -322,3 +322,11 @@ def test_closed_consumer_group_refuses_heartbeats_and_commits() -> None:
     assert broker.group.state is GroupState.DEAD
     assert broker.group.check_commit(Claim(""), -1, 0) is unavailable
     assert Client(broker, "m2", "a").heartbeat() is unavailable
+
+
+def test_m9_member_that_stays_silent_after_a_restart_is_removed() -> None:
+    broker = Broker(a=1)
+    settle(Client(broker, "m1", "a"))
+    broker.restart()
+    broker.wait(SESSION_MS)
+    assert broker.group.state is GroupState.EMPTY

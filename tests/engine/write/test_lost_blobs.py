@@ -2,12 +2,14 @@
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import nullcontext
 
 import pytest
 
 from tests.support.engine.single_node import A, RecordingPeers, make_log, read_all, running
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.pages import PageFormat
+from tidings.errors import Unavailable
 from tidings.ports import AppendOutcome, BlobsLost, Unsettled
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.types import Slot
@@ -84,3 +86,41 @@ async def test_lost_index_segment_or_checkpoint_is_stored_again(lost: str) -> No
         other := make_log(order, blobs, peers=RecordingPeers("n1", ("n1",)), page_format=FORMAT)
     ):
         assert await read_all(other) == values
+
+
+class FullAfterFailover(FailingOverOrder):
+    """Reports lost blobs, after a timeout if `times_out` is set, and rejects the next append."""
+
+    is_full = False
+    times_out = False
+
+    async def append_after(self, slot: Slot, entry: bytes, before: bytes) -> AppendOutcome:
+        if self.is_full:
+            self.is_full = False
+            raise Unavailable("the disk is full")
+        return await super().append_after(slot, entry, before)
+
+    async def append_with_blobs(
+        self, slot: Slot, entry: bytes, before: bytes, blobs: Sequence[str]
+    ) -> AppendOutcome | BlobsLost:
+        if self.times_out:
+            self.times_out = False
+            return Unsettled()
+        outcome = await super().append_with_blobs(slot, entry, before, blobs)
+        self.is_full = isinstance(outcome, BlobsLost)
+        return outcome
+
+
+@pytest.mark.parametrize("times_out", [False, True])
+@on_virtual_time
+async def test_u4_append_is_rejected_after_a_failover_only_if_it_never_timed_out(
+    times_out: bool,
+) -> None:
+    blobs = MemoryBlobStore()
+    order = FullAfterFailover("data/", blobs=blobs)
+    order.times_out = times_out
+    async with running(log := make_log(order, blobs, page_format=FORMAT)):
+        await log.create_topic("a")
+        with nullcontext() if times_out else pytest.raises(Unavailable, match="disk is full"):
+            await log.append(A, LARGE)
+        assert await read_all(log) == ([LARGE] if times_out else [])

@@ -370,3 +370,10 @@ async def test_r5_refusal_survives_a_duplicate_entry():
         node.order.fill(node.order.entries()[-1])
         await node.log.barrier()
         assert await node.send(1) == [HELD_BACK]
+
+
+@on_virtual_time
+async def test_r5_resent_batch_unblocks_its_successor_in_the_same_request():
+    async with one_node() as node:
+        await node.refuse(0)
+        assert await node.log.append_soon([batch(0), batch(1)]) == [Placed(0), Placed(1)]

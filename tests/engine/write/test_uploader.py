@@ -270,3 +270,25 @@ async def test_batch_after_a_refused_one_is_not_uploaded():
         node.log.note_refused("t", 0, ProducerStamp(7, 0, 1))
         assert await node.send(LARGE, stamp=ProducerStamp(7, 0, 2)) == [HELD_BACK]
         assert node.blobs.put_sizes == []
+
+
+@on_virtual_time
+async def test_duplicate_batch_gets_its_original_offset_without_an_upload():
+    async with cluster_node() as node:
+        await node.send(SMALL)
+        assert await node.send(LARGE, stamp=ProducerStamp(7, 0, 0)) == [Placed(1)]
+        assert await node.send(LARGE, stamp=ProducerStamp(7, 0, 0)) == [Placed(1, duplicate=True)]
+        assert len(node.blobs.put_sizes) == 1
+
+
+@on_virtual_time
+async def test_pending_uploads_are_limited_and_expired_requests_are_not_uploaded():
+    async with cluster_node(uploads_max=1) as node:
+        hung = await node.hang()
+        expiring = node.send(LARGE, SECOND, timeout_s=1)
+        await asyncio.sleep(1)
+        node.recover()
+        await hung
+        with pytest.raises(Unavailable, match="too slow"):
+            await expiring
+        assert len(node.blobs.names()) == 1
