@@ -14,6 +14,7 @@ from tests.support.core.builders import (
     create,
     fold,
     fold_until,
+    index_entry,
     submission,
     topic_id_of,
 )
@@ -31,12 +32,22 @@ from tidings.core.entry import (
     Operation,
     ReserveBlobs,
 )
-from tidings.core.extents import GATHERED, Extent, begin_before, compacted_part, end_of, put_extent
+from tidings.core.extents import (
+    GATHERED,
+    Extent,
+    begin_before,
+    compacted_part,
+    end_of,
+    find_in_extent,
+    place_in_extent,
+    put_extent,
+)
 from tidings.core.fold.garbage import COMPACTED_PAGE_BYTES
 from tidings.core.levels import NEWEST_LEVEL, SHARED_LEVEL, VERIFIED_LEVEL
-from tidings.core.pages import PageFormat
+from tidings.core.pages import PageFormat, Section, covers
 from tidings.core.results import Done, Reason, RecordsDeleted, Refused
 from tidings.core.state import State
+from tidings.crc import crc32c
 from tidings.types import Offset
 
 FORMAT = PageFormat(30, 1000, 10**8, has_segments=True)
@@ -231,3 +242,17 @@ def test_compaction_must_be_the_first_operation_of_its_submission() -> None:
     compaction = CompactRecords(A, topic_id_of("a"), Offset(0), Offset(8), [], blob, 4, 0, 8)
     both = submission(batch(A), compaction, origin=ORIGIN)
     assert apply(state, replace(both, blob_number=1))[0][1] == INVALID
+
+
+def test_batch_in_an_extent_keeps_its_checksum() -> None:
+    section = Section([replace(index_entry(0), where=place_in_extent(0, b"x"))], None, None)
+    (entry,) = find_in_extent(section, extent("1", 1, size=1), covers(Offset(0)), 10)
+    assert entry.where == InBlob("1", 0, 1, crc32c(b"x"))
+
+
+def test_extents_survive_a_checkpoint() -> None:
+    state = state_with_records(10)
+    assert compact(state, 1, 8) == Done()
+    fold_until(state, 30)
+    restored = restore_checkpoint(decode_checkpoint(checkpoint_of(state)))
+    assert restored.partitions[A].extents == state.partitions[A].extents

@@ -53,3 +53,10 @@ def test_overlapping_transactions_are_found_in_any_abort_order() -> None:
             for end in range(PRODUCERS):
                 aborted = instance.aborted_between(Offset(0), Offset(end))
                 assert [one.producer_id for one in aborted] == [n for n in order if n < end]
+
+
+def test_t4_forget_keeps_aborted_transactions_with_readable_records() -> None:
+    aborted = [AbortedTransaction(7, Offset(first), Offset(first + 1)) for first in (0, 2)]
+    isolation = Isolation({}, list(aborted))
+    isolation.forget(Offset(2))
+    assert isolation.aborted == aborted[1:]

@@ -12,6 +12,7 @@ from tests.support.core.builders import (
     create,
     fold,
     fold_until,
+    index_entry,
     submission,
     topic_id_of,
 )
@@ -42,6 +43,7 @@ from tidings.core.pages import (
     Page,
     PageFormat,
     PageSection,
+    Section,
     decode_page,
     encode_page,
     stored_size,
@@ -55,7 +57,7 @@ from tidings.core.rewriting import (
 )
 from tidings.core.segments import move_to_segment
 from tidings.core.state import State
-from tidings.types import Offset, TopicPartition
+from tidings.types import Offset, Slot, TopicPartition
 
 FORMAT = PageFormat(10, 1000, 1000, has_segments=True)
 INVALID = Refused(Reason.INVALID)
@@ -304,3 +306,11 @@ def test_rewrite_must_be_the_first_operation_of_its_submission() -> None:
     blob = InBlob(data_blob(ORIGIN, 1), 0, 100)
     both = submission(Append(A, 1, blob), replace(REWRITE, blob=blob), origin=ORIGIN)
     assert apply(state, replace(both, blob_number=1))[0][1] == INVALID
+
+
+def test_copied_batch_keeps_its_checksum() -> None:
+    entry = replace(index_entry(0), where=InBlob(LARGE, 9, 1, checksum=123))
+    page = Page(0, Slot(10), [PageSection(A, Section([entry], None, None))], [LARGE], [10])
+    rewriting = rewrite(page, page.sections, "index/0", live_share=0.5, copied_bytes_max=1000)
+    (part,) = call_own_blob_in_page(rewriting.page, "data/x").sections
+    assert part.section.entries[0].where == InBlob("data/x", 0, 1, checksum=123)

@@ -71,3 +71,8 @@ def test_damaged_entry_is_not_salvaged() -> None:
         salvage_entry(bytes(data))
     with pytest.raises(Corrupt, match="is malformed"):
         salvage_entry(documents.encode(documents.Kind.ENTRY, msgspec.Raw(b"\x01")))
+
+
+def test_salvage_keeps_the_blob_number_and_the_format_level() -> None:
+    entry = Entry("n0/1", 7, [msgspec.structs.replace(submission(batch()), blob_number=5)], 2)
+    assert salvage_entry(encode_entry(entry)) == entry

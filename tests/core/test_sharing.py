@@ -337,10 +337,10 @@ def test_acknowledgement_beyond_the_acquired_records_is_rejected(first: int, las
 
 
 def test_per_offset_acknowledgement_applies_each_verdict() -> None:
-    partition = new_partition()
-    partition.acquire("m", [(0, 5)], 99, 0, RULES, looked_from=0)
+    partition = SharePartition(SharePartitionDocument(10), RULES)
+    partition.acquire("m", [(10, 15)], 99, 0, RULES, looked_from=10)
     verdicts = [Verdict.RELEASE, *[Verdict.ACCEPT] * 2, *[Verdict.RELEASE] * 2, Verdict.REJECT]
-    assert partition.acknowledge("m", [Acknowledgement(0, 5, verdicts)], 0, RULES)
+    assert partition.acknowledge("m", [Acknowledgement(10, 15, verdicts)], 0, RULES)
     assert partition.document.runs == [
         (1, RecordState.AVAILABLE, 1),
         (2, RecordState.ACKNOWLEDGED, 1),

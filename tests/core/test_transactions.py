@@ -527,3 +527,11 @@ def test_only_a_timeout_abort_marks_the_transaction_as_overdue() -> None:
     for operation in [*steps, REGISTER]:
         fold(state, operation)
         assert state.transactions.by_id["t"].was_overdue == (operation is timeout)
+
+
+def test_pending_offsets_are_copied_on_write_after_a_checkpoint() -> None:
+    state = new_state(PageFormat(1, 2**31, 2**31, has_segments=True))
+    fold(state, transactional_commit(5))
+    checkpoint = checkpoint_of(state)
+    fold(state, end_transaction())
+    assert decode_checkpoint(checkpoint).groups["g"].pending[0][A].offset == 5

@@ -7,6 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from tidings.core import documents
+from tidings.core.membership import consumer_members
 from tidings.core.membership import document as module
 from tidings.core.membership.document import (
     ConsumerGroupDocument,
@@ -137,3 +138,32 @@ def test_damage_to_any_byte_of_a_chain_is_detected():
             decode_group(bytes(damaged))
     with pytest.raises(Corrupt, match="truncated"):
         decode_group(store.data[:-1])
+
+
+def test_consumer_member_survives_a_round_trip() -> None:
+    member = consumer_members.ConsumerMember(
+        member_id="m",
+        instance_id="i",
+        rack_id="rack",
+        client_id="client",
+        client_host="host",
+        session_timeout_ms=1,
+        rebalance_timeout_ms=2,
+        epoch=4,
+        previous_epoch=3,
+        assigned={(b"a", 0): 3},
+        revoking={(b"a", 1): 2},
+        target={(b"a", 0): None},
+        topics=("a",),
+        pattern="b.*",
+        assignor="range",
+        protocols=(MemberProtocol("range", b""),),
+    )
+    assert consumer_members.restored(consumer_members.stored(member)) == member
+
+
+def test_decompression_stops_at_the_document_size_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    data = encode_group(group_of(1_000_000))
+    monkeypatch.setattr(module, "DOCUMENT_BYTES_MAX", 500_000)
+    with pytest.raises(Corrupt):
+        decode_group(data)

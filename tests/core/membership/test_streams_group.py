@@ -12,7 +12,7 @@ from tests.support.core.streams_clients import (
 )
 from tidings.core.membership.classic_group import GroupState
 from tidings.core.membership.messages import LEAVES, Claim, GroupError
-from tidings.core.membership.streams_members import StreamsMember, StreamsMembers
+from tidings.core.membership.streams_members import StreamsMember, StreamsMembers, restored, stored
 from tidings.core.membership.subscription import read_assignment
 from tidings.core.membership.task_assignor import Role, Task
 from tidings.core.membership.task_partitions import as_classic
@@ -323,3 +323,24 @@ def test_closed_streams_group_refuses_heartbeats() -> None:
     broker = broker_with_topics()
     broker.group.close()
     assert Thread(broker, "m1").heartbeat() is GroupError.COORDINATOR_NOT_AVAILABLE
+
+
+def test_streams_member_survives_a_round_trip() -> None:
+    task = Task(Role.ACTIVE, "0", 0)
+    member = StreamsMember(
+        member_id="m",
+        instance_id=None,
+        rack_id="rack",
+        client_id="client",
+        client_host="host",
+        session_timeout_ms=1,
+        rebalance_timeout_ms=2,
+        epoch=4,
+        previous_epoch=3,
+        assigned={task: 3},
+        revoking={Task(Role.ACTIVE, "0", 1): 2},
+        target={task: None},
+        process_id="p",
+        client_tags={"zone": "a"},
+    )
+    assert restored(stored(member)) == member

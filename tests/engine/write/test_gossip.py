@@ -19,7 +19,7 @@ from tests.support.engine.single_node import (
     running,
 )
 from tests.support.virtual_time import on_virtual_time
-from tidings.core.entry import encode_entry
+from tidings.core.entry import InBlob, RewritePage, encode_entry
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.settings import Settings
 from tidings.engine.write.gossip import Entries, Forward, Ping, Pong
@@ -389,3 +389,14 @@ async def test_gossip_message_has_only_the_newest_entries_within_its_size_limit(
     (data,) = nodes.entry_messages()
     message = msgspec.msgpack.decode(data, type=Entries)
     assert (message.start, len(message.entries)) == (3, 2)
+
+
+@on_virtual_time
+async def test_page_rewrite_is_never_forwarded() -> None:
+    """After a rollback of the order store, a peer could apply it to different records."""
+    nodes = TwoNodes()
+    async with running(nodes.forwarder):
+        await nodes.forwarder._submitter.submit([RewritePage(0, None, InBlob("x", 0, 1), 0, 0)])
+        assert nodes.forwards() == []
+        await nodes.forwarder.create_topic("a")
+        assert len(nodes.forwards()) == 1
