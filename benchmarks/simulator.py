@@ -20,7 +20,7 @@ CHANCE = 0.005
 TROUBLE_INTERVAL_S = 5.0
 """The interval for faults that the seed's plan leaves disabled."""
 
-LAYERS = ("simulator", "testing", "workbench", "checker", "maelstrom", "stores", "engine", "core")
+LAYERS = ("simulator", "testing", "challenge", "stores", "engine", "core")
 
 
 def plan(seed: int) -> Plan:
