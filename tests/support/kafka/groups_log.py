@@ -89,6 +89,7 @@ class GroupsLog(ConfiguredLog):
         version: int = ANY_VERSION,
         transaction: None = None,
         topic_ids: Mapping[str, bytes] | None = None,
+        first_document: bytes | None = None,
     ) -> None:
         del topic_ids
         assert transaction is None, "transactions are tested on a real log"
@@ -97,6 +98,8 @@ class GroupsLog(ConfiguredLog):
         stored = self.state.groups.setdefault(group, StoredGroup())
         for name, offset in offsets.items():
             stored.committed[name] = Committed(offset, *(details or {}).get(name, (-1, "")))
+        if first_document is not None and not stored.version:
+            stored.version, stored.document = 1, first_document
         await asyncio.sleep(0)
 
     async def delete_offsets(
