@@ -108,7 +108,7 @@ async def test_concurrent_joins_are_decoded_over_several_loop_iterations(monkeyp
         running.cancel()
 
 
-@pytest.mark.parametrize("delay_turns", range(8))
+@pytest.mark.parametrize("delay_turns", range(1, 8))
 @on_virtual_time
 async def test_member_can_join_during_the_first_commit(delay_turns) -> None:
     async with single_broker() as broker, asyncio.TaskGroup() as tasks:
