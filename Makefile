@@ -157,7 +157,7 @@ quick: setup imports  ## Run the linter and the fast tests; TESTS=tests/kafka se
 	$(BIN)/pytest -q -n 2 --dist worksteal $(or $(TESTS),-m "not real" $(QUICK))
 
 static: setup  ## Check style, types and import rules in parallel.
-	@$(MAKE) --no-print-directory --jobs 4 types lint imports
+	@$(MAKE) --no-print-directory --jobs 5 types lint imports collection
 
 lint: setup
 	$(BIN)/ruff check .
@@ -172,6 +172,10 @@ types: $(TYPE_CHECKS)  ## Check types for Linux, macOS and Windows.
 
 $(TYPE_CHECKS): types-%: setup
 	$(BIN)/mypy --platform $* --cache-dir .mypy_cache/$*
+
+# Caches the rewritten test modules, which each worker would otherwise compile itself.
+collection: setup
+	@$(BIN)/pytest --collect-only >/dev/null || true # `unit` reports the errors.
 
 imports: setup
 	$(BIN)/lint-imports

@@ -1,4 +1,4 @@
-"""Setup for every test: deterministic Hypothesis examples, and default GC settings."""
+"""Setup for every test: deterministic Hypothesis examples, and garbage collection settings."""
 
 import gc
 
@@ -7,6 +7,9 @@ from hypothesis import settings
 
 settings.register_profile("repeatable", derandomize=True, database=None, deadline=None)
 settings.load_profile("repeatable")
+
+# With the default thresholds, scanning the collected tests takes a tenth of a worker's CPU time.
+gc.set_threshold(20_000, 10, 50)
 
 
 @pytest.fixture(autouse=True)
