@@ -163,7 +163,7 @@ def test_invalid_avro_default_is_reported_but_does_not_prevent_decoding():
 def test_invalid_avro_bytes_are_rejected():
     schema = parse(record({"name": "a", "type": "string"}))
     for data in (b"", b"\x08ab", b"\x02ab", b"\xff" * 12):
-        with pytest.raises(ValueError, match=r"fit|trailing|EOF|read"):
+        with pytest.raises(ValueError, match=r"does not match the schema|trailing"):
             schema.decode(data)
 
 

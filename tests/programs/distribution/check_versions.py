@@ -23,14 +23,6 @@ TESTS = [
 ]
 """The tests of the code that calls the dependencies."""
 
-NEED_EXTENSIONS = [
-    "test_readers.py::test_duckdb_joins_two_tables_and_cannot_write",
-    "test_readers.py::test_rebuild_changes_type_after_topic_is_purged",
-    "test_released_table.py::test_released_table_supports_append_join_and_rebuild",
-    "test_same_rows.py::test_query_table_and_export_match_produced_records",
-]
-"""Tests that need DuckDB extensions, whose packages work only with the locked DuckDB version."""
-
 NEED_LOCKED_CLICK = ["test_outline_completions_match_real_completions"]
 """The help outline was generated with the locked click; other versions may differ."""
 
@@ -61,7 +53,6 @@ def main(versions, python, *arguments):
         "pytest",
         "-q",
         *warnings,
-        *(f"--deselect=tests/services/iceberg/{name}" for name in NEED_EXTENSIONS),
         *(f"--deselect=tests/cli/test_help.py::{name}" for name in NEED_LOCKED_CLICK),
         *(arguments or ["-n2", *TESTS]),
         cwd=ROOT,

@@ -370,7 +370,7 @@ def test_group_page_shows_uncommitted_partitions_and_links_to_next_record(
     page = Page(browser, console.url + "/groups/couriers")
     page.wait_for_text("lag 2 · 5 more records in 1 partition without a commit")
     page.click("2")
-    values = "[...document.querySelectorAll('.row .value')].map((value) => value.innerText).join()"
+    values = "[...document.querySelectorAll('.row .value')].map((cell) => cell.textContent).join()"
     assert page.wait_for(values) == "next,later"
 
 

@@ -7,13 +7,13 @@ import time
 import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from importlib.util import find_spec
 from pathlib import Path
 from typing import NamedTuple
 from urllib.error import HTTPError
 from urllib.parse import urlsplit
 
 import duckdb
+import pytest
 from click.testing import CliRunner
 
 from tidings.cli import main
@@ -85,7 +85,8 @@ def duckdb_reader(catalog: str, attach: str = "") -> Iterator[duckdb.DuckDBPyCon
     no_download = {"autoinstall_known_extensions": "false", "autoload_known_extensions": "false"}
     with duckdb.connect(config=no_download) as connection:
         for name in ("avro", "httpfs", "iceberg"):
-            package = Path(find_spec(f"duckdb_extension_{name}").origin).parent
+            # These packages fit only the locked DuckDB, so `make versions` omits them.
+            package = Path(pytest.importorskip(f"duckdb_extension_{name}").__file__).parent
             (extension,) = package.rglob(f"{name}.duckdb_extension")
             connection.load_extension(str(extension))
         # Without the catalog's credentials DuckDB would contact AWS, so default to the broker.
