@@ -215,5 +215,6 @@ def test_external_writes_and_unsigned_reads_are_rejected(
 ) -> None:
     with pytest.raises(HTTPError) as error:
         urllib.request.urlopen(urllib.request.Request(f"{catalog}/{path}", b"", method=method))
-    assert error.value.code == 403
-    assert re.search("Only the brokers write tables|Sign requests", error.value.read().decode())
+    with error.value as response:
+        assert response.code == 403
+        assert re.search("Only the brokers write tables|Sign requests", response.read().decode())

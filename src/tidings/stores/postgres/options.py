@@ -147,7 +147,7 @@ def _pop_socket_options(options: dict[str, str]) -> tuple[tuple[int, int, int], 
             with socket.socket() as probe:
                 try:
                     probe.setsockopt(*calls[-1])
-                except (OSError, TypeError) as error:
+                except (OSError, OverflowError, TypeError) as error:
                     raise _invalid(name, "is larger than this system allows.") from error
     return tuple(calls)
 
