@@ -97,7 +97,7 @@ def draw_value(data, avro_type):
     return {field["name"]: draw_value(data, field["type"]) for field in avro_type["fields"]}
 
 
-@settings(max_examples=200)
+@settings(max_examples=400)
 @given(schema_pairs(), st.data())
 def test_compatible_avro_reader_decodes_every_value(pair, data):
     writer, reader = pair
