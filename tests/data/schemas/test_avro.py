@@ -160,11 +160,19 @@ def test_invalid_avro_default_is_reported_but_does_not_prevent_decoding():
     assert parse(invalid).decode(b"\x0e") == {"a": 7}
 
 
-def test_invalid_avro_bytes_are_rejected():
+@pytest.mark.parametrize(
+    ("data", "message"),
+    [
+        (b"", "does not match the schema"),
+        (b"\x08ab", "does not match the schema"),
+        (b"\x02ab", "trailing"),
+        (b"\xff" * 12, "does not match the schema"),
+    ],
+)
+def test_invalid_avro_bytes_are_rejected(data, message):
     schema = parse(record({"name": "a", "type": "string"}))
-    for data in (b"", b"\x08ab", b"\x02ab", b"\xff" * 12):
-        with pytest.raises(ValueError, match=r"does not match the schema|trailing"):
-            schema.decode(data)
+    with pytest.raises(ValueError, match=message):
+        schema.decode(data)
 
 
 @pytest.mark.parametrize(

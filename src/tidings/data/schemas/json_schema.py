@@ -1,7 +1,8 @@
 """JSON Schema, draft 4 and later. Schemas are never fetched from URLs.
 
-Other registries decide compatibility by structural rules (`json_rules`). If those reject a change,
-`json_containment` may still prove that every old value is valid under the new schema.
+Other registries decide compatibility by structural rules (`json_rules`). A change that those allow
+is compatible, even if it invalidates old values. If they reject a change, `json_containment` may
+still prove that every old value is valid under the new schema.
 """
 
 import json
@@ -85,13 +86,23 @@ class JsonSchema:
             return [f"a schema cannot be compared: {error}"]
         except (TooComplex, RecursionError):
             return ["#: the schemas are too complex to be compared"]
-        return problems[:PROBLEMS_MAX] if problems and not self._takes_all_of(writer) else []
+        return problems[:PROBLEMS_MAX] if problems and not self.accepts_all_of(writer) else []
 
     def objections(self, writer: ParsedSchema, *, is_lenient: bool = False) -> list[str]:
         """See `ParsedSchema`. Applies the structural rules of other registries."""
         assert isinstance(writer, JsonSchema), "only schemas of the same format are compared"
         problems = objections(self._parts, writer._parts, is_lenient=is_lenient)  # noqa: SLF001 -- see above
         return problems[:PROBLEMS_MAX]
+
+    def accepts_all_of(self, writer: "JsonSchema") -> bool:
+        """Return whether all of the writer's values are provably valid under this schema.
+
+        A value may lack a required property that has a default.
+        """
+        try:
+            return not Containment().problems(self._node, writer._node)  # noqa: SLF001 -- see above
+        except (AttributeError, KeyError, TypeError, ValueError, RecursionError):
+            return False  # Registries also accept keywords with meaningless values.
 
     def rendered(self, form: str) -> str:
         """See `ParsedSchema`."""
@@ -138,13 +149,6 @@ class JsonSchema:
                 by_name[name] = schema
                 waiting += schema.references
         return by_name
-
-    def _takes_all_of(self, writer: "JsonSchema") -> bool:
-        """Return whether all of the writer's values are provably valid under this schema."""
-        try:
-            return not Containment().problems(self._node, writer._node)  # noqa: SLF001 -- see above
-        except (AttributeError, KeyError, TypeError, ValueError, RecursionError):
-            return False  # Registries also accept keywords with meaningless values.
 
     @cached_property
     def _node(self) -> Node:
