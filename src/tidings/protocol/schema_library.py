@@ -1,17 +1,27 @@
-"""Imports kio, the Kafka schema library, without hypothesis.
+"""Imports kio, the Kafka schema library, without the parts that make that slow.
 
 If hypothesis is installed, kio imports it to register strategies for its types. In a fresh checkout
 that takes seconds and leaves a `.hypothesis` folder behind. kio's phantom types also work without
 it, so their module is imported as if hypothesis were missing.
+
+Each structure of a message is a dataclass, whose generated methods take a millisecond to compile.
+Tidings only needs the fields, so it loads private copies of the classes without those methods.
 """
 
 import builtins
+import dataclasses
+import os.path
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import cache
+from importlib.machinery import ModuleSpec, PathFinder
 from importlib.util import find_spec, module_from_spec
-from types import ModuleType
+from types import ModuleType, SimpleNamespace
+
+import kio
 
 _IMPORTS_HYPOTHESIS = "kio.static._phantom"
+_HEADER_PACKAGES = ("kio.schema.request_header.", "kio.schema.response_header.")
 
 
 def import_without_hypothesis() -> None:
@@ -24,14 +34,50 @@ def import_without_hypothesis() -> None:
     spec = find_spec(_IMPORTS_HYPOTHESIS)
     if spec is None or spec.loader is None:
         return  # another version of kio, which is imported normally
-    module = module_from_spec(spec)
-    vars(module)["__builtins__"] = {**vars(builtins), "__import__": _import}
-    sys.modules[_IMPORTS_HYPOTHESIS] = module
+    module = sys.modules[_IMPORTS_HYPOTHESIS] = module_from_spec(spec)
     try:
-        spec.loader.exec_module(module)
+        _execute(spec, module)
     except BaseException:
         del sys.modules[_IMPORTS_HYPOTHESIS]
         raise
+
+
+@cache
+def message_module(name: str) -> ModuleType:
+    """Return a private copy of one of kio's message modules. Other users of kio do not see it.
+
+    Raises:
+        ModuleNotFoundError: kio has no such module.
+    """
+    folders = [os.path.join(root, *name.split(".")[1:-1]) for root in kio.__path__]  # noqa: PTH118 -- finders take strings
+    spec = PathFinder.find_spec(name, folders)
+    if spec is None:
+        raise ModuleNotFoundError(f"No module named {name!r}", name=name)
+    module = module_from_spec(spec)
+    _execute(spec, module)
+    return module
+
+
+def plain_dataclass(cls: type) -> type:
+    """Make a class a dataclass with keyword-only fields, and without generated methods."""
+    # `dataclass` would generate a missing docstring from the signature.
+    cls.__doc__ = cls.__name__
+    cls.__init__ = _set_fields  # type: ignore[misc] # as `dataclass` does
+    return dataclasses.dataclass(init=False, repr=False, eq=False, kw_only=True)(cls)
+
+
+def _set_fields(self: object, **values: object) -> None:
+    vars(self).update(values)
+
+
+def _decorator(**_options: bool) -> Callable[[type], type]:
+    return plain_dataclass
+
+
+def _execute(spec: ModuleSpec, module: ModuleType) -> None:
+    assert spec.loader is not None, "a module that is not a package has a loader"
+    vars(module)["__builtins__"] = {**vars(builtins), "__import__": _import}
+    spec.loader.exec_module(module)
 
 
 def _import(
@@ -40,8 +86,12 @@ def _import(
     scope: Mapping[str, object] | None = None,
     names: Sequence[str] = (),
     level: int = 0,
-) -> ModuleType:
-    """A replacement for `__import__` that refuses to import hypothesis."""
+) -> object:
+    """The `__import__` function of the kio modules that are loaded here."""
     if name.partition(".")[0] == "hypothesis":
         raise ImportError(name)
+    if name == "dataclasses":
+        return SimpleNamespace(dataclass=_decorator, field=dataclasses.field)
+    if name.startswith(_HEADER_PACKAGES):
+        return message_module(name)
     return __import__(name, module, scope, names, level)

@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from kio.serial import entity_reader, entity_writer
 
 from tests.support.kafka.broker_in_memory import request_frame
+from tests.support.kafka.kio_codec import entity_reader, entity_writer, kio_class
 from tidings.errors import InvalidRequest
 from tidings.kafka.apis import APIS
 from tidings.protocol.wire import codec
@@ -296,3 +296,12 @@ def test_field_returns_default_only_if_absent_from_version() -> None:
     request = codec.decode("metadata", 1, request_frame("metadata", 1, {"topics": None})).body
     assert codec.field(request, "allow_auto_topic_creation", default=True) is True
     assert codec.field(request, "topics", default=()) is None
+
+
+def test_loading_a_message_leaves_kio_classes_intact():
+    copy = request_class("heartbeat", 4)
+    original = kio_class(copy)
+    assert original is not copy
+    values = {"group_id": "a", "generation_id": 1, "member_id": "b"}
+    assert original(**values) == original(**values)
+    assert "group_id='a'" in repr(original(**values))

@@ -7,10 +7,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from kio.schema.errors import ErrorCode
-from kio.serial import entity_reader
 from msgspec.structs import astuple
 
 from tests.support.batch_builders import SampleRecord, batch_of
+from tests.support.kafka.kio_codec import entity_reader
 from tests.support.kafka.supported_versions import versions_of
 from tidings.core.isolation import AbortedTransaction
 from tidings.protocol.batches.record_batch import stamped

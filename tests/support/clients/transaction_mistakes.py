@@ -11,8 +11,8 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from kio.schema.errors import ErrorCode
-from kio.serial import entity_reader
 
+from tests.support.kafka.kio_codec import entity_reader
 from tidings.protocol.batches.record_batch import TRANSACTIONAL, Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
 from tidings.protocol.wire.encoding import encode

@@ -5,8 +5,7 @@ import io
 from collections.abc import Mapping
 from typing import Any
 
-from kio.serial import entity_reader, entity_writer
-
+from tests.support.kafka.kio_codec import entity_reader, entity_writer
 from tidings.kafka.broker import Broker
 from tidings.kafka.known_brokers import Listener
 from tidings.kafka.server.request_handler import Peer, accept, answer, begin

@@ -12,6 +12,8 @@ import uuid
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
+from tidings.protocol.schema_library import plain_dataclass
+
 _PYTHON_TYPES: Mapping[str, Any] = {
     "bool": bool,
     "int8": int,
@@ -52,7 +54,7 @@ class Derivation(NamedTuple):
     response: Sequence[Add | Remove] = ()
 
 
-@dataclasses.dataclass(frozen=True)
+@plain_dataclass
 class TopologyDescription:
     """A structure whose fields are omitted, because the broker always sends null (KIP-1331)."""
 
@@ -160,8 +162,10 @@ def derive(base: type, version: int, changes: Sequence[Add | Remove]) -> type:
         ]
     names = ("__type__", "__flexible__", "__api_key__", "__header_schema__")
     constants = {"__version__": version, **{name: getattr(base, name) for name in names}}
-    return dataclasses.make_dataclass(
-        base.__name__, fields, namespace=constants, frozen=True, kw_only=True
+    namespace = {name: field for name, _, field in fields}
+    annotations = {name: annotation for name, annotation, _ in fields}
+    return plain_dataclass(
+        type(base.__name__, (), constants | namespace | {"__annotations__": annotations})
     )
 
 

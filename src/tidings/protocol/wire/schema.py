@@ -11,9 +11,9 @@ import types
 import typing
 from collections.abc import Mapping
 from functools import cache
-from importlib import import_module
 from typing import Any, TypeAlias
 
+from tidings.protocol.schema_library import message_module
 from tidings.protocol.wire.derived_versions import DERIVATIONS, derive
 
 Entity: TypeAlias = Any
@@ -66,8 +66,7 @@ def _message_class(module: str, version: int, suffix: str) -> Entity:
     if derivation := DERIVATIONS.get((module, version)):
         changes = derivation.request if suffix == "Request" else derivation.response
         return derive(_message_class(module, derivation.base_version, suffix), version, changes)
-    # Import only this message's module, because each class takes milliseconds to create.
-    loaded = import_module(f"kio.schema.{module}.v{version}.{suffix.lower()}")
+    loaded = message_module(f"kio.schema.{module}.v{version}.{suffix.lower()}")
     name = "".join(word.capitalize() for word in module.split("_")) + suffix
     return getattr(loaded, name)
 
