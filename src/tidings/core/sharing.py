@@ -18,7 +18,6 @@ Locks are not stored. A broker that resumes from the stored state delivers locke
 
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import NamedTuple
 
@@ -115,8 +114,7 @@ def decode_share_partition(data: bytes) -> SharePartitionDocument:
         raise Corrupt(f"the stored state of a share partition is damaged: {error}") from error
 
 
-@dataclass(slots=True)
-class _Run:
+class _Run(msgspec.Struct):
     """Consecutive records with the same state."""
 
     first: int

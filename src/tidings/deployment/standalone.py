@@ -5,9 +5,10 @@ import logging
 import random
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
+
+import msgspec
 
 from tidings.deployment.ownership import Owner, StorePair, claim_store
 from tidings.engine.settings import Settings
@@ -40,8 +41,7 @@ class Storage(Protocol):
         """The cluster's unique 22-character id."""
 
 
-@dataclass(frozen=True, slots=True)
-class Stores:
+class Stores(msgspec.Struct, frozen=True):
     """A `Storage` that wraps an existing order store and blob store."""
 
     order: OrderStore

@@ -4,8 +4,9 @@ import math
 import re
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
 from enum import Enum, IntEnum
+
+import msgspec
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.quantities import read_duration
@@ -43,8 +44,7 @@ class Treatment(Enum):
     DEFAULT_ONLY = "refused unless it is the default"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Config:
+class Config(msgspec.Struct, frozen=True, kw_only=True):
     """The definition of a topic or broker config."""
 
     name: str

@@ -8,8 +8,9 @@ bounds are rejected. Names, types, defaults and limits match DescribeConfigs of 
 
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass, fields
 from typing import Any
+
+import msgspec
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.config_type import Config, ConfigType, Treatment
@@ -443,8 +444,7 @@ TOPIC_CONFIG_OF = {row.broker_name: name for name, row in TOPIC_CONFIGS.items() 
 """Maps each broker config to the topic config whose default it sets."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class TopicConfig:
+class TopicConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The effective value of each config that Tidings obeys. Fields are named after the configs."""
 
     configured: frozenset[str]
@@ -491,7 +491,7 @@ def field_of(config: Config) -> str:
     return config.name.replace(".", "_") + ("_ms" if config.is_duration else "")
 
 
-_FIELDS = [field.name for field in fields(TopicConfig)]
+_FIELDS = TopicConfig.__struct_fields__
 _RESOLVED = [config for config in TOPIC_CONFIGS.values() if field_of(config) in _FIELDS]
 
 

@@ -7,8 +7,9 @@ typical Produce requests go to `tidings.kafka.server.produce_rounds`, and typica
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
+
+import msgspec
 
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.handlers import api_versions, fetch, metadata, produce
@@ -105,8 +106,7 @@ The returned object provides the complete response once it is ready.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class Api:
+class Api(msgspec.Struct, frozen=True):
     """One supported API."""
 
     key: int

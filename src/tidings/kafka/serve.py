@@ -7,10 +7,12 @@ import sys
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+
+import msgspec
 
 import tidings
 from tidings.clock import SystemClock
@@ -80,8 +82,7 @@ class Interceptor(Protocol):
         """Prepare a broker before clients can connect, and return its listeners."""
 
 
-@dataclass(frozen=True, slots=True)
-class Ready:
+class Ready(msgspec.Struct, frozen=True):
     """The addresses and storage of a broker that has started."""
 
     version: str

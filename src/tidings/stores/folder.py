@@ -11,7 +11,6 @@ import base64
 import contextlib
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from pathlib import Path
 from random import Random
 
@@ -45,8 +44,7 @@ class Identity(msgspec.Struct, frozen=True):
     """As in Kafka: 16 random bytes as 22 characters of URL-safe base64."""
 
 
-@dataclass(frozen=True, slots=True)
-class Folder:
+class Folder(msgspec.Struct, frozen=True):
     """An open data folder."""
 
     path: Path

@@ -20,10 +20,10 @@ Times are in milliseconds on a monotonic clock with an arbitrary origin.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from enum import Enum
 from itertools import chain
 
+import msgspec
 from msgspec.structs import replace
 
 from tidings.core.membership.document import GroupDocument, MemberProtocol
@@ -52,8 +52,7 @@ PENDING_PATIENCE_MS = 500
 """How long the first generation waits for pending members, which only have a member id."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class GroupLimits:
+class GroupLimits(msgspec.Struct, frozen=True, kw_only=True):
     """The limits of a group, named after Kafka's settings."""
 
     session_timeout_min_ms: int = 6_000

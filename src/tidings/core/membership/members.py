@@ -1,15 +1,15 @@
 """The members of a classic group, their leader, and protocol selection."""
 
 from collections import Counter
-from dataclasses import dataclass
+
+import msgspec
 
 from tidings.core.membership.document import MemberDocument, MemberProtocol
 from tidings.core.membership.messages import JoinedMember, JoinRequest, Ticket
 from tidings.core.membership.roster import Roster
 
 
-@dataclass(slots=True, kw_only=True)
-class Member:
+class Member(msgspec.Struct, kw_only=True):
     """One member."""
 
     member_id: str

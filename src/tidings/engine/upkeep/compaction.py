@@ -18,8 +18,9 @@ stops.
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Mapping, Sequence
-from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
+
+import msgspec
 
 from tidings.core.entry import CompactRecords, Inline
 from tidings.core.extents import Extent, begin_before, encode_extent, end_of, place_in_extent
@@ -105,14 +106,13 @@ class Plan(NamedTuple):
     """The extents that precede the compacted range. They are left unchanged."""
 
 
-@dataclass(slots=True)
-class _Draft:
+class _Draft(msgspec.Struct):
     """A new extent under construction."""
 
     from_offset: Offset
-    former: list[str] = field(default_factory=list)
+    former: list[str] = msgspec.field(default_factory=list)
     """The blobs of the extents that this draft replaces."""
-    batches: list[tuple[RecordBatch, Left]] = field(default_factory=list)
+    batches: list[tuple[RecordBatch, Left]] = msgspec.field(default_factory=list)
     size_bytes: int = 0
     is_changed: bool = False
     """Whether this draft differs from the extents that it replaces."""

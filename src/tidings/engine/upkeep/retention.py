@@ -15,7 +15,8 @@ itself, so that opening old data with different defaults does not delete it imme
 import asyncio
 import logging
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+
+import msgspec
 
 from tidings.core.entry import DeleteRecords, Operation
 from tidings.core.pages import IndexEntry, Reaches
@@ -155,8 +156,7 @@ def _log_deletions(deletions: Sequence[DeleteRecords]) -> None:
     )
 
 
-@dataclass(frozen=True, slots=True)
-class _Due:
+class _Due(msgspec.Struct, frozen=True):
     """The thresholds below which a partition's records have expired."""
 
     before_ms: int

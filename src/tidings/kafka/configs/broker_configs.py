@@ -8,10 +8,11 @@ Kafka has hundreds more. They are omitted rather than given made-up values.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
 from enum import Enum
 from itertools import starmap
 from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from tidings.core.membership.assignors import ASSIGNORS
 from tidings.inputs.addresses import write_address
@@ -72,8 +73,7 @@ class Start(NamedTuple):
 Value = Callable[[Start], str | None]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class BrokerConfig(Config):
+class BrokerConfig(Config, frozen=True, kw_only=True):
     """One broker config."""
 
     at_start: Value

@@ -4,8 +4,7 @@ The handlers check these rights, as `tests/kafka/security/test_rights.py` verifi
 give it a row, which is empty if all clients may use it. docs/kafka-support.md shows the table.
 """
 
-from dataclasses import dataclass
-
+import msgspec
 from kio.schema.errors import ErrorCode
 
 from tidings.protocol.security.acls import Operation, ResourceType
@@ -18,8 +17,7 @@ _REFUSALS = {
 }
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class Right:
+class Right(msgspec.Struct, frozen=True, eq=False):
     """A permission: an operation on a resource type. There is one instance per combination."""
 
     operation: Operation

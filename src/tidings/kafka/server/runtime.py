@@ -4,7 +4,8 @@ import random
 import socket
 import time
 from collections.abc import Callable
-from dataclasses import dataclass, field
+
+import msgspec
 
 from tidings.clock import SystemClock
 from tidings.core.pages import PageFormat
@@ -13,14 +14,13 @@ from tidings.ports import Clock
 from tidings.topics.workers import Workers, WorkerThreads
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Runtime:
+class Runtime(msgspec.Struct, frozen=True, kw_only=True):
     """The system resources that a broker uses."""
 
-    clock: Clock = field(default_factory=SystemClock)
-    rng: random.Random = field(default_factory=random.Random)
+    clock: Clock = msgspec.field(default_factory=SystemClock)
+    rng: random.Random = msgspec.field(default_factory=random.Random)
     """The random number generator for choices that are not security-sensitive."""
-    secret_rng: random.Random = field(default_factory=random.SystemRandom)
+    secret_rng: random.Random = msgspec.field(default_factory=random.SystemRandom)
     """The generator for ids and keys that must be unique and unguessable."""
     listen: Callable[[str, int], socket.socket] = listen
     """Binds an address; see `tidings.kafka.server.listeners.listen`."""

@@ -1,7 +1,8 @@
 """Delays clients that exceed their quotas; see `tidings.kafka.security.quotas`."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
+
+import msgspec
 
 from tidings.kafka.apis import Api
 from tidings.kafka.broker import Broker, Context
@@ -28,8 +29,7 @@ class Throttled(tuple[bytes | memoryview, ...]):
     silence_s: float
 
 
-@dataclass(slots=True)
-class Charging:
+class Charging(msgspec.Struct):
     """Builds a response, and charges the request to the client's quotas."""
 
     broker: Broker

@@ -13,6 +13,8 @@ from collections.abc import Mapping
 from functools import cache
 from typing import Any, TypeAlias
 
+import msgspec
+
 from tidings.protocol.schema_library import message_module
 from tidings.protocol.wire.derived_versions import DERIVATIONS, derive
 
@@ -34,8 +36,7 @@ _ZERO: Mapping[str, object] = {
 """Values of absent fields for which the schema has no default. Numeric kinds get 0."""
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Field:
+class Field(msgspec.Struct, frozen=True):
     """One field of an entity."""
 
     name: str

@@ -17,7 +17,8 @@ longer written.
 import struct
 import zlib
 from collections.abc import Callable
-from dataclasses import dataclass
+
+import msgspec
 
 from tidings.crc import crc32c
 from tidings.errors import Corrupt
@@ -40,8 +41,7 @@ _FIXED = struct.Struct(">4sBHQ")
 _CRC_BYTES = 4
 
 
-@dataclass(frozen=True, slots=True)
-class Header:
+class Header(msgspec.Struct, frozen=True):
     """The header before a blob's bytes."""
 
     version: int

@@ -23,11 +23,12 @@ import re
 from bisect import bisect_right
 from collections import OrderedDict
 from collections.abc import Iterator
-from dataclasses import dataclass, field
 from hashlib import sha256
 from pathlib import Path
 from threading import Lock
 from typing import NamedTuple
+
+import msgspec
 
 from tidings.errors import Corrupt
 from tidings.stores.files.layout import DELETED_MAGIC
@@ -78,20 +79,18 @@ def numbered(name: str) -> Numbered | None:
     return Numbered(sha256(before.encode()).hexdigest()[:32], int(digits))
 
 
-@dataclass(slots=True)
-class _Contents:
+class _Contents(msgspec.Struct):
     """The blobs in a pack."""
 
-    positions: dict[int, int] = field(default_factory=dict)
+    positions: dict[int, int] = msgspec.field(default_factory=dict)
     """Where each blob begins, by its number."""
-    damages: list[tuple[int, int, int]] = field(default_factory=list)
+    damages: list[tuple[int, int, int]] = msgspec.field(default_factory=list)
     """The positions of unreadable headers, each with the previous and next blob number."""
     last_number: int = -1
     """The highest blob number so far, including deleted blobs."""
 
 
-@dataclass(slots=True)
-class _Growing:
+class _Growing(msgspec.Struct):
     """A pack that is open for appending."""
 
     path: Path

@@ -22,10 +22,10 @@ import os
 import struct
 import sys
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
 
 import apsw
+import msgspec
 
 from tidings.errors import Corrupt
 
@@ -39,8 +39,7 @@ TORN_COMMITS_MAX = 1
 """Only the last transaction can be torn."""
 
 
-@dataclass(frozen=True, slots=True)
-class Wal:
+class Wal(msgspec.Struct, frozen=True):
     """The state of the log, read without SQLite."""
 
     path: Path
