@@ -25,45 +25,57 @@ def read_lines(source: BinaryIO, encoding: str | None = None) -> Iterator[list[t
         InvalidRequest: A line is too long, or the input is not in the stated encoding.
     """
     stream = as_utf8(source, encoding)
-    partial = b""
+    partial = bytearray()
     number = 1
     cr_ends_line = follows_cr = False
     while chunk := stream.read1(CHUNK_BYTES):  # type: ignore[attr-defined] # it is buffered
         if number == 1 and not partial and encoding is None:
             check_not_utf16(chunk)
-        text = partial + (chunk.removeprefix(b"\n") if follows_cr else chunk)
+        partial += chunk.removeprefix(b"\n") if follows_cr else chunk
+        has_line_end = b"\n" in chunk or (cr_ends_line and b"\r" in chunk)
+        if not has_line_end and len(partial) <= LINE_BYTES_MAX:
+            follows_cr = False
+            continue  # Scanning a long line again for each chunk would take quadratic time.
+        text = bytes(partial)
         if number == 1 and len(text) > LINE_BYTES_MAX and b"\n" not in text:
             cr_ends_line = True
         follows_cr = cr_ends_line and text.endswith(b"\r")
         text = text.replace(b"\r\n", b"\n")
-        *lines, partial = (text.replace(b"\r", b"\n") if cr_ends_line else text).split(b"\n")
+        *lines, rest = (text.replace(b"\r", b"\n") if cr_ends_line else text).split(b"\n")
+        partial[:] = rest
         if lines:
             yield list(enumerate(lines, number))
         number += len(lines)
         _check_length(number, partial)
     if partial:
-        lines = partial.splitlines() if number == 1 else [partial.removesuffix(b"\r")]
+        rest = bytes(partial)
+        lines = rest.splitlines() if number == 1 else [rest.removesuffix(b"\r")]
         yield list(enumerate(lines, number))
 
 
 def read_whole_lines(file: BinaryIO, encoding: str | None = None) -> Iterator[list[bytes]]:
     """Yield batches of a file's lines with their line ends: LF, CRLF or CR. See `read_lines`."""
     stream = as_utf8(file, encoding)
-    partial = b""
+    partial = bytearray()
     number = 1
     while chunk := stream.read(CHUNK_BYTES):
         if number == 1 and not partial and encoding is None:
             check_not_utf16(chunk)
-        *lines, partial = (partial + chunk).splitlines(keepends=True)
+        # Only the last byte of an unfinished line is scanned again: it may be a line end.
+        *lines, rest = (bytes(partial[-1:]) + chunk).splitlines(keepends=True)
+        del partial[-1:]
         if lines:
+            lines[0] = b"".join((partial, lines[0]))
+            partial.clear()
             yield lines
+        partial += rest
         number += len(lines)
         _check_length(number, partial)
     if partial:
-        yield [partial]
+        yield [bytes(partial)]
 
 
-def _check_length(number: int, line: bytes) -> None:
+def _check_length(number: int, line: bytearray) -> None:
     if len(line) > LINE_BYTES_MAX:
         raise InvalidRequest(f"line {number} is too long (limit: {LINE_BYTES_MAX:,} bytes)")
 
