@@ -19,6 +19,9 @@ SCHEMA_TYPES: dict[str, str] = {"avro": "AVRO", "jsonschema": "JSON", "protobuf"
 NULL = msgspec.Raw(b"null")
 """The value of a null or missing field."""
 
+BASE64_SLICE = 256 * 1024
+"""How many characters of base64 are decoded at once. The decoder holds the GIL."""
+
 _GENERIC = (
     "application/vnd.kafka.v2+json",
     "application/vnd.kafka+json",
@@ -80,12 +83,24 @@ def to_bytes(form: Format, document: bytes) -> bytes:
         document.decode()  # The JSON parser does not validate the strings that it skips.
         return document
     try:
-        return b64decode(msgspec.json.decode(document, type=str), validate=True)
+        return _decode_base64(msgspec.json.decode(document, type=str))
     except ValueError as error:
         raise ValueError(
             f"the binary format requires base64 ({error}). For JSON, use the content type "
             f"{media_type_of('json')}."
         ) from error
+
+
+def _decode_base64(text: str) -> bytes:
+    pieces = []
+    start = 0
+    while len(text) - start >= 2 * BASE64_SLICE:
+        end = start + BASE64_SLICE
+        if text[end - 1] == "=":
+            raise ValueError("Excess data after padding")
+        pieces.append(b64decode(text[start:end], validate=True))
+        start = end
+    return b"".join([*pieces, b64decode(text[start:], validate=True)])
 
 
 def from_bytes(form: Format, data: bytes | None) -> Json:
