@@ -251,8 +251,9 @@ async def test_watch_reports_records_appended_before_wait() -> None:
         await log.create_topic("a")
         with log.watch([A]) as watch, log.watch([A]) as other:
             await log.append(A, b"x")
-            await watch.wait()
-            await other.wait()
+            async with asyncio.timeout(1):
+                assert list(await watch.wait()) == [A]
+                assert list(await other.wait()) == [A]
 
 
 @on_virtual_time
@@ -262,7 +263,8 @@ async def test_watch_returns_when_a_topic_is_deleted() -> None:
         await log.create_topic("a")
         with log.watch([A]) as watch:
             await log.delete_topic("a")
-            await watch.wait()
+            async with asyncio.timeout(1):
+                assert list(await watch.wait()) == [A]
 
 
 @on_virtual_time
