@@ -9,7 +9,7 @@ from tests.support.engine.single_node import A, WatchedBlobs, WatchedOrder, make
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.pages import IndexEntry
 from tidings.engine.journal import Missing
-from tidings.engine.read.reader import Reader
+from tidings.engine.read.reader import ENTRIES_PER_TURN, Reader
 from tidings.engine.settings import Settings
 from tidings.errors import Corrupt, OffsetOutOfRange, Unavailable, UnknownTopicOrPartition
 from tidings.types import Offset, TopicPartition
@@ -112,6 +112,24 @@ async def test_fetch_respects_batch_limit_across_pages() -> None:
         assert log.journal.state.index_size == 0
         batches = await log.fetch(A, Offset(100), 10**9)
         assert [batch.base_offset for batch in batches] == list(range(100, 400))
+
+
+@on_virtual_time
+async def test_search_of_cached_pages_yields_to_other_tasks() -> None:
+    order = WatchedOrder()
+    settings = Settings(linger_s=0, checkpoint_pages=1, index_entries_max=0)
+    log = make_log(order, WatchedBlobs(order), settings=settings)
+    async with running(log):
+        await fill_pages(log, 1)
+        reader = log._parts.reader
+        section = await reader.section(0, A)
+        has_run = asyncio.Event()
+        asyncio.get_running_loop().call_soon(has_run.set)
+        assert await reader.section(0, A) == section
+        assert not has_run.is_set(), "a cached page needs no I/O"
+        for _ in range(ENTRIES_PER_TURN // len(section.entries)):
+            await reader.section(0, A)
+        assert has_run.is_set()
 
 
 @on_virtual_time

@@ -19,7 +19,7 @@ from tidings.core.pages import PAGE_SLOTS
 from tidings.engine.journal import CHECKPOINT_CELL
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.settings import Settings
-from tidings.engine.upkeep.trimming import TURNS
+from tidings.engine.upkeep.pauses import TURNS
 from tidings.testing.loop import run
 from tidings.types import Offset, TopicPartition
 

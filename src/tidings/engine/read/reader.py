@@ -53,6 +53,9 @@ MOVES_MAX = 100
 page.
 """
 
+ENTRIES_PER_TURN = 4096
+"""The number of index entries to decode before yielding to other tasks."""
+
 LOGGED_LOSSES_MAX = 1000
 """The number of losses that are remembered, so that each is logged once although clients retry."""
 
@@ -98,6 +101,7 @@ class Reader:
         self._pages: LoadingCache[Document, Sections] = LoadingCache(
             self._index_pages.load_parts, settings.page_cache_bytes
         )
+        self._decoded_entries = 0
         self._reads = asyncio.Semaphore(settings.concurrent_reads_max)
         self._bytes = RecordBytes(
             journal, blobs, fresh, settings=settings, reads=self._reads, is_intact=is_intact
@@ -422,6 +426,11 @@ class Reader:
         if stored is None:
             return None
         section = decode_section(stored)
+        self._decoded_entries += len(section.entries)
+        if self._decoded_entries >= ENTRIES_PER_TURN:
+            # A search through cached pages would never wait otherwise.
+            self._decoded_entries = 0
+            await asyncio.sleep(0)
         return call_own_blob(section, document.name) if isinstance(document, InBlob) else section
 
     # Loading -------------------------------------------------------------------------------------

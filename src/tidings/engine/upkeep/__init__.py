@@ -8,5 +8,5 @@
 - `collector`, `rewriter` and `orphans` delete garbage, in `rounds`. `dead_sections` finds garbage
   even when pages are damaged. A `chore` continues after failures, and `deletion` deletes many
   blobs.
-- `schedule` decides when this node runs a round.
+- `schedule` decides when this node runs a round, and `pauses` lets requests run between steps.
 """

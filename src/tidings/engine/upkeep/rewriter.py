@@ -20,6 +20,7 @@ from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.chore import Chore
 from tidings.engine.upkeep.deletion import delete_all
+from tidings.engine.upkeep.pauses import yield_to_requests
 from tidings.engine.write.lane import Lane
 from tidings.engine.write.sizes import ALL_IN_BLOB
 from tidings.errors import Unavailable
@@ -70,6 +71,8 @@ class Rewriter:
     async def _plan(self, number: int, document: InBlob | None) -> Rewriting | None:
         """Return the new version of a page; None if it was deleted or rewritten meanwhile."""
         page = await self._reader.page(number)
+        # Decoding, rewriting and encoding a full page take up to 10 ms each.
+        await yield_to_requests()
         collection = self._journal.state.collection
         if (
             page is None
@@ -87,6 +90,7 @@ class Rewriter:
         )
 
     async def _rewrite(self, number: int, document: InBlob | None, rewriting: Rewriting) -> None:
+        await yield_to_requests()
         copied = b"".join(await self._reader.load(rewriting.moved))
         page = encode_page(rewriting.page)
         blob = Inline(copied + page)

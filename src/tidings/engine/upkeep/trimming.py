@@ -34,6 +34,7 @@ from tidings.engine.journal import CHECKPOINT_CELL, Journal, Missing, checkpoint
 from tidings.engine.read.record_bytes import inline_data
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.orphans import Orphans
+from tidings.engine.upkeep.pauses import yield_to_requests
 from tidings.engine.write.backoff import Backoff
 from tidings.engine.write.gossip import Gossip
 from tidings.engine.write.preference import Preference
@@ -47,12 +48,6 @@ logger = logging.getLogger(__name__)
 SLOTS_PER_STEP = 128
 """The number of slots to copy before yielding to other tasks."""
 
-TURNS = 5
-"""The number of event loop iterations between the steps of a long task. A request needs about this
-many to complete.
-
-With a single iteration, every stage of a request would wait for one step.
-"""
 
 FALLBACK_INTERVALS = 20
 """The number of intervals for which a node keeps writing pages after taking over from a node that
@@ -177,7 +172,7 @@ class Upkeep:
             if self._preference.is_own:
                 steps.append(prepare_checkpoint(state))
             for _ in chain(*steps):
-                await _yield_to_requests()
+                await yield_to_requests()
                 if state is not self._journal.state:
                     break
             await self._prunable.wait()
@@ -227,7 +222,7 @@ class Upkeep:
                 # Another node has written it meanwhile.
                 return
             page = self._journal.state.page_as_stored(page.number)
-            await _yield_to_requests()
+            await yield_to_requests()
         name = page_blob(page.number, page.history)
         await self._put(name, page.history, encode_page(page), decode_page)
 
@@ -259,7 +254,7 @@ class Upkeep:
         for count, (slot, numbers) in enumerate(by_slot.items()):
             if count % SLOTS_PER_STEP == 0:
                 # Other tasks have been waiting for several hundred microseconds.
-                await _yield_to_requests()
+                await yield_to_requests()
             _, entry = await self._journal.entries.fetch(slot)
             for number in numbers:
                 parts[number] = inline_data(entry, places[number])
@@ -274,7 +269,7 @@ class Upkeep:
             if name not in self._stored:
                 self._stored = [*self._stored[1 - STORED_CHECKPOINTS_MAX :], name]
             for _ in checkpoint.steps:
-                await _yield_to_requests()
+                await yield_to_requests()
             await self._put(name.blob, name.history, bytes(checkpoint), decode_checkpoint)
             self._put_slot = slot
         # J3: other nodes start from this checkpoint and trim, so the store must still have its
@@ -319,9 +314,3 @@ class Upkeep:
         below = Slot(min(checkpoint, state.durable_slot))
         assert state.durable_slot <= state.open_slot, f"K4: {state.durable_slot} is not sealed"
         await self._journal.store.trim(below)
-
-
-async def _yield_to_requests() -> None:
-    """Yield long enough for a request in progress to finish."""
-    for _ in range(TURNS):
-        await asyncio.sleep(0)
