@@ -33,6 +33,15 @@ def test_numbered_lines_do_not_depend_on_chunk_boundaries():
         assert [*chain.from_iterable(batches)] == [*enumerate(expected, 1)]
 
 
+@pytest.mark.usefixtures("_small_chunks")
+def test_cr_delimited_lines_do_not_depend_on_chunk_boundaries(monkeypatch):
+    monkeypatch.setattr(lines, "LINE_BYTES_MAX", 12)
+    for text in TEXTS:
+        content = b"first\r" * 3 + text + b"last"
+        batches = lines.read_lines(io.BytesIO(content))
+        assert [*chain.from_iterable(batches)] == [*enumerate(content.splitlines(), 1)]
+
+
 @pytest.mark.parametrize("read", [lines.read_lines, lines.read_whole_lines])
 def test_line_above_the_limit_is_rejected(read):
     with pytest.raises(InvalidRequest, match="line 2 is too long"):
