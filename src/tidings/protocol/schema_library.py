@@ -1,4 +1,4 @@
-"""Imports kio, the Kafka schema library, without the parts that make that slow.
+"""Imports kio, the Kafka schema library, without the parts that are slow to load.
 
 If hypothesis is installed, kio imports it to register strategies for its types. In a fresh checkout
 that takes seconds and leaves a `.hypothesis` folder behind. kio's phantom types also work without
@@ -70,7 +70,8 @@ def _set_fields(self: object, **values: object) -> None:
     vars(self).update(values)
 
 
-def _decorator(**_options: bool) -> Callable[[type], type]:
+def _dataclass(**_options: bool) -> Callable[[type], type]:
+    """Replace `dataclasses.dataclass` in kio's modules. The options are ignored."""
     return plain_dataclass
 
 
@@ -91,7 +92,7 @@ def _import(
     if name.partition(".")[0] == "hypothesis":
         raise ImportError(name)
     if name == "dataclasses":
-        return SimpleNamespace(dataclass=_decorator, field=dataclasses.field)
+        return SimpleNamespace(dataclass=_dataclass, field=dataclasses.field)
     if name.startswith(_HEADER_PACKAGES):
         return message_module(name)
     return __import__(name, module, scope, names, level)

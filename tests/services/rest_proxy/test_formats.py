@@ -5,9 +5,9 @@ from base64 import b64encode
 
 import pytest
 
-from tidings.services.rest_proxy.formats import BASE64_SLICE, to_bytes
+from tidings.services.rest_proxy.formats import BASE64_SLICE_CHARACTERS, to_bytes
 
-SLICE_BYTES = BASE64_SLICE // 4 * 3
+SLICE_BYTES = BASE64_SLICE_CHARACTERS // 4 * 3
 
 
 @pytest.mark.parametrize("slices", [1, 2, 5])

@@ -97,7 +97,7 @@ class JsonSchema:
     def accepts_all_of(self, writer: "JsonSchema") -> bool:
         """Return whether all of the writer's values are provably valid under this schema.
 
-        A value may lack a required property that has a default.
+        A required property that has a default counts as optional.
         """
         try:
             return not Containment().problems(self._node, writer._node)  # noqa: SLF001 -- see above

@@ -428,7 +428,7 @@ class Reader:
         section = decode_section(stored)
         self._decoded_entries += len(section.entries)
         if self._decoded_entries >= ENTRIES_PER_TURN:
-            # A search through cached pages would never wait otherwise.
+            # Cached pages need no I/O, so a search through them would hold the event loop.
             self._decoded_entries = 0
             await asyncio.sleep(0)
         return call_own_blob(section, document.name) if isinstance(document, InBlob) else section

@@ -71,7 +71,7 @@ class Rewriter:
     async def _plan(self, number: int, document: InBlob | None) -> Rewriting | None:
         """Return the new version of a page; None if it was deleted or rewritten meanwhile."""
         page = await self._reader.page(number)
-        # Decoding, rewriting and encoding a full page take up to 10 ms each.
+        # Decoding, rewriting and encoding a full page in one step would hold the loop too long.
         await yield_to_requests()
         collection = self._journal.state.collection
         if (

@@ -48,7 +48,6 @@ logger = logging.getLogger(__name__)
 SLOTS_PER_STEP = 128
 """The number of slots to copy before yielding to other tasks."""
 
-
 FALLBACK_INTERVALS = 20
 """The number of intervals for which a node keeps writing pages after taking over from a node that
 failed to write a page.

@@ -53,12 +53,12 @@ class Field(msgspec.Struct, frozen=True):
 
 
 def request_class(module: str, version: int) -> Entity:
-    """Return the kio class for a request. `module` is kio's name for the API."""
+    """Return a copy of kio's class for a request. `module` is kio's name for the API."""
     return _message_class(module, version, "Request")
 
 
 def response_class(module: str, version: int) -> Entity:
-    """Return the kio class for a response. `module` is kio's name for the API."""
+    """Return a copy of kio's class for a response. `module` is kio's name for the API."""
     return _message_class(module, version, "Response")
 
 

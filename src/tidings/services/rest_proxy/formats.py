@@ -19,8 +19,8 @@ SCHEMA_TYPES: dict[str, str] = {"avro": "AVRO", "jsonschema": "JSON", "protobuf"
 NULL = msgspec.Raw(b"null")
 """The value of a null or missing field."""
 
-BASE64_SLICE = 256 * 1024
-"""How many characters of base64 are decoded at once. The decoder holds the GIL."""
+BASE64_SLICE_CHARACTERS = 256 * 1024
+"""The amount of base64 to decode at once. The decoder holds the GIL."""
 
 _GENERIC = (
     "application/vnd.kafka.v2+json",
@@ -94,8 +94,8 @@ def to_bytes(form: Format, document: bytes) -> bytes:
 def _decode_base64(text: str) -> bytes:
     pieces = []
     start = 0
-    while len(text) - start >= 2 * BASE64_SLICE:
-        end = start + BASE64_SLICE
+    while len(text) - start >= 2 * BASE64_SLICE_CHARACTERS:
+        end = start + BASE64_SLICE_CHARACTERS
         if text[end - 1] == "=":
             raise ValueError("Excess data after padding")
         pieces.append(b64decode(text[start:end], validate=True))
