@@ -1,8 +1,7 @@
 """Measures whether memory levels off while clients come and go: `python benchmarks/churn.py`.
 
 Each connection leaves one thing behind, in turn: a group with a committed offset, an idempotent
-producer, or a transactional id. The broker lets them expire after a minute, but looks for expired
-groups only every ten minutes, and for transactional ids every hour.
+producer, or a transactional id. The broker lets them expire after a minute.
 """
 
 import argparse
@@ -19,7 +18,6 @@ sys.path.insert(0, str(Path(__file__).parents[1]))
 
 from tests.support.servers import brokers
 from tests.support.servers.ports import free_port
-from tidings.kafka.groups import offset_retention
 from tidings.protocol.batches.record_batch import TRANSACTIONAL, Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
 from tidings.protocol.wire.schema import Entity
@@ -154,9 +152,8 @@ def main() -> None:
             for end in range(step, step * REPORTS + 1, step):
                 asyncio.run(_churn(port, iter(range(end - step, end))))
                 _report(f"{end:,} connections", metrics_port)
-            for pause_s in (2 * EXPIRY_S, offset_retention.CHECK_INTERVAL_S):
-                time.sleep(pause_s)
-                _report(f"{pause_s / 60:.0f} minutes later", metrics_port)
+            time.sleep(3 * EXPIRY_S)
+            _report("three minutes later", metrics_port)
 
 
 if __name__ == "__main__":

@@ -65,6 +65,24 @@ def test_offsets_expire_individually_and_the_group_with_the_last_one() -> None:
     assert offsets_after_retention(log) == {"some": [B], "none": [A]}
 
 
+def test_offsets_expire_within_twice_a_short_retention_period() -> None:
+    async def main() -> None:
+        async with (
+            single_broker(offsets_retention_minutes=1) as broker,
+            asyncio.TaskGroup() as tasks,
+        ):
+            running = tasks.create_task(broker.run())
+            await broker.log.create_topic("t", 1)
+            await broker.coordinator.commit("g", Claim(""), -1, {A: Offset(1)}, {})
+            await asyncio.sleep(59)
+            assert broker.log.state.committed_offset("g", A) == 1
+            await asyncio.sleep(62)
+            assert broker.log.state.committed_offset("g", A) is None
+            running.cancel()
+
+    run(main())
+
+
 def test_many_groups_expire_in_the_time_of_a_few_writes() -> None:
     log = GroupsLog()
     log.save_s = 0.1

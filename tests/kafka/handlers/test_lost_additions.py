@@ -13,23 +13,30 @@ from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import InTransaction
 from tidings.protocol.batches.record_batch import TRANSACTIONAL
 from tidings.stores.memory import MemoryOrderStore
-from tidings.topics.transactions.transaction_coordinator import CHECK_INTERVAL_S, FORGET_INTERVAL_S
+from tidings.topics.transactions.transaction_coordinator import (
+    CHECK_INTERVAL_S,
+    FORGET_INTERVAL_S,
+    FORGET_INTERVAL_S_MIN,
+)
 from tidings.types import TopicPartition
 
 
 @asynccontextmanager
-async def upgraded_broker(*, is_open=False, is_exclusive=True):
+async def upgraded_broker(*, is_open=False, is_exclusive=True, **settings):
     """Yield a restarted broker, and the id and epoch of a producer from before the restart."""
     order = MemoryOrderStore(is_exclusive=is_exclusive)
     async with single_broker(order=order) as old:
         await old.log.create_topic("a", 3)
-        producer = await old.transactions.register("id", 60_000)
+        producer = await old.transactions.register("id", 600_000)
         identity = producer.producer_id, producer.epoch
         if is_open:
             await old.transactions.add(
                 InTransaction("id", *identity, True), [TopicPartition("a", 0)]
             )
-    async with single_broker(order=order, seed="new") as new, asyncio.TaskGroup() as tasks:
+    async with (
+        single_broker(order=order, seed="new", **settings) as new,
+        asyncio.TaskGroup() as tasks,
+    ):
         running = tasks.create_task(new.transactions.run())
         await asyncio.sleep(CHECK_INTERVAL_S)
         yield new, identity
@@ -78,3 +85,13 @@ async def test_partitions_are_not_restored_long_after_startup():
     async with upgraded_broker() as (broker, identity):
         await asyncio.sleep(FORGET_INTERVAL_S + 2 * CHECK_INTERVAL_S)
         assert await produce_twice(broker, identity, 1) == REJECTED
+
+
+@on_virtual_time
+async def test_short_expiration_of_ids_does_not_shorten_the_time_for_restoring():
+    async with upgraded_broker(is_open=True, transactional_id_expiration_ms=1) as (
+        broker,
+        identity,
+    ):
+        await asyncio.sleep(2 * FORGET_INTERVAL_S_MIN)
+        assert await produce_twice(broker, identity, 1) == RESTORED

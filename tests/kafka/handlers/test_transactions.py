@@ -19,7 +19,7 @@ from tidings.protocol.wire.decoding import Cursor, reader_of
 from tidings.protocol.wire.schema import response_class
 from tidings.testing.clock import SimClock
 from tidings.testing.loop import run
-from tidings.topics.transactions.transaction_coordinator import CHECK_INTERVAL_S, FORGET_INTERVAL_S
+from tidings.topics.transactions.transaction_coordinator import CHECK_INTERVAL_S
 from tidings.types import TopicPartition
 
 A = TopicPartition("a", 0)
@@ -357,17 +357,18 @@ def test_transaction_timeout_is_unaffected_by_wall_clock_jumps(
     with_broker(scenario)
 
 
-def test_idle_transactional_id_expires() -> None:
+@pytest.mark.parametrize("expiration_s", [60, 3600])
+def test_idle_transactional_id_expires_within_twice_its_time(expiration_s: int) -> None:
     async def scenario(broker: Broker) -> None:
         client = TransactionalProducer(broker)
         await client.init()
         await client.produce()
         await client.end()
-        await asyncio.sleep(2 * FORGET_INTERVAL_S + 10)
+        await asyncio.sleep(2 * expiration_s + 10)
         assert await client.produce() is ErrorCode.invalid_producer_id_mapping
         assert await client.end() is ErrorCode.invalid_producer_id_mapping
 
-    with_broker(scenario, transactional_id_expiration_ms=3_600_000)
+    with_broker(scenario, transactional_id_expiration_ms=1000 * expiration_s)
 
 
 def test_end_txn_is_idempotent_and_cannot_be_reversed() -> None:

@@ -17,7 +17,10 @@ from tidings.kafka.groups.group_log import GroupLog, StoredGroup
 from tidings.ports import Clock
 
 CHECK_INTERVAL_S = 600.0
-"""How often all groups are checked (offsets.retention.check.interval.ms)."""
+"""How often all groups are checked (offsets.retention.check.interval.ms).
+
+A shorter retention period replaces it. Otherwise most groups in memory would be expired ones.
+"""
 
 GROUPS_AT_ONCE = 100
 """The number of groups that are checked concurrently, so that their deletions share an entry.
@@ -42,7 +45,7 @@ class OffsetRetention:
     async def run(self) -> None:
         """Check until cancelled."""
         while True:
-            await asyncio.sleep(CHECK_INTERVAL_S)
+            await asyncio.sleep(min(CHECK_INTERVAL_S, self._retention_ms / 1000))
             await self.expire()
 
     async def expire(self) -> None:

@@ -51,8 +51,11 @@ TRIES_MAX = 3
 CHECK_INTERVAL_S = 1.0
 """The default interval between checks for timed-out transactions."""
 
+FORGET_INTERVAL_S_MIN = 60.0
 FORGET_INTERVAL_S = 3600.0
-"""The interval between checks for unused transactional ids."""
+"""The time between two checks for unused transactional ids is their expiration time, within these
+limits. With a fixed interval, most ids in memory could be expired ones.
+"""
 
 ID_EXPIRATION_MS = 7 * 24 * 60 * 60 * 1000
 """Transactional ids that are idle for this time are forgotten (transactional.id.expiration.ms)."""
@@ -319,14 +322,19 @@ class TransactionCoordinator:
         await self._log.wait_until_recovered()
         self.lost_additions.start()
         loop = asyncio.get_running_loop()
-        forget_s = loop.time() + FORGET_INTERVAL_S
+        interval_s = min(
+            max(self._id_expiration_ms / 1000, FORGET_INTERVAL_S_MIN), FORGET_INTERVAL_S
+        )
+        started_s = loop.time()
+        forget_s = started_s + interval_s
         while True:
             await self.lost_additions.write()
             await self.abort_overdue()
             if loop.time() >= forget_s:
-                self.lost_additions.expire()
+                if loop.time() >= started_s + FORGET_INTERVAL_S:
+                    self.lost_additions.expire()
                 await self.forget_idle()
-                forget_s = loop.time() + FORGET_INTERVAL_S
+                forget_s = loop.time() + interval_s
             await asyncio.sleep(self._check_interval_s)
 
     async def abort_overdue(self) -> None:
