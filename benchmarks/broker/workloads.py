@@ -142,7 +142,7 @@ def fetches(count: int) -> Workload:
 WORKLOADS: dict[str, tuple[Workload, int]] = {
     "one Produce": (produces(1, 1), 200),
     "Produce, 50 connections at once": (produces(CONNECTIONS, 1), 60),
-    "Produce to 20 partitions": (produces(1, PARTITIONS), 50),
+    "Produce to 20 partitions": (produces(1, PARTITIONS), 410),
     "one Fetch and one Produce": (fetches(1), 100),
     "49 identical Fetches and one Produce": (fetches(CONNECTIONS - 1), 20),
     "one OffsetCommit": (commits(1), 100),
@@ -154,7 +154,8 @@ WORKLOADS: dict[str, tuple[Workload, int]] = {
 }
 """Each workload and the number of bursts to count, after a warm-up of the same length.
 
-The numbers are large enough that the broker's periodic tasks add little to a request.
+The numbers are large enough that the broker's periodic tasks add little to a request. The row
+with 20 partitions has the batches of one index page, so that it always includes that work once.
 """
 
 CLUSTER_WORKLOADS = {

@@ -1,11 +1,20 @@
 """Idempotent producers: deduplication, sequence checks, fencing and expiration (R1 to R4)."""
 
+from random import Random
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from tidings.core.entry import ProducerStamp
-from tidings.core.producers import REMEMBERED_BATCHES, PlacedBatch, Producers, SequenceVerdict
+from tidings.core.producers import (
+    COHORT_SIZE,
+    REMEMBERED_BATCHES,
+    PlacedBatch,
+    Producer,
+    Producers,
+    SequenceVerdict,
+)
 from tidings.types import Offset
 
 SEQUENCE_MAX = 2**31 - 1
@@ -171,3 +180,44 @@ def test_exempt_producer_does_not_keep_others_from_expiring() -> None:
         producers.record(ProducerStamp(producer_id, 0, 0), 1, Offset(0), 0)
     producers.forget(1, kept=[7])
     assert list(producers.known) == [7]
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_expiration_agrees_with_a_full_scan_despite_clock_skew(seed, monkeypatch):
+    monkeypatch.setattr("tidings.core.producers.COHORT_SIZE", 3)
+    rng, producers, expired_count = Random(seed), Producers(), 0
+    for now_ms in range(500):
+        producer_id, skewed_ms = rng.randrange(30), now_ms + rng.randint(-40, 40)
+        previous = producers.known.get(producer_id)
+        epoch = previous.epoch + (rng.random() < 0.3) if previous else 0
+        if rng.random() < 0.3:
+            producers.end_transaction(producer_id, epoch, skewed_ms)
+        else:
+            producers.record(ProducerStamp(producer_id, epoch, 0), 1, Offset(0), skewed_ms)
+        if rng.random() < 0.02:
+            producers = Producers(producers.known)
+        if rng.random() < 0.2:
+            before_ms, kept = now_ms - rng.randrange(60), rng.sample(range(30), 3)
+            times = {name: producer.placed_ms for name, producer in producers.known.items()}
+            expected = {name: ms for name, ms in times.items() if ms >= before_ms or name in kept}
+            since_ms = producers.forget(before_ms, kept)
+            assert list(producers.known) == list(expected)
+            assert since_ms <= min(expected.values()) if expected else since_ms is None
+            expired_count += len(times) - len(expected)
+    assert expired_count
+
+
+def test_expiration_examines_only_the_cohorts_of_idle_producers():
+    class CountedLookups(dict):
+        count = 0
+
+        def __getitem__(self, key):
+            self.count += 1
+            return super().__getitem__(key)
+
+    known = CountedLookups({ms: Producer(0, ms, []) for ms in range(20 * COHORT_SIZE)})
+    producers = Producers(known)
+    known.count = 0
+    producers.forget(10)
+    assert len(known) == 20 * COHORT_SIZE - 10
+    assert 0 < known.count <= 2 * COHORT_SIZE

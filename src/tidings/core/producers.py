@@ -26,6 +26,9 @@ REMEMBERED_BATCHES = 5
 
 SEQUENCE_MODULUS = 2**31
 
+COHORT_SIZE = 1024
+"""The maximum number of producers that are examined to find one idle producer."""
+
 
 class SequenceVerdict(Enum):
     """Why a batch is refused."""
@@ -52,14 +55,24 @@ class Producer(msgspec.Struct, array_like=True):
     """The newest batches of this epoch, oldest first."""
 
 
+class _Cohort(msgspec.Struct, gc=False):
+    """Producers that appeared at about the same time, and are examined for expiry together."""
+
+    since_ms: int
+    """A lower bound on their `placed_ms`. Appends only raise that, so they need not update this."""
+    producer_ids: list[int]
+
+
 class Producers:
     """The producers of one partition."""
 
-    __slots__ = ("known",)
+    __slots__ = ("_cohorts", "known")
 
     def __init__(self, producers: dict[int, Producer] | None = None) -> None:
-        # By producer id. `record` adds entries, and `forget` removes them.
+        # By producer id. `_begin_epoch` adds entries, and `forget` removes them.
         self.known = producers or {}
+        # Each known producer is in exactly one.
+        self._cohorts = self._cohorts_of(list(self.known)) if producers else []
 
     def check(
         self, stamp: ProducerStamp, record_count: int, *, is_new: bool = False
@@ -103,8 +116,7 @@ class Producers:
         producer = self.known.get(stamp.producer_id)
         if producer is None or producer.epoch != stamp.epoch:
             assert producer is None or producer.epoch < stamp.epoch, f"R3: {producer} {stamp}"
-            producer = Producer(stamp.epoch, placed_ms, [])
-            self.known[stamp.producer_id] = producer
+            producer = self._begin_epoch(stamp.producer_id, stamp.epoch, placed_ms)
         sequence, recent = stamp.base_sequence, producer.recent
         last_sequence = (sequence + record_count - 1) % SEQUENCE_MODULUS
         if len(recent) >= REMEMBERED_BATCHES:
@@ -117,25 +129,48 @@ class Producers:
         """Track a transaction marker. With a new epoch, sequences restart at 0."""
         producer = self.known.get(producer_id)
         if producer is None or producer.epoch < epoch:
-            self.known[producer_id] = Producer(epoch, ended_ms, [])
+            self._begin_epoch(producer_id, epoch, ended_ms)
+
+    def _begin_epoch(self, producer_id: int, epoch: int, now_ms: int) -> Producer:
+        previous, cohorts = self.known.get(producer_id), self._cohorts
+        if previous is None:
+            if not cohorts or len(cohorts[-1].producer_ids) >= COHORT_SIZE:
+                cohorts.append(_Cohort(now_ms, []))
+            cohorts[-1].producer_ids.append(producer_id)
+            cohorts[-1].since_ms = min(cohorts[-1].since_ms, now_ms)
+        elif now_ms < previous.placed_ms:
+            # This publisher's clock is behind, and the producer may be in any cohort.
+            for cohort in cohorts:
+                cohort.since_ms = min(cohort.since_ms, now_ms)
+        producer = self.known[producer_id] = Producer(epoch, now_ms, [])
+        return producer
 
     def forget(self, before_ms: int, kept: Container[int] = ()) -> int | None:
         """Drop the producers that have been idle since `before_ms`, except those in `kept`.
 
-        Returns the last append time of the next producer to expire, if any is left.
+        Returns a lower bound on the last append time of the remaining ones, if any is left.
         """
-        idle: list[int] = []
-        next_ms = None
-        for producer_id, producer in self.known.items():
-            if producer_id in kept:
+        known, unchanged = self.known, []
+        remaining: list[int] = []
+        for cohort in self._cohorts:
+            if cohort.since_ms >= before_ms:
+                unchanged.append(cohort)
                 continue
-            if producer.placed_ms < before_ms:
-                idle.append(producer_id)
-            elif next_ms is None or producer.placed_ms < next_ms:
-                next_ms = producer.placed_ms
-        for producer_id in idle:
-            del self.known[producer_id]
-        return next_ms
+            for producer_id in cohort.producer_ids:
+                if known[producer_id].placed_ms < before_ms and producer_id not in kept:
+                    del known[producer_id]
+                else:
+                    remaining.append(producer_id)
+        self._cohorts = self._cohorts_of(remaining) + unchanged
+        return min((cohort.since_ms for cohort in self._cohorts), default=None)
+
+    def _cohorts_of(self, producer_ids: list[int]) -> list[_Cohort]:
+        parts = (
+            producer_ids[start : start + COHORT_SIZE]
+            for start in range(0, len(producer_ids), COHORT_SIZE)
+        )
+        known = self.known
+        return [_Cohort(min([known[each].placed_ms for each in part]), part) for part in parts]
 
 
 def _advance(sequence: int, count: int) -> int:

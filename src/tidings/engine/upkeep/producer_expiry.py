@@ -28,7 +28,7 @@ INTERVAL_S_MIN = 1.0
 INTERVAL_S_MAX = 60.0
 """The time between two checks is the expiration time, within these limits."""
 
-EXPIRED_AT_ONCE = 20_000
+EXPIRED_AT_ONCE = 2_000
 """The number of producers from which a further operation is used, to keep each fold short."""
 
 SCANNED_AT_ONCE = 5_000
