@@ -9,6 +9,7 @@ import pytest
 from click.testing import Result
 from confluent_kafka import Consumer, ShareConsumer, TopicPartition
 
+from tidings.cli.group_reset import OFFSETS_FILE_BYTES_MAX
 from tidings.testing.real_broker import RunningBroker
 
 pytestmark = pytest.mark.real
@@ -128,6 +129,27 @@ def test_reset_fails_unless_it_can_move_what_was_named(run: Run, kafka: RunningB
     partitions = ["--partition", "0", "--partition", "9"]
     assert "no partition 9" in run(*reset, *partitions, "--to", "latest", status=1).stderr
     assert committed_offsets(run) == [5, 2]
+
+
+def test_reset_rejects_a_file_that_it_could_read_only_in_part(
+    run: Run, kafka: RunningBroker, tmp_path: Path
+) -> None:
+    commit(kafka, 5, 2)
+    path = tmp_path / "offsets.csv"
+    reset = ["groups", "reset", "readers", "--from-file", str(path), "--yes"]
+    path.write_bytes(b"news,0,1".ljust(OFFSETS_FILE_BYTES_MAX, b"\n") + b"news,1,1")
+    assert "too large" in run(*reset, status=1).stderr
+    path.write_text("news,0,1\ntopic,partition,offset\n")
+    assert "Line 2" in run(*reset, status=1).stderr
+    path.write_text("x,readers,news,0,1\n")
+    assert "Line 1" in run(*reset, status=1).stderr
+    assert committed_offsets(run) == [5, 2]
+
+
+def test_reset_to_a_time_before_1970_goes_to_the_start(run: Run, kafka: RunningBroker) -> None:
+    commit(kafka, 5, 2)
+    run("groups", "reset", "readers", "--all-topics", "--to", "1969-12-31T23:59:59.999Z", "--yes")
+    assert committed_offsets(run) == [0, 0]
 
 
 def test_exported_offsets_can_be_restored(run: Run, kafka: RunningBroker, tmp_path: Path) -> None:

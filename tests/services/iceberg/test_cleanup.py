@@ -109,6 +109,16 @@ async def test_file_is_closed_then_found_unneeded_and_deleted_an_hour_later():
 
 
 @on_virtual_time
+async def test_open_reservation_does_not_hold_up_a_closed_one():
+    async with world_with_table() as world:
+        await world.clean()
+        await world.reserve("b", 1)
+        await world.clean()
+        assert world.reservation("a").unneeded == [2]
+        assert world.reservation("b").unneeded == []
+
+
+@on_virtual_time
 async def test_needed_files_stay_and_cause_no_more_writes():
     async with world_with_table() as world:
         await world.clean(rounds=3)
