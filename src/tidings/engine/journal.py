@@ -156,7 +156,8 @@ class Journal:
         `data` is the encoded entry. `is_stored` means that the order store has just appended the
         entry, or returned it as a successor of this node's newest entry (J3).
         """
-        self.filled = max(self.filled, Slot(slot + 1))
+        if slot >= self.filled:
+            self.filled = Slot(slot + 1)
         if is_stored and slot == self.state.next_slot:
             self._apply(slot, data, entry)
         else:

@@ -49,6 +49,18 @@ async def test_r7_resend_of_an_unacknowledged_batch_gets_its_offset(lose_respons
 
 
 @on_virtual_time
+async def test_offsets_are_forgotten_when_a_checkpoint_replaces_the_state():
+    log = make_log(WatchedOrder(), MemoryBlobStore())
+    async with running(log):
+        await log.create_topic(A.topic)
+        time_out(log, send(log, 0, "old"))
+        await send_later_batches(log)
+        for observe in log.journal.jump_observers:
+            observe()
+        assert await send(log, 0) == [GAP]
+
+
+@on_virtual_time
 async def test_old_batch_that_was_acknowledged_is_out_of_order_as_in_kafka():
     log = make_log(WatchedOrder(), MemoryBlobStore())
     async with running(log):

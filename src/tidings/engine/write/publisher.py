@@ -132,6 +132,7 @@ class Publisher:
         self._settings = settings
         self._known_level = known_level
         self._loop = asyncio.get_running_loop()
+        self._has_rivals = not journal.store.is_exclusive
         # Whether the order store may lack blobs that an entry names.
         self._may_lack_blobs = hasattr(journal.store, "append_with_blobs")
         # The newest unpublished submission of each origin.
@@ -197,7 +198,7 @@ class Publisher:
             if self._settings.gather_operations > 1:
                 await self._linger()
             started = self._loop.time()
-            if await self._publish():
+            if await self._publish() and (self._settings.linger_s or self._has_rivals):
                 linger_s = started + self._settings.linger_s - self._loop.time()
                 if (pause_s := max(linger_s, self._courtesy_s())) > 0:
                     await asyncio.sleep(pause_s)
@@ -222,7 +223,7 @@ class Publisher:
         The node that filled a slot is the first to learn that the next one is empty. Without a
         pause, an equally fast node that receives no gossip from the winner could lose every slot.
         """
-        if self._journal.store.is_exclusive:
+        if not self._has_rivals:
             return 0.0
         return self._rng.uniform(0, self._settings.courtesy * self._append_s)
 

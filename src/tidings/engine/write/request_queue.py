@@ -171,7 +171,8 @@ class RequestQueue:
 
     def take_submission(self) -> list[Waiting]:
         """Remove what the next submission may contain: requests, and at most one stored upload."""
-        taken = self._taken = list[Waiting]()
+        taken: list[Waiting] = []
+        self._taken = taken
         if not (self._head or self._tail):
             self.upload_keys.clear()
             return taken
@@ -183,6 +184,8 @@ class RequestQueue:
         withholds_bulk = self.is_spilling or self.is_accumulating
         parts: tuple[deque[Any], ...] = self._head, self._tail
         for part in parts:
+            if not part:
+                continue
             staying: list[Waiting] = []
             is_tail = part is self._tail
             while part and not is_full:
@@ -211,7 +214,8 @@ class RequestQueue:
                     self._count(item, -1, is_in_tail=is_tail)
                 operation_count += count
                 is_full = operation_count >= operations_max
-            part.extendleft(reversed(staying))
+            if staying:
+                part.extendleft(reversed(staying))
         if self.upload_keys:
             self._renew_keys()
         return taken

@@ -237,11 +237,9 @@ class Submitter:
             kept = {*await self._admit(inline), upload}
             items = [item for item in items if item in kept]
         requests, operations = self._wanted(items)
-        omitted = dict.fromkeys(self._refused_batches.hold_back(requests, operations), HELD_BACK)
-        if dropped := self.successors.dropped(requests):
-            omitted = dict(sorted((omitted | dict.fromkeys(dropped, DROPPED)).items()))
-        for position in reversed(omitted):
-            del operations[position]
+        held_back = self._refused_batches.hold_back(requests, operations)
+        dropped = self.successors.dropped(requests)
+        omitted = _omit(operations, held_back, dropped) if held_back or dropped else {}
         blob = None
         if upload is not None and any(map(_is_in_blob, operations)):
             lane, blob = upload.lane, upload.blob
@@ -325,6 +323,17 @@ class Submitter:
             else:
                 self._refused_batches.refuse(request, refusal)
         return admitted
+
+
+def _omit(
+    operations: list[Operation], held_back: list[int], dropped: list[int]
+) -> dict[int, Refused]:
+    """Remove the operations at these positions; return their results, by ascending position."""
+    refusals = dict.fromkeys(held_back, HELD_BACK) | dict.fromkeys(dropped, DROPPED)
+    omitted = dict(sorted(refusals.items()))
+    for position in reversed(omitted):
+        del operations[position]
+    return omitted
 
 
 def _is_in_blob(operation: Operation) -> bool:

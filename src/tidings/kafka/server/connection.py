@@ -202,8 +202,8 @@ class Connection(asyncio.Protocol):
             and not self._connections.is_full
             and self._join_round(frame)
         ):
-            self._received_bytes += len(data)
-            self._connections.hold(len(data))
+            self._received_bytes = size_bytes = len(data)
+            self._connections.hold(size_bytes)
             self._last_s = self._loop.time()
             return
         if self._state >= ConnectionState.CLOSING:
