@@ -290,3 +290,8 @@ def test_record_from_before_the_first_delivery_is_no_copy(not_a_delivery):
     history = History().write_input(1).add(**not_a_delivery).write("retry", 1)
     history.fetch(0, 0).write("retry", 2)
     assert kinds(early_commit_after(history, "retry")) == ["committed early"]
+
+
+def test_records_that_are_only_counted_are_not_committed_early():
+    history = History().write_input(1, 1).fetch(0, 1).commit(1).write_output(1, 1).commit(2)
+    assert kinds(history) == []

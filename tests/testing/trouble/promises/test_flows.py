@@ -240,3 +240,7 @@ def test_outbox_relay_is_settling_until_outbox_is_empty() -> None:
     history = TableHistory().snapshot(1, 2).write_output(1, 2).snapshot(2)
     assert progress_of(FROM_TABLE, history.events) is Progress.SETTLING
     assert progress_of(FROM_TABLE, history.snapshot().events) is Progress.DONE
+
+
+def test_outbox_row_that_stays_after_its_output_is_not_early() -> None:
+    assert not violations(FROM_TABLE, TableHistory().snapshot(1).write_output(1).snapshot(1))

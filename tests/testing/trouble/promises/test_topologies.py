@@ -141,3 +141,11 @@ def test_work_after_the_last_commit_is_late_if_the_consumer_was_closed(events, i
 def test_commit_that_trouble_may_have_prevented_is_not_missed() -> None:
     history = delivered(1, 2).write_output(1).commit(1).add(What.TROUBLE).write_output(2)
     assert violations(history.add(What.STOPPED).add(What.LEFT, group="billing")) == []
+
+
+def test_commit_is_late_only_once_all_parallel_sinks_have_the_output() -> None:
+    def history():
+        return History().write_input(1, 2).fetch(0, 1).write_output(1, 2).write("rows", 1)
+
+    assert violations(history().commit(1).write("rows", 2), EACH) == []
+    assert len(violations(history().write("rows", 2).commit(1), EACH)) == 2
