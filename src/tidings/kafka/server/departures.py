@@ -4,7 +4,7 @@ import asyncio
 from collections import deque
 
 CLOSED_AT_ONCE = 100
-"""The number of connections closed per iteration. Each takes about 30 microseconds."""
+"""The number of connections closed per iteration."""
 
 
 class Departures:
