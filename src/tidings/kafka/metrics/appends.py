@@ -37,7 +37,7 @@ class AppendMetrics:
                     payload = operation.payload
                     batches += 1
                     records += operation.record_count
-                    if type(payload) is Inline:
+                    if isinstance(payload, Inline):
                         size_bytes += len(payload.data)
                     else:
                         size_bytes += payload.size_bytes
