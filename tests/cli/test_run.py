@@ -103,6 +103,29 @@ def test_sigkill_of_the_whole_group_leaves_no_process():
         assert remaining_output(process) == b""
 
 
+KILLED_AT_ONCE = """
+import os, signal, subprocess
+from tidings.testing.trouble.supervision.process import Process
+
+class Popen(subprocess.Popen):
+    def __init__(self, command, **options):
+        super().__init__(command, **options)
+        if command[0] == "sleep":
+            os.kill(os.getpid(), signal.SIGKILL)
+
+subprocess.Popen = Popen
+Process(["sleep", "1000"], {}, None)
+"""
+
+
+@pytest.mark.real
+def test_sigkill_right_after_the_start_of_the_command_leaves_no_process():
+    with subprocess.Popen(
+        [sys.executable, "-c", KILLED_AT_ONCE], stdout=subprocess.PIPE
+    ) as process:
+        assert (remaining_output(process), process.returncode) == (b"", -signal.SIGKILL)
+
+
 @pytest.mark.real
 def test_missing_program_has_the_status_of_shells():
     result = subprocess.run([*RUN, "no-such-program"], capture_output=True, text=True, check=False)

@@ -17,7 +17,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import IO
 
@@ -50,9 +50,16 @@ class _Watchdog:
                 start_new_session=True,  # so that it survives a signal to our own group
             )
 
-    def watch(self, group: int) -> None:
-        if self._shell is not None and self._shell.stdin is not None:
-            self._shell.stdin.write(b"%d\n" % group)
+    def registration(self) -> Callable[[], object] | None:
+        """Return the function by which a group's leader reports its id, between fork and exec.
+
+        This process could be killed before it has reported the id itself. The function takes no
+        lock, so it is safe although other threads run.
+        """
+        if self._shell is None or self._shell.stdin is None:
+            return None
+        pipe = self._shell.stdin.fileno()
+        return lambda: os.write(pipe, b"%d\n" % os.getpid())
 
     def dismiss(self) -> None:
         shell, self._shell = self._shell, None
@@ -91,13 +98,13 @@ class Process:
                 env={**os.environ, **variables},
                 start_new_session=not is_attached,
                 process_group=0 if is_attached else None,
+                preexec_fn=self._watchdog.registration(),  # noqa: PLW1509 -- see there
             )
         except OSError as error:
             self._watchdog.dismiss()
             raise CannotStart(f"cannot run {command[0]}: {error.strerror}") from error
         self.pid = self._main.pid
         """The id of the main process, and of its group."""
-        self._watchdog.watch(self.pid)
         # Many applications treat a second SIGTERM as a request to exit at once.
         self._sigterm = threading.Lock()
         self._is_stopped = False
