@@ -63,8 +63,12 @@ async def _fill(log: Log, end_page: int) -> None:
 async def _delete_all_but(log: Log, damaged: int) -> None:
     """Delete all records, and check that all full pages except the damaged one are deleted."""
     sealed, end_page = log.state.partitions[NAME].sealed_offset, log.state.open_page
-    await log.delete_records(NAME, log.state.end_offset(NAME))
+    end = log.state.end_offset(NAME)
     async with within(COLLECT_S, f"all but page {damaged} is collected"):
+        while log.state.log_start_offset(NAME) < end:
+            # Even on healthy stores, a node that lags may jump past the slot with its result.
+            with contextlib.suppress(Indeterminate):
+                await log.delete_records(NAME, end)
         while log.state.partitions[NAME].collected_offset < sealed or any(
             number < end_page and number != damaged for number in log.state.collection.dead_pages
         ):
