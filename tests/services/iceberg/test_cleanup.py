@@ -140,7 +140,7 @@ async def test_longer_delete_delay_of_the_log_applies(monkeypatch):
 
 
 @on_virtual_time
-async def test_files_of_a_deleted_topic_go_although_its_name_is_used_again():
+async def test_files_of_a_deleted_topic_are_deleted_although_its_name_is_reused():
     async with world_with_table() as world:
         await world.log.delete_topic("t")
         await world.log.create_topic("t")
@@ -150,7 +150,7 @@ async def test_files_of_a_deleted_topic_go_although_its_name_is_used_again():
 
 
 @on_virtual_time
-async def test_files_of_a_table_that_never_committed_go():
+async def test_files_of_a_table_that_never_committed_are_deleted():
     async with world_with_table(is_committed=False) as world:
         await world.clean(rounds=3)
         assert await world.stored() == []

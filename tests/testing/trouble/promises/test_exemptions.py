@@ -250,7 +250,7 @@ def test_late_commit_is_reported_once_in_a_supervised_run():
     ("group", "is_replaced", "expected"),
     [("billing", False, []), ("audit", False, [LATE]), ("billing", True, [LATE])],
 )
-def test_missing_commit_is_excused_by_the_own_last_attempt(group, is_replaced, expected):
+def test_missing_commit_is_excused_by_the_last_attempt_of_the_group(group, is_replaced, expected):
     history = History().write_input(1)
     history.add(What.REFUSED, group=group, topic=SOURCE, first=1, last=1)
     if is_replaced:
