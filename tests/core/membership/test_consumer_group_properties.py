@@ -105,3 +105,13 @@ class ConsumerGroupMachine(RuleBasedStateMachine):
 
 TestConsumerGroupMachine = ConsumerGroupMachine.TestCase
 TestConsumerGroupMachine.settings = settings(max_examples=100, stateful_step_count=30)
+
+
+def test_new_partition_of_a_topic_that_only_a_follower_reads_is_assigned() -> None:
+    machine = ConsumerGroupMachine()
+    machine.join(kind="eager", topics=("b",))
+    machine.join(kind="eager", topics=("a",))
+    machine.settle()
+    machine.add_partition(topic="a")
+    machine.settle()
+    assert [len(client.owned) for client in machine.clients] == [2, 4]

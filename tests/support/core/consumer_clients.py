@@ -259,6 +259,8 @@ class ClassicClient:
         self._joining: Ticket | None = None
         self._syncing: Ticket | None = None
         self._has_joined = False
+        # Its own topics, or those of the whole group if it is the leader.
+        self._watched_topics = self.topics
         self._joined_partition_counts: list[int] = []
 
     def step(self) -> None:
@@ -275,9 +277,9 @@ class ClassicClient:
             self.join()
 
     def _partition_counts(self) -> list[int]:
-        """Return the partition counts of the subscribed topics. A change triggers a rejoin."""
+        """Return the partition counts of the watched topics. A change triggers a rejoin."""
         topics = self.broker.topics
-        return [topics[name].partition_count for name in self.topics if name in topics]
+        return [topics[name].partition_count for name in self._watched_topics if name in topics]
 
     def _heartbeat(self) -> GroupError:
         error = self.broker.group.heartbeat(Claim(self.name), self.generation, self.broker.now_ms)
@@ -285,8 +287,12 @@ class ClassicClient:
             self.drop_all()
         return error
 
-    def join(self) -> None:
+    def _watch(self, topics: list[str]) -> None:
+        self._watched_topics = topics
         self._joined_partition_counts = self._partition_counts()
+
+    def join(self) -> None:
+        self._watch(self.topics)
         if not self._has_joined:
             # Member ids are never reused.
             self.name += "'"
@@ -338,6 +344,7 @@ class ClassicClient:
         subscriptions = {
             member.member_id: read_topics(member.metadata) or [] for member in join_response.members
         }
+        self._watch([topic for topics in subscriptions.values() for topic in topics])
         assignments: dict[str, dict[str, list[int]]] = {name: {} for name in subscriptions}
         for topic, details in self.broker.topics.items():
             subscribers = itertools.cycle(
