@@ -9,6 +9,8 @@ from collections.abc import Coroutine, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol, cast, runtime_checkable
 
+import msgspec
+
 from tidings.errors import Unavailable
 from tidings.types import Slot
 
@@ -217,7 +219,7 @@ def append_with_blobs(
     return cast("JointStore", store).append_with_blobs(slot, entry, before, blobs)
 
 
-class Anchor(NamedTuple):
+class Anchor(msgspec.Struct, frozen=True, gc=False):
     """Identifies an entry, and with it the journal's history up to that entry."""
 
     slot: Slot

@@ -53,7 +53,7 @@ _encoder = msgspec.msgpack.Encoder()
 def encode(kind: DocumentKind, body: msgspec.Struct, version: int = VERSION) -> bytes:
     """Encode and frame `body`. Equal bodies with the same mapping order give equal bytes."""
     packed = _encoder.encode(body)
-    return b"".join((header(kind, version, checksum(packed, version - 1)), packed))
+    return header(kind, version, checksum(packed, version - 1)) + packed
 
 
 def header(kind: DocumentKind, version: int, body_checksum: int) -> bytes:

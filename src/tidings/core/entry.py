@@ -526,7 +526,7 @@ def _extra_size(operation: Operation) -> int:
         case EndTransaction(name, marker=marker):
             return _text_size(name) + len(marker.data)
         case AddToTransaction(transaction, partitions, groups):
-            names = sum(TEXT_BYTES + _text_size(name) for name in groups)
+            names = TEXT_BYTES * len(groups) + _text_size("".join(groups))
             return _claim_size(transaction) + _names_size(partitions) + names
         case CommitOffsets():
             return _commit_size(operation)
@@ -614,7 +614,10 @@ def _text_size(text: str) -> int:
 
 
 def _names_size(names: list[TopicPartition]) -> int:
-    return sum(PARTITION_BYTES + _text_size(name.topic) for name in names)
+    size = PARTITION_BYTES * len(names)
+    for name in names:
+        size += _text_size(name.topic)
+    return size
 
 
 def _claim_size(transaction: InTransaction) -> int:
@@ -656,6 +659,7 @@ class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The result of `mark_of` for the previous entry; empty if the publisher had not read it."""
 
 
+_ENTRY = documents.DocumentKind.ENTRY
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(Entry)
 _submission_decoder = msgspec.msgpack.Decoder(Submission)
@@ -742,7 +746,7 @@ def encode_entry(entry: Entry, submissions: Sequence[msgspec.Raw] | None = None)
     if submissions is None:
         submissions = [encode_submission(submission) for submission in entry.submissions]
     stored = msgspec.structs.replace(entry, submissions=submissions)
-    return documents.encode(documents.DocumentKind.ENTRY, stored, entry.level)
+    return documents.encode(_ENTRY, stored, entry.level)
 
 
 def mark_of(data: bytes) -> bytes:
@@ -752,4 +756,4 @@ def mark_of(data: bytes) -> bytes:
 
 def decode_entry(data: bytes) -> Entry:
     """Decode the entry stored in a slot. Raises `Corrupt` on invalid input."""
-    return documents.decode(documents.DocumentKind.ENTRY, data, _decoder)
+    return documents.decode(_ENTRY, data, _decoder)

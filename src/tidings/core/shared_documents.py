@@ -65,7 +65,7 @@ class SharedDocuments:
 
     def size_of(self, kind: str) -> int:
         """Return the total size of the documents of a kind, including their names."""
-        return self._sizes[kind]
+        return self._sizes.get(kind, 0)
 
     def version_of(self, kind: str) -> int:
         """Return a version number that changes whenever a document of this kind changes.

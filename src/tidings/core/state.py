@@ -132,7 +132,7 @@ class State(Contents):
         # operations, such as those of transactions, come in runs.
         here = 1 if self.fold_usual else len(operations)
         while len(results) < len(operations):
-            if self.fold_usual is not None:
+            if self.fold_usual is not None and type(operations[len(results)]) is Append:
                 known = (self.partitions, self.topic_table.by_name, self.touched)
                 checksum = crc32c if self.history else None
                 count, size_bytes = self.fold_usual(
@@ -164,7 +164,7 @@ class State(Contents):
         if self.is_settled(origin, number) or not slot <= last_slot <= slot + SUBMISSION_SLOTS_MAX:
             return False
         _, highest = self.origins.get(origin, (number, last_slot))
-        self.origins[origin] = (number, max(last_slot, highest))
+        self.origins[origin] = (number, last_slot if last_slot > highest else highest)  # noqa: FURB136
         return True
 
     def _take_blob(self, submission: Submission, now_ms: int) -> bool:
@@ -182,9 +182,8 @@ class State(Contents):
     def _apply_operation(self, operation: Operation, place: JournalPosition, now_ms: int) -> Result:
         if not is_within_limits(operation):
             return INVALID
+        # Each case that is tried takes time, so the frequent operations come first.
         match operation:
-            case Append():  # pragma: no cover: see `apply`
-                return append(self, operation, *place)
             case CommitOffsets(offsets=offsets):
                 if self.level < EXACT_LEVEL and has_negative_offsets(operation):
                     return INVALID
@@ -194,6 +193,13 @@ class State(Contents):
                 if operation.transaction is not None:
                     return commit_in_transaction(self, operation, operation.transaction, now_ms)
                 return self.group_table.commit(operation, now_ms)
+            case (
+                AddToTransaction()
+                | EndTransaction()
+                | RegisterProducer()
+                | ForgetTransactionalIds()
+            ):
+                return apply_to_transaction(self, operation, place, now_ms)
             case SaveGroup():
                 return self.group_table.save(operation, may_amend=self.level >= AMENDED_LEVEL)
             case MarkPagesDurable():
@@ -204,13 +210,6 @@ class State(Contents):
                 if follows_time and self.level >= EXACT_LEVEL:
                     self.follow_time()
                 return ProducerIdAllocated(self.new_producer_id())
-            case (
-                RegisterProducer()
-                | AddToTransaction()
-                | EndTransaction()
-                | ForgetTransactionalIds()
-            ):
-                return apply_to_transaction(self, operation, place, now_ms)
             case ExpireProducers(idle_ms):
                 return expire_producers(self, now_ms - idle_ms)
             case SaveDocuments():
@@ -246,9 +245,11 @@ class State(Contents):
                 return rewrite(self, operation) if position == 0 else INVALID
             case ForgetFormerBlobs():
                 return self.collection.forget_former_blobs(operation)
-            case CompactRecords():  # pragma: no branch: the last kind of operation
+            case CompactRecords():
                 _, _, position = place
                 return compact(self, operation) if position == 0 else INVALID
+            case Append():  # pragma: no cover: see `_apply_submission`
+                return append(self, operation, *place)
 
     def prune(self, index_entries_max: int) -> int:
         """Drop durable index entries that are unlikely to be read soon; return how many.

@@ -27,7 +27,7 @@ lagged or had followed a lost history, hence J4.
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 
 from tidings.core.blob_names import CheckpointName, named_checkpoint
@@ -40,6 +40,7 @@ from tidings.core.state import Applied, State
 from tidings.engine.read.cache import LoadingCache
 from tidings.engine.read.footprint import entry_footprint
 from tidings.engine.settings import Settings
+from tidings.engine.wakeup import Wakeup
 from tidings.engine.write.backoff import Backoff
 from tidings.engine.write.early_entries import EarlyEntries, HeldEntry
 from tidings.engine.write.reachability import Reachability
@@ -140,7 +141,7 @@ class Journal:
         self.recovered = asyncio.Event()
         # Set when `filled` or `state` advances, or an entry is needed urgently. `_follow` clears
         # it.
-        self._moved = asyncio.Event()
+        self._moved = Wakeup()
         # Whether a caller waits for the missing entry.
         self._urgent = False
         # How many slots beyond the gap to read with it, in case they are also filled.
@@ -306,15 +307,10 @@ class Journal:
             if await self._read_on(count) < count:
                 return
 
-    async def _moves_within(self, timeout_s: float) -> bool:
+    def _moves_within(self, timeout_s: float) -> Awaitable[bool]:
         """Wait until a slot is filled or folded; return False on timeout."""
         self._moved.clear()
-        try:
-            async with asyncio.timeout(timeout_s):
-                await self._moved.wait()
-        except TimeoutError:
-            return False
-        return True
+        return self._moved.wait_for(timeout_s)
 
     async def catch_up(self) -> None:
         """Read the journal from the store up to its first empty slot.

@@ -8,7 +8,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from dataclasses import replace
-from functools import partial
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
@@ -411,8 +411,9 @@ async def _log_recovery(log: Log) -> None:
 def engine_settings(settings: BrokerSettings, engine: Settings = ENGINE) -> Settings:
     """Derive the engine's settings from the broker's."""
     page_cache_bytes = settings.cache_bytes_max // 9
-    return replace(
-        scaled_engine(engine, settings.memory_scale),
+    return _changed_engine(
+        engine,
+        settings.memory_scale,
         entry_cache_bytes=4 * page_cache_bytes,
         blob_cache_bytes=3 * page_cache_bytes,
         fresh_blob_bytes=page_cache_bytes,
@@ -422,6 +423,12 @@ def engine_settings(settings: BrokerSettings, engine: Settings = ENGINE) -> Sett
         retention_interval_s=settings.retention_check_interval_ms / 1000,
         compaction_interval_s=max(settings.compaction_interval_ms, 1) / 1000,
     )
+
+
+@lru_cache(maxsize=1)
+def _changed_engine(engine: Settings, memory_scale: float, **changes: Any) -> Settings:  # noqa: ANN401 -- as `replace`
+    """Cached, because a test broker needs the same settings after every reset."""
+    return replace(scaled_engine(engine, memory_scale), **changes)
 
 
 class StopSignal:

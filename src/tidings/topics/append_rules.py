@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
+import msgspec
 from kio.schema.errors import ErrorCode
 
 from tidings.core.entry import InTransaction
@@ -58,7 +59,7 @@ _COMPRESSIONS = {
 """Maps each value of `compression.type`, except `producer`, to its codec."""
 
 
-class AppendRules(NamedTuple):
+class AppendRules(msgspec.Struct, frozen=True, gc=False):
     """The topic configs that concern appends, with Kafka's defaults."""
 
     max_message_bytes: int = KAFKA_DEFAULTS.max_message_bytes
@@ -78,11 +79,10 @@ class AppendRules(NamedTuple):
         """Return the per-record constraints: the timestamp range and whether a key is required."""
         if self.log_append_time:
             return TIMESTAMP_MS_MIN, TIMESTAMP_MS_MAX, self.needs_keys
-        return (
-            now_ms - self.before_max_ms,
-            min(now_ms + self.after_max_ms, TIMESTAMP_MS_MAX),
-            self.needs_keys,
-        )
+        latest_ms = now_ms + self.after_max_ms
+        if latest_ms > TIMESTAMP_MS_MAX:  # noqa: PLR1730 -- `min` is a slow call
+            latest_ms = TIMESTAMP_MS_MAX
+        return now_ms - self.before_max_ms, latest_ms, self.needs_keys
 
 
 class Accepted(NamedTuple):

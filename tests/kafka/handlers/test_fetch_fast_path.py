@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from tests.kafka.handlers.test_transactions import TransactionalProducer
 from tests.kafka.security.test_quotas import set_quota
@@ -28,7 +29,7 @@ from tidings.protocol.wire.fetch_request import VERSIONS, SmallFetch, read_few_p
 from tidings.types import Offset, TopicPartition
 
 A0 = TopicPartition("a", 0)
-READER = PEER._replace(client=ALICE)
+READER = replace(PEER, client=ALICE)
 
 
 def fetch_body(
@@ -471,7 +472,7 @@ async def test_shared_fetch_still_checks_authorization() -> None:
     async with guarded_broker() as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("a", 2)
         frame = fetch_frame(broker, "c")
-        admin = tasks.create_task(fetch_fast_path(broker, frame, PEER._replace(client=ADMIN)))
+        admin = tasks.create_task(fetch_fast_path(broker, frame, replace(PEER, client=ADMIN)))
         await asyncio.sleep(0.1)
         assert begin(broker, READER, accept(frame, broker.settings)) is None
         await allow(broker, Operation.READ, ResourceType.TOPIC, "a")

@@ -285,7 +285,7 @@ async def test_config_that_changes_during_a_wait_closes_the_path(is_default, tak
     forget(monkeypatch, "segment_ms", "FETCH")
     async with guarded_broker() as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("a", 1)
-        clients = Clients(broker, tasks, GENERAL_ONLY._replace(begin=REQUEST_HANDLER.begin))
+        clients = Clients(broker, tasks, RequestHandler(answer, REQUEST_HANDLER.begin))
         fetch = fetch_request(broker.log.state.topics["a"].topic_id, max_wait=5000)
         transport = clients.send(fetch, principal=ADMIN.principal)
         if is_default:

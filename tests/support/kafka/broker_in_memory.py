@@ -77,7 +77,7 @@ async def call_as(
     """Send a request as an authenticated client."""
     frame = request_frame(module, version, values)
     return read_response(
-        module, version, await response_bytes(broker, frame, PEER._replace(client=client))
+        module, version, await response_bytes(broker, frame, Peer(client, PEER.listener))
     )
 
 

@@ -25,14 +25,14 @@ def apply_to_transaction(
     if state.level < TRANSACTIONS_LEVEL:
         return INVALID
     match operation:
-        case RegisterProducer(follows_time=follows_time):
-            if follows_time and state.level >= EXACT_LEVEL:
-                state.follow_time()
-            return state.transactions.register(operation, now_ms)
         case AddToTransaction():
             return _add_to_transaction(state, operation, now_ms)
         case EndTransaction():
             return _end_transaction(state, operation, place, now_ms)
+        case RegisterProducer(follows_time=follows_time):
+            if follows_time and state.level >= EXACT_LEVEL:
+                state.follow_time()
+            return state.transactions.register(operation, now_ms)
         case ForgetTransactionalIds(producers):
             return Done(state.transactions.forget(producers))
 

@@ -47,7 +47,7 @@ class GroupError(Enum):
     UNSUPPORTED_ASSIGNOR = auto()
 
 
-class Claim(NamedTuple):
+class Claim(msgspec.Struct, frozen=True, gc=False):
     """The member that a request claims to come from."""
 
     member_id: str
@@ -238,14 +238,14 @@ class StreamsAnswer(msgspec.Struct, frozen=True, kw_only=True):
 GroupResponse = JoinAnswer | SyncAnswer | LeaveAnswer | ConsumerAnswer | StreamsAnswer
 
 
-class Answer(NamedTuple):
+class Answer(msgspec.Struct, frozen=True):
     """Effect: send a response once all earlier saves are durable."""
 
     ticket: Ticket
     body: GroupResponse
 
 
-class Save(NamedTuple):
+class Save(msgspec.Struct, frozen=True):
     """Effect: make a document durable before sending any later response."""
 
     document: AnyGroupDocument

@@ -22,11 +22,13 @@ class Calls:
         self._rng = rng
         self.journal = parts.journal
         self._reader, self._submitter = parts.reader, parts.submitter
-
-    @property
-    def state(self) -> State:
+        self.state: State = parts.journal.state
         """The folded state. It is read-only; do not keep a reference across an `await`."""
-        return self.journal.state
+        # First, because other observers read the state through this object.
+        self.journal.jump_observers.insert(0, self._observe_jump)
+
+    def _observe_jump(self) -> None:
+        self.state = self.journal.state
 
     @property
     def has_recovered(self) -> bool:

@@ -105,7 +105,8 @@ class RecordCalls(Calls):
             commits = [*commits, commit]
         names = {batch.partition.topic: None for batch in batches} if create_topics else {}
         new = [self._new_topic(name, 1) for name in names if name not in self.state.topics]
-        operations = [*new, *self._appends(batches), *map(self._with_ids, commits)]
+        operations: list[Operation] = [*new, *map(self._append_of, batches)]
+        operations += map(self._with_ids, commits)
         if any(batch.expected_offset != ANY_OFFSET for batch in batches):
             await self._raise_level(SHARED_LEVEL)
         results = await self._submitter.submit(operations)
@@ -134,9 +135,10 @@ class RecordCalls(Calls):
         Raises:
             InvalidRequest, Unavailable: See `append_all`, if the reason is known immediately.
         """
-        return self._submitter.submit_soon(
-            [*additions, *self._appends(batches)], senders, timeout_s
-        )
+        operations: list[Operation] = [*additions]
+        for batch in batches:
+            operations.append(batch if isinstance(batch, Append) else self._append_of(batch))  # noqa: PERF401 -- faster
+        return self._submitter.submit_soon(operations, senders, timeout_s)
 
     @property
     def successors(self) -> Successors:
@@ -178,22 +180,17 @@ class RecordCalls(Calls):
         del may_skip
         self._parts.refused_batches.note(topic, partition, stamp, sender)
 
-    def _appends(self, batches: Sequence[NewBatch | Append]) -> list[Operation]:
-        return [
-            batch
-            if isinstance(batch, Append)
-            else Append(
-                batch.partition,
-                batch.record_count,
-                Inline(batch.data),
-                batch.producer,
-                batch.max_timestamp_ms,
-                batch.topic_id or self._id_of(batch.partition.topic),
-                batch.transaction,
-                batch.expected_offset,
-            )
-            for batch in batches
-        ]
+    def _append_of(self, batch: NewBatch) -> Append:
+        return Append(
+            batch.partition,
+            batch.record_count,
+            Inline(batch.data),
+            batch.producer,
+            batch.max_timestamp_ms,
+            batch.topic_id or self._id_of(batch.partition.topic),
+            batch.transaction,
+            batch.expected_offset,
+        )
 
     def _with_ids(self, commit: CommitOffsets) -> CommitOffsets:
         """Return the commit with all its topic ids filled in."""

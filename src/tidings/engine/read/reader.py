@@ -173,8 +173,11 @@ class Reader:
         partition = state.partitions.get(name)
         if partition is None or not state.has_partition(name):
             return None
-        start = max(partition.start_offset, partition.log_start_offset, partition.compacted_offset)
-        if not start <= offset < partition.end_offset:
+        if not partition.start_offset <= offset < partition.end_offset:
+            return None
+        if offset < partition.log_start_offset:
+            return None
+        if partition.extents and offset < partition.compacted_offset:
             return None
         newest, chosen = partition.entries[-1], []
         if newest.base_offset <= offset:

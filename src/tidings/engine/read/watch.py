@@ -112,7 +112,8 @@ class Watchers:
             return
         appended: dict[TopicPartition, None] = {}
         for submission, results in applied:
-            for operation, result in zip(submission.operations, results or (), strict=False):
+            for position, result in enumerate(results or ()):
+                operation = submission.operations[position]
                 if type(operation) is Append:
                     # Nearly all operations are appends, and a `match` statement is several times
                     # slower.

@@ -5,9 +5,7 @@ blob store, so they also run rounds, at a rate that decreases with their rank. R
 harmless.
 """
 
-import asyncio
-from contextlib import suppress
-
+from tidings.engine.wakeup import Wakeup
 from tidings.engine.write.preference import Preference
 
 FALLBACK_ROUNDS = 6
@@ -31,8 +29,8 @@ class Schedule:
         self._early_s = 0.0 if is_alone else FIRST_ROUND_SHARE * interval_s
         self._pause_s = self._early_s
         self._left_out = 0
-        # Ends the current pause early. None outside of a pause.
-        self._interruption: asyncio.Timeout | None = None
+        # Ends the current pause early.
+        self._interruption = Wakeup()
 
     def set_interval(self, interval_s: float) -> None:
         """Change the interval. A change ends the current pause, which may be very long."""
@@ -40,13 +38,13 @@ class Schedule:
             return
         self._interval_s = interval_s
         self._pause_s, self._early_s = min(self._pause_s, interval_s), 0.0
-        if self._interruption is not None and not self._interruption.expired():
-            self._interruption.reschedule(0)
+        self._interruption.set()
 
     async def next(self) -> None:
         """Wait until the next round is due."""
         while True:
-            await self._pause()
+            self._interruption.clear()
+            await self._interruption.wait_for(self._pause_s)
             # The first round was early; the second comes after a whole interval.
             self._pause_s, self._early_s = self._interval_s - self._early_s, 0.0
             self._left_out += 1
@@ -54,11 +52,3 @@ class Schedule:
             if is_own or self._left_out > FALLBACK_ROUNDS * self._preference.rank:
                 self._left_out = 0
                 return
-
-    async def _pause(self) -> None:
-        try:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(None) as self._interruption:
-                    await asyncio.sleep(self._pause_s)
-        finally:
-            self._interruption = None

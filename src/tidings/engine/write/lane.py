@@ -170,8 +170,8 @@ class Lane:
     ) -> list[Result]:
         """Apply operations atomically and in order, and return the result of each.
 
-        They may refer to this lane's latest `blob`. `hand_over` also receives the results, slightly
-        earlier.
+        They are submitted again whenever they expire, and may refer to this lane's latest `blob`.
+        `hand_over` also receives the results, slightly earlier.
 
         Raises:
             Unavailable: The entry was rejected. The operations definitely had no effect.
@@ -179,10 +179,30 @@ class Lane:
             Abandoned: `is_wanted` returned False before the operations took effect.
             BlobDoomed: The data must be stored again.
         """
-        results = await self._settle(operations, blob.number if blob else 0, is_wanted, hand_over)
-        if results[0] == _DOOMED:
-            raise BlobDoomed
-        return results
+        blob_number = blob.number if blob else 0
+        self._hand_over = hand_over
+        while True:
+            self._number += 1
+            last_slot = Slot(self._journal.filled + self._settings.submission_window_slots)
+            if last_slot > self._last_slot:  # noqa: PLR1730 -- `max` is a slow call
+                self._last_slot = last_slot
+            submission = Submission(
+                self._origin, self._number, self._last_slot, operations, blob_number
+            )
+            self._outstanding = submission
+            outcome: asyncio.Future[list[Result] | None] = self._loop.create_future()
+            self._outcome = outcome
+            may_forward = self._gossip.has_peers and not _replaces_records(operations)
+            is_awaited = partial(_is_awaited, outcome, is_wanted)
+            if not (may_forward and await self._forward(submission, is_awaited)):
+                self._publisher.offer(submission, self._refused, is_awaited)
+            results = await outcome
+            if blob_number and results and results[0] == _DOOMED:
+                raise BlobDoomed
+            if results:
+                return results
+            if not is_wanted():
+                raise Abandoned
 
     @property
     def _reserves(self) -> bool:
@@ -213,41 +233,12 @@ class Lane:
         self._reserved_end = first + self._settings.blobs_reserved
         reservation = ReserveBlobs(BlobRange(self._origin, first, self._reserved_end))
         try:
-            (result,) = await self._settle([reservation], 0, lambda: True)
+            (result,) = await self.settle([reservation], None)
         except Indeterminate:
             # The next read of the state shows the outcome.
             return
         if isinstance(result, Refused):
             raise Unavailable(result.reason.value)
-
-    async def _settle(
-        self,
-        operations: list[Operation],
-        blob_number: int,
-        is_wanted: IsWanted,
-        hand_over: HandOver | None = None,
-    ) -> list[Result]:
-        """Submit operations until they are in the journal, resubmitting whenever they expire."""
-        self._hand_over = hand_over
-        while True:
-            self._number += 1
-            window = self._settings.submission_window_slots
-            self._last_slot = max(self._last_slot, Slot(self._journal.filled + window))
-            submission = Submission(
-                self._origin, self._number, self._last_slot, operations, blob_number
-            )
-            self._outstanding = submission
-            outcome: asyncio.Future[list[Result] | None] = self._loop.create_future()
-            self._outcome = outcome
-            may_forward = self._gossip.has_peers and not _replaces_records(operations)
-            is_awaited = partial(_is_awaited, outcome, is_wanted)
-            if not (may_forward and await self._forward(submission, is_awaited)):
-                self._publisher.offer(submission, self._refused, is_awaited)
-            results = await outcome
-            if results:
-                return results
-            if not is_wanted():
-                raise Abandoned
 
     async def _forward(self, submission: Submission, is_wanted: IsWanted) -> bool:
         """Forward a submission to the preferred publisher, and publish it locally on timeout.
@@ -332,7 +323,7 @@ def _replaces_records(operations: list[Operation]) -> bool:
 
 
 def _same(one: Submission, other: Submission) -> bool:
-    return (one.origin, one.number) == (other.origin, other.number)
+    return one.number == other.number and one.origin == other.origin
 
 
 def _move_to_blob(

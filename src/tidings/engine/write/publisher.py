@@ -42,9 +42,11 @@ import msgspec
 from msgspec.structs import replace
 
 from tidings.core.entry import Entry, Submission, encode_entry, encode_submission
+from tidings.core.levels import NEWEST_LEVEL
 from tidings.core.state import Applied
 from tidings.engine.journal import Journal, Missing
 from tidings.engine.settings import Settings
+from tidings.engine.wakeup import Wakeup
 from tidings.engine.write.backoff import Backoff
 from tidings.engine.write.lost_blobs import needed_blobs, without_blobs
 from tidings.engine.write.sizes import ENVELOPE_BYTES
@@ -137,7 +139,7 @@ class Publisher:
         self._may_lack_blobs = hasattr(journal.store, "append_with_blobs")
         # The newest unpublished submission of each origin.
         self._offered: dict[str, _Offer] = {}
-        self._wakeup = asyncio.Event()
+        self._wakeup = Wakeup()
         # The pause between appends while the order store rejects them or does not respond.
         self._pause = Backoff(settings)
         # Whether callers may have stopped waiting since the last entry was built.
@@ -239,8 +241,7 @@ class Publisher:
             if not offers:
                 return False
             anchor = self._journal.anchor
-            entry = self._entry_of(slot, offers, anchor)
-            data = encode_entry(entry, [offer.encoded for offer in offers])
+            entry, data = self._entry_of(slot, offers, anchor)
             started = self._loop.time()
             if anchor is None or entry.before:
                 is_ours = await self._fill(slot, data, entry)
@@ -289,12 +290,21 @@ class Publisher:
             self._is_behind_sender = True
         return False
 
-    def _entry_of(self, slot: Slot, offers: Sequence[_Offer], anchor: Anchor | None) -> Entry:
+    def _entry_of(
+        self, slot: Slot, offers: Sequence[_Offer], anchor: Anchor | None
+    ) -> tuple[Entry, bytes]:
+        """Return the entry that holds these offers, and its encoding."""
         # Z2. Every node that still reads the journal supports its current level.
-        level = max(self._journal.state.level, self._known_level())
+        level = self._journal.state.level
+        if level < NEWEST_LEVEL:
+            level = max(level, self._known_level())
         before = anchor.mark if anchor is not None and anchor.slot == slot - 1 else b""
-        submissions = [offer.submission for offer in offers]
-        return Entry(self._incarnation, self._clock.now_ms(), submissions, level, before)
+        submissions, encoded = [], []
+        for offer in offers:
+            submissions.append(offer.submission)
+            encoded.append(offer.encoded)
+        entry = Entry(self._incarnation, self._clock.now_ms(), submissions, level, before)
+        return entry, encode_entry(entry, encoded)
 
     def _drop_abandoned(self) -> None:
         """Drop or empty the submissions whose callers have stopped waiting (U5)."""
@@ -335,6 +345,10 @@ class Publisher:
                 if ambiguous:
                     continue
                 return False
+            if isinstance(outcome, Appended):
+                self._pause.reset()
+                self._journal.take(slot, data, entry)
+                return True
             if isinstance(outcome, Unsettled):
                 if not ambiguous:
                     logger.warning(
@@ -345,9 +359,6 @@ class Publisher:
                 continue
             self._pause.reset()
             match outcome:
-                case Appended():
-                    self._journal.take(slot, data, entry)
-                    return True
                 case Occupied(held):
                     self._note_occupied(slot, held)
                     if held is not None:
@@ -432,7 +443,7 @@ class Publisher:
         except Unavailable:
             reachability.record_failure()
             raise
-        if isinstance(outcome, Unsettled):
+        if type(outcome) is Unsettled:
             reachability.record_failure()
         else:
             reachability.record_response()

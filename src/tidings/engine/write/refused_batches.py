@@ -150,9 +150,12 @@ class RefusedBatches:
     def hold_back(self, requests: Sequence[Request], operations: Sequence[Operation]) -> list[int]:
         """Return the positions of the batches to hold back, among the requests' `operations`."""
         topic_ids = self._journal.state.topic_ids
-        named = {operation.topic_id for operation in operations if type(operation) is Append}
-        if not self._histories and named <= topic_ids.keys():
-            return []
+        if not self._histories:
+            for operation in operations:
+                if type(operation) is Append and operation.topic_id not in topic_ids:
+                    break
+            else:
+                return []
         known_since_ms = self._clock.now_ms() - KNOWN_MS_MAX
         held_back: list[int] = []
         # Once one batch passes, the fold checks the order of those behind it.

@@ -181,7 +181,7 @@ class RequestQueue:
         operations_max = self._settings.submission_operations_max
         operation_count = entry_bytes = 0
         has_upload = is_full = False
-        withholds_bulk = self.is_spilling or self.is_accumulating
+        withholds_bulk = self._bulk_bytes and (self.is_spilling or self.is_accumulating)
         parts: tuple[deque[Any], ...] = self._head, self._tail
         for part in parts:
             if not part:
@@ -303,11 +303,12 @@ class RequestQueue:
         )
 
     def _count(self, request: Request, sign: int, *, is_in_tail: bool) -> None:
-        size_bytes = sign * request.sizes.total
+        total = request.sizes.total
+        size_bytes = sign * total
         self.operation_count += sign * len(request.operations)
         if request.needs_blob:
             self.large_bytes += size_bytes
         else:
             self.small_bytes += size_bytes
-            if is_in_tail and self._is_bulk(request):
+            if is_in_tail and total >= self._bulk_bytes_min and self._is_bulk(request):
                 self._bulk_bytes += size_bytes

@@ -31,22 +31,24 @@ class Sizes(msgspec.Struct, frozen=True, gc=False):
 
 def sizes_of(operations: Sequence[Operation], inline_bytes_max: int) -> Sizes:
     """Return the sizes of operations. Batches above `inline_bytes_max` go into a blob."""
-    total = batch_bytes = batch_count = saved_bytes = 0
+    other_bytes = batch_bytes = saved_bytes = 0
+    batch_count = len(operations)
     has_large_batch = False
     for operation in operations:
         if type(operation) is not Append or type(payload := operation.payload) is not Inline:
-            total += operation_size(operation)
+            other_bytes += operation_size(operation)
+            batch_count -= 1
             continue
-        size, topic = len(payload.data), operation.partition.topic
+        size = len(payload.data)
         batch_bytes += size
-        batch_count += 1
-        if operation.transaction is None and topic.isascii():
-            # The result of `operation_size`, without its three calls.
-            total += OPERATION_BYTES + len(topic) + size
+        if operation.transaction is None and (topic := operation.partition.topic).isascii():
+            # What `operation_size` adds for the topic, without its three calls.
+            other_bytes += len(topic)
         else:
-            total += operation_size(operation)
+            other_bytes += operation_size(operation) - OPERATION_BYTES - size
         if size > inline_bytes_max:
             has_large_batch = True
             saved_bytes += size - BLOB_PLACE_BYTES
-    bare = total - batch_bytes + batch_count * BLOB_PLACE_BYTES
+    other_bytes += batch_count * OPERATION_BYTES
+    total, bare = other_bytes + batch_bytes, other_bytes + batch_count * BLOB_PLACE_BYTES
     return Sizes(total, total - saved_bytes, bare, has_large_batch)

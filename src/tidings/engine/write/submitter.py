@@ -23,12 +23,13 @@ from tidings.core.needed_levels import needed_level
 from tidings.core.results import Refused, Result
 from tidings.engine.journal import Journal
 from tidings.engine.settings import Settings
+from tidings.engine.wakeup import Wakeup
 from tidings.engine.write.blob_writer import BlobWriter
 from tidings.engine.write.lane import Abandoned, BlobDoomed, Lane
 from tidings.engine.write.link import UPLOAD_S
 from tidings.engine.write.refused_batches import HELD_BACK, RefusedBatches
 from tidings.engine.write.request import Request, Sender
-from tidings.engine.write.request_queue import Fate, RequestQueue, Upload, Waiting
+from tidings.engine.write.request_queue import Fate, RequestQueue, Waiting
 from tidings.engine.write.reserve import Reserve
 from tidings.engine.write.sizes import ENVELOPE_BYTES, sizes_of
 from tidings.engine.write.successors import DROPPED, Successors
@@ -75,7 +76,7 @@ class Submitter:
         )
         self.upload_keys = self._queue.upload_keys
         """See `RequestQueue`. The set is updated in place."""
-        self._wakeup = asyncio.Event()
+        self._wakeup = Wakeup()
         self._uploader = Uploader(
             journal,
             self._queue,
@@ -227,11 +228,11 @@ class Submitter:
         """Submit requests and at most one upload, or return them to the queue for another try."""
         upload, size_bytes = None, 0
         for item in items:
-            if isinstance(item, Upload):
+            if isinstance(item, Request):
+                size_bytes += item.sizes.total
+            else:
                 upload = item
                 self._uploader.wake()
-            else:
-                size_bytes += item.sizes.total
         if not self._reserve.has_room_for(size_bytes):
             inline = [item for item in items if type(item) is Request]
             kept = {*await self._admit(inline), upload}
@@ -269,7 +270,7 @@ class Submitter:
         requests: list[Request] = []
         operations: list[Operation] = []
         for item in items:
-            members = item.stored() if isinstance(item, Upload) else ((item, item.operations),)
+            members = ((item, item.operations),) if isinstance(item, Request) else item.stored()
             for request, stored_operations in members:
                 if request.results.cancelled():
                     self._refused_batches.note_request(request)

@@ -11,7 +11,7 @@
 #include <stdint.h>
 #include <string.h>
 
-#define VERSION 1 /* produce_codec.py accepts no other */
+#define VERSION 2 /* produce_codec.py accepts no other */
 
 /* Versions of Produce. */
 #define LOWEST 3
@@ -33,9 +33,11 @@ enum {
 };
 
 /* The fields of `TopicPlan`. */
-enum { PLAN_NAME, PLAN_TOPIC_ID, PLAN_PARTITION_COUNT, PLAN_BYTES_MAX, PLAN_LIMITS, PLAN_ACCEPT, PLAN_FIELDS };
+enum {
+    PLAN_PARTITIONS, PLAN_TOPIC_ID, PLAN_PARTITION_COUNT, PLAN_BYTES_MAX, PLAN_LIMITS, PLAN_ACCEPT, PLAN_FIELDS,
+};
 
-static PyObject *Append, *Inline, *ProducerStamp, *TopicPartition, *ValidatedProduce;
+static PyObject *Append, *Inline, *ProducerStamp, *ValidatedProduce;
 static PyObject *crc32c, *walk_records;
 static Py_ssize_t batches_max;
 
@@ -191,20 +193,6 @@ static PyObject *plain_append(const uint8_t *batch, PyObject *name, PyObject *da
         integer_at(batch + MAX_TIMESTAMP, 8), Py_NewRef(topic_id));
 }
 
-/* Create a `TopicPartition` without calling Python code. */
-static PyObject *partition_name(PyObject *topic, long long index)
-{
-    newfunc create = (newfunc)PyType_GetSlot(&PyTuple_Type, Py_tp_new);
-    PyObject *number = PyLong_FromLongLong(index);
-    PyObject *pair = number == NULL ? NULL : PyTuple_Pack(2, topic, number);
-    PyObject *arguments = pair == NULL ? NULL : PyTuple_Pack(1, pair);
-    PyObject *name = arguments == NULL ? NULL : create((PyTypeObject *)TopicPartition, arguments, NULL);
-    Py_XDECREF(number);
-    Py_XDECREF(pair);
-    Py_XDECREF(arguments);
-    return name;
-}
-
 /* Return the append for the next partition; NULL if it is unusual. */
 static PyObject *read_append(Reader *in, PyObject *plan, PyObject *transactional_id)
 {
@@ -216,7 +204,9 @@ static PyObject *read_append(Reader *in, PyObject *plan, PyObject *transactional
     int64_t index = number_at(index_at, 4);
     if (index < 0 || index >= PyLong_AsLongLong(PyTuple_GetItem(plan, PLAN_PARTITION_COUNT)))
         return NULL;
-    PyObject *name = partition_name(PyTuple_GetItem(plan, PLAN_NAME), index);
+    PyObject *number = PyLong_FromLongLong(index);
+    PyObject *name = number == NULL ? NULL : PyObject_GetItem(PyTuple_GetItem(plan, PLAN_PARTITIONS), number);
+    Py_XDECREF(number);
     PyObject *data = name == NULL ? NULL : PyBytes_FromStringAndSize((const char *)batch, size);
     PyObject *append = NULL;
     if (data == NULL)
@@ -462,8 +452,8 @@ static PyObject *learn(PyObject *module, PyObject *args)
     if ((name_##name = PyUnicode_InternFromString(#name)) == NULL) \
         return NULL;
     NAMES(AS_INTERNED)
-    if (!PyArg_ParseTuple(args, "OOOO!OOOn", &Append, &Inline, &ProducerStamp, &PyType_Type,
-            &TopicPartition, &ValidatedProduce, &crc32c, &walk_records, &batches_max)) {
+    if (!PyArg_ParseTuple(args, "OOOOOOn", &Append, &Inline, &ProducerStamp, &ValidatedProduce,
+            &crc32c, &walk_records, &batches_max)) {
         Append = NULL;
         return NULL;
     }

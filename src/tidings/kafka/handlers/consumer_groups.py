@@ -15,7 +15,6 @@ import uuid
 from collections.abc import Mapping
 from datetime import timedelta
 from functools import partial
-from itertools import compress
 from typing import Any
 
 from kio.schema.errors import ErrorCode
@@ -106,28 +105,31 @@ def _refusal(context: Context, request: Entity) -> ItemError | None:
 
 def _invalid_field(context: Context, request: Entity) -> str | None:
     """Validate a heartbeat's fields. Return an error message, or None if they are valid."""
-    pattern = field(request, "subscribed_topic_regex", None)
-    has_no_topics = request.subscribed_topic_names is None and pattern is None
     joins = request.member_epoch == JOINS
-    violations = {
-        "GroupId is empty": not request.group_id,
-        "MemberId is empty": not request.member_id and (context.api_version >= 1 or not joins),
-        "MemberEpoch is below -2": request.member_epoch < LEAVES_FOR_NOW,
-        "InstanceId is empty": request.instance_id == "",
-        "RackId is empty": request.rack_id == "",
-        "MemberEpoch -2 requires an InstanceId": (
-            request.member_epoch == LEAVES_FOR_NOW and request.instance_id is None
-        ),
-        "RebalanceTimeoutMs is required when joining": (
-            joins and request.rebalance_timeout < timedelta()
-        ),
-        "SubscribedTopicNames or SubscribedTopicRegex is required when joining": joins
-        and has_no_topics,
-        "TopicPartitions must be empty when joining": (
-            joins and (request.topic_partitions is None or bool(request.topic_partitions))
-        ),
-    }
-    return next(compress(violations, violations.values()), None)
+    if not request.group_id:
+        return "GroupId is empty"
+    if not request.member_id and (context.api_version >= 1 or not joins):
+        return "MemberId is empty"
+    if request.member_epoch < LEAVES_FOR_NOW:
+        return "MemberEpoch is below -2"
+    if request.instance_id == "":
+        return "InstanceId is empty"
+    if request.rack_id == "":
+        return "RackId is empty"
+    if request.member_epoch == LEAVES_FOR_NOW and request.instance_id is None:
+        return "MemberEpoch -2 requires an InstanceId"
+    return _invalid_join_field(request) if joins else None
+
+
+def _invalid_join_field(request: Entity) -> str | None:
+    if request.rebalance_timeout < timedelta():
+        return "RebalanceTimeoutMs is required when joining"
+    pattern = field(request, "subscribed_topic_regex", None)
+    if request.subscribed_topic_names is None and pattern is None:
+        return "SubscribedTopicNames or SubscribedTopicRegex is required when joining"
+    if request.topic_partitions is None or request.topic_partitions:
+        return "TopicPartitions must be empty when joining"
+    return None
 
 
 REASONS = {

@@ -16,7 +16,6 @@ from collections.abc import Mapping, Sequence
 from itertools import islice
 
 import msgspec
-from kio.schema.errors import ErrorCode
 
 from tidings.core.partition import Partition
 from tidings.core.state import State
@@ -30,13 +29,14 @@ from tidings.kafka.state.fetch_sessions import NO_EPOCH, OPENS_SESSION, PARTITIO
 from tidings.kafka.state.large_responses import ITEM_BYTES
 from tidings.protocol.batches.record_batch import LEADER_EPOCH
 from tidings.protocol.security.principal import Client
-from tidings.protocol.wire.codec import FETCH_KEY, Buffers, Prefix, response_head
+from tidings.protocol.wire.codec import FETCH_KEY, Buffers, Prefix, response_head, size_of
 from tidings.protocol.wire.fetch_request import (
     REQUEST_BYTES_MAX,
     SmallFetch,
     read_few_partitions,
 )
 from tidings.protocol.wire.fetch_response import (
+    NO_ERROR,
     NO_SESSION,
     FetchedPartition,
     FetchedTopic,
@@ -114,7 +114,7 @@ def _read_request(
         topic = state.topic_ids.get(topic_id)
         if topic is None or not partitions:
             return None
-        paths = broker.fast_paths.of(state.topics[topic])
+        paths = broker.fast_paths.of(topic, state.topics[topic])
         if not paths.fetch:
             return None
         topics.append(topic)
@@ -122,8 +122,7 @@ def _read_request(
         for partition, leader_epoch, offset, _, _, size_bytes_max, _ in partitions:
             if not 0 <= partition < partition_count or leader_epoch not in _LEADER_EPOCHS:
                 return None
-            name = TopicPartition(topic, partition)
-            requested[name] = _Wanted(paths, Offset(offset), size_bytes_max)
+            requested[paths.partitions[partition]] = _Wanted(paths, Offset(offset), size_bytes_max)
         count += len(partitions)
     # The count is lower if a partition is listed twice.
     if not 0 < len(requested) == count:
@@ -225,7 +224,8 @@ class SharedFetch:
         state = broker.log.state
         self._topics = topics
         self._is_committed = request.isolation_level == _READ_COMMITTED
-        self._known: _Known = {name: self._look(state, name) for name in requested}
+        self._known: _Known = {}
+        self._look_at_all(state)
         self._waiting: dict[asyncio.Future[None], None] = {}
         self._body: Buffers | None = None
         # The state's next slot when all of `_known` was last renewed.
@@ -252,7 +252,7 @@ class SharedFetch:
         elif self._slot != (state := broker.log.state).next_slot:
             # A move of the log start offset does not wake up waiters.
             self._slot, self._body = state.next_slot, None
-            self._known = {name: self._look(state, name) for name in self._wanted}
+            self._look_at_all(state)
         self._waiting[results] = None
 
     def remove(self, results: asyncio.Future[None]) -> None:
@@ -269,6 +269,10 @@ class SharedFetch:
             del self._broker.waiting_fetches[self._key]
             self._key = None
 
+    def _look_at_all(self, state: State) -> None:
+        for name in self._wanted:
+            self._known[name] = self._look(state, name)
+
     def _look(self, state: State, name: TopicPartition) -> FetchedPartition | None:
         """Return a partition's empty result if the client is caught up, otherwise None."""
         requested = self._wanted[name]
@@ -280,7 +284,7 @@ class SharedFetch:
             # The topic was altered, or deleted and recreated.
             return None
         start = partition.log_start_offset
-        return FetchedPartition(name.partition, ErrorCode.none, end, stable, start)
+        return FetchedPartition(name.partition, NO_ERROR, end, stable, start)
 
     def stir(self, name: TopicPartition, /) -> None:
         """See `Waiter`."""
@@ -307,7 +311,7 @@ class SharedFetch:
                 for topic_id, partitions in self._asked.topics.items()
             ]
             self._body = encode(self._version, topics, lists_aborted=self._is_committed)
-            self.body_bytes = sum(map(len, self._body))
+            self.body_bytes = size_of(self._body)
         return self._body
 
     def _read(self) -> dict[TopicPartition, FetchedPartition] | None:
@@ -320,8 +324,9 @@ class SharedFetch:
         has_batch = False
         by_partition: dict[TopicPartition, FetchedPartition] = {}
         names = list(self._known)
-        first = broker.fetch_turn % len(names)
-        for name in (*names[first:], *names[:first]):
+        if first := broker.fetch_turn % len(names):
+            names = names[first:] + names[:first]
+        for name in names:
             result = self._known[name]
             if result is None:
                 requested = self._wanted[name]
@@ -331,7 +336,7 @@ class SharedFetch:
                 size_bytes_max = min(requested.size_bytes_max, left_bytes)
                 batches: Sequence[RecordBatch] | None = ()
                 if size_bytes_max > 0 or not has_batch:
-                    batches = log.held(name, requested.offset, max(size_bytes_max, 0))
+                    batches = log.held(name, requested.offset, size_bytes_max)
                 if batches is None:
                     return None
                 result = read_from(

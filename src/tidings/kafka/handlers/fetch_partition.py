@@ -16,7 +16,7 @@ from tidings.kafka.partitions import (
 )
 from tidings.kafka.security.rights import READ_TOPIC
 from tidings.kafka.state.fetch_sessions import SessionPartition
-from tidings.protocol.wire.fetch_response import FetchedBatch, FetchedPartition
+from tidings.protocol.wire.fetch_response import NO_ERROR, FetchedBatch, FetchedPartition
 from tidings.types import Offset, TopicPartition
 
 
@@ -84,4 +84,4 @@ def read_from(
             end_read = Offset(batches[-1].base_offset + 1)
             aborted = state.aborted_between(name, offset, end_read)
     start = state.log_start_offset(name)
-    return FetchedPartition(name.partition, ErrorCode.none, end, stable, start, batches, aborted)
+    return FetchedPartition(name.partition, NO_ERROR, end, stable, start, batches, aborted)

@@ -25,8 +25,9 @@ import uuid
 from collections.abc import Collection, Hashable, Iterator, Mapping, Sequence
 from itertools import groupby
 from operator import attrgetter
-from typing import Any, NamedTuple
+from typing import Any
 
+import msgspec
 from kio.schema.errors import ErrorCode
 
 from tidings.core.membership.messages import GroupError
@@ -118,11 +119,12 @@ def _may_merge(broker: Broker, context: Context, requests: Collection[Entity]) -
     """Whether bursts handle the version and all configs concerned; see `fast_paths`."""
     groups = {request.group_id for request in requests}
     names = {_name_of(broker, topic) for request in requests for topic in request.topics}
-    topics = (broker.log.state.topics.get(name) for name in names if name)
+    topics = broker.log.state.topics
+    paths = (broker.fast_paths.of(name, topics[name]) for name in names if name in topics)
     return (
         context.api_version <= BURST_VERSION_MAX
         and all(broker.group_configs.own(name).keys() <= GROUP_CONFIGS_OF_BURSTS for name in groups)
-        and all(broker.fast_paths.of(topic).commit_bursts for topic in topics if topic)
+        and all(topic_paths.commit_bursts for topic_paths in paths)
     )
 
 
@@ -168,7 +170,7 @@ async def _commit_for_member(
     ]
 
 
-class OffsetsToCommit(NamedTuple):
+class OffsetsToCommit(msgspec.Struct, frozen=True):
     """The offsets of a commit request, split into valid and rejected partitions."""
 
     refused: Codes

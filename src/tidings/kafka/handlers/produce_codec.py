@@ -32,7 +32,7 @@ from tidings.types import TopicPartition
 VERSIONS: Final = range(3, 14)
 """The Produce versions that this module decodes. Must match `_produce.c`."""
 
-_NATIVE_VERSION: Final = 1
+_NATIVE_VERSION: Final = 2
 """The version of `_produce.c` that this module requires."""
 
 _WANTS_RESPONSE: Final = (-1, 1)
@@ -42,7 +42,8 @@ _WANTS_RESPONSE: Final = (-1, 1)
 class TopicPlan(NamedTuple):
     """The rules for one client's appends to a topic. `_produce.c` reads the fields by position."""
 
-    name: str
+    partitions: Mapping[int, TopicPartition]
+    """The name of each partition, by its number."""
     topic_id: bytes
     partition_count: int
     plain_bytes_max: int
@@ -104,10 +105,11 @@ def read_in_python(frame: bytes | memoryview, plans: Plans, /) -> ValidatedProdu
         ):
             return None
         for partition in topic.partition_data:
-            name, records = TopicPartition(plan.name, partition.index), partition.records
-            is_valid = records is not None and 0 <= partition.index < plan.partition_count
-            append = is_valid and plan.accept(name, records, body.transactional_id, version)
-            if not append:
+            if partition.records is None or not 0 <= partition.index < plan.partition_count:
+                return None
+            name = plan.partitions[partition.index]
+            append = plan.accept(name, partition.records, body.transactional_id, version)
+            if append is None:
                 return None
             appends.append(append)
     timeout_ms = round(body.timeout.total_seconds() * 1000)
@@ -176,7 +178,7 @@ def _fastest() -> tuple[RequestReader, Respond]:
         return read_in_python, respond_in_python
     if _produce.VERSION != _NATIVE_VERSION:
         return read_in_python, respond_in_python
-    classes = Append, Inline, ProducerStamp, TopicPartition, ValidatedProduce
+    classes = Append, Inline, ProducerStamp, ValidatedProduce
     _produce.learn(*classes, crc32c, walk_records, PARTITIONS_ON_LOOP_MAX)
     return _produce.read, _produce.respond
 

@@ -155,12 +155,13 @@ async def add_partitions_to_txn(
                 errors[name] = refusal or WRITE_TOPIC.refusal
             elif not broker.log.state.has_partition(name):
                 unknown.append(name)
-    if unknown and not errors:
-        await broker.catch_up()
-    async for chunk in slices(unknown):
-        for name in chunk:
-            if not broker.log.state.has_partition(name):
-                errors[name] = ErrorCode.unknown_topic_or_partition
+    if unknown:
+        if not errors:
+            await broker.catch_up()
+        async for chunk in slices(unknown):
+            for name in chunk:
+                if not broker.log.state.has_partition(name):
+                    errors[name] = ErrorCode.unknown_topic_or_partition
     code = ErrorCode.operation_not_attempted
     if not errors:
         transaction = InTransaction(

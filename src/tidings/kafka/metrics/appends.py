@@ -22,18 +22,23 @@ class AppendMetrics:
     def __init__(self, node_id: str) -> None:
         """Count only the entries that the node `node_id` published."""
         self._node_id = node_id
+        # The publisher of the last entry that was counted.
+        self._incarnation: str | None = None
         self._batches = Histogram(_BATCHES)
         self._records = 0
         self._bytes = 0
 
     def observe(self, _slot: Slot, entry: Entry, applied: list[Applied]) -> None:
         """Count the batches, records and bytes that an entry appended."""
-        if node_of(entry.publisher) != self._node_id:
-            return
+        if entry.publisher != self._incarnation:
+            if node_of(entry.publisher) != self._node_id:
+                return
+            self._incarnation = entry.publisher
         batches = records = size_bytes = 0
         for submission, results in applied:
-            for operation, result in zip(submission.operations, results or (), strict=False):
-                if type(result) is Placed and type(operation) is Append:
+            operations = submission.operations
+            for position, result in enumerate(results or ()):
+                if type(result) is Placed and type(operation := operations[position]) is Append:
                     payload = operation.payload
                     batches += 1
                     records += operation.record_count

@@ -12,7 +12,7 @@ from tidings.kafka.server.request_handler import (
     Pending,
     RequestHandler,
 )
-from tidings.protocol.wire.codec import Buffers
+from tidings.protocol.wire.codec import Buffers, size_of
 from tidings.web.prometheus import Family, Histogram, Sample
 
 DURATIONS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
@@ -37,7 +37,7 @@ class _Counts:
     def answered(self, duration_s: float, buffers: Buffers, count: int = 1) -> None:
         """Count the responses in `buffers`."""
         self.durations.observe(duration_s, count)
-        self.response_bytes += sum(map(len, buffers))
+        self.response_bytes += size_of(buffers)
 
 
 class _CountedWork:

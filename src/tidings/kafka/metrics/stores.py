@@ -3,9 +3,10 @@
 import asyncio
 import logging
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
+from typing import Any, TypeVar
 
 from tidings.deployment.standalone import Storage, Stores
 from tidings.engine.journal import CHECKPOINT_CELL, checkpoint_slot
@@ -33,7 +34,7 @@ from tidings.web.prometheus import Family, Histogram, Sample
 
 logger = logging.getLogger(__name__)
 
-_ENTRY_BYTES = tuple(256.0 * 4**power for power in range(8))
+_ENTRY_BYTES = tuple(256 * 4**power for power in range(8))
 """The bucket bounds for entry sizes, from 256 bytes to 4 MiB."""
 
 HUNG_S = 2.0
@@ -43,6 +44,8 @@ _Key = tuple[str, str]
 """The names of a store and of a call."""
 
 _APPEND = "order", "append"
+
+_Outcome = TypeVar("_Outcome", bound=AppendOutcome | BlobsLost)
 
 _ALERTED = (_APPEND, ("blob", "put"), ("blob", "get"), ("blob", "get_range"))
 """The calls whose failure counters start at 0, so that Prometheus sees the first increase."""
@@ -74,8 +77,9 @@ class StoreMetrics:
 
     def around(self, storage: Storage) -> Storage:
         """Wrap a storage so that calls to its stores are counted."""
+        is_joint = hasattr(storage.order, "append_with_blobs")
         return Stores(
-            CountedOrderStore(storage.order, self),
+            (CountedJointStore if is_joint else CountedOrderStore)(storage.order, self),
             CountedBlobStore(storage.blobs, self),
             storage.cluster_id,
         )
@@ -184,17 +188,11 @@ class CountedOrderStore:
         """See `OrderStore`."""
         return await self.append_after(slot, entry, b"")
 
-    async def append_after(self, slot: Slot, entry: bytes, before: bytes) -> AppendOutcome:
+    def append_after(
+        self, slot: Slot, entry: bytes, before: bytes
+    ) -> Coroutine[Any, Any, AppendOutcome]:
         """See `ChainedOrderStore`."""
-        outcome = await self._count(entry, append_after(self._store, slot, entry, before))
-        assert not isinstance(outcome, BlobsLost), "the append names no blobs"
-        return outcome
-
-    async def append_with_blobs(
-        self, slot: Slot, entry: bytes, before: bytes, blobs: Sequence[str]
-    ) -> AppendOutcome | BlobsLost:
-        """See `JointStore`."""
-        return await self._count(entry, append_with_blobs(self._store, slot, entry, before, blobs))
+        return self._count(entry, append_after(self._store, slot, entry, before))
 
     async def append_anchored(
         self, slot: Slot, entry: bytes, anchor: Anchor, blobs: Sequence[str]
@@ -202,11 +200,9 @@ class CountedOrderStore:
         """See `AnchoredOrderStore`."""
         return await self._count(entry, append_anchored(self._store, slot, entry, anchor, blobs))
 
-    async def _count(
-        self, entry: bytes, append: Awaitable[AppendOutcome | BlobsLost]
-    ) -> AppendOutcome | BlobsLost:
-        metrics = self._metrics
-        outcome_name, begun_s = "refused", metrics.now_s()
+    async def _count(self, entry: bytes, append: Awaitable[_Outcome]) -> _Outcome:
+        metrics, now_s = self._metrics, self._metrics.now_s
+        outcome_name, begun_s = "refused", now_s()
         unsettled_s = metrics.append_begun_s
         if unsettled_s is None:
             metrics.append_begun_s = begun_s
@@ -222,7 +218,7 @@ class CountedOrderStore:
             metrics.failures[_APPEND] += 1
             raise
         finally:
-            metrics.durations[_APPEND].observe(metrics.now_s() - begun_s)
+            metrics.durations[_APPEND].observe(now_s() - begun_s)
             metrics.transferred_bytes[_APPEND] += len(entry)
             metrics.entry_bytes.observe(len(entry))
             metrics.publishes[outcome_name] += 1
@@ -274,6 +270,16 @@ class CountedOrderStore:
         if is_set and swap.name == CHECKPOINT_CELL:
             self._metrics.checkpointed(swap.new)
         return is_set
+
+
+class CountedJointStore(CountedOrderStore):
+    """An order store that also holds the blobs, and whose calls are counted."""
+
+    async def append_with_blobs(
+        self, slot: Slot, entry: bytes, before: bytes, blobs: Sequence[str]
+    ) -> AppendOutcome | BlobsLost:
+        """See `JointStore`."""
+        return await self._count(entry, append_with_blobs(self._store, slot, entry, before, blobs))
 
 
 class CountedBlobStore:

@@ -81,8 +81,9 @@ class Quotas:
 
     def concerns(self, client: Client) -> bool:
         """Whether any quota may apply to a client's requests."""
-        limits = self.limits
-        return bool(limits.known) and limits.concerns(client.user)
+        if not self._log.state.shared.size_of(DOCUMENTS):
+            return False
+        return self.limits.concerns(client.user)
 
     def spend(self, limit: Limit, client: Client, client_id: str | None, amount: float) -> float:
         """Record a client's usage, and return its throttle time in seconds."""

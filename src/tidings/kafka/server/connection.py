@@ -79,6 +79,10 @@ class ConnectionState(IntEnum):
     """The transport has closed. Otherwise the same as CUT."""
 
 
+# Python 3.11 looks up an enum's member ten times as slowly as a global.
+_OPEN, _FULL, _CLOSING, _CUT, _LOST = ConnectionState
+
+
 class PendingResponse(msgspec.Struct):
     """A placeholder for one response in the connection's response queue."""
 
@@ -133,7 +137,7 @@ class Connection(asyncio.Protocol):
         self._received_bytes = 0
         # The bytes that the client has yet to read; 0 if the transport can accept more.
         self._unsent_bytes = 0
-        self._state = ConnectionState.OPEN
+        self._state = _OPEN
         # The timer that ends a throttle time.
         self._silence: asyncio.TimerHandle | None = None
         self._silent_until_s = 0.0
@@ -172,14 +176,14 @@ class Connection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """See `asyncio.Protocol`."""
         del exc
-        if self._state < ConnectionState.CLOSING:
+        if self._state < _CLOSING:
             for data in unread(self._transport):
                 self.data_received(data)
         hang_up(self._transport)
         self._note_closed()
         if self._silence is not None:
             self._silence.cancel()
-        self._state = ConnectionState.LOST
+        self._state = _LOST
         self._last_s = self._loop.time()
         incomplete_bytes = self._frames.buffered_bytes
         self._received_bytes -= incomplete_bytes
@@ -202,11 +206,12 @@ class Connection(asyncio.Protocol):
             and not self._connections.is_full
             and self._join_round(frame)
         ):
-            self._received_bytes = size_bytes = len(data)
+            size_bytes = len(data)
+            self._received_bytes += size_bytes
             self._connections.hold(size_bytes)
             self._last_s = self._loop.time()
             return
-        if self._state >= ConnectionState.CLOSING:
+        if self._state >= _CLOSING:
             return
         was_amid = self._frames.buffered_bytes > 0
         self._received_bytes += len(data)
@@ -281,7 +286,7 @@ class Connection(asyncio.Protocol):
         """See `TrackedConnection`."""
         settings = self._settings
         timeout_s = settings.stall_patience_s
-        if self._state is ConnectionState.LOST:
+        if self._state is _LOST:
             if now_s - self._last_s > DISCONNECTED_TIMEOUT_S:
                 at_work = ", ".join(self.active_requests())
                 logger.warning(
@@ -291,7 +296,7 @@ class Connection(asyncio.Protocol):
             return
         if self._unsent_bytes:
             timeout_s += self._unsent_bytes / settings.stall_bytes_per_s
-        elif self._slots or self._waiting or self._state is ConnectionState.FULL:
+        elif self._slots or self._waiting or self._state is _FULL:
             # The client is waiting for the broker.
             return
         elif self.has_partial_request():
@@ -310,12 +315,12 @@ class Connection(asyncio.Protocol):
 
     def stop(self) -> None:
         """See `TrackedConnection`."""
-        self._state = max(self._state, ConnectionState.CLOSING)
+        self._state = max(self._state, _CLOSING)
         self.resume()
 
     def abort(self) -> None:
         """See `TrackedConnection`."""
-        self._state = max(self._state, ConnectionState.CUT)
+        self._state = max(self._state, _CUT)
         self._transport.abort()
 
     def cancel(self) -> None:
@@ -334,7 +339,7 @@ class Connection(asyncio.Protocol):
         while (
             self._waiting
             and not self._unsent_bytes
-            and (self._silence is None or self._state >= ConnectionState.CLOSING)
+            and (self._silence is None or self._state >= _CLOSING)
         ):
             frame = self._waiting[0]
             if frame[:2] == _PRODUCE_PREFIX and self._join_round(frame):
@@ -352,15 +357,16 @@ class Connection(asyncio.Protocol):
                 break
             self._waiting.popleft()
             slot = PendingResponse(pending.api, SIZE_BYTES + len(frame))
-            if self._state >= ConnectionState.CUT and pending.api.only_reads:
-                self._release(slot.size_bytes)
+            if self._state >= _CUT and pending.api.only_reads:
+                self._received_bytes -= slot.size_bytes
+                self._connections.release(slot.size_bytes)
                 continue
             if self._slots:
                 # Earlier requests of this connection may be in the open round.
                 self._rounds.end_round()
             self._slots.append(slot)
             self._begin(slot, pending)
-        if self._state >= ConnectionState.CLOSING:
+        if self._state >= _CLOSING:
             self._finish_if_done()
         else:
             self._read_if_room()
@@ -458,9 +464,9 @@ class Connection(asyncio.Protocol):
             return
         if buffers is not None:
             held_s = holds.now_s() - begun_s
-            holds.note(slot.api.module, max(slot.held_s, held_s))
+            holds.note(slot.api.module, held_s if held_s > slot.held_s else slot.held_s)  # noqa: FURB136
             slot.buffers = buffers
-        elif self._state < ConnectionState.CUT:
+        elif self._state < _CUT:
             self._begin_task(slot, msgspec.structs.replace(pending, has_waited=True))
             return
         else:
@@ -528,9 +534,10 @@ class Connection(asyncio.Protocol):
         slots = self._slots
         while slots and (buffers := slots[0].buffers) is not None:
             size_bytes = slots.popleft().size_bytes
-            if buffers and (not self._state or self._state < ConnectionState.CUT):
+            if buffers and self._state < _CUT:
                 self._send(buffers)
-            self._release(size_bytes)
+            self._received_bytes -= size_bytes
+            self._connections.release(size_bytes)
             if type(buffers) is Throttled:
                 self._mute(buffers.silence_s)
         if self._waiting or self._state:
@@ -539,7 +546,7 @@ class Connection(asyncio.Protocol):
     def _mute(self, duration_s: float) -> None:
         """Mute the connection for `duration_s`: start no requests, and do at most one more read."""
         until_s = self._loop.time() + duration_s
-        if not duration_s or self._state >= ConnectionState.CLOSING:
+        if not duration_s or self._state >= _CLOSING:
             return
         if self._silence is not None:
             if until_s <= self._silent_until_s:
@@ -552,16 +559,11 @@ class Connection(asyncio.Protocol):
         self._silence = None
         self.resume()
 
-    def _release(self, size_bytes: int) -> None:
-        """Release a request's bytes from the memory accounting."""
-        self._received_bytes -= size_bytes
-        self._connections.release(size_bytes)
-
     def _finish_if_done(self) -> None:
         """Close the connection once all requests are complete."""
         if self._slots or self._waiting:
             return
-        if self._state is ConnectionState.LOST:
+        if self._state is _LOST:
             left_bytes, self._received_bytes = self._received_bytes, 0
             self._connections.remove(self, left_bytes)
             self._broker.log.successors.forget(self._turn)
@@ -578,12 +580,12 @@ class Connection(asyncio.Protocol):
             and (self._received_bytes - self._frames.buffered_bytes < settings.pipelined_bytes_max)
             and self._connections.may_read(self)
         )
-        if has_room and self._state is ConnectionState.FULL:
-            self._state = ConnectionState.OPEN
+        if has_room and self._state is _FULL:
+            self._state = _OPEN
             self._last_s = self._loop.time()
             self._transport.resume_reading()
-        elif not has_room and self._state is ConnectionState.OPEN:
-            self._state = ConnectionState.FULL
+        elif not has_room and self._state is _OPEN:
+            self._state = _FULL
             self._transport.pause_reading()
 
     @property

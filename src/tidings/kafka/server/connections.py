@@ -279,8 +279,10 @@ class Connections:
     @property
     def answer_bytes_max(self) -> int:
         """The recommended maximum response size: a quarter of the free memory, up to a limit."""
-        free_bytes = max(0, self._settings.memory_bytes_max - self._held_bytes)
-        return min(free_bytes // 4, self._settings.fetch_bytes_max)
+        size_bytes = (self._settings.memory_bytes_max - self._held_bytes) // 4
+        if size_bytes >= self._settings.fetch_bytes_max:
+            return self._settings.fetch_bytes_max
+        return size_bytes if size_bytes > 0 else 0  # noqa: FURB136 -- `max` is a slow call
 
     async def sweep(self) -> None:
         """Close idle and stalled connections, until cancelled."""

@@ -9,7 +9,7 @@ requests one by one, and would give the same responses to typical (*usual*) requ
 from collections.abc import Callable, Hashable, Sequence
 from collections.abc import Set as AbstractSet
 from functools import partial
-from itertools import chain
+from itertools import starmap
 from typing import Any, Final, Protocol
 
 import msgspec
@@ -137,14 +137,14 @@ class _Plans(dict[str | bytes, TopicPlan | None]):
         topic = state.topics.get(name)
         if topic is None:
             return None
-        paths = broker.fast_paths.of(topic)
+        paths = broker.fast_paths.of(name, topic)
         # This logs no refusal. The general handler does that next.
         allows = partial(broker.authorizer.allows_silently, acceptor.client)
         if not paths.produce_rounds or refuse_topic(allows, name, exists=True):
             return None
         rules = paths.rules
         plan = self[key] = TopicPlan(
-            name,
+            paths.partitions,
             topic.topic_id,
             topic.partition_count,
             rules.max_message_bytes if paths.compiled_produce else 0,
@@ -154,28 +154,17 @@ class _Plans(dict[str | bytes, TopicPlan | None]):
         return plan
 
 
-class _Round:
+class _Round(msgspec.Struct):
     """Produce requests that are appended together and have the same timeout."""
 
-    __slots__ = (
-        "appends",
-        "begun_s",
-        "has_producer",
-        "members",
-        "senders",
-        "size_bytes",
-        "timeout_ms",
-    )
-
-    def __init__(self, first: ValidatedProduce, begun_s: float) -> None:
-        self.timeout_ms = first.timeout_ms
-        # Batches of idempotent producers are kept after a timeout; all others are dropped.
-        self.has_producer = first.has_producer
-        self.begun_s = begun_s
-        self.members: list[_Member] = []
-        self.appends: list[Append] = []
-        self.senders: list[Turn] = []
-        self.size_bytes = 0
+    timeout_ms: int
+    has_producer: bool
+    """Batches of idempotent producers are kept after a timeout; all others are dropped."""
+    begun_s: float
+    members: list[_Member] = []
+    appends: list[Append] = []
+    senders: list[Turn] = []
+    size_bytes: int = 0
 
 
 class ProduceRounds:
@@ -187,7 +176,7 @@ class ProduceRounds:
         # Per-turn state. Tests may replace the broker between turns.
         self._broker: Broker | None = None
         self._plans: dict[Client, _Plans] = {}
-        self._room = DecompressionBudget()
+        self._room = DecompressionBudget(is_on_loop=True)
         self._inline_bytes_max = 0
         self._upload_keys: AbstractSet[Hashable] = frozenset()
         self._round: _Round | None = None
@@ -237,8 +226,10 @@ class ProduceRounds:
             or request.timeout_ms != current.timeout_ms
             or request.has_producer is not current.has_producer
         ):
-            self.end_round()
-            current = self._round = _Round(request, broker.holds.now_s())
+            if current is not None:
+                self.end_round()
+            current = _Round(request.timeout_ms, request.has_producer, broker.holds.now_s())
+            self._round = current
         charging = None
         if plans.has_quotas:
             charging = _charging(broker, peer, request, size_bytes, broker.holds.now_s() - begun_s)
@@ -258,7 +249,7 @@ class ProduceRounds:
         if self._broker is not None or broker.brokers.may_count_as_dead:
             return False
         self._broker = broker
-        self._room = DecompressionBudget(BYTES_ON_LOOP_MAX, is_on_loop=True)
+        self._room.bytes_left = BYTES_ON_LOOP_MAX
         self._inline_bytes_max = broker.log.inline_bytes_max
         self._upload_keys = broker.log.upload_keys
         broker.deadlines.loop.call_soon(self._end_turn)
@@ -275,7 +266,9 @@ class ProduceRounds:
         if current is None or broker is None:
             return
         self._round = None
-        timeout_s = max(current.timeout_ms / 1000, TIMEOUT_S_MIN)
+        timeout_s = current.timeout_ms / 1000
+        if timeout_s < TIMEOUT_S_MIN:  # noqa: PLR1730 -- `max` is a slow call
+            timeout_s = TIMEOUT_S_MIN
         try:
             pending = PendingAppend(broker, current.appends, current.senders, timeout_s, list)
         except Exception as error:  # noqa: BLE001 -- a bug; it ends only these connections
@@ -296,7 +289,7 @@ class ProduceRounds:
         holds = broker.holds
         begun_s = holds.now_s()
         try:
-            responses = _responses(broker, done.members, pending.answer())
+            responses, sent_bytes = _responses(broker, done.members, pending.answer())
         except Exception as error:  # noqa: BLE001 -- a bug; it ends only these connections
             _fail(done.members, error)
             return
@@ -304,34 +297,36 @@ class ProduceRounds:
         holds.note(_PRODUCE.module, ended_s - begun_s)
         if self.observe is not None:
             count = len(responses)
-            sent_bytes = sum(map(len, chain.from_iterable(responses)))
             self.observe(
                 count, done.size_bytes + count * SIZE_BYTES, sent_bytes, ended_s - done.begun_s
             )
-        for (_, requester, ticket, _), buffers in zip(done.members, responses, strict=True):
+        for requester, ticket, buffers in responses:
             requester.respond(ticket, buffers)
 
 
 def _responses(
     broker: Broker, members: Sequence[_Member], outcomes: list[BatchOutcome]
-) -> list[Buffers]:
+) -> tuple[list[tuple[Requester, object, Buffers]], int]:
+    """Return each member's connection, ticket and response, and the size of all responses."""
     respond, partitions = produce_codec.respond, broker.log.state.partitions
-    responses: list[Buffers] = []
-    start = 0
-    for request, _, _, charging in members:
+    responses: list[tuple[Requester, object, Buffers]] = []
+    start = size_bytes = 0
+    for request, requester, ticket, charging in members:
         end = start + len(request.appends)
         data = respond(request, outcomes, start, partitions)
         if data is None:
             pairs = zip(request.appends, outcomes[start:end], strict=True)
-            results = [result_of(broker, request.version, *pair) for pair in pairs]
+            results = list(starmap(partial(result_of, broker, request.version), pairs))
             data = produce_codec.response_with(request, results)
-        if charging is None:
-            responses.append((data,))
-        else:
+        buffers: Buffers = (data,)
+        if charging is not None:
             head_bytes = SIZE_BYTES + _CORRELATION_ID_BYTES + (request.version >= FLEXIBLE_FROM)
-            responses.append(charging(Encoded([data[head_bytes:]])))
+            buffers = charging(Encoded([data[head_bytes:]]))
+        responses.append((requester, ticket, buffers))
+        # A throttle time does not change the size.
+        size_bytes += len(data)
         start = end
-    return responses
+    return responses, size_bytes
 
 
 def _charging(

@@ -4,7 +4,7 @@ import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Protocol
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -34,6 +34,7 @@ from tidings.protocol.wire.codec import (
     is_flexible,
     read_prefix,
     response_head,
+    size_of,
 )
 from tidings.protocol.wire.decoding import TooManyItems, drop_items
 from tidings.protocol.wire.framing import SIZE_BYTES
@@ -75,7 +76,7 @@ _SCALARS = frozenset([int, bool, str, ErrorCode, type(None)])
 """Scalar types. A response that contains only scalars is small, and is encoded in one step."""
 
 
-class Peer(NamedTuple):
+class Peer(msgspec.Struct, frozen=True):
     """A client, and the broker address that it connected to."""
 
     client: Client
@@ -129,7 +130,7 @@ class InlineRequest(Protocol):
         """Stop waiting. The request may still take effect."""
 
 
-class RequestHandler(NamedTuple):
+class RequestHandler(msgspec.Struct, frozen=True):
     """The functions that handle requests: `answer` and `begin`, or wrappers of them.
 
     Pipelined requests that need an asyncio task take turns: the connection starts the next request
@@ -206,7 +207,8 @@ async def answer(broker: Broker, peer: Peer, pending: Pending, answer_bytes_max:
     handle = _handle_burst if pending.followers else _handle
     work = Timed(handle(broker, context, pending, request.body), broker.holds.now_s)
     memory, held_bytes = broker.large_answers.memory, request.item_count * ITEM_BYTES
-    memory.hold(held_bytes)
+    if held_bytes:
+        memory.hold(held_bytes)
     try:
         body, later = await work
     finally:
@@ -215,7 +217,8 @@ async def answer(broker: Broker, peer: Peer, pending: Pending, answer_bytes_max:
             if request.item_count > ITEMS_DROPPED_AT_ONCE_MAX:
                 await drop_items(request.body)
         finally:
-            memory.release(held_bytes)
+            if held_bytes:
+                memory.release(held_bytes)
     if not broker.quotas.concerns(peer.client):
         return response(api, prefix, body, later)
     respond = partial(response, api, prefix, later=later)
@@ -341,7 +344,7 @@ def response(api: Api, prefix: Prefix, body: ResponseBody, later: Buffers = ()) 
         api.key,
         flexible=is_flexible(api.module, prefix.api_version),
         correlation_id=prefix.correlation_id,
-        body_bytes=sum(map(len, parts)),
+        body_bytes=size_of(parts),
     )
     return (head, *parts, *later)
 

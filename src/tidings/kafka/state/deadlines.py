@@ -43,7 +43,9 @@ class Deadlines:
 
     def join(self, expirable: Expirable, timeout_s: float) -> TimeoutBucket:
         """Schedule a request's timeout; return the bucket from which it can remove itself."""
-        step = int((self.loop.time() + min(timeout_s, TIMEOUT_S_MAX)) / STEP_S) + 1
+        if timeout_s > TIMEOUT_S_MAX:  # noqa: PLR1730 -- `min` is a slow call
+            timeout_s = TIMEOUT_S_MAX
+        step = int((self.loop.time() + timeout_s) / STEP_S) + 1
         bucket = self._due.get(step)
         if bucket is None:
             bucket = self._due[step] = {}

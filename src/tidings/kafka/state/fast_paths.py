@@ -8,7 +8,6 @@ new rule needs only the general handler.
 The decision is cached until the topic or a dynamic broker config changes.
 """
 
-import dataclasses
 import logging
 from collections.abc import Set as AbstractSet
 from typing import Final
@@ -20,6 +19,7 @@ from tidings.engine.log import Log
 from tidings.inputs.topic_configs import KAFKA_DEFAULTS
 from tidings.kafka.settings import BrokerSettings
 from tidings.topics.append_rules import AppendRules, rules_of
+from tidings.types import TopicPartition
 
 logger = logging.getLogger(__name__)
 
@@ -105,10 +105,27 @@ SETTINGS: Final = _names("""
 """The fields of `BrokerSettings`, and the dynamic configs without one, that all paths handle."""
 
 
+class PartitionNames(dict[int, TopicPartition]):
+    """The names of a topic's partitions, by number. Callers must check that a partition exists.
+
+    A name is created on first use. Sharing it saves time, and memory in every cached batch.
+    """
+
+    __slots__ = ("_topic",)
+
+    def __init__(self, topic: str) -> None:
+        self._topic = topic
+
+    def __missing__(self, number: int) -> TopicPartition:
+        name = self[number] = TopicPartition(self._topic, number)
+        return name
+
+
 class TopicPaths(msgspec.Struct):
     """The fast paths that are open for one version of a topic."""
 
     topic: Topic
+    partitions: PartitionNames
     rules: AppendRules
     produce_rounds: bool
     compiled_produce: bool
@@ -123,34 +140,35 @@ class FastPaths:
     def __init__(self, log: Log, settings: BrokerSettings) -> None:
         """Call `update` before `of`."""
         self._log = log
-        self._changed_settings = {
-            field.name
-            for field in dataclasses.fields(settings)
-            if getattr(settings, field.name) != field.default
+        fields = settings.__dataclass_fields__
+        self._unhandled_settings = {
+            name
+            for name in fields.keys() - SETTINGS
+            if getattr(settings, name) != fields[name].default
         }
         self._is_open = False
         self._by_id: dict[bytes, TopicPaths] = {}
 
     def update(self, dynamic_settings: AbstractSet[str]) -> None:
         """Decide anew after the dynamic configs have changed; see `ClusterConfigs.overridden`."""
-        unhandled = (self._changed_settings | dynamic_settings) - SETTINGS
+        unhandled = self._unhandled_settings.union(dynamic_settings - SETTINGS)
         if unhandled:
             logger.info("fast paths are off because of %s", ", ".join(sorted(unhandled)))
         self._is_open = not unhandled
         self._discard()
 
-    def of(self, topic: Topic) -> TopicPaths:
-        """Return the paths that are open for a topic."""
+    def of(self, name: str, topic: Topic) -> TopicPaths:
+        """Return the paths that are open for the topic that has this name."""
         paths = self._by_id.get(topic.topic_id)
         if paths is None or paths.topic is not topic:
             if paths is not None:
                 paths.fetch = False
             elif len(self._by_id) >= TOPICS_MAX:
                 self._discard()
-            paths = self._by_id[topic.topic_id] = self._decide(topic)
+            paths = self._by_id[topic.topic_id] = self._decide(name, topic)
         return paths
 
-    def _decide(self, topic: Topic) -> TopicPaths:
+    def _decide(self, topic_name: str, topic: Topic) -> TopicPaths:
         config = self._log.config_of(topic)
         changed = {
             name
@@ -159,6 +177,7 @@ class FastPaths:
         }
         return TopicPaths(
             topic,
+            PartitionNames(topic_name),
             rules_of(config),
             produce_rounds=self._is_open and changed <= PRODUCE_ROUNDS,
             compiled_produce=self._is_open and changed <= COMPILED_PRODUCE,

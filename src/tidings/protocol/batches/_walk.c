@@ -163,7 +163,8 @@ static PyObject *walk_records(PyObject *module, PyObject *const *args, Py_ssize_
     Limits limits = {oldest_ms, newest_allowed_ms, needs_keys};
     int64_t newest_ms = NO_TIMESTAMP_MS;
     bool is_numbered = true;
-    Faults faults = {0};
+    Faults faults; /* clearing its arrays would take longer than a small batch */
+    faults.count = 0;
     /* The loop touches no Python objects, so it can run without the GIL. */
     PyThreadState *thread = data.len > ALONE_BYTES_MAX ? PyEval_SaveThread() : NULL;
     for (; place < count && faults.count < FAULTS_MAX; place++) {

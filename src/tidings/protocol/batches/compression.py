@@ -67,6 +67,8 @@ class TooManyBytes(InvalidRequest):
 
 def compress(code: int, data: bytes, level: int | None = None) -> bytes:
     """Compress records. `code` is a `Compression` value, and `level` is valid for that codec."""
+    if not code:
+        return data
     match code:
         case Compression.GZIP:
             return bytes(cramjam.gzip.compress(data, level))

@@ -56,6 +56,14 @@ Buffers = Sequence[bytes | memoryview]
 """The buffers to send, in order."""
 
 
+def size_of(buffers: Buffers) -> int:
+    """Return the total size of buffers. For the usual two, a loop is faster than `sum`."""
+    size_bytes = 0
+    for buffer in buffers:
+        size_bytes += len(buffer)
+    return size_bytes
+
+
 class Encoded(msgspec.Struct, frozen=True):
     """An encoded response body: buffers that are sent in order, without copying."""
 

@@ -33,6 +33,8 @@ _PREFERRED_REPLICA_FROM = 11
 
 NO_OFFSET = -1
 NO_SESSION = 0
+NO_ERROR = ErrorCode.none
+"""Python 3.11 looks up an enum's member ten times as slowly as a global."""
 
 _PARTITIONS_PER_TURN = 500
 

@@ -54,6 +54,8 @@ class FrameReader:
         self._single_bytes_max = min(frame_bytes_max, _COPIED_BYTES_MAX - SIZE_BYTES)
         # The incomplete frame, with its size.
         self._partial = bytearray()
+        self.buffered_bytes = 0
+        """The number of bytes received for the incomplete frame."""
         # The number of bytes needed for the next step: a size, or size and frame.
         self.wanted_bytes = _SIZE.size
 
@@ -70,7 +72,8 @@ class FrameReader:
         if not self._partial:
             return self._split(memoryview(data))
         self._partial += data
-        if len(self._partial) < self.wanted_bytes:
+        self.buffered_bytes += len(data)
+        if self.buffered_bytes < self.wanted_bytes:
             return []
         return self._split(memoryview(self._partial))
 
@@ -83,16 +86,11 @@ class FrameReader:
         size = len(data) - SIZE_BYTES
         if (
             0 <= size <= self._single_bytes_max
-            and not self._partial
+            and not self.buffered_bytes
             and _SIZE.unpack_from(data)[0] == size
         ):
             return data[SIZE_BYTES:]
         return None
-
-    @property
-    def buffered_bytes(self) -> int:
-        """The number of bytes received for the incomplete frame."""
-        return len(self._partial)
 
     def _split(self, data: memoryview) -> list[memoryview]:
         frames: list[memoryview] = []
@@ -106,7 +104,7 @@ class FrameReader:
             frames.append(data[start + _SIZE.size : end])
             start = end
         # A new object, because the frames are views of the previous one.
-        self._partial = bytearray(data[start:])
+        self._partial, self.buffered_bytes = bytearray(data[start:]), size - start
         return frames
 
     def _frame_size(self, data: memoryview, position: int) -> int:

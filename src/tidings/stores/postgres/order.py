@@ -173,6 +173,8 @@ WITH changed AS (
 {_OUTCOME}
 """  # noqa: S608 -- no value of a caller's is in it
 
+_APPENDED = Appended()
+
 _END = "SELECT end_slot FROM tidings.journal WHERE name = $1"
 
 
@@ -207,7 +209,7 @@ class PostgresOrderStore:
 
     async def append_after(self, slot: Slot, entry: bytes, before: bytes) -> AppendOutcome:
         """See `ChainedOrderStore`."""
-        outcome = await self.append_with_blobs(slot, entry, before, ())
+        outcome = await self.append_anchored(slot, entry, Anchor(Slot(slot - 1), before), ())
         assert not isinstance(outcome, BlobsLost), "no blobs were requested"
         return outcome
 
@@ -234,7 +236,7 @@ class PostgresOrderStore:
             raise self._lost_journal()
         (row,) = rows
         if row["filled"]:
-            return Appended()
+            return _APPENDED
         if slot < row["below"] or (anchor.slot < row["below"] and not row["follows"]):
             return Trimmed()
         if not row["follows"]:
@@ -290,7 +292,8 @@ class PostgresOrderStore:
     async def swap_and_trim(self, swap: CellSwap, below: Slot, anchor: Anchor) -> bool:
         """See `AnchoredOrderStore`."""
         trusts_storage = self._connections.trusts_storage
-        values = (self._journal, swap.name, swap.new, trusts_storage, swap.old, below, *anchor)
+        cell = (self._journal, swap.name, swap.new, trusts_storage, swap.old)
+        values = (*cell, below, anchor.slot, anchor.mark)
         (row,) = await self._connections.write(
             lambda session: session.fetch(_SWAP_AND_MOVE_BOUNDARY, *values)
         )

@@ -142,6 +142,7 @@ class SqliteOrderStore:
         # The size of the log, which SQLite reports after each commit, and its preallocated size.
         self._wal_bytes = self._wal_room_bytes = 0
         self._writer_connection.set_wal_hook(self._note_wal)
+        self._append_cursor = self._writer_connection.cursor()
         self._writer = Threads("order writer", afterwards=self._tidy_log)
         self._reader = Threads("order reader")
 
@@ -273,9 +274,8 @@ class SqliteOrderStore:
         logger.error("%s", self._broken)
 
     def _append(self, slot: Slot, entry: bytes) -> AppendOutcome:
-        connection = self._writer_connection
-        connection.execute(_APPEND, (slot, entry, entry_crc(entry)))
-        if connection.changes():
+        self._append_cursor.execute(_APPEND, (slot, entry, entry_crc(entry)))
+        if self._writer_connection.changes():
             return _APPENDED
         # There is no other writer, so nothing has changed since the INSERT.
         held = self._held(slot)

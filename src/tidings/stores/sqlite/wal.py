@@ -186,8 +186,9 @@ def lengthen(path: Path, size_bytes: int, vfs: str | None) -> None:
     """
     log = _log_of(path)
     with _opened(log, vfs) as file:
+        zeros = memoryview(bytes(_STEP_BYTES))
         for position in range(file.xFileSize(), size_bytes, _STEP_BYTES):
-            file.xWrite(bytes(min(_STEP_BYTES, size_bytes - position)), position)
+            file.xWrite(zeros[: size_bytes - position], position)
     # Not through `xSync`, which would hold the GIL.
     with log.open("r+b") as synced:
         os.fsync(synced.fileno())
