@@ -150,6 +150,31 @@ def overlap_reads(path: Path, stop: Event) -> None:
         reader.close()
 
 
+@pytest.mark.parametrize(
+    ("entry_bytes", "commits"),
+    [
+        pytest.param(10_000, range(51, 105), id="small entries fill the minimum size"),
+        pytest.param(100_000, range(50, 51), id="larger entries reach the minimum count"),
+        pytest.param(1_000_000, range(8, 10), id="the largest entries fill the maximum size"),
+    ],
+)
+def test_checkpoint_follows_size_and_number_of_commits(
+    path: Path, entry_bytes: int, commits: range
+) -> None:
+    async def main() -> None:
+        async with open_sqlite_order(path) as order:
+            await order.append(Slot(0), bytes(entry_bytes))
+            size_bytes, slot = path.stat().st_size, 1
+            while path.stat().st_size == size_bytes:
+                await order.append(Slot(slot), bytes(entry_bytes))
+                # This waits for the writer's thread, and so for a checkpoint.
+                await order.room()
+                slot += 1
+        assert slot in commits
+
+    run_real(main())
+
+
 def test_wal_size_stays_bounded_under_concurrent_reads(path: Path) -> None:
     stop = Event()
 
@@ -309,7 +334,6 @@ def test_checkpoint_on_a_full_disk_loses_nothing(path: Path, disk: FailingDisk) 
     async def main() -> None:
         order = SqliteOrderStore(path, vfs=NAME)
         await fill(order, [b"a", b"b"])
-        order._wal_bytes = connection.WAL_BYTES_MAX
         disk.failure = "full"
         await order._writer.call(order._checkpoint)
         disk.failure = ""

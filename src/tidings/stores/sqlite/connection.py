@@ -25,7 +25,15 @@ See docs/decisions/0010.
 """
 
 WAL_BYTES_MAX = 8 * 1024 * 1024
-"""The WAL size that triggers a checkpoint, reached after a few to thousands of entries."""
+"""The WAL size that always triggers a checkpoint."""
+
+WAL_BYTES_MIN = 1024 * 1024
+WAL_COMMITS_MIN = 50
+"""A WAL that has reached both of these is checkpointed too.
+
+Appends wait for a checkpoint, so it should be short. But its two syncs should be few among those of
+the commits.
+"""
 
 WAL_BYTES_KEPT = 2 * WAL_BYTES_MAX
 """The size to which a log is truncated when it restarts. Most logs never reach it, because

@@ -42,6 +42,8 @@ from tidings.stores.direct_writes import DirectWrites
 from tidings.stores.sqlite import wal
 from tidings.stores.sqlite.connection import (
     WAL_BYTES_MAX,
+    WAL_BYTES_MIN,
+    WAL_COMMITS_MIN,
     SyncFailed,
     connect_reader,
     connect_writer,
@@ -141,6 +143,8 @@ class SqliteOrderStore:
             self._page_bytes = page_bytes_of(self._writer_connection)
         # The size of the log, which SQLite reports after each commit, and its preallocated size.
         self._wal_bytes = self._wal_room_bytes = 0
+        self._commits_since_checkpoint = 0
+        self._is_checkpoint_due = False
         self._writer_connection.set_wal_hook(self._note_wal)
         self._append_cursor = self._writer_connection.cursor()
         self._writer = Threads("order writer", afterwards=self._tidy_log)
@@ -175,7 +179,7 @@ class SqliteOrderStore:
             outcome = direct_writes.watched(write)
         except Indeterminate as error:
             return Unsettled(str(error))
-        if self._wal_bytes > self._wal_room_bytes or self._wal_bytes >= WAL_BYTES_MAX:
+        if self._wal_bytes > self._wal_room_bytes or self._is_checkpoint_due:
             self._writer.wake()
         return outcome
 
@@ -329,14 +333,18 @@ class SqliteOrderStore:
         return True
 
     def _note_wal(self, _connection: apsw.Connection, _database: str, pages: int) -> int:
-        self._wal_bytes = pages * self._page_bytes
+        self._wal_bytes = size_bytes = pages * self._page_bytes
+        self._commits_since_checkpoint += 1
+        self._is_checkpoint_due = size_bytes >= WAL_BYTES_MAX or (
+            size_bytes >= WAL_BYTES_MIN and self._commits_since_checkpoint >= WAL_COMMITS_MIN
+        )
         return apsw.SQLITE_OK
 
     def _tidy_log(self) -> None:
         """Checkpoint the WAL if it is long, or else preallocate space. Runs after each call."""
         if self._broken:
             return
-        if self._wal_bytes >= WAL_BYTES_MAX:
+        if self._is_checkpoint_due:
             self._checkpoint()
         elif self._wal_bytes > self._wal_room_bytes:
             self._make_room()
@@ -360,7 +368,8 @@ class SqliteOrderStore:
         RESTART checkpoint therefore waits for reads that began earlier. Later reads find everything
         in the database file and do not need the WAL.
         """
-        self._wal_bytes = 0
+        self._wal_bytes = self._commits_since_checkpoint = 0
+        self._is_checkpoint_due = False
         try:
             with translated():
                 self._writer_connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_RESTART)
