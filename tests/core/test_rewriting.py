@@ -57,6 +57,7 @@ from tidings.core.rewriting import (
 )
 from tidings.core.segments import move_to_segment
 from tidings.core.state import State
+from tidings.core.steps import run_steps
 from tidings.types import Offset, Slot, TopicPartition
 
 FORMAT = PageFormat(10, 1000, 1000, has_segments=True)
@@ -165,8 +166,10 @@ def test_topics_with_the_same_name_have_separate_sections() -> None:
 def test_rewrite_copies_only_mostly_dead_blobs() -> None:
     state, page = durable_page()
     release(state, page, B)
-    rewriting = rewrite(
-        page, unreleased_sections(state, page), "index/0", live_share=0.5, copied_bytes_max=1000
+    rewriting = run_steps(
+        rewrite(
+            page, unreleased_sections(state, page), "index/0", live_share=0.5, copied_bytes_max=1000
+        )
     )
     (part,) = rewriting.page.sections
     locations = [entry.where for entry in part.section.entries]
@@ -184,7 +187,9 @@ def test_fully_live_blobs_are_never_copied() -> None:
     state, page = durable_page()
     release(state, page, B)
     live_sections = unreleased_sections(state, page)
-    rewriting = rewrite(page, live_sections, "index/0", live_share=1.0, copied_bytes_max=1000)
+    rewriting = run_steps(
+        rewrite(page, live_sections, "index/0", live_share=1.0, copied_bytes_max=1000)
+    )
     assert rewriting.page.blobs == [LARGE, OWN_BLOB]
     assert rewriting.page.blob_bytes == [10, 63]
 
@@ -192,8 +197,10 @@ def test_fully_live_blobs_are_never_copied() -> None:
 def test_rewrite_lists_dead_and_copied_blobs_for_deletion() -> None:
     state, page = durable_page()
     release(state, page, A)
-    rewriting = rewrite(
-        page, unreleased_sections(state, page), "index/0", live_share=0.5, copied_bytes_max=1000
+    rewriting = run_steps(
+        rewrite(
+            page, unreleased_sections(state, page), "index/0", live_share=0.5, copied_bytes_max=1000
+        )
     )
     assert rewriting.page.blobs == [OWN_BLOB]
     assert rewriting.page.blob_bytes == [43]
@@ -205,12 +212,16 @@ def test_rewrite_copies_one_blob_even_if_it_exceeds_the_byte_limit() -> None:
     state, page = durable_page()
     release(state, page, A)
     live_sections = unreleased_sections(state, page)
-    rewriting = rewrite(page, live_sections, "index/0", live_share=0.5, copied_bytes_max=1)
+    rewriting = run_steps(
+        rewrite(page, live_sections, "index/0", live_share=0.5, copied_bytes_max=1)
+    )
     assert [entry.where for entry in rewriting.moved] == [InBlob("segment/0", 3, 3)]
     assert rewriting.page.blobs == [SHARED, OWN_BLOB]
     assert rewriting.page.blob_bytes == [100, 3]
-    stored = call_own_blob_in_page(rewriting.page, "data/x")
-    second = rewrite(stored, stored.sections, "data/x", live_share=0.5, copied_bytes_max=1)
+    stored = run_steps(call_own_blob_in_page(rewriting.page, "data/x"))
+    second = run_steps(
+        rewrite(stored, stored.sections, "data/x", live_share=0.5, copied_bytes_max=1)
+    )
     assert [entry.where for entry in second.moved] == [InBlob(SHARED, 60, 40)]
     assert second.page.blobs == ["data/x", OWN_BLOB]
     assert second.page.former == [SHARED]
@@ -219,15 +230,17 @@ def test_rewrite_copies_one_blob_even_if_it_exceeds_the_byte_limit() -> None:
 def test_second_rewrite_frees_the_blob_of_the_first() -> None:
     state, page = durable_page()
     release(state, page, A)
-    first = rewrite(
-        page, unreleased_sections(state, page), "index/0", live_share=0.5, copied_bytes_max=1000
+    first = run_steps(
+        rewrite(
+            page, unreleased_sections(state, page), "index/0", live_share=0.5, copied_bytes_max=1000
+        )
     )
-    stored = call_own_blob_in_page(decode_page(encode_page(first.page)), "data/x")
+    stored = run_steps(call_own_blob_in_page(decode_page(encode_page(first.page)), "data/x"))
     (part,) = stored.sections
     # Simulate the deletion of the second batch.
     section = replace(part.section, entries=part.section.entries[:1])
-    second = rewrite(
-        stored, [PageSection(B, section)], "data/x", live_share=0.5, copied_bytes_max=1000
+    second = run_steps(
+        rewrite(stored, [PageSection(B, section)], "data/x", live_share=0.5, copied_bytes_max=1000)
     )
     assert [entry.where for entry in second.moved] == [InBlob("data/x", 0, 3)]
     assert second.page.former == ["data/x"]
@@ -311,6 +324,8 @@ def test_rewrite_must_be_the_first_operation_of_its_submission() -> None:
 def test_copied_batch_keeps_its_checksum() -> None:
     entry = replace(index_entry(0), where=InBlob(LARGE, 9, 1, checksum=123))
     page = Page(0, Slot(10), [PageSection(A, Section([entry], None, None))], [LARGE], [10])
-    rewriting = rewrite(page, page.sections, "index/0", live_share=0.5, copied_bytes_max=1000)
-    (part,) = call_own_blob_in_page(rewriting.page, "data/x").sections
+    rewriting = run_steps(
+        rewrite(page, page.sections, "index/0", live_share=0.5, copied_bytes_max=1000)
+    )
+    (part,) = run_steps(call_own_blob_in_page(rewriting.page, "data/x")).sections
     assert part.section.entries[0].where == InBlob("data/x", 0, 1, checksum=123)

@@ -20,6 +20,7 @@ from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import CompactRecords, DeleteRecords, Inline, decode_entry
 from tidings.core.extents import encode_extent, place_in_extent
 from tidings.core.pages import IN_SEGMENTS, IndexEntry, PageFormat
+from tidings.core.steps import run_steps
 from tidings.engine.journal import Jumped
 from tidings.engine.log import Log
 from tidings.engine.settings import Settings
@@ -89,7 +90,7 @@ def extent_of(values: list[bytes], topic_id: bytes) -> CompactRecords:
         for offset, value in enumerate(values)
     ]
     data = b"".join(values)
-    blob = Inline(data + encode_extent(A, entries))
+    blob = Inline(data + run_steps(encode_extent(A, entries)))
     return CompactRecords(A, topic_id, Offset(0), Offset(len(values)), [], blob, len(data), 0, 0)
 
 

@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import weakref
+from contextlib import suppress
 
 import pytest
 
@@ -17,7 +18,7 @@ def now_s() -> float:
 @on_virtual_time
 async def test_set_wakes_all_waiters_but_those_that_were_cancelled() -> None:
     wakeup = Wakeup()
-    first, cancelled, last = (asyncio.ensure_future(wakeup.wait()) for _ in range(3))
+    first, cancelled, last = wakeup.wait(), wakeup.wait(), wakeup.wait()
     cancelled.cancel()
     assert not first.done()
     wakeup.set()
@@ -52,19 +53,22 @@ async def test_timer_of_an_earlier_wait_does_not_end_a_wait_without_timeout() ->
     wakeup.set()
     assert await wakeup.wait_for(1)
     wakeup.clear()
-    waiter = asyncio.ensure_future(wakeup.wait())
+    waiter = wakeup.wait()
     await asyncio.sleep(10)
     assert not waiter.done()
 
 
-@on_virtual_time
-async def test_cancelled_wait_leaves_no_timer_that_keeps_the_event_alive() -> None:
-    wakeup = Wakeup()
-    reference = weakref.ref(wakeup)
-    task = asyncio.create_task(wakeup.wait_for(3600))
-    await asyncio.sleep(1)
-    task.cancel()
-    await asyncio.sleep(1)
-    del wakeup, task
-    gc.collect()
-    assert reference() is None
+def test_cancelled_wait_leaves_no_timer_that_keeps_the_event_alive() -> None:
+    async def main() -> None:
+        wakeup = Wakeup()
+        reference = weakref.ref(wakeup)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(0):
+                await wakeup.wait_for(3600)
+        await asyncio.sleep(0)
+        del wakeup
+        gc.collect()
+        assert reference() is None
+
+    # The virtual-time loop keeps the callbacks of cancelled timers.
+    asyncio.run(main())

@@ -63,7 +63,7 @@ async def _check_records(log, size_bytes, large_batches):
     """Append to 100 partitions at once, with inline batches that total `size_bytes`."""
     producer = ProducerStamp(HUGE + size_bytes + large_batches, 2**15 - 1, 2**31 - 2)
     names = [TopicPartition(TOPIC, number) for number in range(100)]
-    record_bytes = size_bytes - len(names) * operation_size(*log._appends([NewBatch(NAME, b"")]))
+    record_bytes = size_bytes - len(names) * operation_size(log._append_of(NewBatch(NAME, b"")))
     batch_bytes, remainder = divmod(record_bytes, len(names) - large_batches)
     sizes = [log.journal.store.inline_bytes_max + 1] * large_batches
     sizes += [batch_bytes + remainder] + [batch_bytes] * (len(names) - large_batches - 1)

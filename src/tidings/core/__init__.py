@@ -23,5 +23,6 @@ in compiled code, `_fold.c`. `idle_producers` finds the producers that can be fo
 - `levels` defines the format levels that let adjacent versions fold the same journal, and
   `needed_levels` finds the level that an operation requires. `space` classifies operations by disk
   usage.
+- `steps` lets a caller interrupt a long computation.
 - `collection`, `rewriting` and `blob_numbers` track which stored data is garbage.
 """

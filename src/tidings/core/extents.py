@@ -36,8 +36,9 @@ from tidings.core.pages import (
     Page,
     PageSection,
     Section,
-    encode_page,
+    encode_page_in_steps,
 )
+from tidings.core.steps import Steps
 from tidings.crc import crc32c
 from tidings.types import Offset, Slot, TopicPartition
 
@@ -122,13 +123,13 @@ def _counted(extents: tuple[Extent, ...]) -> tuple[Extent, ...]:
     )
 
 
-def encode_extent(name: TopicPartition, entries: list[IndexEntry]) -> bytes:
+def encode_extent(name: TopicPartition, entries: list[IndexEntry]) -> Steps[bytes]:
     """Encode the index page of an extent, whose batches are contiguous from the start of its blob.
 
     The `end_bytes` of the entries are relative to the start of the blob.
     """
     section = PageSection(name, Section(entries, None, None))
-    return encode_page(Page(EXTENT_PAGE, Slot(0), [section], []))
+    return encode_page_in_steps(Page(EXTENT_PAGE, Slot(0), [section], []))
 
 
 EXTENT_PAGE = -1

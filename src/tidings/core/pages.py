@@ -29,7 +29,7 @@ page reads.
     S2  weights strictly increase along a spine, except that the first two may be equal.
 """
 
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Sequence
 from typing import Protocol
 
 import msgspec
@@ -37,6 +37,7 @@ import msgspec
 from tidings.core import documents
 from tidings.core.blob_names import page_blob
 from tidings.core.entry import NO_CHECKSUM, InBlob
+from tidings.core.steps import ENTRIES_PER_STEP, Steps
 from tidings.errors import Corrupt
 from tidings.types import Offset, Slot, TopicPartition
 
@@ -98,6 +99,18 @@ class IndexEntry(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The highest timestamp in this batch and all earlier batches."""
     end_bytes: int
     """The cumulative size of this batch and all earlier batches."""
+
+    def at(self, where: InBlob) -> "IndexEntry":
+        """Return a copy with another location. Naming the fields is faster than `replace`."""
+        return IndexEntry(
+            self.base_offset,
+            self.last_offset,
+            self.appended_ms,
+            where,
+            self.max_timestamp_ms,
+            self.highest_ms,
+            self.end_bytes,
+        )
 
 
 class SectionRef(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -231,7 +244,7 @@ class _Parts(msgspec.Struct, frozen=True, array_like=True):
     number: int
     end_slot: Slot
     sections: list[tuple[TopicPartition, msgspec.Raw]]
-    blobs: msgspec.Raw
+    blobs: list[str]
     blob_bytes: list[int] = []
     former: list[str] = []
     history: str = ""
@@ -250,7 +263,7 @@ def encode_page(page: Page) -> bytes:
     return documents.encode(documents.DocumentKind.PAGE, page)
 
 
-def encode_page_in_steps(page: Page, count: int) -> Generator[None, None, bytes]:
+def encode_page_in_steps(page: Page, count: int = ENTRIES_PER_STEP) -> Steps[bytes]:
     """Like `encode_page`, but yield after about `count` index entries."""
     sections = []
     since_step = 0
@@ -284,6 +297,15 @@ def split_page(data: bytes, blob: str | None = None) -> dict[TopicPartition, msg
     parts = documents.decode(documents.DocumentKind.PAGE, data, _parts_decoder)
     _check_name(parts, blob)
     return dict(parts.sections)
+
+
+def decode_without_sections(data: bytes, blob: str | None = None) -> Page:
+    """Like `decode_page`, but skip the sections, which take nearly all of the time."""
+    parts = documents.decode(documents.DocumentKind.PAGE, data, _parts_decoder)
+    _check_name(parts, blob)
+    return Page(
+        parts.number, parts.end_slot, [], parts.blobs, parts.blob_bytes, parts.former, parts.history
+    )
 
 
 def _check_name(page: Page | _Parts, blob: str | None) -> None:

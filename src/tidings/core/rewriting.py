@@ -12,14 +12,16 @@ partition, which are released after it.
     T2  a rewritten page keeps exactly the sections that are not released, with the same batches.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from functools import partial
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from tidings.core.entry import InBlob
-from tidings.core.pages import ENTRY_BYTES, OWN_BLOB, IndexEntry, Page, PageSection, Section
+from tidings.core.pages import ENTRY_BYTES, OWN_BLOB, IndexEntry, Page, PageSection
 from tidings.core.state import State
+from tidings.core.steps import ENTRIES_PER_STEP, Steps
 from tidings.types import Offset, TopicPartition
 
 
@@ -75,7 +77,7 @@ def rewrite(
     *,
     live_share: float,
     copied_bytes_max: int,
-) -> Rewriting:
+) -> Steps[Rewriting]:
     """Return the new version of a page.
 
     Args:
@@ -85,8 +87,8 @@ def rewrite(
         live_share: Copy from blobs whose live fraction is at most this value.
         copied_bytes_max: The limit on copied bytes. The first blob to be copied may exceed it.
     """
-    held = _held_bytes(page)
-    needed = _bytes_by_blob(kept)
+    held = yield from _held_bytes(page)
+    needed = yield from _bytes_by_blob(kept)
     copied: dict[str, None] = {}
     copied_bytes = 0
     for name, size in needed.items():
@@ -96,7 +98,7 @@ def rewrite(
             copied_bytes += size
     left = {name: size for name, size in held.items() if name in needed and name not in copied}
     moved: list[IndexEntry] = []
-    sections = _move(kept, copied, moved)
+    sections = yield from _move(kept, copied, moved)
     stored_bytes = sum(left.values()) + copied_bytes
     if copied_bytes:
         left[OWN_BLOB] = copied_bytes
@@ -115,24 +117,27 @@ def rewrite(
     )
 
 
-def _held_bytes(page: Page) -> dict[str, int]:
+def _held_bytes(page: Page) -> Steps[dict[str, int]]:
     """Return the number of the page's record bytes, live or dead, in each of its blobs."""
     if page.blob_bytes:
         return dict(zip(page.blobs, page.blob_bytes, strict=True))
-    return dict.fromkeys(page.blobs, 0) | _bytes_by_blob(page.sections)
+    return dict.fromkeys(page.blobs, 0) | (yield from _bytes_by_blob(page.sections))
 
 
-def _bytes_by_blob(sections: Iterable[PageSection]) -> dict[str, int]:
+def _bytes_by_blob(sections: Iterable[PageSection]) -> Steps[dict[str, int]]:
     sizes: dict[str, int] = {}
-    for entry in (entry for part in sections for entry in part.section.entries):
+    entries = (entry for part in sections for entry in part.section.entries)
+    for count, entry in enumerate(entries, start=1):
         assert isinstance(entry.where, InBlob), f"page with segments names {entry.where}"
         sizes[entry.where.name] = sizes.get(entry.where.name, 0) + entry.where.size_bytes
+        if count % ENTRIES_PER_STEP == 0:
+            yield
     return sizes
 
 
 def _move(
     sections: list[PageSection], copied: dict[str, None], moved: list[IndexEntry]
-) -> list[PageSection]:
+) -> Steps[list[PageSection]]:
     """Relocate the batches in `copied` blobs, add them to `moved`, and return the new sections."""
     position = 0
 
@@ -144,35 +149,36 @@ def _move(
         moved.append(entry)
         where = InBlob(OWN_BLOB, position, entry.where.size_bytes, entry.where.checksum)
         position += where.size_bytes
-        return replace(entry, where=where)
+        return entry.at(where)
 
-    return [
-        PageSection(
-            part.partition,
-            replace(part.section, entries=[new_place(entry) for entry in part.section.entries]),
-        )
-        for part in sections
-    ]
+    return _with_changed_entries(sections, new_place)
 
 
-def call_own_blob(section: Section, name: str) -> Section:
-    """Replace a rewritten section's own-blob references with the blob name `name`."""
-    return replace(section, entries=[_with_own_blob(entry, name) for entry in section.entries])
+def _with_changed_entries(
+    sections: list[PageSection], change: Callable[[IndexEntry], IndexEntry]
+) -> Steps[list[PageSection]]:
+    changed: list[PageSection] = []
+    count = 0
+    for part in sections:
+        entries: list[IndexEntry] = []
+        for entry in part.section.entries:
+            entries.append(change(entry))
+            count += 1
+            if count % ENTRIES_PER_STEP == 0:
+                yield
+        changed.append(PageSection(part.partition, replace(part.section, entries=entries)))
+    return changed
 
 
-def call_own_blob_in_page(page: Page, name: str) -> Page:
+def call_own_blob_in_page(page: Page, name: str) -> Steps[Page]:
     """Replace a rewritten page's own-blob references with the blob name `name`."""
-    return replace(
-        page,
-        sections=[
-            PageSection(part.partition, call_own_blob(part.section, name)) for part in page.sections
-        ],
-        blobs=[blob or name for blob in page.blobs],
-    )
+    sections = yield from _with_changed_entries(page.sections, partial(call_own_blob, name))
+    return replace(page, sections=sections, blobs=[blob or name for blob in page.blobs])
 
 
-def _with_own_blob(entry: IndexEntry, name: str) -> IndexEntry:
+def call_own_blob(name: str, entry: IndexEntry) -> IndexEntry:
+    """Replace an own-blob reference in a rewritten page's entry with the blob name `name`."""
     where = entry.where
     if not isinstance(where, InBlob) or where.name != OWN_BLOB:
         return entry
-    return replace(entry, where=InBlob(name, where.position, where.size_bytes, where.checksum))
+    return entry.at(InBlob(name, where.position, where.size_bytes, where.checksum))

@@ -70,18 +70,7 @@ class SegmentMove:
         for entry in entries:
             where = entry.where
             if isinstance(where, InEntry):
-                # Naming the fields is twice as fast as `replace`.
-                moved.append(
-                    IndexEntry(
-                        entry.base_offset,
-                        entry.last_offset,
-                        entry.appended_ms,
-                        InBlob(name, position, where.size_bytes, where.checksum),
-                        entry.max_timestamp_ms,
-                        entry.highest_ms,
-                        entry.end_bytes,
-                    )
-                )
+                moved.append(entry.at(InBlob(name, position, where.size_bytes, where.checksum)))
                 position += where.size_bytes
             else:
                 moved.append(entry)

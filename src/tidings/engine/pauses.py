@@ -1,6 +1,12 @@
 """Lets requests run between the steps of a long task."""
 
 import asyncio
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+from tidings.core.steps import Steps
+
+T = TypeVar("T")
 
 TURNS = 5
 """The number of event loop iterations between the steps of a long task. A request needs about this
@@ -14,3 +20,16 @@ async def yield_to_requests() -> None:
     """Yield long enough for a request in progress to finish."""
     for _ in range(TURNS):
         await asyncio.sleep(0)
+
+
+async def with_pauses(
+    steps: Steps[T], pause: Callable[[], Awaitable[None]] = lambda: asyncio.sleep(0)
+) -> T:
+    """Run a computation, and pause between its steps. The default is one loop iteration."""
+    while True:
+        try:
+            next(steps)
+        except StopIteration as end:
+            result: T = end.value
+            return result
+        await pause()

@@ -2,7 +2,6 @@
 
 import asyncio
 import math
-from collections.abc import Awaitable
 from functools import cached_property
 
 
@@ -32,8 +31,8 @@ class Wakeup:
         """Undo `set`."""
         self._is_set = False
 
-    def wait(self) -> Awaitable[None]:
-        """Wait until the event is set."""
+    def wait(self) -> asyncio.Future[None]:
+        """Return a future that is done once the event is set."""
         waiter = self._loop.create_future()
         if self._is_set:
             waiter.set_result(None)

@@ -127,7 +127,7 @@ async def test_search_of_cached_pages_yields_to_other_tasks() -> None:
         asyncio.get_running_loop().call_soon(has_run.set)
         assert await reader.section(0, A) == section
         assert not has_run.is_set(), "a cached page needs no I/O"
-        for _ in range(ENTRIES_PER_TURN // len(section.entries)):
+        for _ in range(ENTRIES_PER_TURN // len(section.section.entries)):
             await reader.section(0, A)
         assert has_run.is_set()
 

@@ -19,9 +19,9 @@ from tidings.core.pages import (
     encode_page_in_steps,
 )
 from tidings.core.segments import SegmentMove, move_to_segment
+from tidings.core.steps import ENTRIES_PER_STEP
 from tidings.engine.log import NewBatch
 from tidings.engine.settings import Settings
-from tidings.engine.upkeep.page_builder import ENTRIES_PER_STEP
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.types import TopicPartition
 

@@ -1,6 +1,7 @@
 """Page rewriting keeps the stored size close to that of the live records."""
 
 import asyncio
+from collections import Counter
 from dataclasses import replace
 
 import pytest
@@ -14,10 +15,13 @@ from tests.support.engine.single_node import (
     running,
 )
 from tests.support.virtual_time import on_virtual_time
-from tidings.core.pages import PageFormat, covers
+from tidings.core.entry import InBlob
+from tidings.core.pages import IndexEntry, PageFormat, covers
+from tidings.core.steps import ENTRIES_PER_STEP
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.read.reader import UnreadableSection
 from tidings.engine.settings import Settings
+from tidings.engine.upkeep.rewriter import BATCHES_PER_READ
 from tidings.errors import Corrupt
 from tidings.types import Offset, TopicPartition
 
@@ -43,14 +47,14 @@ class Stores:
         self.settings = settings
         self._lives = 0
 
-    def new_log(self) -> Log:
+    def new_log(self, page_format: PageFormat = FORMAT) -> Log:
         self._lives += 1
         return make_log(
             self.order,
             self.blobs,
             settings=self.settings,
             life=self._lives,
-            page_format=FORMAT,
+            page_format=page_format,
         )
 
     @property
@@ -294,3 +298,43 @@ async def test_restarted_node_finishes_deletions_after_rewrite() -> None:
         await settle(restarted)
         assert stores.stored_bytes < 250 * ROUNDS
         assert await read_all(restarted) == RETAINED
+
+
+@on_virtual_time
+async def test_large_page_is_rewritten_twice_in_steps_and_stays_readable(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    turn_count, work_by_turn = 0, Counter[int]()
+    copy_entry = IndexEntry.at
+
+    def count_turn() -> None:
+        nonlocal turn_count
+        turn_count += 1
+
+    def counted_copy(entry: IndexEntry, where: InBlob) -> IndexEntry:
+        if not work_by_turn[turn_count]:
+            asyncio.get_running_loop().call_soon(count_turn)
+        work_by_turn[turn_count] += 1
+        return copy_entry(entry, where)
+
+    stores = Stores(replace(SETTINGS, index_entries_max=0, fetch_batches_max=100))
+    log = stores.new_log(PageFormat(10, 10**5, 10**8, has_segments=True))
+    other = TopicPartition("other", 0)
+    values = [b"%d" % number for number in range(3 * BATCHES_PER_READ + 1)]
+    async with running(log):
+        for topic in ("a", "busy", "other"):
+            await log.create_topic(topic)
+        await log.append_all([NewBatch(A, value) for value in values])
+        await log.append_all([NewBatch(other, bytes(1000))] * 400)
+        await log.append_all([NewBatch(BUSY, bytes(1000))] * 900)
+        await settle(log)
+        monkeypatch.setattr(IndexEntry, "at", counted_copy)
+        documents = []
+        for name in (BUSY, other):
+            await log.delete_records(name, log.state.end_offset(name))
+            await settle(log)
+            documents.append(log.state.collection.rewritten[0])
+            assert await read_all(log) == values
+    assert documents[0] != documents[1]
+    assert work_by_turn.total() > 4 * len(values)
+    assert max(work_by_turn.values()) <= 2 * ENTRIES_PER_STEP

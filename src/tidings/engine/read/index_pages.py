@@ -9,10 +9,12 @@ from typing import Protocol, TypeVar
 import msgspec
 
 from tidings.core.entry import NO_CHECKSUM, InBlob
-from tidings.core.pages import Page, decode_page, split_page
+from tidings.core.pages import Page, decode_page, decode_without_sections, split_page
 from tidings.core.rewriting import call_own_blob_in_page
+from tidings.core.steps import Steps
 from tidings.crc import crc32c
 from tidings.engine.journal import Missing
+from tidings.engine.pauses import with_pauses
 from tidings.engine.read.footprint import page_footprint
 from tidings.errors import Corrupt
 from tidings.types import TopicPartition
@@ -31,14 +33,20 @@ def blob_of(document: Document) -> str:
     return document if isinstance(document, str) else document.name
 
 
-def decode_stored_page(data: bytes, document: Document) -> Page:
+def decode_stored_page(
+    data: bytes, document: Document, *, has_sections: bool = True
+) -> Steps[Page]:
     """Decode a page that was read from a location, and resolve its references to that blob.
+
+    Without `has_sections`, the result only names the page's blobs.
 
     Raises:
         Corrupt: The page is damaged, or is not the one that was stored there.
     """
-    page = _decode(decode_page, data, document)
-    return page if isinstance(document, str) else call_own_blob_in_page(page, document.name)
+    page = _decode(decode_page if has_sections else decode_without_sections, data, document)
+    if isinstance(document, str):
+        return page
+    return (yield from call_own_blob_in_page(page, document.name))
 
 
 def _decode(decode: Callable[[bytes, str | None], T], data: bytes, document: Document) -> T:
@@ -67,15 +75,17 @@ class IndexPages:
     def __init__(self, blobs: BlobReader) -> None:
         self._blobs = blobs
 
-    async def page(self, document: Document) -> Page | None:
-        """Return a page; None if it was deleted.
+    async def page(self, document: Document, *, has_sections: bool = True) -> Page | None:
+        """Return a page; None if it was deleted. See `decode_stored_page`.
 
         Raises:
             Unavailable: The blob store did not respond.
             Corrupt: The stored page is damaged.
         """
         data = await self._get(document)
-        return None if data is None else decode_stored_page(data, document)
+        if data is None:
+            return None
+        return await with_pauses(decode_stored_page(data, document, has_sections=has_sections))
 
     async def load_parts(self, document: Document) -> tuple[Sections, int]:
         """Return a page's sections (see `split_page`) and their size for cache accounting.

@@ -53,7 +53,7 @@ MOVES_MAX = 100
 page.
 """
 
-ENTRIES_PER_TURN = 4096
+ENTRIES_PER_TURN = 2048
 """The number of index entries to decode before yielding to other tasks."""
 
 LOGGED_LOSSES_MAX = 1000
@@ -72,6 +72,22 @@ class RecordBatch(msgspec.Struct, frozen=True, gc=False):
     data: bytes
     max_timestamp_ms: int = -1
     """The highest record timestamp in the batch."""
+
+
+class FoundSection(msgspec.Struct, frozen=True):
+    """A section as it is stored, and where it was found."""
+
+    page: int
+    section: Section
+    own_blob: str | None = None
+    """The blob that `OWN_BLOB` stands for, if the page was rewritten."""
+
+    def entries(self, start: int, count_max: int) -> list[IndexEntry]:
+        """Return some of the entries, with locations that can be read."""
+        entries = self.section.entries[start : start + count_max]
+        if self.own_blob is None:
+            return entries
+        return [call_own_blob(self.own_blob, entry) for entry in entries]
 
 
 class UnreadableSection(Missing):
@@ -356,12 +372,10 @@ class Reader:
             return part.last_offset >= compacted and reaches(part)
 
         # An earlier match may exist among the entries that were pruned from memory.
-        located = await self.find_section(name, partition.spine, reaches_left)
-        if located is None:
+        found = await self.find_section(name, partition.spine, reaches_left)
+        if found is None:
             return in_memory
-        _, section = located
-        first = bisect_left(section.entries, 1, key=reaches_left)
-        return section.entries[first : first + count_max]
+        return found.entries(bisect_left(found.section.entries, 1, key=reaches_left), count_max)
 
     async def _find_in_extents(
         self, name: TopicPartition, reaches: IndexPredicate, count_max: int
@@ -395,8 +409,8 @@ class Reader:
 
     async def find_section(
         self, name: TopicPartition, spine: Spine, reaches: IndexPredicate
-    ) -> tuple[int, Section] | None:
-        """Return the page number and section that hold the first matching index entry, or None.
+    ) -> FoundSection | None:
+        """Return the section that holds the first matching index entry, or None.
 
         Raises:
             UnreadableSection: A page on the path is unreadable or no longer exists.
@@ -405,23 +419,24 @@ class Reader:
         tree = find_tree(spine, reaches)
         while tree is not None:
             try:
-                section = await self.section(tree.page, name)
+                found = await self.section(tree.page, name)
             except Corrupt as error:
                 raise UnreadableSection(str(error), tree) from error
-            if section is None:
+            if found is None:
                 # The section was released and the page rewritten before this read reached it.
                 raise UnreadableSection(f"page {tree.page} has no section of {name}", tree)
-            if not tree.refers_to(section):
+            if not tree.refers_to(found.section):
                 raise UnreadableSection(f"page {tree.page} has other records of {name}", tree)
-            child = step_down(section, reaches)
+            child = step_down(found.section, reaches)
             if child is None:
-                return tree.page, section
+                return found
             tree = child
         return None
 
-    async def page(self, number: int) -> Page | None:
-        """Return the newest version of a durable page; None if it was deleted."""
-        return await self._index_pages.page(self._journal.state.collection.document_of(number))
+    async def page(self, number: int, *, has_sections: bool = True) -> Page | None:
+        """Return the newest version of a durable page; see `IndexPages.page`."""
+        document = self._journal.state.collection.document_of(number)
+        return await self._index_pages.page(document, has_sections=has_sections)
 
     async def load(self, index: list[IndexEntry]) -> list[bytes]:
         """Return the record bytes of batches, in order.
@@ -431,7 +446,7 @@ class Reader:
         """
         return await self.read_ahead.load(index)
 
-    async def section(self, page: int, name: TopicPartition) -> Section | None:
+    async def section(self, page: int, name: TopicPartition) -> FoundSection | None:
         """Return a partition's section in a page, or None if it is absent or was released.
 
         Raises:
@@ -440,7 +455,7 @@ class Reader:
         unwritten = self._journal.state.unwritten.get(page)
         if unwritten is not None:
             sections = {part.partition: part.section for part in unwritten.sections}
-            return sections.get(name)
+            return FoundSection(page, sections[name]) if name in sections else None
         document = self._journal.state.collection.document_of(page)
         async with self._reads:
             stored = (await self._pages.fetch(document)).get(name)
@@ -452,7 +467,7 @@ class Reader:
             # Cached pages need no I/O, so a search through them would hold the event loop.
             self._decoded_entries = 0
             await asyncio.sleep(0)
-        return call_own_blob(section, document.name) if isinstance(document, InBlob) else section
+        return FoundSection(page, section, document.name if isinstance(document, InBlob) else None)
 
     # Loading -------------------------------------------------------------------------------------
 

@@ -9,5 +9,5 @@
 - `collector`, `rewriter` and `orphans` delete garbage, in `rounds`. `dead_sections` finds garbage
   even when pages are damaged. A `chore` continues after failures, and `deletion` deletes many
   blobs. `delete_delay` keeps garbage long enough for a failover.
-- `schedule` decides when this node runs a round, and `pauses` lets requests run between steps.
+- `schedule` decides when this node runs a round.
 """

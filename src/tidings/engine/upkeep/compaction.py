@@ -27,7 +27,9 @@ from tidings.core.extents import Extent, begin_before, encode_extent, end_of, pl
 from tidings.core.isolation import AbortedTransaction
 from tidings.core.pages import IndexEntry
 from tidings.core.results import Done
+from tidings.core.steps import ENTRIES_PER_STEP, Steps
 from tidings.crc import crc32c
+from tidings.engine.pauses import with_pauses
 from tidings.engine.read.reader import Reader, RecordBatch
 from tidings.engine.settings import Settings
 from tidings.engine.write.lane import Lane
@@ -129,7 +131,7 @@ class _Draft(msgspec.Struct):
         self.size_bytes += later.size_bytes
         self.is_changed |= later.is_changed
 
-    def entries(self, highest_ms: int) -> list[IndexEntry]:
+    def entries(self, highest_ms: int) -> Steps[list[IndexEntry]]:
         """Return an index entry for each batch.
 
         `highest_ms` is the highest timestamp of all earlier batches.
@@ -151,6 +153,8 @@ class _Draft(msgspec.Struct):
                     position,
                 )
             )
+            if len(entries) % ENTRIES_PER_STEP == 0:
+                yield
         return entries
 
 
@@ -270,7 +274,7 @@ class Compaction:
             Unavailable: The fold refused the extent, or a store did not respond.
         """
         draft, self._draft = self._draft, _Draft(end)
-        entries = draft.entries(self._highest_ms)
+        entries = await with_pauses(draft.entries(self._highest_ms))
         if not entries:
             # The plan ends with a batch, so the draft is never empty.
             raise _Superseded
@@ -279,7 +283,7 @@ class Compaction:
             return
         plan = self._plan
         data = b"".join(left.data for _, left in draft.batches)
-        document = encode_extent(plan.name, entries)
+        document = await with_pauses(encode_extent(plan.name, entries))
         operation = CompactRecords(
             plan.name,
             plan.topic_id,
@@ -326,6 +330,9 @@ class Compaction:
             if not batches:
                 # The topic was deleted and recreated, and the new topic ends here.
                 raise _Superseded
+            if len(batches) > ENTRIES_PER_STEP:
+                # Reading them was a step of its own.
+                await asyncio.sleep(0)
             for batch in batches:
                 if batch.base_offset >= end:
                     return

@@ -86,7 +86,7 @@ class DeadSections:
                     raise
                 return await self._find_past(error.tree, name, offset, created_page)
         assert found is not None, f"S1: offset {offset} of {name} is in no page of {spine}"
-        return _location(*found)
+        return _location(found.page, found.section)
 
     async def _find_past(
         self, damaged: SectionRef, name: TopicPartition, offset: Offset, created_page: int
@@ -132,7 +132,8 @@ class DeadSections:
         document = self._journal.state.collection.document_of(page)
         try:
             if self._unreadable.pop(page, None) != document:
-                return await self._reader.section(page, name)
+                found = await self._reader.section(page, name)
+                return found.section if found else None
         except Corrupt:
             await self._journal.barrier()
             collection = self._journal.state.collection

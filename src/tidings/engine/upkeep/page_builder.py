@@ -8,21 +8,19 @@ Small steps alone would let the writer fall behind under bulk load, where one pa
 batches in. So after each pause it takes as many steps as it needs to keep up with those batches.
 """
 
-from collections.abc import Generator, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import TypeVar
 
 from tidings.core.pages import InEntry, Page, encode_page_in_steps
 from tidings.core.segments import inline_places
+from tidings.core.steps import ENTRIES_PER_STEP
 from tidings.engine.journal import Journal
+from tidings.engine.pauses import with_pauses, yield_to_requests
 from tidings.engine.read.record_bytes import inline_data
-from tidings.engine.upkeep.pauses import yield_to_requests
 from tidings.types import Slot
 
 T = TypeVar("T")
-
-ENTRIES_PER_STEP = 512
-"""The number of index entries that one step handles."""
 
 CATCH_UP_FACTOR = 10
 """The entries to handle for each batch that arrived during a pause: five passes, twice as fast."""
@@ -74,7 +72,7 @@ class PageBuilder:
                 state.page_format.has_segments and state.segment_move(number).step(ENTRIES_PER_STEP)
             ):
                 page = state.page_as_stored(number)
-                return await self._run(encode_page_in_steps(page, ENTRIES_PER_STEP))
+                return await with_pauses(encode_page_in_steps(page), self._end_step)
             await self._end_step()
         return None
 
@@ -87,15 +85,6 @@ class PageBuilder:
         while entries:
             await self._end_step()
             del entries[-ENTRIES_PER_STEP:]
-
-    async def _run(self, steps: Generator[None, None, T]) -> T:
-        while True:
-            try:
-                next(steps)
-            except StopIteration as end:
-                result: T = end.value
-                return result
-            await self._end_step()
 
     async def _end_step(self) -> None:
         if self._steps_left > 0:

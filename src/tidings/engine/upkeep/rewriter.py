@@ -7,27 +7,31 @@ new blob is an orphan, or the state still knows which blobs to delete.
     V5  a page's old blobs are deleted only after the journal has recorded the rewrite.
 """
 
+import asyncio
 import logging
 
 from tidings.core.entry import ForgetFormerBlobs, InBlob, Inline, Operation, RewritePage
-from tidings.core.pages import encode_page
+from tidings.core.pages import encode_page_in_steps
 from tidings.core.results import Done
 from tidings.core.rewriting import Rewriting, rewrite, unreleased_sections
 from tidings.crc import crc32c
 from tidings.engine.journal import Journal
+from tidings.engine.pauses import with_pauses
 from tidings.engine.read.index_pages import blob_of
 from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.chore import Chore
 from tidings.engine.upkeep.delete_delay import DeleteDelay, GarbageAges
 from tidings.engine.upkeep.deletion import Deleter
-from tidings.engine.upkeep.pauses import yield_to_requests
 from tidings.engine.write.lane import Lane
 from tidings.engine.write.sizes import ALL_IN_BLOB
 from tidings.errors import Unavailable
 from tidings.ports import BlobStore
 
 logger = logging.getLogger(__name__)
+
+BATCHES_PER_READ = 1024
+"""The number of batches to copy at once. Verifying more would hold the event loop too long."""
 
 
 class Rewriter:
@@ -81,8 +85,6 @@ class Rewriter:
     async def _plan(self, number: int, document: InBlob | None) -> Rewriting | None:
         """Return the new version of a page; None if it was deleted or rewritten meanwhile."""
         page = await self._reader.page(number)
-        # Decoding, rewriting and encoding a full page in one step would hold the loop too long.
-        await yield_to_requests()
         collection = self._journal.state.collection
         if (
             page is None
@@ -91,18 +93,22 @@ class Rewriter:
         ):
             return None
         sections = unreleased_sections(self._journal.state, page)
-        return rewrite(
+        steps = rewrite(
             page,
             sections,
             blob_of(collection.document_of(number)),
             live_share=self._settings.rewrite_live_share,
             copied_bytes_max=self._settings.rewrite_copied_bytes_max,
         )
+        return await with_pauses(steps)
 
     async def _rewrite(self, number: int, document: InBlob | None, rewriting: Rewriting) -> None:
-        await yield_to_requests()
-        copied = b"".join(await self._reader.load(rewriting.moved))
-        page = encode_page(rewriting.page)
+        batches: list[bytes] = []
+        for start in range(0, len(rewriting.moved), BATCHES_PER_READ):
+            await asyncio.sleep(0)
+            batches += await self._reader.load(rewriting.moved[start : start + BATCHES_PER_READ])
+        copied = b"".join(batches)
+        page = await with_pauses(encode_page_in_steps(rewriting.page))
         blob = Inline(copied + page)
         operation = RewritePage(
             number, document, blob, len(copied), rewriting.stored_bytes, crc32c(page)
@@ -135,7 +141,7 @@ class Rewriter:
     async def _sweep(self, version: tuple[int, str]) -> tuple[int, str] | None:
         """Delete the blobs that this version of a page has replaced, and return the version."""
         number, name = version
-        page = await self._reader.page(number)
+        page = await self._reader.page(number, has_sections=False)
         # Otherwise another node has deleted them.
         if page is None or blob_of(self._journal.state.collection.document_of(number)) != name:
             return None

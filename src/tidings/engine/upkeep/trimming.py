@@ -35,12 +35,12 @@ from tidings.core.entry import Entry, MarkPagesDurable
 from tidings.core.pages import Page, decode_page
 from tidings.core.state import Applied, State
 from tidings.engine.journal import CHECKPOINT_CELL, Journal, Missing, checkpoint_slot
+from tidings.engine.pauses import yield_to_requests
 from tidings.engine.retries import RetryingBlobStore
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.orphans import Orphans
 from tidings.engine.upkeep.page_blobs import PageBlobs
 from tidings.engine.upkeep.page_builder import PageBuilder
-from tidings.engine.upkeep.pauses import yield_to_requests
 from tidings.engine.write.backoff import Backoff
 from tidings.engine.write.gossip import Gossip
 from tidings.engine.write.preference import Preference

@@ -8,12 +8,12 @@ import sys
 from collections.abc import Callable, Mapping
 from types import FrameType
 
-GARBAGE_THRESHOLDS = (10_000, 2, 250)
+GARBAGE_THRESHOLDS = (2_500, 2, 1_000)
 """Garbage collection thresholds, raised from Python's default of (700, 10, 10).
 
 Reference counting frees nearly all of a broker's objects, and cycle detection took 7 % of the
-instructions of small Produce requests. The second number keeps the intermediate pauses to a few
-milliseconds.
+instructions of small Produce requests. The first two numbers keep the frequent pauses to about a
+millisecond.
 """
 
 _OLDEST = 2

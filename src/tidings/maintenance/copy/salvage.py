@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from tidings.core.entry import InBlob
 from tidings.core.pages import IndexEntry, Page
 from tidings.core.state import State
+from tidings.core.steps import run_steps
 from tidings.engine.read.index_pages import Document, blob_of, decode_stored_page
 from tidings.errors import Corrupt
 from tidings.maintenance.copy.stores import ReadableBlobs, SalvageableBlobs, with_retries
@@ -28,7 +29,7 @@ def decode_page_in(blob: bytes, document: Document) -> Page:
     """Decode a page, given the whole blob that holds it. Raises `Corrupt` if it is damaged."""
     if isinstance(document, InBlob):
         blob = blob[document.position : document.position + document.size_bytes]
-    return decode_stored_page(blob, document)
+    return run_steps(decode_stored_page(blob, document))
 
 
 async def read_intact_page(source: ReadableBlobs, document: Document) -> Page | None:

@@ -51,6 +51,7 @@ from tidings.core.results import (
 from tidings.core.rewriting import call_own_blob_in_page, unreleased_sections
 from tidings.core.segments import inline_places, move_to_segment
 from tidings.core.state import State
+from tidings.core.steps import run_steps
 from tidings.engine.journal import CHECKPOINT_CELL
 from tidings.engine.read.record_bytes import inline_data
 from tidings.simulator.clients.churn import KEPT, KEPT_BYTES
@@ -283,7 +284,8 @@ class Reference:
         number = operation.page
         document = self.state.collection.rewritten[number]
         blob = self._storage.blob_ever(document.name)
-        page = call_own_blob_in_page(decode_page(blob[document.position :]), document.name)
+        stored = decode_page(blob[document.position :])
+        page = run_steps(call_own_blob_in_page(stored, document.name))
         before = self._rewritten.get(number) or decode_page(self._pages[number])
         kept = {part.partition: part.section for part in page.sections}
         for part in unreleased_sections(self.state, before):

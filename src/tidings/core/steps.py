@@ -1,0 +1,22 @@
+"""Long computations that their caller can interrupt, so that they do not hold an event loop."""
+
+from collections.abc import Generator
+from typing import TypeAlias, TypeVar
+
+T = TypeVar("T")
+
+Steps: TypeAlias = Generator[None, None, T]
+"""A computation that yields between its steps, and then returns its result."""
+
+ENTRIES_PER_STEP = 512
+"""The number of index entries that one step handles."""
+
+
+def run_steps(steps: Steps[T]) -> T:
+    """Take all steps, and return the result."""
+    while True:
+        try:
+            next(steps)
+        except StopIteration as end:
+            result: T = end.value
+            return result
