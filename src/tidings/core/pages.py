@@ -299,13 +299,22 @@ def split_page(data: bytes, blob: str | None = None) -> dict[TopicPartition, msg
     return dict(parts.sections)
 
 
-def decode_without_sections(data: bytes, blob: str | None = None) -> Page:
-    """Like `decode_page`, but skip the sections, which take nearly all of the time."""
+def decode_page_in_steps(
+    data: bytes, blob: str | None = None, *, has_sections: bool = True
+) -> Steps[Page]:
+    """Like `decode_page`, but yield between sections. Without `has_sections`, skip them."""
     parts = documents.decode(documents.DocumentKind.PAGE, data, _parts_decoder)
     _check_name(parts, blob)
-    return Page(
-        parts.number, parts.end_slot, [], parts.blobs, parts.blob_bytes, parts.former, parts.history
-    )
+    sections: list[PageSection] = []
+    since_step = 0
+    for name, stored in parts.sections if has_sections else ():
+        sections.append(PageSection(name, decode_section(stored)))
+        since_step += len(sections[-1].section.entries)
+        if since_step >= ENTRIES_PER_STEP:
+            since_step = 0
+            yield
+    number, end_slot, _, *others = msgspec.structs.astuple(parts)
+    return Page(number, end_slot, sections, *others)
 
 
 def _check_name(page: Page | _Parts, blob: str | None) -> None:

@@ -4,6 +4,7 @@ import asyncio
 
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from tests.support.engine.single_node import A, make_log, running
 from tests.support.virtual_time import on_virtual_time
@@ -15,11 +16,12 @@ from tidings.core.pages import (
     Page,
     PageSection,
     Section,
+    decode_page_in_steps,
     encode_page,
     encode_page_in_steps,
 )
 from tidings.core.segments import SegmentMove, move_to_segment
-from tidings.core.steps import ENTRIES_PER_STEP
+from tidings.core.steps import ENTRIES_PER_STEP, run_steps
 from tidings.engine.log import NewBatch
 from tidings.engine.settings import Settings
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
@@ -54,6 +56,14 @@ def test_steps_do_not_change_the_stored_page(section_sizes, count):
     *steps, document = steps_then_document()
     assert len(steps) >= sum(section_sizes) // (2 * count)
     assert document == encode_page(stored)
+    assert run_steps(decode_page_in_steps(document)) == stored
+    outline = run_steps(decode_page_in_steps(document, has_sections=False))
+    assert outline == replace(stored, sections=[])
+
+
+def test_page_is_decoded_in_steps():
+    document = encode_page(page_with([ENTRIES_PER_STEP // 2] * 6))
+    assert len(list(decode_page_in_steps(document))) == 3
 
 
 def new_log():

@@ -3,13 +3,14 @@
 A page is read from its own blob or, if it was rewritten, from the blob of its latest rewrite.
 """
 
-from collections.abc import Callable
-from typing import Protocol, TypeVar
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Protocol
 
 import msgspec
 
 from tidings.core.entry import NO_CHECKSUM, InBlob
-from tidings.core.pages import Page, decode_page, decode_without_sections, split_page
+from tidings.core.pages import Page, decode_page_in_steps, split_page
 from tidings.core.rewriting import call_own_blob_in_page
 from tidings.core.steps import Steps
 from tidings.crc import crc32c
@@ -18,8 +19,6 @@ from tidings.engine.pauses import with_pauses
 from tidings.engine.read.footprint import page_footprint
 from tidings.errors import Corrupt
 from tidings.types import TopicPartition
-
-T = TypeVar("T")
 
 Sections = dict[TopicPartition, msgspec.Raw]
 """The undecoded sections of a page."""
@@ -43,18 +42,20 @@ def decode_stored_page(
     Raises:
         Corrupt: The page is damaged, or is not the one that was stored there.
     """
-    page = _decode(decode_page if has_sections else decode_without_sections, data, document)
+    with _verifying(data, document) as name:
+        page = yield from decode_page_in_steps(data, name, has_sections=has_sections)
     if isinstance(document, str):
         return page
     return (yield from call_own_blob_in_page(page, document.name))
 
 
-def _decode(decode: Callable[[bytes, str | None], T], data: bytes, document: Document) -> T:
-    """Verify a page by its name or by its location's checksum, and decode it."""
+@contextmanager
+def _verifying(data: bytes, document: Document) -> Iterator[str | None]:
+    """Verify a page by its location's checksum, or yield the name that decoding must verify."""
     if isinstance(document, InBlob) and document.checksum not in (NO_CHECKSUM, crc32c(data)):
         raise Corrupt(f"blob {document.name} is damaged: its index page fails its checksum")
     try:
-        return decode(data, document if isinstance(document, str) else None)
+        yield document if isinstance(document, str) else None
     except Corrupt as error:
         raise Corrupt(f"blob {blob_of(document)} is damaged: {error}") from error
 
@@ -97,7 +98,8 @@ class IndexPages:
         data = await self._get(document)
         if data is None:
             raise Missing(f"an index page is durable, but blob {blob_of(document)} is missing")
-        sections = _decode(split_page, data, document)
+        with _verifying(data, document) as name:
+            sections = split_page(data, name)
         return sections, page_footprint(data, sections)
 
     async def _get(self, document: Document) -> bytes | None:

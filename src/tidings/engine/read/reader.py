@@ -53,7 +53,7 @@ MOVES_MAX = 100
 page.
 """
 
-ENTRIES_PER_TURN = 2048
+ENTRIES_PER_TURN = 1024
 """The number of index entries to decode before yielding to other tasks."""
 
 LOGGED_LOSSES_MAX = 1000

@@ -20,6 +20,7 @@ from tidings.kafka.configs.connection_limits import ConnectionLimits
 from tidings.kafka.server.departures import Departures
 from tidings.kafka.server.produce_rounds import ProduceRounds
 from tidings.kafka.settings import BrokerSettings
+from tidings.protocol.wire.pacing import slices
 from tidings.system.log_throttle import LogThrottle
 from tidings.system.open_files import is_reserved, open_files_max
 
@@ -289,8 +290,10 @@ class Connections:
         loop = asyncio.get_running_loop()
         while True:
             await asyncio.sleep(SWEEP_INTERVAL_S)
-            for connection in self._all():
-                connection.check_timeouts(loop.time())
+            async for connections in slices(self._all()):
+                now_s = loop.time()
+                for connection in connections:
+                    connection.check_timeouts(now_s)
 
     def end(self, principal: str) -> int:
         """Close a deleted user's connections, and return how many were closed."""
