@@ -60,6 +60,10 @@ class Status(Enum):
     ABORTED = 3
 
 
+_OPEN = Status.OPEN
+"""Python 3.11 looks up an enum's member ten times as slowly as a global."""
+
+
 class TransactionalProducer(msgspec.Struct, frozen=True, array_like=True):
     """A transactional id with its producer and its latest transaction.
 
@@ -95,7 +99,7 @@ class TransactionalProducer(msgspec.Struct, frozen=True, array_like=True):
 
         That is the latest one, or the next if the operation would begin it.
         """
-        return self.number + (claim.joins and self.status is not Status.OPEN)
+        return self.number + (claim.joins and self.status is not _OPEN)
 
 
 class Transactions:
@@ -112,7 +116,7 @@ class Transactions:
         self._new_producer_id = new_producer_id
         # The ids with an open transaction. Grows by `enter`, shrinks by `end`.
         self._open = dict.fromkeys(
-            name for name, known in self.by_id.items() if known.status is Status.OPEN
+            name for name, known in self.by_id.items() if known.status is _OPEN
         )
 
     @property
@@ -134,7 +138,7 @@ class Transactions:
         known = self.by_id.get(operation.transactional_id)
         if known is None:
             known = TransactionalProducer(self._new_producer_id(), 0, 0, now_ms)
-        elif known.status is Status.OPEN:
+        elif known.status is _OPEN:
             return Refused(Reason.TRANSACTION_OPEN)
         elif claimed == NO_PRODUCER:
             known = replace(self._next_epoch(known), former=NO_PRODUCER)
@@ -166,13 +170,13 @@ class Transactions:
             return Refused(Reason.PRODUCER_FENCED)
         if is_exact and claim.number not in (ANY_TRANSACTION, known.number_for(claim)):
             return Refused(Reason.OTHER_TRANSACTION)
-        if known.status is not Status.OPEN:
+        if known.status is not _OPEN:
             if not claim.joins:
                 return Refused(Reason.NO_TRANSACTION)
             began_ms = max(known.changed_ms, now_ms)
             known = replace(
                 known,
-                status=Status.OPEN,
+                status=_OPEN,
                 number=known.number + 1,
                 started_ms=began_ms,
                 changed_ms=began_ms,
@@ -248,7 +252,7 @@ class Transactions:
             for name, *identity in producers
             if (known := self.by_id.get(name)) is not None
             and known.identity == tuple(identity)
-            and known.status is not Status.OPEN
+            and known.status is not _OPEN
         ]
         for name in expired:
             self._table.remove(name)
@@ -277,7 +281,7 @@ def _check_end_of_holder(
     operation: EndTransaction, known: TransactionalProducer
 ) -> TransactionalProducer | Refused | None:
     """Implement `check_end` for the producer that currently holds the transactional id."""
-    is_open = known.status is Status.OPEN
+    is_open = known.status is _OPEN
     if operation.number != ANY_TRANSACTION and not (is_open and operation.number == known.number):
         return Refused(Reason.OTHER_TRANSACTION)
     if is_open:

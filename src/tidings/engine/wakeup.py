@@ -2,13 +2,14 @@
 
 import asyncio
 import math
-from functools import cached_property
 
 
 class Wakeup:
     """Like `asyncio.Event`, but a wait needs no coroutine, and a timeout no timer of its own."""
 
     def __init__(self) -> None:
+        # Looked up at the first wait, because Python 3.11 makes a system call for each lookup.
+        self._loop: asyncio.AbstractEventLoop | None = None
         self._is_set = False
         # Waiters that were cancelled stay here until the next `set`.
         self._waiters: list[asyncio.Future[None]] = []
@@ -16,10 +17,6 @@ class Wakeup:
         self._deadline_s = math.inf
         self._timer: asyncio.TimerHandle | None = None
         self._timer_s = math.inf
-
-    @cached_property
-    def _loop(self) -> asyncio.AbstractEventLoop:
-        return asyncio.get_running_loop()
 
     def set(self) -> None:
         """Wake the tasks that wait. Later waits end at once, until `clear` is called."""
@@ -33,7 +30,7 @@ class Wakeup:
 
     def wait(self) -> asyncio.Future[None]:
         """Return a future that is done once the event is set."""
-        waiter = self._loop.create_future()
+        waiter = (self._loop or self._bind()).create_future()
         if self._is_set:
             waiter.set_result(None)
         else:
@@ -42,7 +39,7 @@ class Wakeup:
 
     async def wait_for(self, timeout_s: float) -> bool:
         """Like `wait`, but return False after a timeout. No other task may wait meanwhile."""
-        self._deadline_s = self._loop.time() + timeout_s
+        self._deadline_s = (self._loop or self._bind()).time() + timeout_s
         if self._deadline_s < self._timer_s:
             self._start_timer()
         try:
@@ -53,6 +50,10 @@ class Wakeup:
         finally:
             self._deadline_s = math.inf
         return self._is_set
+
+    def _bind(self) -> asyncio.AbstractEventLoop:
+        self._loop = asyncio.get_running_loop()
+        return self._loop
 
     def _wake(self) -> None:
         for waiter in self._waiters:
@@ -68,7 +69,7 @@ class Wakeup:
     def _start_timer(self) -> None:
         self._stop_timer()
         self._timer_s = self._deadline_s
-        self._timer = self._loop.call_at(self._timer_s, self._expire)
+        self._timer = (self._loop or self._bind()).call_at(self._timer_s, self._expire)
 
     def _expire(self) -> None:
         due_s, self._timer_s, self._timer = self._timer_s, math.inf, None

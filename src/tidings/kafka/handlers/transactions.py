@@ -162,8 +162,9 @@ async def add_partitions_to_txn(
             for name in chunk:
                 if not broker.log.state.has_partition(name):
                     errors[name] = ErrorCode.unknown_topic_or_partition
-    code = ErrorCode.operation_not_attempted
-    if not errors:
+    if errors:
+        code = ErrorCode.operation_not_attempted
+    else:
         transaction = InTransaction(
             request.v3_and_below_transactional_id,
             request.v3_and_below_producer_id,
@@ -180,7 +181,9 @@ async def add_partitions_to_txn(
                         "partition_index": partition,
                         "partition_error_code": errors.get(
                             TopicPartition(topic.name, partition), code
-                        ),
+                        )
+                        if errors
+                        else code,
                     }
                     for partition in topic.partitions
                 ),
@@ -218,7 +221,7 @@ async def _add(
     groups: Sequence[str] = (),
 ) -> ErrorCode:
     # Add chunks that fit an entry and fold quickly. Any rejection already hits the first chunk.
-    for start in range(0, max(len(partitions), 1), ADDED_TOGETHER_MAX):
+    for start in range(0, len(partitions) or 1, ADDED_TOGETHER_MAX):
         chunk = partitions[start : start + ADDED_TOGETHER_MAX]
         try:
             if not await broker.transactions.add(transaction, chunk, groups):

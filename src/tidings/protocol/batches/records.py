@@ -67,15 +67,23 @@ def encode_batch(
         InvalidRequest: A header's key cannot be encoded in UTF-8.
     """
     base_ms = records[0].timestamp_ms
-    uncompressed = b"".join(_encode(delta, base_ms, record) for delta, record in enumerate(records))
-    covered = _COVERED.pack(
-        compression | flags,
-        len(records) - 1,
-        base_ms,
-        max(record.timestamp_ms for record in records),
-        *producer,
-        len(records),
-    ) + compress(compression, uncompressed)
+    uncompressed = b"".join(
+        encode_record(delta, base_ms, record) for delta, record in enumerate(records)
+    )
+    times_ms = base_ms, max(record.timestamp_ms for record in records)
+    data = compress(compression, uncompressed)
+    return with_header(data, len(records), compression | flags, times_ms, producer)
+
+
+def with_header(
+    data: bytes,
+    count: int,
+    attributes: int,
+    times_ms: tuple[int, int],
+    producer: tuple[int, int, int],
+) -> bytes:
+    """Return the batch of `count` encoded records. `times_ms` is its base and max timestamp."""
+    covered = _COVERED.pack(attributes, count - 1, *times_ms, *producer, count) + data
     length = _AFTER_LENGTH_BYTES + len(covered)
     return _PREFIX.pack(0, length, _NO_EPOCH, MAGIC, crc32c(covered)) + covered
 
@@ -114,7 +122,8 @@ def decode_batch(data: bytes, first_delta: int = 0) -> Iterator[PlacedRecord]:
         yield _decode(records, start + 1, header.base_timestamp_ms, append_ms)
 
 
-def _encode(delta: int, base_ms: int, record: RecordFields) -> bytes:
+def encode_record(delta: int, base_ms: int, record: RecordFields) -> bytes:
+    """Encode a record with this offset delta, for a batch with the base timestamp `base_ms`."""
     timestamp_ms, key, value, headers = record
     body = b"".join(
         (

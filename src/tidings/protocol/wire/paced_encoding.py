@@ -177,7 +177,7 @@ def _array_writer(field: Field, *, flexible: bool) -> PacedWriter:
             write_count(out, items.item_count)
             out += items.data
             return
-        if items is None or isinstance(items, list | tuple):
+        if items is None or isinstance(items, (list, tuple)):
             write_count(out, None if items is None else len(items))
             for item in items or ():
                 await write_item(out, item, pace)

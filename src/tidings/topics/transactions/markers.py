@@ -6,8 +6,8 @@ then the epoch of the coordinator, which is always 0 here. All numbers are big-e
 
 import struct
 
-from tidings.protocol.batches.record_batch import CONTROL, TRANSACTIONAL, Compression
-from tidings.protocol.batches.records import RecordFields, encode_batch
+from tidings.protocol.batches.record_batch import CONTROL, TRANSACTIONAL
+from tidings.protocol.batches.records import RecordFields, encode_record, with_header
 
 _KEY = struct.Struct(">hh")
 _VALUE = struct.Struct(">hi")
@@ -16,12 +16,15 @@ _COORDINATOR_EPOCH = 0
 _NO_SEQUENCE = -1
 
 
+def _record(*, is_commit: bool) -> bytes:
+    key, value = _KEY.pack(_VERSION, is_commit), _VALUE.pack(_VERSION, _COORDINATOR_EPOCH)
+    return encode_record(0, 0, RecordFields(0, key, value, ()))
+
+
+_COMMIT, _ABORT = _record(is_commit=True), _record(is_commit=False)
+
+
 def marker(producer_id: int, epoch: int, *, is_commit: bool, now_ms: int) -> bytes:
     """Encode a transaction marker in its stored form, with base offset 0."""
-    key, value = _KEY.pack(_VERSION, is_commit), _VALUE.pack(_VERSION, _COORDINATOR_EPOCH)
-    return encode_batch(
-        [RecordFields(now_ms, key, value, ())],
-        Compression.NONE,
-        (producer_id, epoch, _NO_SEQUENCE),
-        flags=TRANSACTIONAL | CONTROL,
-    )
+    record, producer = _COMMIT if is_commit else _ABORT, (producer_id, epoch, _NO_SEQUENCE)
+    return with_header(record, 1, TRANSACTIONAL | CONTROL, (now_ms, now_ms), producer)
