@@ -1,6 +1,7 @@
 """Resolves topic names and ids in requests, and validates leader epochs."""
 
 from collections.abc import Iterable, Iterator
+from functools import lru_cache
 from itertools import groupby
 from operator import itemgetter
 from typing import NamedTuple, TypeVar
@@ -10,11 +11,24 @@ from kio.schema.errors import ErrorCode
 from tidings.core.state import State
 from tidings.protocol.batches.record_batch import LEADER_EPOCH
 from tidings.protocol.wire.schema import Entity
+from tidings.types import TopicPartition
 
 T = TypeVar("T")
 
 NO_LEADER_EPOCH = -1
 NO_TOPIC_ID = bytes(16)
+
+SHARED_NAMES_MAX = 50_000
+"""The number of partition names that `partition_name` keeps."""
+
+
+@lru_cache(SHARED_NAMES_MAX)
+def partition_name(topic: str, number: int) -> TopicPartition:
+    """Return the name of a partition that exists.
+
+    Requests share it, which is faster than creating one, and saves memory in every cached batch.
+    """
+    return TopicPartition(topic, number)
 
 
 class NamedTopic(NamedTuple):

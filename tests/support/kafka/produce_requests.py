@@ -8,7 +8,6 @@ from tidings.core.entry import Append, Inline
 from tidings.core.partition import Partition
 from tidings.kafka.handlers import produce_codec
 from tidings.kafka.handlers.produce_codec import TopicPlan
-from tidings.kafka.state.fast_paths import PartitionNames
 from tidings.protocol.batches.record_batch import TRANSACTIONAL, Compression
 from tidings.topics.append_rules import AppendRules, accept_plain
 from tidings.types import Offset
@@ -81,8 +80,7 @@ def _plan(name, rules):
         )
 
     bytes_max = 0 if rules.compression else rules.max_message_bytes
-    limits = rules.limits(NOW_MS)
-    return TopicPlan(PartitionNames(name), topic_id_of(name), PARTITIONS, bytes_max, limits, accept)
+    return TopicPlan(name, topic_id_of(name), PARTITIONS, bytes_max, rules.limits(NOW_MS), accept)
 
 
 class Plans(dict):

@@ -33,12 +33,10 @@ enum {
 };
 
 /* The fields of `TopicPlan`. */
-enum {
-    PLAN_PARTITIONS, PLAN_TOPIC_ID, PLAN_PARTITION_COUNT, PLAN_BYTES_MAX, PLAN_LIMITS, PLAN_ACCEPT, PLAN_FIELDS,
-};
+enum { PLAN_NAME, PLAN_TOPIC_ID, PLAN_PARTITION_COUNT, PLAN_BYTES_MAX, PLAN_LIMITS, PLAN_ACCEPT, PLAN_FIELDS };
 
 static PyObject *Append, *Inline, *ProducerStamp, *ValidatedProduce;
-static PyObject *crc32c, *walk_records;
+static PyObject *partition_name, *crc32c, *walk_records;
 static Py_ssize_t batches_max;
 
 #define NAMES(X) \
@@ -204,9 +202,7 @@ static PyObject *read_append(Reader *in, PyObject *plan, PyObject *transactional
     int64_t index = number_at(index_at, 4);
     if (index < 0 || index >= PyLong_AsLongLong(PyTuple_GetItem(plan, PLAN_PARTITION_COUNT)))
         return NULL;
-    PyObject *number = PyLong_FromLongLong(index);
-    PyObject *name = number == NULL ? NULL : PyObject_GetItem(PyTuple_GetItem(plan, PLAN_PARTITIONS), number);
-    Py_XDECREF(number);
+    PyObject *name = CALL(partition_name, Py_NewRef(PyTuple_GetItem(plan, PLAN_NAME)), PyLong_FromLongLong(index));
     PyObject *data = name == NULL ? NULL : PyBytes_FromStringAndSize((const char *)batch, size);
     PyObject *append = NULL;
     if (data == NULL)
@@ -452,8 +448,8 @@ static PyObject *learn(PyObject *module, PyObject *args)
     if ((name_##name = PyUnicode_InternFromString(#name)) == NULL) \
         return NULL;
     NAMES(AS_INTERNED)
-    if (!PyArg_ParseTuple(args, "OOOOOOn", &Append, &Inline, &ProducerStamp, &ValidatedProduce,
-            &crc32c, &walk_records, &batches_max)) {
+    if (!PyArg_ParseTuple(args, "OOOOOOOn", &Append, &Inline, &ProducerStamp, &ValidatedProduce,
+            &partition_name, &crc32c, &walk_records, &batches_max)) {
         Append = NULL;
         return NULL;
     }

@@ -22,7 +22,7 @@ from tidings.core.state import State
 from tidings.engine.read.reader import RecordBatch
 from tidings.kafka.broker import Broker
 from tidings.kafka.handlers.fetch_partition import read_from
-from tidings.kafka.partitions import NO_LEADER_EPOCH
+from tidings.kafka.partitions import NO_LEADER_EPOCH, partition_name
 from tidings.kafka.security.rights import READ_TOPIC
 from tidings.kafka.state.fast_paths import TopicPaths
 from tidings.kafka.state.fetch_sessions import NO_EPOCH, OPENS_SESSION, PARTITIONS_MIN
@@ -114,7 +114,7 @@ def _read_request(
         topic = state.topic_ids.get(topic_id)
         if topic is None or not partitions:
             return None
-        paths = broker.fast_paths.of(topic, state.topics[topic])
+        paths = broker.fast_paths.of(state.topics[topic])
         if not paths.fetch:
             return None
         topics.append(topic)
@@ -122,7 +122,8 @@ def _read_request(
         for partition, leader_epoch, offset, _, _, size_bytes_max, _ in partitions:
             if not 0 <= partition < partition_count or leader_epoch not in _LEADER_EPOCHS:
                 return None
-            requested[paths.partitions[partition]] = _Wanted(paths, Offset(offset), size_bytes_max)
+            name = partition_name(topic, partition)
+            requested[name] = _Wanted(paths, Offset(offset), size_bytes_max)
         count += len(partitions)
     # The count is lower if a partition is listed twice.
     if not 0 < len(requested) == count:

@@ -119,12 +119,11 @@ def _may_merge(broker: Broker, context: Context, requests: Collection[Entity]) -
     """Whether bursts handle the version and all configs concerned; see `fast_paths`."""
     groups = {request.group_id for request in requests}
     names = {_name_of(broker, topic) for request in requests for topic in request.topics}
-    topics = broker.log.state.topics
-    paths = (broker.fast_paths.of(name, topics[name]) for name in names if name in topics)
+    topics = (broker.log.state.topics.get(name) for name in names if name)
     return (
         context.api_version <= BURST_VERSION_MAX
         and all(broker.group_configs.own(name).keys() <= GROUP_CONFIGS_OF_BURSTS for name in groups)
-        and all(topic_paths.commit_bursts for topic_paths in paths)
+        and all(broker.fast_paths.of(topic).commit_bursts for topic in topics if topic)
     )
 
 

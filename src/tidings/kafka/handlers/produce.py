@@ -241,7 +241,7 @@ def _wanted(broker: Broker, context: Context, request: Entity) -> Iterator[Parti
         state = broker.log.state
         topic = named_topic(state, topic_data, "name")
         topic_state = state.topics.get(topic.name)
-        rules = broker.fast_paths.of(topic.name, topic_state).rules if topic_state else None
+        rules = broker.fast_paths.of(topic_state).rules if topic_state else None
         for data in topic_data.partition_data:
             refusal = refused
             if refusal is None and topic.unknown is not ErrorCode.unknown_topic_id:

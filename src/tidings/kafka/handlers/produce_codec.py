@@ -18,6 +18,7 @@ from tidings.crc import crc32c
 from tidings.errors import InvalidRequest
 from tidings.kafka.handlers.pending_append import BatchOutcome
 from tidings.kafka.handlers.produce import PARTITIONS_ON_LOOP_MAX
+from tidings.kafka.partitions import partition_name
 from tidings.protocol.batches.walk import WalkLimits, walk_records
 from tidings.protocol.wire.codec import PRODUCE_KEY, decode, read_prefix, response_head
 from tidings.protocol.wire.produce_response import (
@@ -42,8 +43,7 @@ _WANTS_RESPONSE: Final = (-1, 1)
 class TopicPlan(NamedTuple):
     """The rules for one client's appends to a topic. `_produce.c` reads the fields by position."""
 
-    partitions: Mapping[int, TopicPartition]
-    """The name of each partition, by its number."""
+    name: str
     topic_id: bytes
     partition_count: int
     plain_bytes_max: int
@@ -105,11 +105,10 @@ def read_in_python(frame: bytes | memoryview, plans: Plans, /) -> ValidatedProdu
         ):
             return None
         for partition in topic.partition_data:
-            if partition.records is None or not 0 <= partition.index < plan.partition_count:
-                return None
-            name = plan.partitions[partition.index]
-            append = plan.accept(name, partition.records, body.transactional_id, version)
-            if append is None:
+            name, records = TopicPartition(plan.name, partition.index), partition.records
+            is_valid = records is not None and 0 <= partition.index < plan.partition_count
+            append = is_valid and plan.accept(name, records, body.transactional_id, version)
+            if not append:
                 return None
             appends.append(append)
     timeout_ms = round(body.timeout.total_seconds() * 1000)
@@ -179,7 +178,7 @@ def _fastest() -> tuple[RequestReader, Respond]:
     if _produce.VERSION != _NATIVE_VERSION:
         return read_in_python, respond_in_python
     classes = Append, Inline, ProducerStamp, ValidatedProduce
-    _produce.learn(*classes, crc32c, walk_records, PARTITIONS_ON_LOOP_MAX)
+    _produce.learn(*classes, partition_name, crc32c, walk_records, PARTITIONS_ON_LOOP_MAX)
     return _produce.read, _produce.respond
 
 

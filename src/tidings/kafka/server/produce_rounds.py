@@ -137,14 +137,14 @@ class _Plans(dict[str | bytes, TopicPlan | None]):
         topic = state.topics.get(name)
         if topic is None:
             return None
-        paths = broker.fast_paths.of(name, topic)
+        paths = broker.fast_paths.of(topic)
         # This logs no refusal. The general handler does that next.
         allows = partial(broker.authorizer.allows_silently, acceptor.client)
         if not paths.produce_rounds or refuse_topic(allows, name, exists=True):
             return None
         rules = paths.rules
         plan = self[key] = TopicPlan(
-            paths.partitions,
+            name,
             topic.topic_id,
             topic.partition_count,
             rules.max_message_bytes if paths.compiled_produce else 0,

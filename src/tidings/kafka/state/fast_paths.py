@@ -19,7 +19,6 @@ from tidings.engine.log import Log
 from tidings.inputs.topic_configs import KAFKA_DEFAULTS
 from tidings.kafka.settings import BrokerSettings
 from tidings.topics.append_rules import AppendRules, rules_of
-from tidings.types import TopicPartition
 
 logger = logging.getLogger(__name__)
 
@@ -105,27 +104,10 @@ SETTINGS: Final = _names("""
 """The fields of `BrokerSettings`, and the dynamic configs without one, that all paths handle."""
 
 
-class PartitionNames(dict[int, TopicPartition]):
-    """The names of a topic's partitions, by number. Callers must check that a partition exists.
-
-    A name is created on first use. Sharing it saves time, and memory in every cached batch.
-    """
-
-    __slots__ = ("_topic",)
-
-    def __init__(self, topic: str) -> None:
-        self._topic = topic
-
-    def __missing__(self, number: int) -> TopicPartition:
-        name = self[number] = TopicPartition(self._topic, number)
-        return name
-
-
 class TopicPaths(msgspec.Struct):
     """The fast paths that are open for one version of a topic."""
 
     topic: Topic
-    partitions: PartitionNames
     rules: AppendRules
     produce_rounds: bool
     compiled_produce: bool
@@ -157,18 +139,18 @@ class FastPaths:
         self._is_open = not unhandled
         self._discard()
 
-    def of(self, name: str, topic: Topic) -> TopicPaths:
-        """Return the paths that are open for the topic that has this name."""
+    def of(self, topic: Topic) -> TopicPaths:
+        """Return the paths that are open for a topic."""
         paths = self._by_id.get(topic.topic_id)
         if paths is None or paths.topic is not topic:
             if paths is not None:
                 paths.fetch = False
             elif len(self._by_id) >= TOPICS_MAX:
                 self._discard()
-            paths = self._by_id[topic.topic_id] = self._decide(name, topic)
+            paths = self._by_id[topic.topic_id] = self._decide(topic)
         return paths
 
-    def _decide(self, topic_name: str, topic: Topic) -> TopicPaths:
+    def _decide(self, topic: Topic) -> TopicPaths:
         config = self._log.config_of(topic)
         changed = {
             name
@@ -177,7 +159,6 @@ class FastPaths:
         }
         return TopicPaths(
             topic,
-            PartitionNames(topic_name),
             rules_of(config),
             produce_rounds=self._is_open and changed <= PRODUCE_ROUNDS,
             compiled_produce=self._is_open and changed <= COMPILED_PRODUCE,
