@@ -17,6 +17,9 @@ from tidings.types import TopicPartition
 class Calls:
     """The base of all groups of `Log` methods."""
 
+    # `Log.state` is a public name. A slot defines it on the class, and is faster than a property.
+    __slots__ = ("__dict__", "state")
+
     def __init__(self, parts: Parts, rng: random.Random) -> None:
         self._parts = parts
         self._rng = rng
