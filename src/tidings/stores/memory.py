@@ -29,9 +29,10 @@ INLINE_BYTES_MAX = 16 * 1024
 
 
 def at_once(call: Coroutine[Any, Any, T]) -> T:
-    """Return the result of a coroutine that never waits."""
+    """Return the result of a coroutine that never waits. It may pause with `asyncio.sleep(0)`."""
     try:
-        call.send(None)
+        while call.send(None) is None:
+            pass
     except StopIteration as end:
         result: T = end.value
         return result

@@ -8,6 +8,7 @@ import pytest
 
 from tests.maintenance.verify.test_verify import PAGES, RecordingOrderStore, store
 from tidings.core.entry import InTransaction, ProducerStamp
+from tidings.core.steps import ENTRIES_PER_STEP
 from tidings.deployment.standalone import NoPeers
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.settings import Settings
@@ -34,7 +35,7 @@ def batch(key: int, producer: tuple[int, int, int] = (-1, -1, -1), flags: int = 
     return encode_batch(records, Compression.NONE, producer, flags)
 
 
-async def fill(order: RecordingOrderStore, blobs: MemoryBlobStore) -> str:
+async def fill(order: RecordingOrderStore, blobs: MemoryBlobStore, keys: int = KEYS) -> str:
     """Write each key twice, compact, and commit a transaction. Return the extent's blob name."""
     clock = SimClock(asyncio.get_running_loop().time)
     log = Log(
@@ -50,8 +51,8 @@ async def fill(order: RecordingOrderStore, blobs: MemoryBlobStore) -> str:
     async with asyncio.TaskGroup() as tasks:
         node = tasks.create_task(log.run())
         await log.create_topic("state", configs=CONFIGS)
-        for number in range(2 * KEYS):
-            await log.append(STATE, batch(number % KEYS))
+        for number in range(2 * keys):
+            await log.append(STATE, batch(number % keys))
         await asyncio.sleep(15)
         (extent,) = log.state.partitions[STATE].extents
         coordinator = TransactionCoordinator(log, clock)
@@ -85,6 +86,14 @@ def test_compacted_topic_with_transaction_marker_is_sound(compacted: tuple[Path,
     assert report.is_sound, report.lines()
     assert report.partition_count == 1
     assert report.orphan_count == 0
+
+
+def test_extent_that_is_decoded_in_several_steps_is_sound(tmp_path: Path) -> None:
+    order, blobs = RecordingOrderStore(), MemoryBlobStore()
+    run(fill(order, blobs, keys=ENTRIES_PER_STEP + 1))
+    asyncio.run(store(tmp_path / "data", order, blobs))
+    report = verify_folder(tmp_path / "data", Checks(find_malformed))
+    assert report.is_sound, report.lines()
 
 
 def test_missing_extent_blob_loses_its_records(compacted: tuple[Path, str]) -> None:
