@@ -34,7 +34,7 @@ from tidings.web.prometheus import Family, Histogram, Sample
 
 logger = logging.getLogger(__name__)
 
-_ENTRY_BYTES = tuple(256 * 4**power for power in range(8))
+_ENTRY_BYTES = tuple(256.0 * 4**power for power in range(8))
 """The bucket bounds for entry sizes, from 256 bytes to 4 MiB."""
 
 HUNG_S = 2.0

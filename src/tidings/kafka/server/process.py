@@ -12,8 +12,8 @@ GARBAGE_THRESHOLDS = (2_500, 2, 1_000)
 """Garbage collection thresholds, raised from Python's default of (700, 10, 10).
 
 Reference counting frees nearly all of a broker's objects, and cycle detection took 7 % of the
-instructions of small Produce requests. The first two numbers keep the frequent pauses to about a
-millisecond.
+instructions of small Produce requests. The first two numbers keep the frequent pauses to a few
+milliseconds.
 """
 
 _OLDEST = 2
