@@ -1,6 +1,9 @@
 """Store call metrics."""
 
+from tests.support.virtual_time import on_virtual_time
+from tidings.deployment.standalone import Stores
 from tidings.kafka.metrics.stores import CountedBlobStore, CountedOrderStore, StoreMetrics
+from tidings.ports import BlobsLost, append_with_blobs
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.loop import run
 from tidings.types import Slot
@@ -41,3 +44,15 @@ def test_store_metrics_count_bytes_read_and_written_per_call() -> None:
         ("blob", "get"): 100,
         ("blob", "get_range"): 10,
     }
+
+
+@on_virtual_time
+async def test_counted_store_still_checks_the_blobs_of_an_entry() -> None:
+    class JointOrderStore(MemoryOrderStore):
+        async def append_with_blobs(self, _slot, _entry, _before, blobs):
+            return BlobsLost(blobs)
+
+    metrics = StoreMetrics(lambda: 0.0, lambda: 0)
+    order = metrics.around(Stores(JointOrderStore(), MemoryBlobStore(), "cluster")).order
+    assert await append_with_blobs(order, Slot(0), b"entry", b"", ["lost"]) == BlobsLost(["lost"])
+    assert metrics.publishes == {"blobslost": 1}
