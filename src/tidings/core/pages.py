@@ -300,14 +300,14 @@ def split_page(data: bytes, blob: str | None = None) -> dict[TopicPartition, msg
 
 
 def decode_page_in_steps(
-    data: bytes, blob: str | None = None, *, has_sections: bool = True
+    data: bytes, blob: str | None = None, *, with_sections: bool = True
 ) -> Steps[Page]:
-    """Like `decode_page`, but yield between sections. Without `has_sections`, skip them."""
+    """Like `decode_page`, but yield between sections. Skip them if `with_sections` is false."""
     parts = documents.decode(documents.DocumentKind.PAGE, data, _parts_decoder)
     _check_name(parts, blob)
     sections: list[PageSection] = []
     since_step = 0
-    for name, stored in parts.sections if has_sections else ():
+    for name, stored in parts.sections if with_sections else ():
         sections.append(PageSection(name, decode_section(stored)))
         since_step += len(sections[-1].section.entries)
         if since_step >= ENTRIES_PER_STEP:

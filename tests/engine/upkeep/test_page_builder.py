@@ -57,7 +57,7 @@ def test_steps_do_not_change_the_stored_page(section_sizes, count):
     assert len(steps) >= sum(section_sizes) // (2 * count)
     assert document == encode_page(stored)
     assert run_steps(decode_page_in_steps(document)) == stored
-    outline = run_steps(decode_page_in_steps(document, has_sections=False))
+    outline = run_steps(decode_page_in_steps(document, with_sections=False))
     assert outline == replace(stored, sections=[])
 
 

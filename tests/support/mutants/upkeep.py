@@ -93,8 +93,8 @@ UPKEEP_MUTANTS = [
     Mutant(
         "the collector deletes the data blobs of the next page",
         "engine/upkeep/collector.py",
-        "page = await self._reader.page(number, has_sections=False)",
-        "page = await self._reader.page(number + 1, has_sections=False)",
+        "page = await self._reader.page(number, with_sections=False)",
+        "page = await self._reader.page(number + 1, with_sections=False)",
     ),
     Mutant(
         "a checkpoint is never stored",

@@ -33,17 +33,17 @@ def blob_of(document: Document) -> str:
 
 
 def decode_stored_page(
-    data: bytes, document: Document, *, has_sections: bool = True
+    data: bytes, document: Document, *, with_sections: bool = True
 ) -> Steps[Page]:
     """Decode a page that was read from a location, and resolve its references to that blob.
 
-    Without `has_sections`, the result only names the page's blobs.
+    If `with_sections` is false, the result only names the page's blobs.
 
     Raises:
         Corrupt: The page is damaged, or is not the one that was stored there.
     """
     with _verifying(data, document) as name:
-        page = yield from decode_page_in_steps(data, name, has_sections=has_sections)
+        page = yield from decode_page_in_steps(data, name, with_sections=with_sections)
     if isinstance(document, str):
         return page
     return (yield from call_own_blob_in_page(page, document.name))
@@ -76,7 +76,7 @@ class IndexPages:
     def __init__(self, blobs: BlobReader) -> None:
         self._blobs = blobs
 
-    async def page(self, document: Document, *, has_sections: bool = True) -> Page | None:
+    async def page(self, document: Document, *, with_sections: bool = True) -> Page | None:
         """Return a page; None if it was deleted. See `decode_stored_page`.
 
         Raises:
@@ -86,7 +86,7 @@ class IndexPages:
         data = await self._get(document)
         if data is None:
             return None
-        return await with_pauses(decode_stored_page(data, document, has_sections=has_sections))
+        return await with_pauses(decode_stored_page(data, document, with_sections=with_sections))
 
     async def load_parts(self, document: Document) -> tuple[Sections, int]:
         """Return a page's sections (see `split_page`) and their size for cache accounting.

@@ -433,10 +433,10 @@ class Reader:
             tree = child
         return None
 
-    async def page(self, number: int, *, has_sections: bool = True) -> Page | None:
+    async def page(self, number: int, *, with_sections: bool = True) -> Page | None:
         """Return the newest version of a durable page; see `IndexPages.page`."""
         document = self._journal.state.collection.document_of(number)
-        return await self._index_pages.page(document, has_sections=has_sections)
+        return await self._index_pages.page(document, with_sections=with_sections)
 
     async def load(self, index: list[IndexEntry]) -> list[bytes]:
         """Return the record bytes of batches, in order.

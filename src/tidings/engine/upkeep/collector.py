@@ -243,7 +243,7 @@ class Collector:
         own_name = blob_of(collection.document_of(number))
         segment = collection.segment_of(number)
         try:
-            page = await self._reader.page(number, has_sections=False)
+            page = await self._reader.page(number, with_sections=False)
         except Corrupt:
             await self._blobs.delete(segment)
             raise

@@ -141,7 +141,7 @@ class Rewriter:
     async def _sweep(self, version: tuple[int, str]) -> tuple[int, str] | None:
         """Delete the blobs that this version of a page has replaced, and return the version."""
         number, name = version
-        page = await self._reader.page(number, has_sections=False)
+        page = await self._reader.page(number, with_sections=False)
         # Otherwise another node has deleted them.
         if page is None or blob_of(self._journal.state.collection.document_of(number)) != name:
             return None
