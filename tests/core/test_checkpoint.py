@@ -39,6 +39,7 @@ from tidings.core.levels import NEWEST_LEVEL
 from tidings.core.pages import PAGE_SLOTS, PageFormat, covers
 from tidings.core.results import Done, Placed
 from tidings.core.state import State
+from tidings.core.steps import ENTRIES_PER_STEP
 from tidings.errors import Corrupt
 from tidings.types import Offset, TopicPartition
 
@@ -179,6 +180,20 @@ def test_checkpoint_of_a_large_table_is_written_in_small_steps(table: str) -> No
     fold(state, CommitOffsets("g", [(TopicPartition("wide", 0), Offset(9))]), create("later"))
     assert sum(1 for _ in checkpoint.steps) >= len(expected) // STEP_BYTES > 3
     assert bytes(checkpoint) == expected
+
+
+def test_checkpoint_encodes_unwritten_pages_in_steps() -> None:
+    state = state_with_topics("a", "b")
+    for page in (1, 2):
+        fold(state, *[batch(A)] * 3 * ENTRIES_PER_STEP, batch(B))
+        fold_until(state, page * PAGE_SLOTS)
+    expected = checkpoint_bytes(state)
+    checkpoint = checkpoint_of(state)
+    fold(state, MarkPagesDurable(1), batch(A))
+    state.prune(0)
+    assert sum(1 for _ in checkpoint.steps) >= 6 > len(expected) // STEP_BYTES + 2
+    assert bytes(checkpoint) == expected
+    assert len(decode_checkpoint(expected).unwritten) == 2
 
 
 def group_count(data: bytes) -> int:

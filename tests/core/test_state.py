@@ -43,6 +43,7 @@ from tidings.core.entry import (
     decode_entry,
     encode_entry,
 )
+from tidings.core.fold.pruning import FREED_AT_ONCE
 from tidings.core.idle_producers import PRODUCER_IDLE_MS_MAX
 from tidings.core.limits import SUBMISSION_SLOTS_MAX
 from tidings.core.pages import PAGE_SLOTS, IndexEntry, InEntry, Page, decode_page, encode_page
@@ -378,6 +379,20 @@ def test_prune_handles_a_committed_offset_beyond_the_end() -> None:
     assert state.prune(100) == 10
     assert state.partitions[A].start_offset == 10
     assert read_index(state, pages, A) == full_index
+
+
+@pytest.mark.parametrize("is_committed", [False, True])
+def test_pruning_step_frees_a_bounded_number_of_entries(is_committed: bool) -> None:
+    state = state_with_topics("a", "b")
+    fold(state, *[batch(A)] * (2 * FREED_AT_ONCE + 1), *[batch(B)] * FREED_AT_ONCE)
+    fold_until(state, PAGE_SLOTS)
+    fold(state, MarkPagesDurable(0))
+    size = state.index_size
+    if is_committed:
+        fold(state, commit((A, size), (B, size)))
+    sizes = [state.index_size for _ in state.pruning(size if is_committed else 0)]
+    assert sizes == [size - FREED_AT_ONCE, size - 2 * FREED_AT_ONCE, 1]
+    assert (state.index_size, state.prunable) == (0, {})
 
 
 def test_prune_over_the_size_limit_drops_any_durable_entries() -> None:

@@ -31,7 +31,7 @@ from tidings.core.fold.pages import restore_section
 from tidings.core.groups import Group, Groups
 from tidings.core.isolation import AbortedTransaction, Isolation
 from tidings.core.levels import FIRST_LEVEL
-from tidings.core.pages import Page, PageFormat, Spine
+from tidings.core.pages import Page, PageFormat, PageSection, Spine, encode_entries
 from tidings.core.partition import Partition
 from tidings.core.producers import Producer, Producers
 from tidings.core.shared_documents import SharedDocument, SharedDocuments
@@ -114,6 +114,7 @@ def take_checkpoint(state: State) -> Checkpoint:
         topics=state.topics,
         partitions=partitions,
         groups=state.groups,
+        unwritten=list(state.unwritten.values()),
         transactional_ids=dict(state.transactions.by_id),
         shared=state.shared.by_name,
     )
@@ -133,7 +134,7 @@ def _without_tables(state: State) -> Checkpoint:
         state.open_page,
         state.durable_pages,
         state.durable_slot,
-        list(state.unwritten.values()),
+        [],
         state.collection,
         state.blob_numbers,
         state.level,
@@ -226,20 +227,23 @@ class CheckpointInSteps:
     `bytes` runs the remaining steps and returns the same result as `encode_checkpoint`.
     """
 
-    def __init__(self, level: int, pieces: Iterable[bytes]) -> None:
-        """Frame an encoded `Checkpoint`. Its consecutive `pieces` may be created lazily."""
+    def __init__(self, level: int, pieces: Iterable[bytes | None]) -> None:
+        """Frame an encoded `Checkpoint`.
+
+        Its consecutive `pieces` may be created lazily. None among them ends a step.
+        """
         self._document = b""
         self.steps = self._write(level, pieces)
         """An iterator that does the encoding; other tasks can run between its steps."""
 
-    def _write(self, level: int, pieces: Iterable[bytes]) -> Iterator[None]:
+    def _write(self, level: int, pieces: Iterable[bytes | None]) -> Iterator[None]:
         blocks: deque[bytes] = deque()
         checksum = level - 1
         for block in _blocks(pieces):
+            if blocks:
+                yield
             checksum = documents.checksum(block, checksum)
             blocks.append(block)
-            if len(block) >= STEP_BYTES:
-                yield
         blocks.appendleft(documents.header(documents.DocumentKind.CHECKPOINT, level, checksum))
         # A `join` in steps. A `BytesIO` copies neither the buffer that it gets nor its result.
         out = io.BytesIO(bytes(sum(map(len, blocks))))
@@ -268,10 +272,15 @@ def checkpoint_of(state: State) -> CheckpointInSteps:
         partition.encoded or _encode_partition(name, partition)
         for name, partition in state.partitions.items()
     ]
-    tables: dict[str, Iterable[bytes]] = {
+    # With its own queue of sections, the checkpoint frees a page gradually if it outlives it.
+    pages = [
+        (replace(page, sections=[]), deque(page.sections)) for page in state.unwritten.values()
+    ]
+    tables: dict[str, Iterable[bytes | None]] = {
         "topics": _map_pieces(len(state.topics), _chunks(dict(state.topics))),
         "partitions": chain([documents.array_header(len(partitions))], partitions),
         "groups": _group_pieces(len(state.groups), state.snapshot_groups()),
+        "unwritten": _page_pieces(pages),
         "transactional_ids": _map_pieces(
             len(state.transactions.by_id), state.transactions.snapshot()
         ),
@@ -284,12 +293,12 @@ def checkpoint_of(state: State) -> CheckpointInSteps:
     return CheckpointInSteps(state.level, chain([documents.array_header(len(fields))], *fields))
 
 
-def _blocks(pieces: Iterable[bytes]) -> Iterator[bytes]:
-    """Join pieces into blocks of at least `STEP_BYTES`; the last block may be smaller."""
+def _blocks(pieces: Iterable[bytes | None]) -> Iterator[bytes]:
+    """Join pieces into blocks, each of which ends at `STEP_BYTES` or at None."""
     block = bytearray()
     for piece in pieces:
-        block += piece
-        if len(block) >= STEP_BYTES:
+        block += piece or b""
+        if piece is None or len(block) >= STEP_BYTES:
             yield bytes(block)
             block.clear()
     yield bytes(block)
@@ -309,6 +318,14 @@ def _map_pieces(count: int, chunks: Iterable[Mapping[Any, Any]]) -> Iterator[byt
 
 def _encode_entries(chunk: Mapping[Any, Any]) -> bytes:
     return _encoder.encode(chunk)[len(_header_of_map(len(chunk))) :]
+
+
+def _page_pieces(pages: list[tuple[Page, deque[PageSection]]]) -> Iterator[bytes | None]:
+    """Encode a list of pages, given as pairs of a page without sections and its sections."""
+    yield documents.array_header(len(pages))
+    for page, sections in pages:
+        encoded = yield from encode_entries(sections)
+        yield _encoder.encode(replace(page, sections=encoded))
 
 
 def _group_pieces(count: int, snapshot: Snapshot[Group]) -> Iterator[bytes]:

@@ -29,6 +29,7 @@ page reads.
     S2  weights strictly increase along a spine, except that the first two may be equal.
 """
 
+from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
@@ -37,7 +38,7 @@ import msgspec
 from tidings.core import documents
 from tidings.core.blob_names import page_blob
 from tidings.core.entry import NO_CHECKSUM, InBlob
-from tidings.core.steps import ENTRIES_PER_STEP, Steps
+from tidings.core.steps import ENTRIES_PER_STEP, SECTION_COST, Steps
 from tidings.errors import Corrupt
 from tidings.types import Offset, Slot, TopicPartition
 
@@ -265,21 +266,33 @@ def encode_page(page: Page) -> bytes:
 
 def encode_page_in_steps(page: Page, count: int = ENTRIES_PER_STEP) -> Steps[bytes]:
     """Like `encode_page`, but yield after about `count` index entries."""
-    sections = []
+    sections = yield from encode_entries(deque(page.sections), count)
+    return encode_page(msgspec.structs.replace(page, sections=sections))
+
+
+def encode_entries(
+    sections: deque[PageSection], count: int = ENTRIES_PER_STEP
+) -> Steps[list[PageSection]]:
+    """Empty a queue of sections, and return copies whose index entries are already encoded.
+
+    The copies can only be encoded. A step handles about `count` index entries.
+    """
+    encoded = []
     since_step = 0
-    for part in page.sections:
+    while sections:
+        part = sections.popleft()
         entries = part.section.entries
         pieces = [documents.array_header(len(entries))]
         for start in range(0, len(entries), count):
             chunk = entries[start : start + count]
             pieces.append(_encode(chunk)[len(documents.array_header(len(chunk))) :])
-            since_step += len(chunk)
+            since_step += len(chunk) + SECTION_COST
             if since_step >= count:
                 since_step = 0
                 yield
         section = msgspec.structs.replace(part.section, entries=msgspec.Raw(b"".join(pieces)))
-        sections.append(PageSection(part.partition, section))
-    return encode_page(msgspec.structs.replace(page, sections=sections))
+        encoded.append(PageSection(part.partition, section))
+    return encoded
 
 
 def decode_page(data: bytes, blob: str | None = None) -> Page:

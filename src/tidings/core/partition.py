@@ -26,6 +26,7 @@ that page is known to be in the blob store, and *pruned* once it is dropped from
         offset, which is never beyond the end.
 """
 
+import sys
 from bisect import bisect_left
 from collections import deque
 from collections.abc import Sequence
@@ -256,8 +257,10 @@ class Partition:
             )
             self.entries[start:end] = entries
 
-    def prune(self, below: Offset) -> int:
-        """Drop the durable entries that lie entirely below an offset; return how many."""
+    def prune(self, below: Offset, count_max: int = sys.maxsize) -> int:
+        """Drop the oldest durable entries that lie entirely below an offset; return how many."""
+        if count_max < len(self.entries):
+            below = min(below, self.entries[count_max].base_offset)
         return self._drop(min(below, self.durable_offset))
 
     def _drop(self, below: Offset) -> int:

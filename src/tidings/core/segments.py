@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from tidings.core.blob_names import segment_blob
 from tidings.core.entry import InBlob
 from tidings.core.pages import IndexEntry, InEntry, Page, PageSection
+from tidings.core.steps import SECTION_COST
 
 
 def inline_places(page: Page) -> Iterator[InEntry]:
@@ -44,14 +45,14 @@ class SegmentMove:
         self._stored: Page | None = None
 
     def step(self, count: int) -> bool:
-        """Move up to `count` index entries. Return whether any are left."""
+        """Move about `count` index entries. Return whether any are left."""
         sealed = self._page.sections
         while count > 0 and len(self._sections) < len(sealed):
             part = sealed[len(self._sections)]
             start = len(self._entries)
             entries = part.section.entries[start : start + count]
             self._move(entries)
-            count -= len(entries)
+            count -= len(entries) + SECTION_COST
             if len(self._entries) == len(part.section.entries):
                 section = replace(part.section, entries=self._entries)
                 self._sections.append(PageSection(part.partition, section))

@@ -11,6 +11,9 @@ Steps: TypeAlias = Generator[None, None, T]
 ENTRIES_PER_STEP = 512
 """The number of index entries that one step handles."""
 
+SECTION_COST = 4
+"""Besides its entries, a section of a page takes about as long as this many index entries."""
+
 
 def run_steps(steps: Steps[T]) -> T:
     """Take all steps, and return the result."""

@@ -55,9 +55,11 @@ async def fill(log: Log) -> None:
     """Fill pages. Topic "a" has a section in every page, and "quiet" in every third."""
     await log.create_topic("a")
     await log.create_topic("quiet")
-    while log.state.durable_pages < PAGE_COUNT:
+    while log.state.open_page < PAGE_COUNT:
         is_third = log.state.open_page % 3 == 0
         await log.append_all([NewBatch(A, b"x"), *([NewBatch(QUIET, b"y")] if is_third else [])])
+    while log.state.durable_pages < PAGE_COUNT:
+        await asyncio.sleep(0)
 
 
 @pytest.mark.parametrize("name", [A, QUIET])

@@ -1,7 +1,10 @@
 """Pages are built in steps, with the same result, and as fast as they are sealed."""
 
 import asyncio
+import math
+from collections import Counter
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
@@ -21,7 +24,7 @@ from tidings.core.pages import (
     encode_page_in_steps,
 )
 from tidings.core.segments import SegmentMove, move_to_segment
-from tidings.core.steps import ENTRIES_PER_STEP, run_steps
+from tidings.core.steps import ENTRIES_PER_STEP, SECTION_COST, run_steps
 from tidings.engine.log import NewBatch
 from tidings.engine.settings import Settings
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
@@ -46,7 +49,8 @@ def test_steps_do_not_change_the_stored_page(section_sizes, count):
     move, step_count = SegmentMove(page), 1
     while move.step(count):
         step_count += 1
-    assert step_count == max(1, -(-sum(section_sizes) // count))
+    fewest = max(1, math.ceil(sum(section_sizes) / count))
+    assert fewest <= step_count <= fewest + math.ceil(SECTION_COST * len(section_sizes[1:]) / count)
     stored = move.finish()
     assert stored == move_to_segment(page)
 
@@ -59,6 +63,16 @@ def test_steps_do_not_change_the_stored_page(section_sizes, count):
     assert run_steps(decode_page_in_steps(document)) == stored
     outline = run_steps(decode_page_in_steps(document, with_sections=False))
     assert outline == replace(stored, sections=[])
+
+
+def test_many_small_sections_take_more_steps_than_one_large_section():
+    def step_counts(page):
+        move = SegmentMove(page)
+        moves = 1 + sum(iter(lambda: move.step(ENTRIES_PER_STEP), False))
+        return moves, len(list(encode_page_in_steps(page)))
+
+    assert step_counts(page_with([ENTRIES_PER_STEP])) == (1, 1)
+    assert min(step_counts(page_with([1] * ENTRIES_PER_STEP))) >= SECTION_COST
 
 
 def test_page_is_decoded_in_steps():
@@ -81,11 +95,35 @@ async def append_pages(log, page_count, batches_at_once):
     return backlog
 
 
+@pytest.mark.parametrize(("batches_at_once", "backlog_max"), [(500, 2), (1000, 4)])
 @on_virtual_time
-async def test_writer_keeps_up_with_bulk_load():
+async def test_writer_keeps_up_with_bulk_load(batches_at_once, backlog_max):
     log = new_log()
     async with running(log):
-        assert await append_pages(log, 6, 500) <= 2
+        assert await append_pages(log, 10, batches_at_once) <= backlog_max
+
+
+@on_virtual_time
+async def test_writer_that_keeps_up_takes_one_step_per_iteration(monkeypatch):
+    log, loop = new_log(), asyncio.get_running_loop()
+    iteration, steps, step = 0, Counter(), SegmentMove.step
+
+    def count_iteration():
+        nonlocal iteration
+        iteration += 1
+        if log.state.open_page < 3:
+            loop.call_soon(count_iteration)
+
+    def counted_step(move, count):
+        if count == ENTRIES_PER_STEP and log.state.open_page < 3:
+            steps[iteration] += 1
+        return step(move, count)
+
+    monkeypatch.setattr(SegmentMove, "step", counted_step)
+    async with running(log):
+        loop.call_soon(count_iteration)
+        assert await append_pages(log, 3, 50) == 1
+    assert max(steps.values()) == 1
 
 
 @on_virtual_time

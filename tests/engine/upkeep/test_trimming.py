@@ -264,6 +264,27 @@ async def test_relocated_entries_are_evicted_from_memory() -> None:
 
 
 @on_virtual_time
+async def test_large_entries_are_evicted_one_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("tidings.engine.upkeep.trimming.EVICTED_BYTES_MAX", 1)
+    order = WatchedOrder()
+    settings = replace(SETTINGS, entry_cache_bytes=10**6)
+    log = make_log(order, WatchedBlobs(order), settings=settings, page_format=FORMAT)
+    evictions: list[tuple[Slot, Slot]] = []
+    drop = log.journal.entries.drop
+
+    def observed_drop(slot: Slot) -> None:
+        evictions.append((slot, log.state.next_slot))
+        drop(slot)
+
+    monkeypatch.setattr(log.journal.entries, "drop", observed_drop)
+    async with running(log):
+        await fill(log, 34)
+    evicted, folded = zip(*evictions, strict=True)
+    assert evicted == tuple(range(len(evicted)))
+    assert len(set(folded)) == len(folded) > FORMAT.slots_max
+
+
+@on_virtual_time
 async def test_eviction_work_after_restart_is_bounded(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

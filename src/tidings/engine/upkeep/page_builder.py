@@ -5,9 +5,11 @@ few long steps, that work would decide the tail latency of every client. So it i
 a fraction of a millisecond, with requests between them.
 
 Small steps alone would let the writer fall behind under bulk load, where one pause lets a thousand
-batches in. So after each pause it takes as many steps as it needs to keep up with those batches.
+batches in. So its pace follows its *lag*: the batches that have arrived since its page was sealed.
 """
 
+import asyncio
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import TypeVar
@@ -22,8 +24,8 @@ from tidings.types import Slot
 
 T = TypeVar("T")
 
-CATCH_UP_FACTOR = 10
-"""The entries to handle for each batch that arrived during a pause: five passes, twice as fast."""
+LAG_PER_STEP = 2048
+"""The lag for each step per event loop iteration. With less, a pause lasts a whole request."""
 
 STEPS_AT_ONCE_MAX = 16
 """The maximum number of steps between two pauses."""
@@ -34,7 +36,8 @@ class PageBuilder:
 
     def __init__(self, journal: Journal) -> None:
         self._journal = journal
-        self._steps_left = 0
+        # The page that was begun last, and the steps since the last pause.
+        self._page_number = self._steps_taken = 0
 
     async def segment(self, page: Page) -> bytes:
         """Return a page's segment, from the record bytes in its journal entries.
@@ -42,13 +45,14 @@ class PageBuilder:
         Raises:
             Missing: The entries were trimmed.
         """
+        self._page_number = page.number
         locations: list[InEntry] = []
-        by_slot: dict[Slot, list[int]] = {}
+        by_slot = defaultdict[Slot, list[int]](list)
         for chunk in _chunks(inline_places(page)):
             for number, location in enumerate(chunk, len(locations)):
-                by_slot.setdefault(location.slot, []).append(number)
+                by_slot[location.slot].append(number)
             locations += chunk
-            await self._end_step()
+            await self.end_step()
         parts = [b""] * len(locations)
         since_step = 0
         for slot, numbers in by_slot.items():
@@ -59,21 +63,22 @@ class PageBuilder:
             since_step += len(numbers) + 4
             if since_step >= ENTRIES_PER_STEP:
                 since_step = 0
-                await self._end_step()
+                await self.end_step()
         segment = b"".join(parts)
-        await self._end_step()
+        await self.end_step()
         return segment
 
     async def document(self, number: int) -> bytes | None:
         """Return the document of an unwritten page; None if another node has written the page."""
+        self._page_number = number
         while number in self._journal.state.unwritten:
             state = self._journal.state
             if not (
                 state.page_format.has_segments and state.segment_move(number).step(ENTRIES_PER_STEP)
             ):
                 page = state.page_as_stored(number)
-                return await with_pauses(encode_page_in_steps(page), self._end_step)
-            await self._end_step()
+                return await with_pauses(encode_page_in_steps(page), self.end_step)
+            await self.end_step()
         return None
 
     async def release(self, pages: list[Page]) -> None:
@@ -83,22 +88,18 @@ class PageBuilder:
         ]
         pages.clear()
         while entries:
-            await self._end_step()
+            await self.end_step()
             del entries[-ENTRIES_PER_STEP:]
 
-    async def _end_step(self) -> None:
-        if self._steps_left > 0:
-            self._steps_left -= 1
-            return
-        before = self._batch_count()
-        await yield_to_requests()
-        arrived = self._batch_count() - before
-        self._steps_left = min(arrived * CATCH_UP_FACTOR // ENTRIES_PER_STEP, STEPS_AT_ONCE_MAX)
-
-    def _batch_count(self) -> int:
-        """Return a number that grows by at least one for each appended batch."""
+    async def end_step(self) -> None:
+        """Let requests run, unless the writer must first catch up."""
         state = self._journal.state
-        return state.open_page * state.page_format.batches_max + state.open_batches
+        full_pages = state.open_page - self._page_number - 1
+        lag = full_pages * state.page_format.batches_max + state.open_batches
+        self._steps_taken += 1
+        if self._steps_taken >= min(lag // LAG_PER_STEP, STEPS_AT_ONCE_MAX):
+            self._steps_taken = 0
+            await (yield_to_requests() if lag < LAG_PER_STEP else asyncio.sleep(0))
 
 
 def _chunks(items: Iterable[T]) -> Iterator[Sequence[T]]:

@@ -63,9 +63,12 @@ STORED_CHECKPOINTS_MAX = 100
 """The number of its own undeleted checkpoints that a node remembers."""
 
 EVICTIONS_PER_ENTRY = 16
-"""The number of cached entries evicted each time an entry is folded. Evicting a whole page at once
-would take ten milliseconds.
+"""The maximum number of cached entries evicted each time an entry is folded. Evicting a whole page
+at once would take ten milliseconds.
 """
+
+EVICTED_BYTES_MAX = 256 * 1024
+"""Eviction also ends at this size, which is that of some hundred small batches in the cache."""
 
 
 class Upkeep:
@@ -143,8 +146,13 @@ class Upkeep:
         """Evict a few cached entries whose records are now available in segments."""
         end = min(state.durable_slot, Slot(self._dropped_slot + EVICTIONS_PER_ENTRY))
         if state.page_format.has_segments:
+            cache = self._journal.entries
+            size_min = cache.size - EVICTED_BYTES_MAX
             for slot in range(self._dropped_slot, end):
-                self._journal.entries.drop(Slot(slot))
+                cache.drop(Slot(slot))
+                if cache.size <= size_min:
+                    end = Slot(slot + 1)
+                    break
         self._dropped_slot = end
 
     async def run(self) -> None:
@@ -285,15 +293,18 @@ class Upkeep:
             if name not in self._stored:
                 self._stored = [*self._stored[1 - STORED_CHECKPOINTS_MAX :], name]
             for _ in checkpoint.steps:
-                await yield_to_requests()
+                await self._builder.end_step()
             await self._put(name.blob, name.history, bytes(checkpoint), decode_checkpoint)
             self._put_slot = slot
         # J3: other nodes start from this checkpoint and trim, so the store must still have its
         # entries.
         await self._journal.barrier()
+        # A checkpoint may be ahead of the durable pages. The next round then trims the rest.
+        state = self._journal.state
+        is_ahead = state.page_format.has_segments and state.durable_slot < slot
         self._named_slot = await self._name_and_trim(name)
         self._has_old_checkpoints.set()
-        if self._checkpoint == (name, checkpoint):
+        if self._checkpoint == (name, checkpoint) and not is_ahead:
             self._checkpoint = None
 
     async def _delete_old_checkpoints(self) -> None:
