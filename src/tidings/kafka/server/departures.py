@@ -3,8 +3,8 @@
 import asyncio
 from collections import deque
 
-CLOSED_AT_ONCE = 100
-"""The number of connections closed per iteration."""
+CLOSED_AT_ONCE = 20
+"""The number of connections closed per iteration. A request waits for about five iterations."""
 
 
 class Departures:
