@@ -1,4 +1,4 @@
-/* Folding the usual appends of a submission, compiled: see append_fast_path.py.
+/* Folding and measuring the usual appends of a submission, compiled: see append_fast_path.py.
  *
  * It has only the case in which every rule of `fold.appends` says yes. Whatever else there is, it
  * leaves to that, before anything has changed: a refusal, a repeated batch, a transaction, the first
@@ -10,7 +10,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define VERSION 2 /* append_fast_path.py takes no other */
+#define VERSION 3 /* append_fast_path.py takes no other */
 #define RECORD_COUNT_MAX INT32_MAX
 #define SEQUENCE_MAX INT32_MAX
 
@@ -280,6 +280,44 @@ static PyObject *fold_usual(PyObject *module, PyObject *args)
     return Py_BuildValue("nL", place - start, (long long)fold.size_bytes);
 }
 
+/* Return the size of a batch's topic name in UTF-8; -1 if it has none. */
+static Py_ssize_t topic_bytes(const Batch *batch)
+{
+    Py_ssize_t size;
+    PyObject *topic = PyTuple_GetItem(batch->name, 0);
+    return topic == NULL || PyUnicode_AsUTF8AndSize(topic, &size) == NULL ? -1 : size;
+}
+
+static PyObject *sum_usual(PyObject *module, PyObject *const *args, Py_ssize_t count)
+{
+    Number size_max;
+    (void)module;
+    if (count != 2 || !PyList_Check(args[0]) || !is_number(args[1], &size_max))
+        return PyErr_Format(PyExc_TypeError, "expected (operations: list, batch_bytes_max: int)");
+    long long batches = 0, records = 0, batch_bytes = 0, name_bytes = 0;
+    PyObject *others = PyList_New(0);
+    for (Py_ssize_t place = 0; others != NULL && place < PyList_Size(args[0]); place++) {
+        Batch batch;
+        PyObject *operation = PyList_GetItem(args[0], place);
+        bool is_small = is_plain(operation, &batch) && batch.size_bytes <= size_max.value;
+        Py_ssize_t name_size = is_small ? topic_bytes(&batch) : -1;
+        if (name_size < 0) {
+            /* The caller sees what it makes of a value of another type than declared. */
+            PyErr_Clear();
+            if (PyList_Append(others, operation) != 0)
+                Py_CLEAR(others);
+            continue;
+        }
+        batches++;
+        records += batch.count.value;
+        batch_bytes += batch.size_bytes;
+        name_bytes += name_size;
+    }
+    return others == NULL
+        ? NULL
+        : Py_BuildValue("LLLLN", batches, records, batch_bytes, name_bytes, others);
+}
+
 /* Take the classes whose objects are read and made; each has its fields in slots. */
 static PyObject *learn(PyObject *module, PyObject *args)
 {
@@ -310,6 +348,7 @@ static PyObject *learn(PyObject *module, PyObject *args)
 
 static PyMethodDef methods[] = {
     {"fold_usual", fold_usual, METH_VARARGS, "See append_fast_path.py."},
+    {"sum_usual", (PyCFunction)(void (*)(void))sum_usual, METH_FASTCALL, "See append_fast_path.py."},
     {"learn", learn, METH_VARARGS, "See append_fast_path.py."},
     {NULL, NULL, 0, NULL},
 };

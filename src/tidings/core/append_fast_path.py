@@ -1,4 +1,4 @@
-"""An optional compiled fast path for applying a submission's ordinary appends.
+"""An optional compiled fast path for applying and measuring ordinary appends.
 
 A broker folds every batch of its cluster, and most of that time goes to `fold.appends`. Nearly
 every batch is its producer's next one, for a partition that already has records. `_fold.c` handles
@@ -17,7 +17,7 @@ from tidings.core.topics import Topic
 from tidings.crc import Checksum
 from tidings.types import Slot, TopicPartition
 
-_NATIVE_VERSION = 2
+_NATIVE_VERSION = 3
 """The version of `_fold.c` that this module requires."""
 
 
@@ -44,20 +44,39 @@ class FoldAppends(Protocol):
         """
 
 
-def _compiled() -> FoldAppends | None:
+class SumAppends(Protocol):
+    """Adds up the ordinary appends among some operations, and leaves the others to the caller."""
+
+    def __call__(
+        self, operations: list[Operation], batch_bytes_max: int, /
+    ) -> tuple[int, int, int, int, list[Operation]]:
+        """Return the totals of batches, records, batch bytes and topic name bytes, and the others.
+
+        An ordinary append has no transaction, and an inline batch of up to `batch_bytes_max`.
+        """
+
+
+def sum_none(
+    operations: list[Operation], _batch_bytes_max: int, /
+) -> tuple[int, int, int, int, list[Operation]]:
+    """The `SumAppends` without compiled code, which leaves all operations to the caller."""
+    return 0, 0, 0, 0, operations
+
+
+def _compiled() -> tuple[FoldAppends | None, SumAppends]:
     try:
         from tidings.core import _fold  # noqa: PLC0415 -- not everywhere
     except ImportError:
-        return None
+        return None, sum_none
     if _fold.VERSION != _NATIVE_VERSION:
-        return None
+        return None, sum_none
     classes = (
         *(Append, Inline, InEntry, IndexEntry, Isolation, Partition, Placed, PlacedBatch),
         *(Producer, ProducerStamp, Producers, Topic),
     )
     _fold.learn({kind.__name__: kind for kind in classes}, REMEMBERED_BATCHES)
-    return _fold.fold_usual
+    return _fold.fold_usual, _fold.sum_usual
 
 
-fold_usual = _compiled()
-"""The compiled function, or None."""
+fold_usual, sum_usual = _compiled()
+"""The compiled functions, or None and `sum_none`."""

@@ -107,7 +107,7 @@ COMPRESSED_ON_LOOP_BYTES_MAX = 256 * 1024
 class DecompressionBudget:
     """The decompression budget that all batches of one request share."""
 
-    __slots__ = ("bytes_left", "compressed_bytes_max", "is_on_loop")
+    __slots__ = ("bytes_left", "is_on_loop", "request_bytes")
 
     def __init__(
         self, decompressed_bytes_max: int = DECOMPRESSED_BYTES_MAX, *, is_on_loop: bool = False
@@ -115,8 +115,8 @@ class DecompressionBudget:
         """With `is_on_loop`, work that would block the event loop raises `TooSlowForLoop`."""
         self.bytes_left = decompressed_bytes_max
         self.is_on_loop = is_on_loop
-        self.compressed_bytes_max = COMPRESSED_ON_LOOP_BYTES_MAX
-        """The largest compressed batch that is validated on the event loop."""
+        self.request_bytes = 0
+        """The size of the request, if each of its compressed batches counts as that large."""
 
     def decompress(self, code: int, data: bytes, record_count: int) -> memoryview:
         """Return the decompressed records of a batch. `code` is a `Compression` value.
@@ -126,7 +126,8 @@ class DecompressionBudget:
             TooManyBytes: The records exceed the budget.
             TooSlowForLoop: The work is too slow for the event loop.
         """
-        if self.is_on_loop and code and len(data) > self.compressed_bytes_max:
+        size_bytes = self.request_bytes or len(data)
+        if self.is_on_loop and code and size_bytes > COMPRESSED_ON_LOOP_BYTES_MAX:
             raise TooSlowForLoop
         try:
             records = decompress_strictly(code, memoryview(data)[HEADER_BYTES:], self.bytes_left)

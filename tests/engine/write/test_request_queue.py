@@ -29,7 +29,7 @@ CLAIM = InTransaction("t", 0, 0)
 
 
 def request_of(*operations: Operation, sender: str = "") -> Request:
-    sizes = sizes_of(operations, INLINE_BYTES_MAX)
+    sizes = sizes_of(list(operations), INLINE_BYTES_MAX)
     senders = [sender] * len(operations)
     return Request(list(operations), None, sizes, sizes.has_large_batch, 0, senders, 0.0)
 

@@ -5,8 +5,9 @@ import random
 
 import pytest
 
-from tidings.core.entry import Append, Entry, Inline, Submission
-from tidings.core.results import Placed
+from tidings.core.append_fast_path import sum_none, sum_usual
+from tidings.core.entry import Append, DeleteTopic, Entry, InBlob, Inline, Submission
+from tidings.core.results import Done, Placed, Reason, Refused
 from tidings.deployment.registrations import Registration
 from tidings.engine.write.gossip import incarnation_of
 from tidings.kafka.cluster.metrics import families
@@ -97,3 +98,26 @@ def test_appended_records_are_counted_only_by_the_publisher(publisher: str, coun
     metrics.observe(Slot(0), entry, [(submission, [Placed(Offset(0))])])
     by_name = {family.name: family for family in metrics.families()}
     assert samples(by_name, "tidings_appended_records_total") == [Sample(count)]
+
+
+@pytest.mark.parametrize("sum_appends", [sum_usual, sum_none], ids=["fastest", "Python"])
+def test_only_appended_batches_are_counted(monkeypatch, sum_appends) -> None:
+    monkeypatch.setattr("tidings.kafka.metrics.appends.sum_usual", sum_appends)
+    name, placed, refused = TopicPartition("news", 0), Placed(Offset(0)), Refused(Reason.FENCED)
+    small, in_blob = Append(name, 3, Inline(b"batch")), Append(name, 20, InBlob("blob", 0, 700))
+    applied = [
+        (Submission("n2/nonce.0", 1, Slot(9), operations), results)
+        for operations, results in [
+            ([small, small, in_blob], [placed] * 3),
+            ([in_blob, small, DeleteTopic("old")], [refused, placed, Done()]),
+            ([small], [refused]),
+            ([small], None),
+            ([], []),
+        ]
+    ]
+    metrics = AppendMetrics("n1")
+    metrics.observe(Slot(0), Entry(incarnation_of("n1", "nonce"), 0, []), applied)
+    by_name = {family.name: family for family in metrics.families()}
+    assert samples(by_name, "tidings_appended_records_total") == [Sample(29)]
+    assert samples(by_name, "tidings_appended_bytes_total") == [Sample(715)]
+    assert [sample.value for sample in samples(by_name, "tidings_publish_batches")][-2:] == [4, 1]

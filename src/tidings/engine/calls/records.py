@@ -4,6 +4,8 @@ import asyncio
 import math
 from collections.abc import Hashable, Sequence
 from collections.abc import Set as AbstractSet
+from operator import countOf
+from typing import Any
 
 import msgspec
 from msgspec.structs import replace
@@ -135,9 +137,11 @@ class RecordCalls(Calls):
         Raises:
             InvalidRequest, Unavailable: See `append_all`, if the reason is known immediately.
         """
-        operations: list[Operation] = [*additions]
-        for batch in batches:
-            operations.append(batch if isinstance(batch, Append) else self._append_of(batch))  # noqa: PERF401 -- faster
+        operations: list[Any] = [*additions, *batches]
+        if countOf(map(type, batches), Append) < len(batches):
+            operations[len(additions) :] = [
+                batch if isinstance(batch, Append) else self._append_of(batch) for batch in batches
+            ]
         return self._submitter.submit_soon(operations, senders, timeout_s)
 
     @property

@@ -34,6 +34,7 @@ late, so a node may publish before it has folded all earlier entries.
 
 import asyncio
 import logging
+import math
 import random
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -194,16 +195,20 @@ class Publisher:
     async def run(self) -> None:
         """Publish until cancelled."""
         await self._journal.recovered.wait()
+        paused_until_s = -math.inf
         while True:
             await self._wakeup.wait()
+            # The pause has usually ended by now, unless the node is busy, and then needs no timer.
+            if (pause_s := paused_until_s - self._loop.time()) > 0:
+                await asyncio.sleep(pause_s)
             self._wakeup.clear()
             if self._settings.gather_operations > 1:
                 await self._linger()
             started = self._loop.time()
             if await self._publish() and (self._settings.linger_s or self._has_rivals):
-                linger_s = started + self._settings.linger_s - self._loop.time()
-                if (pause_s := max(linger_s, self._courtesy_s())) > 0:
-                    await asyncio.sleep(pause_s)
+                paused_until_s = max(
+                    started + self._settings.linger_s, self._loop.time() + self._courtesy_s()
+                )
 
     async def _linger(self) -> None:
         """Wait until enough operations are queued, or the oldest one has waited long enough."""

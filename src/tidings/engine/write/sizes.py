@@ -1,9 +1,8 @@
 """Calculates the size of operations in the queue, and in an entry with or without records."""
 
-from collections.abc import Sequence
-
 import msgspec
 
+from tidings.core.append_fast_path import sum_usual
 from tidings.core.entry import OPERATION_BYTES, Append, Inline, Operation, operation_size
 
 BLOB_PLACE_BYTES = 128
@@ -29,26 +28,19 @@ class Sizes(msgspec.Struct, frozen=True, gc=False):
     """Whether any batch is too large for an entry."""
 
 
-def sizes_of(operations: Sequence[Operation], inline_bytes_max: int) -> Sizes:
+def sizes_of(operations: list[Operation], inline_bytes_max: int) -> Sizes:
     """Return the sizes of operations. Batches above `inline_bytes_max` go into a blob."""
-    other_bytes = batch_bytes = saved_bytes = 0
-    batch_count = len(operations)
-    has_large_batch = False
-    for operation in operations:
-        if type(operation) is not Append or type(payload := operation.payload) is not Inline:
-            other_bytes += operation_size(operation)
-            batch_count -= 1
-            continue
-        size = len(payload.data)
-        batch_bytes += size
-        if operation.transaction is None and (topic := operation.partition.topic).isascii():
-            # What `operation_size` adds for the topic, without its three calls.
-            other_bytes += len(topic)
-        else:
-            other_bytes += operation_size(operation) - OPERATION_BYTES - size
-        if size > inline_bytes_max:
-            has_large_batch = True
-            saved_bytes += size - BLOB_PLACE_BYTES
-    other_bytes += batch_count * OPERATION_BYTES
-    total, bare = other_bytes + batch_bytes, other_bytes + batch_count * BLOB_PLACE_BYTES
+    batch_count, _, batch_bytes, name_bytes, others = sum_usual(operations, inline_bytes_max)
+    total = batch_count * OPERATION_BYTES + name_bytes + batch_bytes
+    saved_bytes, has_large_batch = 0, False
+    for operation in others:
+        total += operation_size(operation)
+        if type(operation) is Append and type(operation.payload) is Inline:
+            size = len(operation.payload.data)
+            batch_count += 1
+            batch_bytes += size
+            if size > inline_bytes_max:
+                has_large_batch = True
+                saved_bytes += size - BLOB_PLACE_BYTES
+    bare = total - batch_bytes + batch_count * BLOB_PLACE_BYTES
     return Sizes(total, total - saved_bytes, bare, has_large_batch)

@@ -24,6 +24,7 @@
 #define TOPIC_ID_BYTES 16
 #define NULL_LENGTH (-1)
 #define BAD_LENGTH (-2)
+#define COPIED_BYTES_MAX 1024 /* up to this size, a copy is cheaper than a memoryview */
 
 /* Positions in the header of a record batch. */
 enum {
@@ -145,12 +146,22 @@ static PyObject *read_plan(Reader *in, PyObject *plans)
     return plan;
 }
 
+/* Whether an integer has this value. `PyLong_AsLongLong` is slow for more than 30 bits. */
+static inline bool equals(PyObject *integer, int64_t value)
+{
+    int overflow;
+    return PyLong_AsLongLongAndOverflow(integer, &overflow) == value && !overflow;
+}
+
 static bool has_right_checksum(const uint8_t *batch, int64_t size)
 {
-    PyObject *view = PyMemoryView_FromMemory((char *)batch + ATTRIBUTES, size - ATTRIBUTES, PyBUF_READ);
-    PyObject *sum = view == NULL ? NULL : PyObject_CallFunctionObjArgs(crc32c, view, NULL);
-    bool is_right = sum != NULL && PyLong_AsLongLong(sum) == (uint32_t)number_at(batch + CRC, 4);
-    Py_XDECREF(view);
+    char *start = (char *)batch + ATTRIBUTES;
+    PyObject *covered = size <= COPIED_BYTES_MAX
+        ? PyBytes_FromStringAndSize(start, size - ATTRIBUTES)
+        : PyMemoryView_FromMemory(start, size - ATTRIBUTES, PyBUF_READ);
+    PyObject *sum = covered == NULL ? NULL : PyObject_CallFunctionObjArgs(crc32c, covered, NULL);
+    bool is_right = sum != NULL && equals(sum, (uint32_t)number_at(batch + CRC, 4));
+    Py_XDECREF(covered);
     Py_XDECREF(sum);
     return is_right;
 }
@@ -162,7 +173,7 @@ static bool has_valid_records(const uint8_t *batch, PyObject *data, PyObject *li
         integer_at(batch + RECORD_COUNT, 4), integer_at(batch + BASE_TIMESTAMP, 8), Py_NewRef(limits));
     bool is_valid = walked != NULL && PyTuple_GetItem(walked, 2) == Py_None
         && PyTuple_GetItem(walked, 1) == Py_True
-        && PyLong_AsLongLong(PyTuple_GetItem(walked, 0)) == number_at(batch + MAX_TIMESTAMP, 8);
+        && equals(PyTuple_GetItem(walked, 0), number_at(batch + MAX_TIMESTAMP, 8));
     Py_XDECREF(walked);
     return is_valid;
 }

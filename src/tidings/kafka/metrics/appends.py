@@ -4,9 +4,12 @@ In a cluster every broker folds all entries, but counts only its own, so the cou
 add up.
 """
 
+import sys
 from collections.abc import Iterator
+from operator import countOf
 
-from tidings.core.entry import Append, Entry, Inline
+from tidings.core.append_fast_path import sum_usual
+from tidings.core.entry import Append, Entry, Inline, Operation
 from tidings.core.results import Placed
 from tidings.core.state import Applied
 from tidings.engine.write.gossip import node_of
@@ -34,18 +37,26 @@ class AppendMetrics:
             if node_of(entry.publisher) != self._node_id:
                 return
             self._incarnation = entry.publisher
-        batches = records = size_bytes = 0
+        placed: list[Operation] = []
         for submission, results in applied:
-            operations = submission.operations
-            for position, result in enumerate(results or ()):
-                if type(result) is Placed and type(operation := operations[position]) is Append:
-                    payload = operation.payload
-                    batches += 1
-                    records += operation.record_count
-                    if isinstance(payload, Inline):
-                        size_bytes += len(payload.data)
-                    else:
-                        size_bytes += payload.size_bytes
+            count = countOf(map(type, results), Placed) if results else 0
+            if count == len(submission.operations):
+                placed += submission.operations
+            elif count and results:
+                pairs = zip(submission.operations, results, strict=True)
+                placed += [operation for operation, result in pairs if type(result) is Placed]
+        if not placed:
+            return
+        batches, records, size_bytes, _, others = sum_usual(placed, sys.maxsize)
+        for operation in others:
+            if type(operation) is Append:
+                payload = operation.payload
+                batches += 1
+                records += operation.record_count
+                if isinstance(payload, Inline):
+                    size_bytes += len(payload.data)
+                else:
+                    size_bytes += payload.size_bytes
         if batches:
             self._batches.observe(batches)
             self._records += records

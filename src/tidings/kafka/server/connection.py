@@ -203,13 +203,13 @@ class Connection(asyncio.Protocol):
             and not (self._state or self._received_bytes or self._unsent_bytes)
             and self._silence is None
             and (frame := self._frames.single_frame(data))
-            and not self._connections.is_full
             and self._join_round(frame)
         ):
             size_bytes = len(data)
             self._received_bytes += size_bytes
-            self._connections.hold(size_bytes)
             self._last_s = self._loop.time()
+            if self._connections.hold(size_bytes):
+                self._read_if_room()
             return
         if self._state >= _CLOSING:
             return
@@ -392,19 +392,18 @@ class Connection(asyncio.Protocol):
             self._broker.log.successors.note_first(self._turn, self._opened)
         slot = PendingResponse(_PRODUCE, SIZE_BYTES + len(frame))
         try:
-            has_joined = (
+            if (
                 self._connections.is_ready
                 and (not self._slots or self._may_follow(_PRODUCE))
                 and self._request_handler.allows_rounds(broker, peer)
                 and self._rounds.join(broker, peer, frame, self, slot)
-            )
+            ):
+                self._slots.append(slot)
+                return True
         except Exception:
             # This may run while a round is being completed, and must not fail its other requests.
             logger.exception("a produce request could not join a round, and is handled alone")
-            return False
-        if has_joined:
-            self._slots.append(slot)
-        return has_joined
+        return False
 
     def _may_begin(self, pending: Pending) -> bool:
         if not self._connections.is_ready and pending.api.key != API_VERSIONS_KEY:

@@ -227,9 +227,10 @@ class Connections:
         if not self._open and not self._departed:
             self._nobody.set()
 
-    def hold(self, size: int) -> None:
-        """Add `size` bytes to the memory usage."""
+    def hold(self, size: int) -> bool:
+        """Add `size` bytes to the memory usage, and return `is_full`."""
         self._held_bytes += size
+        return self._held_bytes > self._settings.memory_bytes_max
 
     def release(self, size: int) -> None:
         """Subtract `size` bytes from the memory usage, undoing a `hold`."""

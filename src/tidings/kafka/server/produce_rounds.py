@@ -36,7 +36,6 @@ from tidings.protocol.wire.codec import PRODUCE_KEY, Buffers, Encoded, Prefix
 from tidings.protocol.wire.framing import SIZE_BYTES
 from tidings.protocol.wire.produce_response import FLEXIBLE_FROM
 from tidings.topics.append_rules import (
-    COMPRESSED_ON_LOOP_BYTES_MAX,
     AppendRules,
     DecompressionBudget,
     TooSlowForLoop,
@@ -206,8 +205,7 @@ class ProduceRounds:
         begun_s = broker.holds.now_s() if is_large or plans.has_quotas else 0.0
         # The compressed batches of a large request go to a thread. Starting with them here would
         # be wasted.
-        is_small = size_bytes <= COMPRESSED_ON_LOOP_BYTES_MAX
-        self._room.compressed_bytes_max = COMPRESSED_ON_LOOP_BYTES_MAX if is_small else 0
+        self._room.request_bytes = size_bytes
         try:
             request = produce_codec.read(frame, plans)
         except TooSlowForLoop:
@@ -239,8 +237,11 @@ class ProduceRounds:
         current.size_bytes += size_bytes
         if is_large:
             broker.holds.note(_PRODUCE.module, broker.holds.now_s() - begun_s)
-        is_full = current.size_bytes > ROUND_BYTES_MAX or len(current.appends) >= ROUND_BATCHES_MAX
-        if is_alone or is_full:
+        if (
+            is_alone
+            or current.size_bytes > ROUND_BYTES_MAX
+            or len(current.appends) >= ROUND_BATCHES_MAX
+        ):
             self.end_round()
         return True
 
@@ -312,9 +313,9 @@ def _responses(
     responses: list[tuple[Requester, object, Buffers]] = []
     start = size_bytes = 0
     for request, requester, ticket, charging in members:
-        end = start + len(request.appends)
         data = respond(request, outcomes, start, partitions)
         if data is None:
+            end = start + len(request.appends)
             pairs = zip(request.appends, outcomes[start:end], strict=True)
             results = list(starmap(partial(result_of, broker, request.version), pairs))
             data = produce_codec.response_with(request, results)
@@ -325,7 +326,7 @@ def _responses(
         responses.append((requester, ticket, buffers))
         # A throttle time does not change the size.
         size_bytes += len(data)
-        start = end
+        start += len(request.appends)
     return responses, size_bytes
 
 

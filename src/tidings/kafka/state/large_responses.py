@@ -25,7 +25,7 @@ class Memory(Protocol):
     def answer_bytes_max(self) -> int:
         """The recommended maximum size of a response."""
 
-    def hold(self, size: int) -> None:
+    def hold(self, size: int) -> object:
         """Add `size` bytes to the memory usage."""
 
     def release(self, size: int) -> None:

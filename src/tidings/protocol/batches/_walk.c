@@ -131,10 +131,15 @@ static PyObject *listed(const Faults *faults)
     return list;
 }
 
-/* Convert an argument; false after an error. A format string would take longer than a small batch. */
+/* Convert an argument; false after an error. A format string would take longer than a small batch,
+ * and `PyLong_AsLongLong` takes five times as long for a timestamp. */
 static inline bool parse_integer(PyObject *argument, long long *value)
 {
-    return (*value = PyLong_AsLongLong(argument)) != -1 || !PyErr_Occurred();
+    int overflow;
+    *value = PyLong_AsLongLongAndOverflow(argument, &overflow);
+    if (overflow)
+        PyErr_SetString(PyExc_OverflowError, "an argument has more than 64 bits");
+    return *value != -1 || !PyErr_Occurred();
 }
 
 static PyObject *walk_records(PyObject *module, PyObject *const *args, Py_ssize_t arg_count)

@@ -158,6 +158,8 @@ class Connections:
         self._rng = rng
         self._tasks = tasks
         self._timeout_s = timeout_s
+        # Cached, because Python 3.11 makes a `getpid` system call on every lookup.
+        self._loop = asyncio.get_running_loop()
         self._permits = asyncio.Semaphore(count_max)
         # One connection is reserved for reads, which also notice a new primary.
         self._write_permits = asyncio.Semaphore(max(count_max - 1, 1))
@@ -214,7 +216,7 @@ class Connections:
             Unavailable: The server refused it, or it was never sent.
             Indeterminate: Its outcome is unknown.
         """
-        outcome: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+        outcome: asyncio.Future[T] = self._loop.create_future()
         is_sent = False
         try:
             async with asyncio.timeout(self._timeout_s):
@@ -266,7 +268,7 @@ class Connections:
     ) -> None:
         """Run a call to completion, even if its caller was cancelled."""
         watching: list[asyncio.Task[None]] = []
-        overdue = asyncio.get_running_loop().call_later(
+        overdue = self._loop.call_later(
             min(max(OVERDUE_S, size_bytes / SLOW_LINK_BYTES_PER_S), self._timeout_s),
             lambda: watching.append(self._tasks.create_task(self._close_if_lost(session))),
         )
@@ -318,7 +320,7 @@ class Connections:
             session = self._idle.pop()
             if session.connection.is_closed():
                 continue
-            idle_s = asyncio.get_running_loop().time() - session.used_at
+            idle_s = self._loop.time() - session.used_at
             is_recent = idle_s <= IDLE_S and session.doubt_count == self._servers.doubt_count
             if is_recent or await session.responds():
                 return session
@@ -329,7 +331,7 @@ class Connections:
         if self._is_closed:
             session.close()
             return
-        session.used_at = asyncio.get_running_loop().time()
+        session.used_at = self._loop.time()
         session.doubt_count = self._servers.doubt_count
         self._idle.append(session)
 
