@@ -58,8 +58,8 @@ async def fill(log: Log) -> None:
     while log.state.open_page < PAGE_COUNT:
         is_third = log.state.open_page % 3 == 0
         await log.append_all([NewBatch(A, b"x"), *([NewBatch(QUIET, b"y")] if is_third else [])])
-    while log.state.durable_pages < PAGE_COUNT:
-        await asyncio.sleep(0)
+    await asyncio.sleep(0.01)
+    assert log.state.durable_pages == PAGE_COUNT
 
 
 @pytest.mark.parametrize("name", [A, QUIET])

@@ -349,9 +349,9 @@ static inline bool is_integer(PyObject *object, long long *value)
 /* Return the end of the run of appends for one topic that begins at `start`; -1 after an error. */
 static Py_ssize_t topic_end(PyObject *appends, Py_ssize_t start)
 {
-    Py_ssize_t end = start + 1;
-    for (; end < PyList_Size(appends); end++) {
-        PyObject *first = borrow(PyList_GetItem(appends, start), name_topic_id);
+    Py_ssize_t end = start + 1, count = PyList_Size(appends);
+    PyObject *first = end < count ? borrow(PyList_GetItem(appends, start), name_topic_id) : NULL;
+    for (; end < count; end++) {
         PyObject *next = first == NULL ? NULL : borrow(PyList_GetItem(appends, end), name_topic_id);
         int is_same = next == NULL ? -1 : PyObject_RichCompareBool(first, next, Py_EQ);
         if (is_same != 1)
@@ -410,7 +410,7 @@ static bool put_body(Writer *out, PyObject *appends, PyObject *outcomes, Py_ssiz
             return false;
     put_length(out, 4, topics);
     for (Py_ssize_t position = 0; position < count;) {
-        Py_ssize_t end = topic_end(appends, position);
+        Py_ssize_t end = topics == 1 ? count : topic_end(appends, position);
         if (end < 0 || !put_topic(out, PyList_GetItem(appends, position)))
             return false;
         put_length(out, 4, end - position);
