@@ -4,8 +4,9 @@ from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from itertools import groupby
 from operator import itemgetter
-from typing import NamedTuple, TypeVar
+from typing import TypeVar
 
+import msgspec
 from kio.schema.errors import ErrorCode
 
 from tidings.core.state import State
@@ -31,7 +32,7 @@ def partition_name(topic: str, number: int) -> TopicPartition:
     return TopicPartition(topic, number)
 
 
-class NamedTopic(NamedTuple):
+class NamedTopic(msgspec.Struct, frozen=True):
     """A topic reference in a request: a name or, in newer versions, an id."""
 
     name: str

@@ -4,17 +4,17 @@ import os
 import re
 import shlex
 import sys
-from dataclasses import dataclass
 from importlib.util import find_spec
 from pathlib import Path
+
+import msgspec
 
 from tidings.errors import InvalidRequest
 
 _REQUIREMENT = re.compile(r"""(?P<package>[^;]+);\s*extra == ['"](?P<extra>\w+)['"]""")
 
 
-@dataclass(frozen=True, slots=True)
-class Extra:
+class Extra(msgspec.Struct, frozen=True):
     """An extra defined in pyproject.toml, and the modules that show whether it is installed."""
 
     name: str

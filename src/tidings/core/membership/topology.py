@@ -76,7 +76,7 @@ class Status(NamedTuple):
     detail: str
 
 
-class Fitting(NamedTuple):
+class Fitting(msgspec.Struct, frozen=True):
     """The topics and tasks that a topology needs, compared with the topics that exist."""
 
     topics: dict[bytes, int]

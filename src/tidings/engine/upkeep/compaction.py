@@ -89,7 +89,7 @@ class BatchFormat(Protocol):
         """Return an empty batch that covers the same offsets as `data`."""
 
 
-class CompactionPlan(NamedTuple):
+class CompactionPlan(msgspec.Struct, frozen=True):
     """The range of a partition to compact, and the partition's state at planning time."""
 
     name: TopicPartition

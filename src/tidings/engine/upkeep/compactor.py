@@ -15,6 +15,8 @@ import asyncio
 from collections.abc import Callable
 from typing import NamedTuple
 
+import msgspec
+
 from tidings.core.extents import begin_before, compacted_part, end_of
 from tidings.core.levels import SHARED_LEVEL
 from tidings.core.pages import IndexEnd, IndexEntry, IndexPredicate, covers
@@ -43,7 +45,7 @@ class _ActiveSegment(NamedTuple):
     first: IndexEntry
 
 
-class _Cleaned(NamedTuple):
+class _Cleaned(msgspec.Struct, frozen=True):
     """The byte positions at which a partition starts and at which its compacted part ends."""
 
     start_bytes: int

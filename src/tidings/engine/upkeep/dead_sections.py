@@ -9,7 +9,7 @@ after them can be released too. Those pages then stay in the state, because they
 of other partitions.
 """
 
-from typing import NamedTuple
+import msgspec
 
 from tidings.core.pages import Section, SectionRef, Spine, covers, stored_size
 from tidings.engine.journal import Journal
@@ -24,7 +24,7 @@ PAGES_MAX = 200
 """The maximum number of pages read per search. The next search resumes where this one stopped."""
 
 
-class SectionLocation(NamedTuple):
+class SectionLocation(msgspec.Struct, frozen=True):
     """The page that contains a section, and the section's end offset."""
 
     page: int | None
@@ -34,7 +34,7 @@ class SectionLocation(NamedTuple):
     """See `pages.stored_size`; `UNKNOWN_SIZE` if the page cannot be read."""
 
 
-class _Progress(NamedTuple):
+class _Progress(msgspec.Struct, frozen=True):
     """The section at `offset` is in one of the `unreadable` pages, or in `page` or a later one."""
 
     offset: Offset

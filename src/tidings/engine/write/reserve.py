@@ -11,7 +11,8 @@ import asyncio
 import logging
 from collections.abc import Iterable
 from functools import cached_property
-from typing import NamedTuple
+
+import msgspec
 
 from tidings.core.entry import Operation
 from tidings.core.space import Space
@@ -46,7 +47,7 @@ _REFUSED = (
 """The kinds of operations that are rejected at each degree of shortage."""
 
 
-class _Shortfall(NamedTuple):
+class _Shortfall(msgspec.Struct, frozen=True):
     place: str
     remedy: str
 

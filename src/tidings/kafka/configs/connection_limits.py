@@ -2,7 +2,8 @@
 
 from collections.abc import Mapping
 from ipaddress import ip_address
-from typing import NamedTuple
+
+import msgspec
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.config_type import split_list
@@ -10,7 +11,7 @@ from tidings.inputs.config_type import split_list
 _LOCALHOST = ("127.0.0.1", "::1")
 
 
-class ConnectionLimits(NamedTuple):
+class ConnectionLimits(msgspec.Struct, frozen=True):
     """The effective values of `max.connections` and the related configs."""
 
     total: int

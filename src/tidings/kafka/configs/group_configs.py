@@ -5,7 +5,8 @@ settings.
 """
 
 from collections.abc import Mapping
-from typing import NamedTuple
+
+import msgspec
 
 from tidings.core.sharing import SharingRules
 from tidings.engine.log import Log
@@ -222,7 +223,7 @@ def defaults_of_groups(settings: BrokerSettings) -> dict[str, str]:
     return defaults
 
 
-class GroupSettings(NamedTuple):
+class GroupSettings(msgspec.Struct, frozen=True):
     """The effective settings of a group."""
 
     consumer_session_timeout_ms: int

@@ -15,6 +15,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
+import msgspec
+
 from tidings.core.groups import Committed, Group
 from tidings.engine.log import Log, NewBatch
 from tidings.errors import Corrupt, TidingsError
@@ -50,7 +52,7 @@ READ_BYTES = 256 * 1024
 _Record = tuple[bytes, bytes | None]
 
 
-class _Target(NamedTuple):
+class _Target(msgspec.Struct, frozen=True):
     """The topic as the mirror found it. If any of this changes, the mirror reads it again."""
 
     topic_id: bytes

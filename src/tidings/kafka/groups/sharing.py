@@ -9,6 +9,7 @@ import logging
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from typing import NamedTuple
 
+import msgspec
 from kio.schema.errors import ErrorCode
 
 from tidings.core.isolation import AbortedTransaction
@@ -60,7 +61,7 @@ class FetchLimits(NamedTuple):
     """Whether `records_max` is a strict limit; otherwise batches are delivered whole."""
 
 
-class FetchedShare(NamedTuple):
+class FetchedShare(msgspec.Struct, frozen=True):
     """The result of a ShareFetch for one partition."""
 
     error: ErrorCode = ErrorCode.none

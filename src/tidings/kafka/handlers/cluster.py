@@ -8,8 +8,9 @@ DescribeTopicPartitions returns topics by name, a limited number of partitions a
 cursor for the next request (KIP-966).
 """
 
-from typing import Any, NamedTuple
+from typing import Any
 
+import msgspec
 from kio.schema.errors import ErrorCode
 
 from tidings.core.topics import Topic
@@ -74,7 +75,7 @@ def _wrong_endpoint(endpoint_type: int) -> Values:
     }
 
 
-class _Place(NamedTuple):
+class _Place(msgspec.Struct, frozen=True):
     """The sort key of a partition in DescribeTopicPartitions."""
 
     topic: str

@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator,
 from enum import IntEnum
 from typing import Any, NamedTuple
 
+import msgspec
 from kio.schema.errors import ErrorCode
 
 from tidings.core.topics import Topic
@@ -373,7 +374,7 @@ _Changes = dict[str, str | None]
 """Maps config names to new values; None removes a config."""
 
 
-class _Table(NamedTuple):
+class _Table(msgspec.Struct, frozen=True):
     """The configs that a resource type supports."""
 
     rows: Mapping[str, Config]

@@ -20,8 +20,8 @@ import asyncio
 from bisect import bisect_left
 from collections.abc import AsyncIterator, Container, Sequence
 from contextlib import asynccontextmanager
-from typing import NamedTuple
 
+import msgspec
 from kio.schema.errors import ErrorCode
 
 from tidings.engine.log import Log
@@ -76,7 +76,7 @@ So its requests wait for all of their reads.
 """
 
 
-class _Turn(NamedTuple):
+class _Turn(msgspec.Struct, frozen=True):
     """The state of one Fetch request: its partitions, their read order, and the limits."""
 
     context: Context

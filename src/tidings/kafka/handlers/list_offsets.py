@@ -13,8 +13,9 @@ offset.
 """
 
 from collections.abc import AsyncIterator, Container, Iterable
-from typing import Any, NamedTuple
+from typing import Any
 
+import msgspec
 from kio.schema.errors import ErrorCode
 
 from tidings.engine.log import Log
@@ -86,7 +87,7 @@ async def _named_twice(topics: Iterable[Entity]) -> set[tuple[str, int]]:
     return duplicates
 
 
-class _Query(NamedTuple):
+class _Query(msgspec.Struct, frozen=True):
     """The state that all partitions of a request share."""
 
     broker: Broker

@@ -14,6 +14,7 @@ from functools import partial
 from itertools import islice
 from typing import NamedTuple, TypeVar
 
+import msgspec
 from kio.schema.errors import ErrorCode
 
 from tidings.core.entry import Append, InTransaction, ProducerStamp
@@ -110,7 +111,7 @@ _INTERNAL_TOPIC = Refusal(
 _TAKEN_OVER = Refusal(ErrorCode.not_leader_or_follower, TAKEN_OVER)
 
 
-class PartitionRecords(NamedTuple):
+class PartitionRecords(msgspec.Struct, frozen=True):
     """The records for one partition in a request."""
 
     topic: NamedTopic

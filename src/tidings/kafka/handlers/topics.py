@@ -24,8 +24,9 @@ import uuid
 from collections.abc import Container, Iterable, Mapping, Sequence
 from functools import partial
 from types import SimpleNamespace
-from typing import Any, NamedTuple
+from typing import Any
 
+import msgspec
 from kio.schema.errors import ErrorCode
 
 from tidings.core.membership.topology import InternalTopic
@@ -77,7 +78,7 @@ _NOTHING: tuple[Entity, ...] = ()
 Values = dict[str, Any]
 
 
-class _NewTopic(NamedTuple):
+class _NewTopic(msgspec.Struct, frozen=True):
     name: str
     partition_count: int
     replication_factor: int

@@ -13,7 +13,8 @@ Rules are separated by commas, and the first that matches the whole name wins:
 
 import re
 from collections.abc import Callable, Iterable, Iterator
-from typing import NamedTuple
+
+import msgspec
 
 from tidings.errors import InvalidRequest
 from tidings.protocol.security.keystores import der_value
@@ -50,7 +51,7 @@ _RULE = re.compile(
 _GROUP = re.compile(r"\\?\$(\d)|\\(.)", re.DOTALL)
 
 
-class _Value(NamedTuple):
+class _Value(msgspec.Struct, frozen=True):
     kind: int
     content: bytes
     encoded: bytes
@@ -111,7 +112,7 @@ def _number(content: bytes) -> str:
     return ".".join(map(str, [first, numbers[0] - 40 * first, *numbers[1:]]))
 
 
-class _Rule(NamedTuple):
+class _Rule(msgspec.Struct, frozen=True):
     pattern: re.Pattern[str]
     replacement: str
     """The replacement template, with group references in `re` syntax."""

@@ -11,6 +11,8 @@ import ssl
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
+import msgspec
+
 from tidings.kafka.broker import Broker
 from tidings.kafka.server.listeners import Listening
 from tidings.kafka.server.rejection_log import RejectionLog
@@ -28,7 +30,7 @@ Admits = Callable[[Client], bool]
 """Returns whether a user who has logged in may use a service."""
 
 
-class WebAddress(NamedTuple):
+class WebAddress(msgspec.Struct, frozen=True):
     """The address of an HTTP service."""
 
     host: str

@@ -10,6 +10,8 @@ import struct
 from collections.abc import Iterator
 from typing import NamedTuple
 
+import msgspec
+
 from tidings.errors import InvalidRequest
 from tidings.system import extras
 
@@ -25,7 +27,7 @@ _TRUSTED, _KEY = 2, 1
 _DIGEST_BYTES = 20
 
 
-class Keystore(NamedTuple):
+class Keystore(msgspec.Struct, frozen=True):
     """The contents of a keystore."""
 
     certificates: tuple[bytes, ...]

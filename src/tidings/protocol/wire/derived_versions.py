@@ -12,6 +12,8 @@ import uuid
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
+import msgspec
+
 from tidings.protocol.schema_library import plain_dataclass
 
 _PYTHON_TYPES: Mapping[str, Any] = {
@@ -46,7 +48,7 @@ class Add(NamedTuple):
     """The name of the preceding field in the base version."""
 
 
-class Derivation(NamedTuple):
+class Derivation(msgspec.Struct, frozen=True):
     """The definition of a derived version."""
 
     base_version: int

@@ -6,7 +6,6 @@ Windows   has no positional I/O and no directory sync; translates line endings b
           default; syncs only files that are open for writing; cannot remove an open file
 """
 
-import ctypes
 import errno
 import os
 import sys
@@ -164,7 +163,7 @@ def begin_writing_back(file: int) -> None:
 
     If the system lacks this call, the next sync takes longer.
     """
-    _call("sync_file_range", ctypes.c_int64, ctypes.c_int64, ctypes.c_uint)(file, *_ALL, _BEGIN)
+    _call("sync_file_range", "c_int64", "c_int64", "c_uint")(file, *_ALL, _BEGIN)
 
 
 def punch_hole(file: int, position: int, size_bytes: int) -> None:
@@ -173,16 +172,18 @@ def punch_hole(file: int, position: int, size_bytes: int) -> None:
     If the system lacks this call, the space is freed when the file is deleted.
     """
     if size_bytes > 0:
-        punch = _call("fallocate", ctypes.c_int, ctypes.c_int64, ctypes.c_int64)
+        punch = _call("fallocate", "c_int", "c_int64", "c_int64")
         punch(file, _PUNCH_HOLE, position, size_bytes)
 
 
 @cache
-def _call(name: str, *kinds: type) -> Callable[..., object]:
+def _call(name: str, *type_names: str) -> Callable[..., object]:
     """Return a Linux system call that Python does not wrap, or a no-op if it is missing."""
+    import ctypes  # noqa: PLC0415 -- a broker starts faster without it
+
     try:
         function = getattr(ctypes.CDLL(None), name)
     except (AttributeError, OSError, TypeError):
         return lambda *_: None
-    function.argtypes = [ctypes.c_int, *kinds]
+    function.argtypes = [getattr(ctypes, type_name) for type_name in ("c_int", *type_names)]
     return function  # type: ignore[no-any-return] # ctypes makes attributes of all names
