@@ -76,7 +76,7 @@ def _wrong_endpoint(endpoint_type: int) -> Values:
 
 
 class _Place(msgspec.Struct, frozen=True):
-    """The sort key of a partition in DescribeTopicPartitions."""
+    """The position of a partition in the results of DescribeTopicPartitions."""
 
     topic: str
     partition: int

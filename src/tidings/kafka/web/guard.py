@@ -11,8 +11,6 @@ import ssl
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-import msgspec
-
 from tidings.kafka.broker import Broker
 from tidings.kafka.server.listeners import Listening
 from tidings.kafka.server.rejection_log import RejectionLog
@@ -30,7 +28,7 @@ Admits = Callable[[Client], bool]
 """Returns whether a user who has logged in may use a service."""
 
 
-class WebAddress(msgspec.Struct, frozen=True):
+class WebAddress(NamedTuple):
     """The address of an HTTP service."""
 
     host: str
