@@ -339,3 +339,19 @@ async def test_refusal_by_the_partition_has_its_log_start_offset():
         partitions = [item.responses[0].partition_responses[0] for item in responses(transport)]
         assert all(partition.error_code for partition in partitions)
         assert [partition.log_start_offset for partition in partitions] == [1, 1, -1]
+
+
+@on_virtual_time
+async def test_reading_pauses_while_requests_in_a_round_fill_the_memory():
+    request, order = produce_request(), GatedStore()
+    broker = single_broker(order=order, memory_bytes_max=4 + len(request))
+    async with connected_clients(broker) as clients:
+        order.gate.clear()
+        transports = [clients.send(request), clients.send(request)]
+        await asyncio.sleep(1)
+        assert [transport.is_paused() for transport in transports] == [False, True]
+        order.gate.set()
+        await asyncio.sleep(1)
+        assert [transport.is_paused() for transport in transports] == [False, False]
+        assert [results(transport) for transport in transports] == [[0], [1]]
+        assert clients.rounds == [2]
