@@ -23,6 +23,7 @@ from tidings.core.pages import (
     Spine,
     covers,
     decode_page,
+    decode_page_in_steps,
     decode_section,
     drop_trees,
     encode_page,
@@ -31,6 +32,7 @@ from tidings.core.pages import (
     split_page,
     step_down,
 )
+from tidings.core.steps import ENTRIES_PER_STEP, run_steps
 from tidings.errors import Corrupt
 from tidings.types import Offset, Slot
 
@@ -157,9 +159,42 @@ def test_page_survives_a_round_trip() -> None:
     )
     assert decode_page(encode_page(page)) == page
     sections = split_page(encode_page(page))
-    assert {name: decode_section(stored) for name, stored in sections.items()} == {
-        part.partition: part.section for part in page.sections
-    }
+    assert list(sections) == [A, B]
+    for part in page.sections:
+        section = decode_section(sections[part.partition])
+        assert msgspec.structs.replace(section, entries=list(section.entries)) == part.section
+
+
+@given(st.integers(1, 40), st.data())
+def test_stored_entries_behave_like_a_list(count: int, data: st.DataObject) -> None:
+    entries = [index_entry(offset) for offset in range(count)]
+    stored = decode_section(stored_section(entries)).entries
+    position, part = data.draw(st.integers(-count, count - 1)), data.draw(st.slices(count))
+    assert len(stored) == count
+    assert stored[position] == entries[position]
+    assert stored[part] == entries[part]
+
+
+def stored_section(entries: list) -> msgspec.Raw:
+    return msgspec.Raw(msgspec.msgpack.encode(Section(entries, None, None)))
+
+
+def test_entries_between_the_first_and_the_last_are_decoded_on_access() -> None:
+    first, last = index_entry(0), index_entry(2)
+    stored = decode_section(stored_section([first, "invalid", last])).entries
+    assert (stored[0], stored[-1]) == (first, last)
+    with pytest.raises(Corrupt):
+        stored[1]
+    for entries in (["invalid", last], [first, "invalid"]):
+        with pytest.raises(Corrupt):
+            decode_section(stored_section(entries))
+
+
+def test_large_section_is_decoded_in_several_steps() -> None:
+    entries = [index_entry(offset) for offset in range(3 * ENTRIES_PER_STEP + 1)]
+    page = Page(0, Slot(9), [PageSection(A, Section(entries, None, None))], [])
+    assert len(list(decode_page_in_steps(encode_page(page)))) == 3
+    assert run_steps(decode_page_in_steps(encode_page(page))) == page
 
 
 def test_invalid_page_raises_corrupt() -> None:

@@ -15,7 +15,7 @@ in compiled code, `_fold.c`. `idle_producers` finds the producers that can be fo
 - `membership` has the group state machines, and `sharing` has the share partition state machine.
 - `name_pattern` matches names with regular expressions.
 - `pages` defines the stored index; `segments` moves a page's inline records to a blob.
-  `blob_names` names both, and checkpoints.
+  `blob_names` names both, and checkpoints. `encoded_list` decodes index entries on access.
 - `extents` are the compacted part of a partition.
 - `salvage` decodes entries that contain values of the wrong type.
 - `checkpoint` stores the whole state, and `documents` frames and checks everything that is stored.

@@ -31,16 +31,19 @@ page reads.
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import Protocol
+from typing import Protocol, TypeVar
 
 import msgspec
 
 from tidings.core import documents
 from tidings.core.blob_names import page_blob
+from tidings.core.encoded_list import EncodedList
 from tidings.core.entry import NO_CHECKSUM, InBlob
 from tidings.core.steps import ENTRIES_PER_STEP, SECTION_COST, Steps
 from tidings.errors import Corrupt
 from tidings.types import Offset, Slot, TopicPartition
+
+T = TypeVar("T")
 
 MIB = 1024 * 1024
 
@@ -156,7 +159,7 @@ IndexPredicate = Callable[[IndexEnd], bool]
 class Section(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """One partition's part of a page, and its subtrees."""
 
-    entries: list[IndexEntry]
+    entries: Sequence[IndexEntry]
     """Ascending, without gaps, not empty."""
     newer: SectionRef | None
     older: SectionRef | None
@@ -251,9 +254,18 @@ class _Parts(msgspec.Struct, frozen=True, array_like=True):
     history: str = ""
 
 
+class _SectionParts(msgspec.Struct, frozen=True, array_like=True):
+    """A section whose index entries are not decoded."""
+
+    entries: list[msgspec.Raw]
+    newer: SectionRef | None
+    older: SectionRef | None
+
+
 _decoder = msgspec.msgpack.Decoder(Page)
 _parts_decoder = msgspec.msgpack.Decoder(_Parts)
-_section_decoder = msgspec.msgpack.Decoder(Section)
+_section_decoder = msgspec.msgpack.Decoder(_SectionParts)
+_entries_decoder = msgspec.msgpack.Decoder(list[IndexEntry])
 
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -315,17 +327,21 @@ def split_page(data: bytes, blob: str | None = None) -> dict[TopicPartition, msg
 def decode_page_in_steps(
     data: bytes, blob: str | None = None, *, with_sections: bool = True
 ) -> Steps[Page]:
-    """Like `decode_page`, but yield between sections. Skip them if `with_sections` is false."""
+    """Like `decode_page`, but in steps. Skip the sections if `with_sections` is false."""
     parts = documents.decode(documents.DocumentKind.PAGE, data, _parts_decoder)
     _check_name(parts, blob)
     sections: list[PageSection] = []
     since_step = 0
     for name, stored in parts.sections if with_sections else ():
-        sections.append(PageSection(name, decode_section(stored)))
-        since_step += len(sections[-1].section.entries)
-        if since_step >= ENTRIES_PER_STEP:
-            since_step = 0
-            yield
+        section = decode_section(stored)
+        entries: list[IndexEntry] = []
+        for start in range(0, len(section.entries), ENTRIES_PER_STEP):
+            entries += section.entries[start : start + ENTRIES_PER_STEP]
+            since_step += len(entries) - start
+            if since_step >= ENTRIES_PER_STEP:
+                since_step = 0
+                yield
+        sections.append(PageSection(name, Section(entries, section.newer, section.older)))
     number, end_slot, _, *others = msgspec.structs.astuple(parts)
     return Page(number, end_slot, sections, *others)
 
@@ -337,8 +353,25 @@ def _check_name(page: Page | _Parts, blob: str | None) -> None:
 
 
 def decode_section(stored: msgspec.Raw) -> Section:
-    """Decode one section from `split_page`. Raises `Corrupt` if it is invalid."""
+    """Decode one section from `split_page`. Its index entries are decoded on access.
+
+    Raises:
+        Corrupt: The section, or its first or last index entry, is invalid. Any other invalid entry
+            raises this on access.
+    """
+    parts = _decode_with(_section_decoder, stored)
+    entries = EncodedList(parts.entries, _decode_entries)
+    # The collector needs only these two, and can skip a section that fails here.
+    _first, _last = entries[:1], entries[-1:]
+    return Section(entries, parts.newer, parts.older)
+
+
+def _decode_entries(data: bytes) -> list[IndexEntry]:
+    return _decode_with(_entries_decoder, data)
+
+
+def _decode_with(decoder: "msgspec.msgpack.Decoder[T]", data: bytes | msgspec.Raw) -> T:
     try:
-        return _section_decoder.decode(stored)
+        return decoder.decode(data)
     except msgspec.MsgspecError as error:
         raise Corrupt(f"section is malformed: {error}") from error

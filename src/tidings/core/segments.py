@@ -9,7 +9,7 @@ batches: a reader gets many of them with one read.
 """
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
@@ -66,7 +66,7 @@ class SegmentMove:
             self._stored = replace(self._page, sections=self._sections)
         return self._stored
 
-    def _move(self, entries: list[IndexEntry]) -> None:
+    def _move(self, entries: Sequence[IndexEntry]) -> None:
         name, position, moved = self._name, self._position, self._entries
         for entry in entries:
             where = entry.where

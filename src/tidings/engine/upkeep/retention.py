@@ -20,6 +20,7 @@ import msgspec
 
 from tidings.core.entry import DeleteRecords, Operation
 from tidings.core.pages import IndexEntry, IndexPredicate
+from tidings.core.steps import ENTRIES_PER_STEP
 from tidings.engine.journal import Journal
 from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
@@ -132,9 +133,7 @@ class Retention:
     ) -> IndexEntry | None:
         """Return the first unexpired batch between two offsets, or None."""
         while start < end:
-            entries = await self._reader.find(
-                name, due.reaches_kept(start), self._settings.fetch_batches_max
-            )
+            entries = await self._reader.find(name, due.reaches_kept(start), ENTRIES_PER_STEP)
             # The highest timestamp so far may belong to a deleted batch.
             first = next(
                 (entry for entry in entries if entry.max_timestamp_ms >= due.before_ms), None
