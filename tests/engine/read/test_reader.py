@@ -8,6 +8,7 @@ from tests.engine.upkeep.test_pages_and_checkpoints import fill_pages
 from tests.support.engine.single_node import A, WatchedBlobs, WatchedOrder, make_log, running
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.pages import IndexEntry
+from tidings.core.steps import ENTRIES_PER_STEP
 from tidings.engine.journal import Missing
 from tidings.engine.read.reader import ENTRIES_PER_TURN, Reader
 from tidings.engine.settings import Settings
@@ -130,6 +131,30 @@ async def test_search_of_cached_pages_yields_to_other_tasks() -> None:
         for _ in range(ENTRIES_PER_TURN // len(section.section.entries)):
             await reader.section(0, A)
         assert has_run.is_set()
+
+
+@on_virtual_time
+async def test_fetch_of_many_batches_yields_before_it_loads_them(monkeypatch) -> None:
+    order = WatchedOrder()
+    settings = Settings(linger_s=0, checkpoint_pages=1, index_entries_max=0)
+    log = make_log(order, WatchedBlobs(order), settings=settings)
+    locate, load, events = Reader._locate, Reader.load, []
+
+    async def noted_locate(*arguments):
+        index = await locate(*arguments)
+        asyncio.get_running_loop().call_soon(events.append, "another task")
+        return index
+
+    async def noted_load(*arguments):
+        events.append("load")
+        return await load(*arguments)
+
+    async with running(log):
+        await fill_pages(log, 3)
+        monkeypatch.setattr(Reader, "_locate", noted_locate)
+        monkeypatch.setattr(Reader, "load", noted_load)
+        assert len(await log.fetch(A, Offset(0), 10**9)) > ENTRIES_PER_STEP
+    assert events[:2] == ["another task", "load"]
 
 
 @on_virtual_time

@@ -1,6 +1,7 @@
 """Compaction: which records are kept, concurrent readers, and bounds."""
 
 import asyncio
+from collections import Counter
 
 import msgspec
 import pytest
@@ -25,6 +26,7 @@ from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import CompactRecords, InTransaction, Operation, ProducerStamp
 from tidings.core.results import Done, Result
 from tidings.engine.log import Log, NewBatch
+from tidings.engine.upkeep.compaction import Compaction
 from tidings.engine.write.lane import Lane
 from tidings.errors import OffsetOutOfRange
 from tidings.protocol.batches.record_batch import Compression
@@ -94,6 +96,31 @@ async def write_rounds(log: Log, rounds: int, *, keys: int = 5) -> dict[bytes, b
 
 async def latest_values(log: Log, name: TopicPartition = A) -> dict[bytes | None, bytes | None]:
     return {record.key: record.value for record in await read(log, name)}
+
+
+@on_virtual_time
+async def test_small_batches_are_compacted_in_short_steps(monkeypatch) -> None:
+    batches_by_turn, turn = Counter(), 0
+    left_of = Compaction._left_of
+
+    def count_turn() -> None:
+        nonlocal turn
+        turn += 1
+
+    def counted(compaction, batch):
+        if not batches_by_turn[turn]:
+            asyncio.get_running_loop().call_soon(count_turn)
+        batches_by_turn[turn] += 1
+        return left_of(compaction, batch)
+
+    monkeypatch.setattr(Compaction, "_left_of", counted)
+    log = Stores().log()
+    async with running(log):
+        await log.create_topic("a", configs=EAGER_COMPACTION)
+        await write_rounds(log, 100)
+        await asyncio.sleep(2 * ROUND_S)
+    assert batches_by_turn.total() >= 500
+    assert max(batches_by_turn.values()) <= 128
 
 
 @on_virtual_time

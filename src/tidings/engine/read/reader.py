@@ -32,6 +32,7 @@ from tidings.core.pages import (
 )
 from tidings.core.partition import Partition
 from tidings.core.rewriting import call_own_blob
+from tidings.core.steps import ENTRIES_PER_STEP
 from tidings.core.topics import Topic
 from tidings.engine.journal import Journal, Missing
 from tidings.engine.read.cache import Cache, LoadingCache
@@ -54,7 +55,7 @@ page.
 """
 
 ENTRIES_PER_TURN = 1024
-"""The number of index entries to decode before yielding to other tasks."""
+"""The number of index entries to search before yielding to other tasks."""
 
 LOGGED_LOSSES_MAX = 1000
 """The number of losses that are remembered, so that each is logged once although clients retry."""
@@ -86,7 +87,7 @@ class FoundSection(msgspec.Struct, frozen=True):
         """Return some of the entries, with locations that can be read."""
         entries = self.section.entries[start : start + count_max]
         if self.own_blob is None:
-            return entries
+            return list(entries)
         return [call_own_blob(self.own_blob, entry) for entry in entries]
 
 
@@ -148,7 +149,11 @@ class Reader:
 
         async def read() -> list[RecordBatch]:
             is_current = self.watch_validity(name, offset)
-            batches = await self._read_all(await self._locate(name, offset, next(limits)))
+            index = await self._locate(name, offset, next(limits))
+            if len(index) > ENTRIES_PER_STEP:
+                # Locating them was a step of its own.
+                await asyncio.sleep(0)
+            batches = await self._read_all(index)
             if not is_current():
                 raise Missing(
                     f"offset {offset} of {name} was compacted or deleted while it was read, before "

@@ -45,6 +45,9 @@ READ_BYTES = 1024 * 1024
 BYTES_PER_STEP = 32 * 1024
 """The number of record bytes to process before yielding to other tasks."""
 
+BATCH_COST_BYTES = 256
+"""Besides its records, a batch takes about as long to process as this many bytes."""
+
 NO_TIME_MS = -1
 """The timestamp of a batch without records."""
 
@@ -337,7 +340,7 @@ class Compaction:
                 if batch.base_offset >= end:
                     return
                 yield batch
-                examined_bytes += len(batch.data)
+                examined_bytes += len(batch.data) + BATCH_COST_BYTES
                 if examined_bytes >= BYTES_PER_STEP:
                     examined_bytes = 0
                     await asyncio.sleep(0)

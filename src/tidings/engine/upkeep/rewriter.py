@@ -30,7 +30,7 @@ from tidings.ports import BlobStore
 
 logger = logging.getLogger(__name__)
 
-BATCHES_PER_READ = 1024
+BATCHES_PER_READ = 512
 """The number of batches to copy at once. Verifying more would hold the event loop too long."""
 
 
