@@ -54,10 +54,12 @@ class MeasurementError(Exception):
     """A request to a broker failed."""
 
 
-def create_topic(address: str, topic: str, partitions: int) -> None:
+def create_topic(
+    address: str, topic: str, partitions: int, config: dict[str, str] | None = None
+) -> None:
     """Create a topic, and wait until it appears in the metadata."""
     admin = AdminClient(client_config(address))
-    (future,) = admin.create_topics([NewTopic(topic, partitions, 1)]).values()
+    (future,) = admin.create_topics([NewTopic(topic, partitions, 1, config=config or {})]).values()
     future.result(WAIT_TIMEOUT_S)
     deadline = time.perf_counter() + WAIT_TIMEOUT_S
     while time.perf_counter() < deadline:
@@ -126,13 +128,20 @@ def produce(
     return elapsed_s
 
 
-def new_producer(address: str, *, is_idempotent: bool = False, linger_ms: float = 5) -> Producer:
+def new_producer(
+    address: str,
+    *,
+    is_idempotent: bool = False,
+    linger_ms: float = 5,
+    batch_records_max: int = 10_000,
+) -> Producer:
     """Return a producer whose `poll` and `flush` raise `MeasurementError` if a record fails."""
     config = {
         **client_config(address),
         "acks": "all",
         "enable.idempotence": is_idempotent,
         "linger.ms": linger_ms,
+        "batch.num.messages": batch_records_max,
         "queue.buffering.max.messages": 1_000_000,
         "enable.metrics.push": False,
         # A callback for each of a million records would make the client the bottleneck.

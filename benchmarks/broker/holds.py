@@ -4,6 +4,7 @@ import argparse
 import json
 import subprocess
 import sys
+import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -11,12 +12,12 @@ from tempfile import TemporaryDirectory
 
 sys.path.insert(0, str(Path(__file__).parents[2]))
 
-from clients import MeasurementError
-from measures import SCENARIOS, Load, RunningBroker, warm_up
+from clients import WAIT_TIMEOUT_S, MeasurementError, create_topic, new_producer
+from measures import PARTITIONS, SCENARIOS, Figures, Load, RunningBroker, warm_up
 
 from tests.support.servers import brokers
 
-LOADS = ("connections-50", "connections-200", "end-to-end")
+LOADS = ("connections-50", "connections-200", "end-to-end", "cleanup")
 
 LIMIT_MS = 2.0
 """The goal for a step of background work."""
@@ -24,12 +25,46 @@ LIMIT_MS = 2.0
 LISTED_MS_MIN = 0.5
 """Tasks without a step of this length are not listed."""
 
+CLEANED_TOPICS = {
+    "state": {"cleanup.policy": "compact", "segment.ms": "5000"},
+    "events": {"retention.ms": "2000"},
+}
+CLEANUP_INTERVAL_MS = 1000
+CLEANUP_RATE = 4000
+CLEANUP_KEYS = 10_000
+
+
+def cleanup(broker: RunningBroker, load: Load) -> Figures:
+    """Produce single records at a steady rate to a compacted topic and to one that expires.
+
+    Their batches share index pages, so retention also leads to page rewrites.
+    """
+    for topic, config in CLEANED_TOPICS.items():
+        create_topic(broker.address, topic, PARTITIONS, config)
+    producer = new_producer(broker.address, linger_ms=0, batch_records_max=1)
+    begun_s, count = time.perf_counter(), 0
+    while (elapsed_s := time.perf_counter() - begun_s) < load.seconds:
+        while count < elapsed_s * CLEANUP_RATE:
+            for topic in CLEANED_TOPICS:
+                producer.produce(topic, bytes(100), b"%d" % (count % CLEANUP_KEYS))
+                count += 1
+        producer.poll(0.001)
+    if producer.flush(WAIT_TIMEOUT_S):
+        raise MeasurementError("the broker did not acknowledge all records")
+    return {"cleanup, records/s": count / (time.perf_counter() - begun_s)}
+
+
+ALL_SCENARIOS = {**SCENARIOS, "cleanup": cleanup}
+
 
 @contextmanager
 def _timed_broker(folder: str) -> Iterator[brokers.Broker]:
     port = brokers.free_port()
     command = [sys.executable, str(Path(__file__).with_name("timed_broker.py")), "serve"]
     command += ["--data", f"{folder}/data", f"--port={port}", "--metrics-port=0"]
+    command += ["--log-level=warning"]
+    command += [f"--retention-check-interval-ms={CLEANUP_INTERVAL_MS}"]
+    command += [f"--compaction-interval-ms={CLEANUP_INTERVAL_MS}"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         try:
             if not process.stdout.readline():
@@ -65,7 +100,7 @@ def table_of(times: Mapping[str, list[float]]) -> str:
 def main() -> None:
     """Run each load on the same broker, and print a table for it."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--scenarios", nargs="+", choices=SCENARIOS, default=LOADS)
+    parser.add_argument("--scenarios", nargs="+", choices=ALL_SCENARIOS, default=LOADS)
     parser.add_argument("--seconds", type=float, default=20)
     options = parser.parse_args()
     with TemporaryDirectory() as folder, _timed_broker(folder) as broker:
@@ -73,7 +108,7 @@ def main() -> None:
         warm_up(running, Load())
         for name in options.scenarios:
             _take_times(broker.process)
-            figures = SCENARIOS[name](running, Load(seconds=options.seconds))
+            figures = ALL_SCENARIOS[name](running, Load(seconds=options.seconds))
             for title, figure in figures.items():
                 print(f"{title}: {figure:,.1f}")
             print(f"\n{table_of(_take_times(broker.process))}\n", flush=True)
