@@ -138,7 +138,6 @@ static bool is_next(PyObject *stamp, Batch *batch)
 /* Whether an operation is an append without a transaction, of record bytes that are in it. */
 static bool is_plain(PyObject *operation, Batch *batch)
 {
-    Number expected_offset;
     if ((PyObject *)Py_TYPE(operation) != classes[Append]
         || in(Append_transaction, operation) != Py_None)
         return false;
@@ -153,18 +152,18 @@ static bool is_plain(PyObject *operation, Batch *batch)
     batch->name = in(Append_partition, operation);
     return batch->name != NULL && PyTuple_Check(batch->name)
         && is_number(in(Append_record_count, operation), &batch->count) && batch->count.value >= 1
-        && batch->count.value <= RECORD_COUNT_MAX
-        && is_number(in(Append_max_timestamp_ms, operation), &batch->time_ms)
-        && batch->time_ms.value >= -1
-        && is_number(in(Append_expected_offset, operation), &expected_offset)
-        && expected_offset.value == -1;
+        && batch->count.value <= RECORD_COUNT_MAX;
 }
 
 /* Whether an operation can be folded here; say then what is needed for that. */
 static bool is_usual(const Fold *fold, PyObject *operation, Batch *batch)
 {
-    Number end_bytes, last_offset;
-    if (!is_plain(operation, batch))
+    Number end_bytes, last_offset, expected_offset;
+    if (!is_plain(operation, batch)
+        || !is_number(in(Append_max_timestamp_ms, operation), &batch->time_ms)
+        || batch->time_ms.value < -1
+        || !is_number(in(Append_expected_offset, operation), &expected_offset)
+        || expected_offset.value != -1)
         return false;
     /* A partition that has records is of a topic that exists. */
     PyObject *partition = PyDict_GetItemWithError(fold->partitions, batch->name);

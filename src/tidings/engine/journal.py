@@ -290,13 +290,11 @@ class Journal:
 
     async def _close_gap(self, start: Slot) -> None:
         """Wait briefly for the entry of slot `start`, then read missing entries from the store."""
-        try:
-            async with asyncio.timeout(self._settings.gap_timeout_s):
-                while self.state.next_slot == start and not self._urgent:
-                    self._moved.clear()
-                    await self._moved.wait()
-        except TimeoutError:
-            pass
+        time = asyncio.get_running_loop().time
+        deadline_s = time() + self._settings.gap_timeout_s
+        while self.state.next_slot == start and not self._urgent:
+            if not await self._moves_within(deadline_s - time()) or time() >= deadline_s:
+                break
         if self.state.next_slot > start:
             return
         # The wait applies once per gap, not per slot, so read the entire gap.

@@ -27,9 +27,12 @@ def needed_blobs(submissions: Sequence[Submission]) -> list[str]:
     for submission in submissions:
         if submission.blob_number > 0:
             names.append(data_blob(submission.origin, submission.blob_number))
-        for operation in submission.operations:
-            if type(operation) is MarkPagesDurable and operation.page >= 0:
-                names.append(_newest_page(operation))  # noqa: PERF401 -- this is faster
+        if MarkPagesDurable in {*map(type, submission.operations)}:
+            names += [
+                _newest_page(operation)
+                for operation in submission.operations
+                if type(operation) is MarkPagesDurable and operation.page >= 0
+            ]
     return names
 
 

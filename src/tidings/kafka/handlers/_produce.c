@@ -41,7 +41,7 @@ static PyObject *partition_name, *crc32c, *walk_records;
 static Py_ssize_t batches_max;
 
 #define NAMES(X) \
-    X(appends) X(correlation_id) X(log_start_offset) X(partition) X(producer) X(topic_id) X(version)
+    X(appends) X(correlation_id) X(log_start_offset) X(partition) X(topic_id) X(version)
 #define AS_VARIABLE(name) static PyObject *name_##name;
 NAMES(AS_VARIABLE)
 
@@ -203,7 +203,7 @@ static PyObject *plain_append(const uint8_t *batch, PyObject *name, PyObject *da
 }
 
 /* Return the append for the next partition; NULL if it is unusual. */
-static PyObject *read_append(Reader *in, PyObject *plan, PyObject *transactional_id)
+static PyObject *read_append(Reader *in, PyObject *plan, PyObject *transactional_id, bool *has_producer)
 {
     const uint8_t *index_at = take(in, 4);
     int64_t size = read_length(in, 4);
@@ -228,6 +228,7 @@ static PyObject *read_append(Reader *in, PyObject *plan, PyObject *transactional
     Py_XDECREF(data);
     if (append == Py_None)
         Py_CLEAR(append);
+    *has_producer |= append != NULL && size >= HEADER_BYTES && number_at(batch + PRODUCER_ID, 8) >= 0;
     return append;
 }
 
@@ -238,12 +239,9 @@ static bool read_topic(Reader *in, PyObject *plans, PyObject *transactional_id, 
     int64_t count = read_length(in, 4);
     bool is_usual = plan != NULL && count >= 1 && count <= batches_max - PyList_Size(appends);
     while (is_usual && count--) {
-        PyObject *append = read_append(in, plan, transactional_id);
-        PyObject *producer = append == NULL ? NULL : PyObject_GetAttr(append, name_producer);
-        is_usual = producer != NULL && PyList_Append(appends, append) == 0;
-        *has_producer |= producer != Py_None;
+        PyObject *append = read_append(in, plan, transactional_id, has_producer);
+        is_usual = append != NULL && PyList_Append(appends, append) == 0;
         Py_XDECREF(append);
-        Py_XDECREF(producer);
     }
     Py_XDECREF(plan);
     return is_usual && has_no_tags(in);

@@ -27,6 +27,7 @@ BatchOutcome = Offset | TidingsError
 """The offset of a batch's first record, or the error that prevented the append."""
 
 _producer_of = attrgetter("producer")
+_base_offset_of = attrgetter("base_offset")
 
 
 class PendingAppend(Generic[T]):
@@ -140,7 +141,12 @@ class PendingAppend(Generic[T]):
             failure = error
         if failure is not None:
             return [failure] * len(self._batches)
-        return [
-            result.base_offset if type(result) is Placed else refusal(result)
-            for result in self.results.result()
-        ]
+        results = self.results.result()
+        try:
+            return [*map(_base_offset_of, results)]
+        except AttributeError:
+            # A batch was refused.
+            return [
+                result.base_offset if type(result) is Placed else refusal(result)
+                for result in results
+            ]

@@ -233,7 +233,7 @@ class ProduceRounds:
             charging = _charging(broker, peer, request, size_bytes, broker.holds.now_s() - begun_s)
         current.members.append((request, requester, ticket, charging))
         current.appends += request.appends
-        current.senders += [peer.turn] * len(request.appends)
+        current.senders += (peer.turn,) * len(request.appends)
         current.size_bytes += size_bytes
         if is_large:
             broker.holds.note(_PRODUCE.module, broker.holds.now_s() - begun_s)
@@ -301,18 +301,18 @@ class ProduceRounds:
             self.observe(
                 count, done.size_bytes + count * SIZE_BYTES, sent_bytes, ended_s - done.begun_s
             )
-        for requester, ticket, buffers in responses:
+        for (_, requester, ticket, _), buffers in zip(done.members, responses, strict=True):
             requester.respond(ticket, buffers)
 
 
 def _responses(
     broker: Broker, members: Sequence[_Member], outcomes: list[BatchOutcome]
-) -> tuple[list[tuple[Requester, object, Buffers]], int]:
-    """Return each member's connection, ticket and response, and the size of all responses."""
+) -> tuple[list[Buffers], int]:
+    """Return each member's response, and the size of all responses."""
     respond, partitions = produce_codec.respond, broker.log.state.partitions
-    responses: list[tuple[Requester, object, Buffers]] = []
+    responses: list[Buffers] = []
     start = size_bytes = 0
-    for request, requester, ticket, charging in members:
+    for request, _, _, charging in members:
         data = respond(request, outcomes, start, partitions)
         if data is None:
             end = start + len(request.appends)
@@ -323,7 +323,7 @@ def _responses(
         if charging is not None:
             head_bytes = SIZE_BYTES + _CORRELATION_ID_BYTES + (request.version >= FLEXIBLE_FROM)
             buffers = charging(Encoded([data[head_bytes:]]))
-        responses.append((requester, ticket, buffers))
+        responses.append(buffers)
         # A throttle time does not change the size.
         size_bytes += len(data)
         start += len(request.appends)

@@ -18,6 +18,8 @@ _SIZE = struct.Struct(">i")
 SIZE_BYTES = _SIZE.size
 """The length of the size prefix."""
 
+_AFTER_SIZE = slice(SIZE_BYTES, None)
+
 
 _TLS = 0x1603
 """The first two bytes of a TLS handshake."""
@@ -89,7 +91,7 @@ class FrameReader:
             and not self.buffered_bytes
             and _SIZE.unpack_from(data)[0] == size
         ):
-            return data[SIZE_BYTES:]
+            return data[_AFTER_SIZE]
         return None
 
     def _split(self, data: memoryview) -> list[memoryview]:
