@@ -10,12 +10,12 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define VERSION 3 /* append_fast_path.py takes no other */
+#define VERSION 4 /* append_fast_path.py takes no other */
 #define RECORD_COUNT_MAX INT32_MAX
 #define SEQUENCE_MAX INT32_MAX
 
 #define CLASSES(X) \
-    X(Append) X(Inline) X(InEntry) X(IndexEntry) X(Isolation) X(Partition) X(Placed) \
+    X(Append) X(Cohort) X(Inline) X(InEntry) X(IndexEntry) X(Isolation) X(Partition) X(Placed) \
     X(PlacedBatch) X(Producer) X(ProducerStamp) X(Producers) X(Topic)
 
 #define FIELDS(X) \
@@ -27,7 +27,7 @@
     X(Partition, isolation) X(Partition, encoded) X(PlacedBatch, base_sequence) \
     X(PlacedBatch, last_sequence) X(Producer, epoch) X(Producer, placed_ms) X(Producer, recent) \
     X(ProducerStamp, producer_id) X(ProducerStamp, epoch) X(ProducerStamp, base_sequence) \
-    X(Producers, known) X(Topic, topic_id)
+    X(Producers, known) X(Producers, cohort_of) X(Cohort, encoded) X(Topic, topic_id)
 
 #define AS_CLASS(name) name,
 enum { CLASSES(AS_CLASS) CLASS_COUNT };
@@ -95,7 +95,7 @@ typedef struct {
 
 /* One batch, and where it goes. */
 typedef struct {
-    PyObject *name, *data, *partition, *entries, *producer, *recent;
+    PyObject *name, *data, *partition, *entries, *producer, *cohort, *recent;
     Number count, time_ms, sequence, base_offset, highest_ms;
     int64_t size_bytes, end_offset, end_bytes;
 } Batch;
@@ -117,9 +117,12 @@ static bool is_next(PyObject *stamp, Batch *batch)
 {
     Number epoch, known_epoch, first, newest;
     PyObject *open_since = in(Isolation_open_since, in(Partition_isolation, batch->partition));
-    PyObject *known = in(Producers_known, in(Partition_producers, batch->partition));
+    PyObject *producers = in(Partition_producers, batch->partition);
+    PyObject *known = in(Producers_known, producers);
+    PyObject *cohort_of = in(Producers_cohort_of, producers);
     PyObject *id = in(ProducerStamp_producer_id, stamp);
-    if (open_since == NULL || PyDict_Size(open_since) != 0 || known == NULL || id == NULL)
+    if (open_since == NULL || PyDict_Size(open_since) != 0 || known == NULL || cohort_of == NULL
+        || id == NULL || (batch->cohort = PyDict_GetItemWithError(cohort_of, id)) == NULL)
         return false;
     batch->producer = PyDict_GetItemWithError(known, id);
     batch->recent = in(Producer_recent, batch->producer);
@@ -199,7 +202,7 @@ static bool note_producer(const Fold *fold, const Batch *batch)
         ? NULL
         : PyObject_CallFunctionObjArgs(classes[PlacedBatch], batch->sequence.object, last,
             batch->base_offset.object, NULL);
-    bool is_done = placed != NULL
+    bool is_done = placed != NULL && put(Cohort_encoded, batch->cohort, Py_None)
         && (PyList_Size(batch->recent) < remembered_batches
             || PyList_SetSlice(batch->recent, 0, 1, NULL) == 0)
         && PyList_Append(batch->recent, placed) == 0

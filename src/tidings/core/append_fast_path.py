@@ -11,13 +11,13 @@ from tidings.core.entry import Append, Inline, Operation, ProducerStamp
 from tidings.core.isolation import Isolation
 from tidings.core.pages import IndexEntry, InEntry
 from tidings.core.partition import Partition
-from tidings.core.producers import REMEMBERED_BATCHES, PlacedBatch, Producer, Producers
+from tidings.core.producers import REMEMBERED_BATCHES, Cohort, PlacedBatch, Producer, Producers
 from tidings.core.results import Placed, Result
 from tidings.core.topics import Topic
 from tidings.crc import Checksum
 from tidings.types import Slot, TopicPartition
 
-_NATIVE_VERSION = 3
+_NATIVE_VERSION = 4
 """The version of `_fold.c` that this module requires."""
 
 
@@ -72,7 +72,7 @@ def _compiled() -> tuple[FoldAppends | None, SumAppends]:
         return None, sum_none
     classes = (
         *(Append, Inline, InEntry, IndexEntry, Isolation, Partition, Placed, PlacedBatch),
-        *(Producer, ProducerStamp, Producers, Topic),
+        *(Cohort, Producer, ProducerStamp, Producers, Topic),
     )
     _fold.learn({kind.__name__: kind for kind in classes}, REMEMBERED_BATCHES)
     return _fold.fold_usual, _fold.sum_usual

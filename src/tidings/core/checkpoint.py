@@ -14,7 +14,7 @@ segment before the slots below a checkpoint are trimmed (`engine.upkeep.trimming
 
 import io
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain, islice
 from typing import Any, SupportsBytes, TypeVar
 
@@ -33,7 +33,7 @@ from tidings.core.isolation import AbortedTransaction, Isolation
 from tidings.core.levels import FIRST_LEVEL
 from tidings.core.pages import Page, PageFormat, PageSection, Spine, encode_entries
 from tidings.core.partition import Partition
-from tidings.core.producers import Producer, Producers
+from tidings.core.producers import Cohort, Producer, Producers
 from tidings.core.shared_documents import SharedDocument, SharedDocuments
 from tidings.core.state import State
 from tidings.core.table import Snapshot
@@ -215,6 +215,11 @@ def prepare_checkpoint(state: State) -> Iterator[None]:
     count = 0
     for name, partition in list(state.partitions.items()):
         if partition.encoded is None:
+            if len(partition.producers.cohorts) > 1:
+                for cohort in list(partition.producers.cohorts):
+                    if cohort.encoded is None:
+                        _encode_cohort(partition.producers, cohort)
+                        yield
             _encode_partition(name, partition)
             count += 1
             if count % ENCODED_AT_ONCE == 0:
@@ -278,7 +283,9 @@ def checkpoint_of(state: State) -> CheckpointInSteps:
     ]
     tables: dict[str, Iterable[bytes | None]] = {
         "topics": _map_pieces(len(state.topics), _chunks(dict(state.topics))),
-        "partitions": chain([documents.array_header(len(partitions))], partitions),
+        "partitions": chain(
+            [documents.array_header(len(partitions))], chain.from_iterable(partitions)
+        ),
         "groups": _group_pieces(len(state.groups), state.snapshot_groups()),
         "unwritten": _page_pieces(pages),
         "transactional_ids": _map_pieces(
@@ -345,9 +352,28 @@ def _group_pieces(count: int, snapshot: Snapshot[Group]) -> Iterator[bytes]:
             yield from map(_encoder.encode, others)
 
 
-def _encode_partition(name: TopicPartition, partition: Partition) -> bytes:
-    partition.encoded = _encoder.encode(_without_index(name, partition))
-    return partition.encoded
+def _encode_partition(name: TopicPartition, partition: Partition) -> Sequence[bytes]:
+    """Encode a partition. Of many producers, only the cohorts that changed are encoded again."""
+    stored, producers = _without_index(name, partition), partition.producers
+    if len(producers.cohorts) <= 1:
+        partition.encoded = (_encoder.encode(stored),)
+        return partition.encoded
+    fields = astuple(stored)
+    partition.encoded = pieces = [documents.array_header(len(fields))]
+    for value in fields:
+        if value is producers.known:
+            pieces.append(_header_of_map(len(value)))
+            pieces += [
+                each.encoded or _encode_cohort(producers, each) for each in producers.cohorts
+            ]
+        else:
+            pieces.append(_encoder.encode(value))
+    return pieces
+
+
+def _encode_cohort(producers: Producers, cohort: Cohort) -> bytes:
+    cohort.encoded = _encode_entries(producers.members(cohort))
+    return cohort.encoded
 
 
 def _header_of_map(count: int) -> bytes:

@@ -107,8 +107,8 @@ class Partition:
         self._sealed_offset = Offset(spine[0].last_offset + 1) if spine else collected_offset
         # (page, offset where its section ends) of the sections not yet durable.
         self._sealed: deque[tuple[int, Offset]] = deque()
-        # This partition's encoded checkpoint state, unless it has changed since.
-        self.encoded: bytes | None = None
+        # This partition's encoded checkpoint state, in pieces, unless it has changed since.
+        self.encoded: Sequence[bytes] | None = None
 
     @property
     def start_offset(self) -> Offset:

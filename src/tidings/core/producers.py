@@ -27,7 +27,7 @@ REMEMBERED_BATCHES = 5
 SEQUENCE_MODULUS = 2**31
 
 COHORT_SIZE = 1024
-"""The maximum number of producers that are examined to find one idle producer."""
+"""The maximum number of producers that are examined or encoded because of one of them."""
 
 
 class SequenceVerdict(Enum):
@@ -55,24 +55,29 @@ class Producer(msgspec.Struct, array_like=True):
     """The newest batches of this epoch, oldest first."""
 
 
-class _Cohort(msgspec.Struct, gc=False):
-    """Producers that appeared at about the same time, and are examined for expiry together."""
+class Cohort(msgspec.Struct, gc=False):
+    """Producers that appeared at about the same time. They are expired and encoded together."""
 
     since_ms: int
     """A lower bound on their `placed_ms`. Appends only raise that, so they need not update this."""
     producer_ids: list[int]
+    encoded: bytes | None = None
+    """Their part of a checkpoint, unless one of them has changed since."""
 
 
 class Producers:
     """The producers of one partition."""
 
-    __slots__ = ("_cohorts", "known")
+    __slots__ = ("cohort_of", "cohorts", "known")
 
     def __init__(self, producers: dict[int, Producer] | None = None) -> None:
         # By producer id. `_begin_epoch` adds entries, and `forget` removes them.
         self.known = producers or {}
-        # Each known producer is in exactly one.
-        self._cohorts = self._cohorts_of(list(self.known)) if producers else []
+        # Together they list the known producers once, in the same order.
+        self.cohorts: list[Cohort] = []
+        self.cohort_of: dict[int, Cohort] = {}
+        for producer_id, producer in self.known.items():
+            self._note_change(producer_id, producer.placed_ms)
 
     def check(
         self, stamp: ProducerStamp, record_count: int, *, is_new: bool = False
@@ -122,6 +127,7 @@ class Producers:
         if len(recent) >= REMEMBERED_BATCHES:
             del recent[0]
         recent.append(PlacedBatch(sequence, last_sequence, base_offset))
+        self.cohort_of[stamp.producer_id].encoded = None
         if placed_ms > producer.placed_ms:  # noqa: PLR1730 -- as in `Partition.append`
             producer.placed_ms = placed_ms
 
@@ -132,45 +138,62 @@ class Producers:
             self._begin_epoch(producer_id, epoch, ended_ms)
 
     def _begin_epoch(self, producer_id: int, epoch: int, now_ms: int) -> Producer:
-        previous, cohorts = self.known.get(producer_id), self._cohorts
-        if previous is None:
-            if not cohorts or len(cohorts[-1].producer_ids) >= COHORT_SIZE:
-                cohorts.append(_Cohort(now_ms, []))
-            cohorts[-1].producer_ids.append(producer_id)
-            cohorts[-1].since_ms = min(cohorts[-1].since_ms, now_ms)
-        elif now_ms < previous.placed_ms:
-            # This publisher's clock is behind, and the producer may be in any cohort.
-            for cohort in cohorts:
-                cohort.since_ms = min(cohort.since_ms, now_ms)
+        self._note_change(producer_id, now_ms)
         producer = self.known[producer_id] = Producer(epoch, now_ms, [])
         return producer
+
+    def _note_change(self, producer_id: int, placed_ms: int) -> None:
+        """Update a producer's cohort. A new producer joins the newest one."""
+        cohort = self.cohort_of.get(producer_id)
+        if cohort is None:
+            if not self.cohorts or len(self.cohorts[-1].producer_ids) >= COHORT_SIZE:
+                self.cohorts.append(Cohort(placed_ms, []))
+            cohort = self.cohort_of[producer_id] = self.cohorts[-1]
+            cohort.producer_ids.append(producer_id)
+        # This publisher's clock may be behind.
+        cohort.since_ms = min(cohort.since_ms, placed_ms)
+        cohort.encoded = None
+
+    def members(self, cohort: Cohort) -> dict[int, Producer]:
+        """Return the producers of a cohort, which has none if it was dissolved."""
+        known = self.known
+        return {producer_id: known[producer_id] for producer_id in cohort.producer_ids}
 
     def forget(self, before_ms: int, kept: Container[int] = ()) -> int | None:
         """Drop the producers that have been idle since `before_ms`, except those in `kept`.
 
         Returns a lower bound on the last append time of the remaining ones, if any is left.
         """
-        known, unchanged = self.known, []
-        remaining: list[int] = []
-        for cohort in self._cohorts:
-            if cohort.since_ms >= before_ms:
-                unchanged.append(cohort)
+        left: list[Cohort] = []
+        for cohort in self.cohorts:
+            if cohort.since_ms < before_ms:
+                self._forget_in(cohort, before_ms, kept)
+            if not cohort.producer_ids:
                 continue
-            for producer_id in cohort.producer_ids:
-                if known[producer_id].placed_ms < before_ms and producer_id not in kept:
-                    del known[producer_id]
-                else:
-                    remaining.append(producer_id)
-        self._cohorts = self._cohorts_of(remaining) + unchanged
-        return min((cohort.since_ms for cohort in self._cohorts), default=None)
+            if left and len(left[-1].producer_ids) + len(cohort.producer_ids) <= COHORT_SIZE:
+                self._merge(cohort, into=left[-1])
+            else:
+                left.append(cohort)
+        self.cohorts = left
+        return min((cohort.since_ms for cohort in left), default=None)
 
-    def _cohorts_of(self, producer_ids: list[int]) -> list[_Cohort]:
-        parts = (
-            producer_ids[start : start + COHORT_SIZE]
-            for start in range(0, len(producer_ids), COHORT_SIZE)
-        )
-        known = self.known
-        return [_Cohort(min([known[each].placed_ms for each in part]), part) for part in parts]
+    def _forget_in(self, cohort: Cohort, before_ms: int, kept: Container[int]) -> None:
+        known, remaining = self.known, []
+        for producer_id in cohort.producer_ids:
+            if known[producer_id].placed_ms < before_ms and producer_id not in kept:
+                del known[producer_id], self.cohort_of[producer_id]
+                cohort.encoded = None
+            else:
+                remaining.append(producer_id)
+        cohort.producer_ids = remaining
+        cohort.since_ms = min([known[each].placed_ms for each in remaining], default=before_ms)
+
+    def _merge(self, cohort: Cohort, *, into: Cohort) -> None:
+        self.cohort_of |= dict.fromkeys(cohort.producer_ids, into)
+        into.producer_ids += cohort.producer_ids
+        into.since_ms = min(into.since_ms, cohort.since_ms)
+        into.encoded = None
+        cohort.producer_ids = []
 
 
 def _advance(sequence: int, count: int) -> int:

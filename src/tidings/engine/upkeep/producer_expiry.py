@@ -28,10 +28,11 @@ INTERVAL_S_MIN = 1.0
 INTERVAL_S_MAX = 60.0
 """The time between two checks is the expiration time, within these limits."""
 
-EXPIRED_AT_ONCE = 2_000
+EXPIRED_AT_ONCE = 1_000
 """The number of producers from which a further operation is used, to keep each fold short."""
 
-SCANNED_AT_ONCE = 5_000
+SCANNED_AT_ONCE = 1_000
+"""The number of producers and partitions after which a scan yields to other tasks."""
 
 
 class ProducerExpiry:
@@ -77,13 +78,15 @@ class ProducerExpiry:
             partition = self._journal.state.partitions.get(name)
             if partition is None:
                 continue
-            known = dict(partition.producers.known)
-            for producer_id in partition.isolation.open_since:
-                known.pop(producer_id, None)
             scanned += 1
-            for producer in known.values():
-                counts[(now_ms - producer.placed_ms) // 1000] += 1
-                scanned += 1
+            for cohort in list(partition.producers.cohorts):
+                members = partition.producers.members(cohort)
+                counts.update(
+                    (now_ms - producer.placed_ms) // 1000
+                    for producer_id, producer in members.items()
+                    if producer_id not in partition.isolation.open_since
+                )
+                scanned += len(members)
                 if scanned >= SCANNED_AT_ONCE:
                     scanned = 0
                     await asyncio.sleep(0)
