@@ -62,3 +62,9 @@ def test_default_expiration_is_one_day() -> None:
     day_s = PRODUCER_IDLE_MS_MAX // 1000
     assert list(producer_expiry._steps({day_s - 1: 1}, PRODUCER_IDLE_MS_MAX)) == []
     assert list(producer_expiry._steps({day_s: 1}, PRODUCER_IDLE_MS_MAX)) == [PRODUCER_IDLE_MS_MAX]
+
+
+def test_producers_of_one_second_expire_in_several_operations() -> None:
+    crowd = 4 * producer_expiry.EXPIRED_AT_ONCE
+    limits = list(producer_expiry._steps({61: crowd, 60: crowd, 59: crowd}, 60_000))
+    assert limits == [61_750, 61_500, 61_250, 60_999, 60_750, 60_500, 60_250, 60_000]

@@ -28,7 +28,7 @@ INTERVAL_S_MIN = 1.0
 INTERVAL_S_MAX = 60.0
 """The time between two checks is the expiration time, within these limits."""
 
-EXPIRED_AT_ONCE = 1_000
+EXPIRED_AT_ONCE = 500
 """The number of producers from which a further operation is used, to keep each fold short."""
 
 SCANNED_AT_ONCE = 1_000
@@ -105,6 +105,10 @@ def _steps(count_by_idle_s: Mapping[int, int], expiration_ms: int) -> Iterator[i
         )
         if 1000 * idle_s < allowed_ms:
             break
+        # A crowded second is divided evenly, because its producers were not counted more finely.
+        part_count = min(count_by_idle_s[idle_s] // EXPIRED_AT_ONCE, 1000)
+        for part in reversed(range(1, part_count)):
+            yield 1000 * idle_s + 1000 * part // part_count
         # The operation expires those that are idle for longer than its limit.
         limit_ms = max(allowed_ms, 1000 * idle_s - 1)
         remaining -= count_by_idle_s[idle_s]
