@@ -29,6 +29,7 @@ from tidings.core.pages import (
     encode_page,
     find_tree,
     push_section,
+    release_page,
     split_page,
     step_down,
 )
@@ -193,8 +194,24 @@ def test_entries_between_the_first_and_the_last_are_decoded_on_access() -> None:
 def test_large_section_is_decoded_in_several_steps() -> None:
     entries = [index_entry(offset) for offset in range(3 * ENTRIES_PER_STEP + 1)]
     page = Page(0, Slot(9), [PageSection(A, Section(entries, None, None))], [])
-    assert len(list(decode_page_in_steps(encode_page(page)))) == 3
+    # The first step only finds the sections.
+    assert len(list(decode_page_in_steps(encode_page(page)))) == 1 + 3
     assert run_steps(decode_page_in_steps(encode_page(page))) == page
+
+
+def test_large_page_is_freed_in_several_steps() -> None:
+    freed = []
+
+    class Entry:
+        def __del__(self) -> None:
+            freed.append(None)
+
+    sizes = [2 * ENTRIES_PER_STEP, ENTRIES_PER_STEP - 1, 2]
+    sections = [Section([Entry() for _ in range(size)], None, None) for size in sizes]
+    page = Page(0, Slot(9), [PageSection(A, section) for section in sections], [])
+    freed_counts = [len(freed) for _ in release_page(page)]
+    assert freed_counts == [step * ENTRIES_PER_STEP for step in range(4)]
+    assert len(freed) == sum(sizes)
 
 
 def test_invalid_page_raises_corrupt() -> None:

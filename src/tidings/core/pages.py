@@ -39,7 +39,7 @@ from tidings.core import documents
 from tidings.core.blob_names import page_blob
 from tidings.core.encoded_list import EncodedList
 from tidings.core.entry import NO_CHECKSUM, InBlob
-from tidings.core.steps import ENTRIES_PER_STEP, SECTION_COST, Steps
+from tidings.core.steps import ENTRIES_PER_STEP, SECTION_COST, Steps, release
 from tidings.errors import Corrupt
 from tidings.types import Offset, Slot, TopicPartition
 
@@ -333,17 +333,25 @@ def decode_page_in_steps(
     sections: list[PageSection] = []
     since_step = 0
     for name, stored in parts.sections if with_sections else ():
+        if len(stored) >= ENTRIES_PER_STEP * ENTRY_BYTES:
+            yield
         section = decode_section(stored)
         entries: list[IndexEntry] = []
         for start in range(0, len(section.entries), ENTRIES_PER_STEP):
-            entries += section.entries[start : start + ENTRIES_PER_STEP]
-            since_step += len(entries) - start
+            since_step += min(len(section.entries) - start, ENTRIES_PER_STEP)
             if since_step >= ENTRIES_PER_STEP:
                 since_step = 0
                 yield
+            entries += section.entries[start : start + ENTRIES_PER_STEP]
         sections.append(PageSection(name, Section(entries, section.newer, section.older)))
     number, end_slot, _, *others = msgspec.structs.astuple(parts)
     return Page(number, end_slot, sections, *others)
+
+
+def release_page(page: Page) -> Steps[None]:
+    """Free the index entries of a page that nothing else refers to. It is unusable afterwards."""
+    sections = [part.section.entries for part in page.sections]
+    return release(*[entries for entries in sections if isinstance(entries, list)])
 
 
 def _check_name(page: Page | _Parts, blob: str | None) -> None:

@@ -1,7 +1,7 @@
 """Long computations that their caller can interrupt, so that they do not hold an event loop."""
 
 from collections.abc import Generator
-from typing import TypeAlias, TypeVar
+from typing import Any, TypeAlias, TypeVar
 
 T = TypeVar("T")
 
@@ -13,6 +13,17 @@ ENTRIES_PER_STEP = 512
 
 SECTION_COST = 4
 """Besides its entries, a section of a page takes about as long as this many index entries."""
+
+
+def release(*lists: list[Any]) -> Steps[None]:
+    """Empty lists, and free their items in steps. Thousands at once would take milliseconds."""
+    remaining: list[Any] = []
+    for items in lists:
+        remaining += items
+        items.clear()
+    while remaining:
+        yield
+        del remaining[-ENTRIES_PER_STEP:]
 
 
 def run_steps(steps: Steps[T]) -> T:

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from tidings.core.steps import Steps
+from tidings.core.steps import ENTRIES_PER_STEP, Steps
 
 T = TypeVar("T")
 
@@ -19,6 +19,12 @@ With a single iteration, every stage of a request would wait for one step.
 async def yield_to_requests() -> None:
     """Yield long enough for a request in progress to finish."""
     for _ in range(TURNS):
+        await asyncio.sleep(0)
+
+
+async def pause_after(entry_count: int) -> None:
+    """Yield once if the caller has handled enough index entries for a step."""
+    if entry_count >= ENTRIES_PER_STEP:
         await asyncio.sleep(0)
 
 

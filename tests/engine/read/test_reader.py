@@ -7,7 +7,7 @@ import pytest
 from tests.engine.upkeep.test_pages_and_checkpoints import fill_pages
 from tests.support.engine.single_node import A, WatchedBlobs, WatchedOrder, make_log, running
 from tests.support.virtual_time import on_virtual_time
-from tidings.core.pages import IndexEntry
+from tidings.core.pages import IndexEntry, covers
 from tidings.core.steps import ENTRIES_PER_STEP
 from tidings.engine.journal import Missing
 from tidings.engine.read.reader import ENTRIES_PER_TURN, Reader
@@ -133,28 +133,66 @@ async def test_search_of_cached_pages_yields_to_other_tasks() -> None:
         assert has_run.is_set()
 
 
+@pytest.mark.parametrize("index_entries_max", [0, 10**6], ids=["index in pages", "index in memory"])
 @on_virtual_time
-async def test_fetch_of_many_batches_yields_before_it_loads_them(monkeypatch) -> None:
+async def test_fetch_of_many_batches_yields_before_and_after_it_loads_them(
+    monkeypatch, index_entries_max
+) -> None:
     order = WatchedOrder()
-    settings = Settings(linger_s=0, checkpoint_pages=1, index_entries_max=0)
+    settings = Settings(linger_s=0, checkpoint_pages=1, index_entries_max=index_entries_max)
     log = make_log(order, WatchedBlobs(order), settings=settings)
-    locate, load, events = Reader._locate, Reader.load, []
+    events = []
 
-    async def noted_locate(*arguments):
-        index = await locate(*arguments)
-        asyncio.get_running_loop().call_soon(events.append, "another task")
-        return index
+    def noted(stage):
+        async def run(*arguments):
+            events.append(stage.__name__)
+            result = await stage(*arguments)
+            asyncio.get_running_loop().call_soon(events.append, "another task")
+            return result
 
-    async def noted_load(*arguments):
-        events.append("load")
-        return await load(*arguments)
+        return run
 
     async with running(log):
         await fill_pages(log, 3)
-        monkeypatch.setattr(Reader, "_locate", noted_locate)
-        monkeypatch.setattr(Reader, "load", noted_load)
-        assert len(await log.fetch(A, Offset(0), 10**9)) > ENTRIES_PER_STEP
-    assert events[:2] == ["another task", "load"]
+        monkeypatch.setattr(Reader, "_locate", noted(Reader._locate))
+        monkeypatch.setattr(Reader, "load", noted(Reader.load))
+        batches = await log.fetch(A, Offset(0), 10**9)
+        assert events == ["_locate", "another task", "load", "another task"]
+        assert len(batches) == log.state.end_offset(A) > ENTRIES_PER_STEP
+        assert [batch.data for batch in batches] == [b"%d" % n for n in range(len(batches))]
+
+
+@pytest.mark.parametrize(
+    ("start", "end", "matching", "expected", "found_counts"),
+    [
+        (0, 700, range(700), 100, [1]),
+        (150, 700, range(700), 150, [1]),
+        (0, 700, [50, 125], 125, [1, 10, 10, 10]),
+        (0, 105, [125], None, [1, 10]),
+        (760, 10**6, [], None, [1, 7, 0]),
+    ],
+)
+@on_virtual_time
+async def test_search_decodes_further_entries_only_if_the_first_candidate_does_not_match(
+    monkeypatch, *, start, end, matching, expected, found_counts
+) -> None:
+    order = WatchedOrder()
+    settings = Settings(linger_s=0, checkpoint_pages=1, index_entries_max=0, fetch_batches_max=10)
+    log = make_log(order, WatchedBlobs(order), settings=settings)
+    find, counts = Reader.find, []
+
+    async def counted_find(*arguments):
+        entries = await find(*arguments)
+        counts.append(len(entries))
+        return entries
+
+    async with running(log):
+        await fill_pages(log, 3)
+        monkeypatch.setattr(Reader, "find", counted_find)
+        first = await log._parts.reader.first(
+            A, Offset(start), end, covers(Offset(100)), lambda entry: entry.base_offset in matching
+        )
+        assert (first and first.base_offset, counts) == (expected, found_counts)
 
 
 @on_virtual_time

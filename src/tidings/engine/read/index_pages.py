@@ -10,12 +10,12 @@ from typing import Protocol
 import msgspec
 
 from tidings.core.entry import NO_CHECKSUM, InBlob
-from tidings.core.pages import Page, decode_page_in_steps, split_page
+from tidings.core.pages import ENTRY_BYTES, Page, decode_page_in_steps, release_page, split_page
 from tidings.core.rewriting import call_own_blob_in_page
 from tidings.core.steps import Steps
 from tidings.crc import crc32c
 from tidings.engine.journal import Missing
-from tidings.engine.pauses import with_pauses
+from tidings.engine.pauses import pause_after, with_pauses
 from tidings.engine.read.footprint import page_footprint
 from tidings.errors import Corrupt
 from tidings.types import TopicPartition
@@ -46,7 +46,9 @@ def decode_stored_page(
         page = yield from decode_page_in_steps(data, name, with_sections=with_sections)
     if isinstance(document, str):
         return page
-    return (yield from call_own_blob_in_page(page, document.name))
+    resolved = yield from call_own_blob_in_page(page, document.name)
+    yield from release_page(page)
+    return resolved
 
 
 @contextmanager
@@ -100,6 +102,7 @@ class IndexPages:
             raise Missing(f"an index page is durable, but blob {blob_of(document)} is missing")
         with _verifying(data, document) as name:
             sections = split_page(data, name)
+        await pause_after(len(data) // ENTRY_BYTES)
         return sections, page_footprint(data, sections)
 
     async def _get(self, document: Document) -> bytes | None:

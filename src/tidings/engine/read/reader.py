@@ -7,6 +7,7 @@ the state.
 
 import asyncio
 import logging
+import math
 from bisect import bisect_left
 from collections.abc import Awaitable, Callable, Sequence
 from itertools import chain, repeat
@@ -35,6 +36,7 @@ from tidings.core.rewriting import call_own_blob
 from tidings.core.steps import ENTRIES_PER_STEP
 from tidings.core.topics import Topic
 from tidings.engine.journal import Journal, Missing
+from tidings.engine.pauses import pause_after
 from tidings.engine.read.cache import Cache, LoadingCache
 from tidings.engine.read.fresh_blobs import FreshBlobs
 from tidings.engine.read.index_pages import Document, IndexPages, Sections
@@ -141,7 +143,7 @@ class Reader:
             Unavailable: A store did not respond.
             Corrupt: Stored data is damaged or lost.
         """
-        in_memory = self.held(name, offset, size_bytes_max)
+        in_memory = self.held(name, offset, size_bytes_max, ENTRIES_PER_STEP)
         if in_memory is not None:
             return in_memory
         # With many batches, a different one may move during each attempt, so retries read only one.
@@ -150,9 +152,6 @@ class Reader:
         async def read() -> list[RecordBatch]:
             is_current = self.watch_validity(name, offset)
             index = await self._locate(name, offset, next(limits))
-            if len(index) > ENTRIES_PER_STEP:
-                # Locating them was a step of its own.
-                await asyncio.sleep(0)
             batches = await self._read_all(index)
             if not is_current():
                 raise Missing(
@@ -184,11 +183,12 @@ class Reader:
         return partition.compacted_offset if partition else 0
 
     def held(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int
+        self, name: TopicPartition, offset: Offset, size_bytes_max: int, count_max: float = math.inf
     ) -> list[RecordBatch] | None:
         """Return the result of `fetch` if the index and bytes are in memory, otherwise None.
 
         This lets readers at the end of a partition skip the await, during which data could move.
+        The result is also None if it would have more than `count_max` batches.
         """
         state = self._journal.state
         partition = state.partitions.get(name)
@@ -210,6 +210,8 @@ class Reader:
                 if chosen and size_bytes_max < 0:
                     break
                 chosen.append(entry)
+            if len(chosen) > count_max:
+                return None
         data = self._bytes.held(chosen)
         return None if data is None else _batches(chosen, data)
 
@@ -261,16 +263,15 @@ class Reader:
         self, name: TopicPartition, timestamp_ms: int, from_offset: int
     ) -> RecordBatch | None:
         start = Offset(max(from_offset, self._partition(name).log_start_offset))
-        while True:
-            count_max = self._settings.fetch_batches_max
-            entries = await self.find(name, _later(start, timestamp_ms), count_max)
-            if not entries:
-                return None
+        entry = await self.first(
+            name,
+            start,
+            math.inf,
+            lambda part: part.highest_ms >= timestamp_ms,
             # The running maximum may belong to a deleted batch.
-            for entry in entries:
-                if entry.max_timestamp_ms >= timestamp_ms:
-                    return (await self._read_all([entry]))[0]
-            start = Offset(entries[-1].last_offset + 1)
+            lambda entry: entry.max_timestamp_ms >= timestamp_ms,
+        )
+        return (await self._read_all([entry]))[0] if entry else None
 
     async def newest_batch_by_time(
         self, name: TopicPartition, start: int = 0
@@ -382,6 +383,32 @@ class Reader:
             return in_memory
         return found.entries(bisect_left(found.section.entries, 1, key=reaches_left), count_max)
 
+    async def first(
+        self,
+        name: TopicPartition,
+        start: Offset,
+        end: float,
+        may_match: IndexPredicate,
+        matches: Callable[[IndexEntry], bool],
+    ) -> IndexEntry | None:
+        """Return the first batch from `start` on that `matches`, searching up to about `end`.
+
+        `may_match` lets the index skip the batches that cannot match.
+
+        Raises:
+            UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
+        """
+        # The first candidate usually matches, so the others are not decoded with it.
+        count_max = 1
+        while start < end:
+            entries = await self.find(name, _from(start, may_match), count_max)
+            first = next(filter(matches, entries), None)
+            if first is not None or not entries:
+                return first
+            start, count_max = Offset(entries[-1].last_offset + 1), self._settings.fetch_batches_max
+            await asyncio.sleep(0)
+        return None
+
     async def _find_in_extents(
         self, name: TopicPartition, reaches: IndexPredicate, count_max: int
     ) -> list[IndexEntry]:
@@ -396,7 +423,7 @@ class Reader:
                 return []
             async with self._reads:
                 stored = (await self._pages.fetch(extent.document))[name]
-            entries = find_in_extent(decode_section(stored), extent, reaches, count_max)
+            entries = find_in_extent(await self._decode(stored), extent, reaches, count_max)
             if entries:
                 return entries
             searched = extent
@@ -466,18 +493,25 @@ class Reader:
             stored = (await self._pages.fetch(document)).get(name)
         if stored is None:
             return None
+        section = await self._decode(stored)
+        return FoundSection(page, section, document.name if isinstance(document, InBlob) else None)
+
+    async def _decode(self, stored: msgspec.Raw) -> Section:
         section = decode_section(stored)
         self._decoded_entries += len(section.entries)
         if self._decoded_entries >= ENTRIES_PER_TURN:
             # Cached pages need no I/O, so a search through them would hold the event loop.
             self._decoded_entries = 0
             await asyncio.sleep(0)
-        return FoundSection(page, section, document.name if isinstance(document, InBlob) else None)
+        return section
 
     # Loading -------------------------------------------------------------------------------------
 
     async def _read_all(self, index: list[IndexEntry]) -> list[RecordBatch]:
-        return _batches(index, await self.load(index))
+        await pause_after(len(index))
+        data = await self.load(index)
+        await pause_after(len(index))
+        return _batches(index, data)
 
 
 def _batches(index: Sequence[IndexEntry], read: Sequence[bytes]) -> list[RecordBatch]:
@@ -493,5 +527,5 @@ def _batches(index: Sequence[IndexEntry], read: Sequence[bytes]) -> list[RecordB
     ]
 
 
-def _later(start: Offset, timestamp_ms: int) -> IndexPredicate:
-    return lambda part: part.last_offset >= start and part.highest_ms >= timestamp_ms
+def _from(start: Offset, reaches: IndexPredicate) -> IndexPredicate:
+    return lambda part: part.last_offset >= start and reaches(part)

@@ -63,11 +63,8 @@ class RecordBytes:
             Unavailable: A store did not respond.
             Corrupt: Stored data is damaged.
         """
-        batches = self.held(index)
-        if batches is None:
-            pieces = _pieces(index)
-            batches = _cut(pieces, await self._load_all(pieces))
-        return batches
+        pieces = _pieces(index)
+        return _cut(pieces, self._all_held(pieces) or await self._load_all(pieces))
 
     def held(self, index: Sequence[IndexEntry]) -> list[bytes] | None:
         """Like `load`, but return None unless all batches are in memory."""
@@ -75,13 +72,17 @@ class RecordBytes:
             data = self._held(index[0].where)
             return None if data is None else [data]
         pieces = _pieces(index)
+        held = self._all_held(pieces)
+        return None if held is None else _cut(pieces, held)
+
+    def _all_held(self, pieces: Sequence[Piece]) -> list[bytes] | None:
         held: list[bytes] = []
         for where, _ in pieces:
             data = self._held(where)
             if data is None:
                 return None
             held.append(data)
-        return _cut(pieces, held)
+        return held
 
     def uncached_runs(self, index: Sequence[IndexEntry]) -> list[Sequence[InBlob]]:
         """Return the groups of adjacent batches in blobs that are not in memory."""

@@ -27,9 +27,9 @@ from tidings.core.extents import Extent, begin_before, encode_extent, end_of, pl
 from tidings.core.isolation import AbortedTransaction
 from tidings.core.pages import IndexEntry
 from tidings.core.results import Done
-from tidings.core.steps import ENTRIES_PER_STEP, Steps
+from tidings.core.steps import ENTRIES_PER_STEP, Steps, release
 from tidings.crc import crc32c
-from tidings.engine.pauses import with_pauses
+from tidings.engine.pauses import pause_after, with_pauses
 from tidings.engine.read.reader import Reader, RecordBatch
 from tidings.engine.settings import Settings
 from tidings.engine.write.lane import Lane
@@ -277,15 +277,21 @@ class Compaction:
             Unavailable: The fold refused the extent, or a store did not respond.
         """
         draft, self._draft = self._draft, _Draft(end)
+        await pause_after(len(draft.batches))
         entries = await with_pauses(draft.entries(self._highest_ms))
         if not entries:
             # The plan ends with a batch, so the draft is never empty.
             raise _Superseded
         self._highest_ms = entries[-1].highest_ms
-        if not draft.is_changed and len(draft.former) == 1:
-            return
+        if draft.is_changed or len(draft.former) != 1:
+            await self._submit(draft, entries, end)
+        await with_pauses(release(entries, draft.batches))
+
+    async def _submit(self, draft: _Draft, entries: list[IndexEntry], end: Offset) -> None:
         plan = self._plan
-        data = b"".join(left.data for _, left in draft.batches)
+        await pause_after(len(entries))
+        data = b"".join([left.data for _, left in draft.batches])
+        await pause_after(len(entries))
         document = await with_pauses(encode_extent(plan.name, entries))
         operation = CompactRecords(
             plan.name,
@@ -327,15 +333,15 @@ class Compaction:
         Raises:
             _Superseded: The batches no longer exist.
         """
-        examined_bytes = 0
         while offset < end:
+            await asyncio.sleep(0)
             batches = await self._reader.fetch(self._plan.name, offset, READ_BYTES)
             if not batches:
                 # The topic was deleted and recreated, and the new topic ends here.
                 raise _Superseded
-            if len(batches) > ENTRIES_PER_STEP:
-                # Reading them was a step of its own.
-                await asyncio.sleep(0)
+            # Reading them was a step of its own.
+            await asyncio.sleep(0)
+            examined_bytes = 0
             for batch in batches:
                 if batch.base_offset >= end:
                     return

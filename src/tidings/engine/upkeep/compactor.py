@@ -19,7 +19,7 @@ import msgspec
 
 from tidings.core.extents import begin_before, compacted_part, end_of
 from tidings.core.levels import SHARED_LEVEL
-from tidings.core.pages import IndexEnd, IndexEntry, IndexPredicate, covers
+from tidings.core.pages import IndexEnd, IndexEntry, covers
 from tidings.core.partition import Partition
 from tidings.core.topics import Topic
 from tidings.engine.journal import Journal
@@ -184,7 +184,7 @@ class Compactor:
         if known and known[:2] == (topic.topic_id, config) and known.first.base_offset >= dirty:
             first, start = known.first, known.first.base_offset
         if first is None or not is_active(first):
-            first = await self._first(name, start, end, may_be_active, is_active)
+            first = await self._reader.first(name, start, end, may_be_active, is_active)
         if first is not None:
             self._active[name] = _ActiveSegment(topic.topic_id, config, first)
             end = min(end, first.base_offset)
@@ -215,7 +215,7 @@ class Compactor:
 
         Return `end` if there is no such batch.
         """
-        first = await self._first(
+        first = await self._reader.first(
             name,
             start,
             end,
@@ -224,29 +224,3 @@ class Compactor:
             lambda entry: entry.max_timestamp_ms > time_ms,
         )
         return end if first is None else min(end, first.base_offset)
-
-    async def _first(
-        self,
-        name: TopicPartition,
-        start: Offset,
-        end: Offset,
-        may_match: IndexPredicate,
-        matches: Callable[[IndexEntry], bool],
-    ) -> IndexEntry | None:
-        """Return the first batch from `start` on that `matches`, searching up to about `end`.
-
-        `may_match` lets the index skip the batches that cannot match.
-        """
-        while start < end:
-            entries = await self._reader.find(
-                name, _from(start, may_match), self._settings.fetch_batches_max
-            )
-            if (first := next(filter(matches, entries), None)) is not None:
-                return first
-            start = Offset(entries[-1].last_offset + 1) if entries else end
-            await asyncio.sleep(0)
-        return None
-
-
-def _from(start: Offset, reaches: IndexPredicate) -> IndexPredicate:
-    return lambda part: part.last_offset >= start and reaches(part)

@@ -16,7 +16,7 @@ from typing import TypeVar
 
 from tidings.core.pages import InEntry, Page, encode_page_in_steps
 from tidings.core.segments import inline_places
-from tidings.core.steps import ENTRIES_PER_STEP
+from tidings.core.steps import ENTRIES_PER_STEP, release
 from tidings.engine.journal import Journal
 from tidings.engine.pauses import with_pauses, yield_to_requests
 from tidings.engine.read.record_bytes import inline_data
@@ -87,9 +87,7 @@ class PageBuilder:
             entry for page in pages for part in page.sections for entry in part.section.entries
         ]
         pages.clear()
-        while entries:
-            await self.end_step()
-            del entries[-ENTRIES_PER_STEP:]
+        await with_pauses(release(entries), self.end_step)
 
     async def end_step(self) -> None:
         """Let requests run, unless the writer must first catch up."""

@@ -19,8 +19,7 @@ from collections.abc import Callable, Sequence
 import msgspec
 
 from tidings.core.entry import DeleteRecords, Operation
-from tidings.core.pages import IndexEntry, IndexPredicate
-from tidings.core.steps import ENTRIES_PER_STEP
+from tidings.core.pages import IndexEnd, IndexEntry
 from tidings.engine.journal import Journal
 from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
@@ -118,7 +117,7 @@ class Retention:
             partition.end_offset,
             partition.end_bytes,
         )
-        kept = await self._first_kept(name, start, before, due)
+        kept = await self._reader.first(name, start, before, due.may_keep, due.keeps)
         if kept is not None:
             before, before_bytes = kept.base_offset, kept.end_bytes - kept.where.size_bytes
         held = self.hold(name)
@@ -127,21 +126,6 @@ class Retention:
         if before <= start:
             return None
         return DeleteRecords(name, before, before_bytes, topic.topic_id)
-
-    async def _first_kept(
-        self, name: TopicPartition, start: Offset, end: Offset, due: "_Due"
-    ) -> IndexEntry | None:
-        """Return the first unexpired batch between two offsets, or None."""
-        while start < end:
-            entries = await self._reader.find(name, due.reaches_kept(start), ENTRIES_PER_STEP)
-            # The highest timestamp so far may belong to a deleted batch.
-            first = next(
-                (entry for entry in entries if entry.max_timestamp_ms >= due.before_ms), None
-            )
-            if first is not None:
-                return first
-            start = Offset(entries[-1].last_offset + 1) if entries else end
-        return None
 
 
 def _log_deletions(deletions: Sequence[DeleteRecords]) -> None:
@@ -163,10 +147,10 @@ class _Due(msgspec.Struct, frozen=True):
     below_bytes: int
     """Batches that end at or before this byte position have expired; -1 for no limit."""
 
-    def reaches_kept(self, start: Offset) -> IndexPredicate:
-        """Return a `Reader.find` predicate for possibly unexpired batches from `start` on."""
-        return lambda part: (
-            part.last_offset >= start
-            and part.highest_ms >= self.before_ms
-            and part.end_bytes > self.below_bytes
-        )
+    def may_keep(self, part: IndexEnd) -> bool:
+        """Whether the index may have reached a batch that has not expired."""
+        return part.highest_ms >= self.before_ms and part.end_bytes > self.below_bytes
+
+    def keeps(self, entry: IndexEntry) -> bool:
+        """Whether such a batch is kept. The highest timestamp so far may be a deleted batch's."""
+        return entry.max_timestamp_ms >= self.before_ms

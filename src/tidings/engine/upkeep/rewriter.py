@@ -11,9 +11,10 @@ import asyncio
 import logging
 
 from tidings.core.entry import ForgetFormerBlobs, InBlob, Inline, Operation, RewritePage
-from tidings.core.pages import encode_page_in_steps
+from tidings.core.pages import encode_page_in_steps, release_page
 from tidings.core.results import Done
 from tidings.core.rewriting import Rewriting, rewrite, unreleased_sections
+from tidings.core.steps import release
 from tidings.crc import crc32c
 from tidings.engine.journal import Journal
 from tidings.engine.pauses import with_pauses
@@ -68,6 +69,8 @@ class Rewriter:
         rewriting = await self._plan(number, document)
         if rewriting is not None:
             await self._rewrite(number, document, rewriting)
+            await with_pauses(release(rewriting.moved))
+            await with_pauses(release_page(rewriting.page))
 
     def _worthwhile(self) -> list[int]:
         """Return the durable pages that have enough garbage to be worth rewriting."""
@@ -100,7 +103,9 @@ class Rewriter:
             live_share=self._settings.rewrite_live_share,
             copied_bytes_max=self._settings.rewrite_copied_bytes_max,
         )
-        return await with_pauses(steps)
+        rewriting = await with_pauses(steps)
+        await with_pauses(release_page(page))
+        return rewriting
 
     async def _rewrite(self, number: int, document: InBlob | None, rewriting: Rewriting) -> None:
         batches: list[bytes] = []
