@@ -331,6 +331,7 @@ class Reader:
             if offset == self._readable(name, offset).end_offset:
                 break
             entries = await self.find(name, covers(offset), count_max - len(chosen))
+            await pause_after(len(entries))
             if chosen and not self._still_contains(name, topic, offset):
                 break
             if not entries:
@@ -363,7 +364,7 @@ class Reader:
         Raises:
             UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
         """
-        in_extents = await self._find_in_extents(name, reaches, count_max)
+        in_extents = await self._find_in_extents(name, reaches, min(count_max, ENTRIES_PER_STEP))
         if in_extents:
             return in_extents
         partition = self._partition(name)

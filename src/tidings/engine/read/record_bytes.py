@@ -11,6 +11,7 @@ from tidings.core.entry import NO_CHECKSUM, Append, EndTransaction, Entry, InBlo
 from tidings.core.pages import IndexEntry, InEntry
 from tidings.crc import crc32c
 from tidings.engine.journal import Journal, Missing
+from tidings.engine.pauses import pause_after
 from tidings.engine.read.cache import LoadingCache
 from tidings.engine.read.footprint import bytes_footprint
 from tidings.engine.read.fresh_blobs import FreshBlobs
@@ -64,7 +65,9 @@ class RecordBytes:
             Corrupt: Stored data is damaged.
         """
         pieces = _pieces(index)
-        return _cut(pieces, self._all_held(pieces) or await self._load_all(pieces))
+        read = self._all_held(pieces) or await self._load_all(pieces)
+        await pause_after(len(index))
+        return _cut(pieces, read)
 
     def held(self, index: Sequence[IndexEntry]) -> list[bytes] | None:
         """Like `load`, but return None unless all batches are in memory."""
