@@ -196,6 +196,19 @@ async def test_search_decodes_further_entries_only_if_the_first_candidate_does_n
 
 
 @on_virtual_time
+async def test_search_by_time_ignores_the_timestamp_of_a_deleted_batch() -> None:
+    order = WatchedOrder()
+    log = make_log(order, WatchedBlobs(order))
+    async with running(log):
+        for timestamp_ms in (9000, 1000, 2000, 3000):
+            await log.append(A, b"x", create_topic=True, max_timestamp_ms=timestamp_ms)
+        await log.delete_records(A, Offset(1))
+        reader = log._parts.reader
+        assert (await reader.batch_for_time(A, 2500)).base_offset == 3
+        assert await reader.batch_for_time(A, 3001) is None
+
+
+@on_virtual_time
 async def test_fetch_of_pruned_records_is_unavailable_during_an_outage() -> None:
     order = WatchedOrder()
     settings = Settings(linger_s=0, checkpoint_pages=1, index_entries_max=0, entry_cache_bytes=1)

@@ -123,6 +123,30 @@ async def test_small_batches_are_compacted_in_short_steps(monkeypatch) -> None:
     assert max(batches_by_turn.values()) <= 128
 
 
+@pytest.mark.parametrize(
+    ("extent_batches_max", "is_reused"),
+    [(1, [True, True, True, True, False]), (2, [False, False, False])],
+)
+@on_virtual_time
+async def test_unchanged_extents_are_rewritten_only_to_merge_them(
+    extent_batches_max: int, is_reused: list[bool]
+) -> None:
+    stores = Stores()
+    log = stores.log(extent_batches_max=1)
+    async with running(log):
+        await log.create_topic("a", configs=EAGER_COMPACTION)
+        await write_rounds(log, 1, keys=4)
+        await asyncio.sleep(2 * ROUND_S)
+        former = [extent.document for extent in log.state.partitions[A].extents]
+    log = stores.log(extent_batches_max=extent_batches_max)
+    async with running(log):
+        await append(log, (b"another key", b"1"))
+        await asyncio.sleep(2 * ROUND_S)
+        extents = log.state.partitions[A].extents
+        assert [extent.document in former for extent in extents] == is_reused
+        assert len(await read(log)) == 5
+
+
 @on_virtual_time
 async def test_stored_size_grows_with_keys_not_updates() -> None:
     stores = Stores()
