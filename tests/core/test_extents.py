@@ -47,6 +47,7 @@ from tidings.core.levels import NEWEST_LEVEL, SHARED_LEVEL, VERIFIED_LEVEL
 from tidings.core.pages import PageFormat, Section, covers
 from tidings.core.results import Done, Reason, RecordsDeleted, Refused
 from tidings.core.state import State
+from tidings.core.steps import ENTRIES_PER_STEP, run_steps
 from tidings.crc import crc32c
 from tidings.types import Offset
 
@@ -246,8 +247,17 @@ def test_compaction_must_be_the_first_operation_of_its_submission() -> None:
 
 def test_batch_in_an_extent_keeps_its_checksum() -> None:
     section = Section([replace(index_entry(0), where=place_in_extent(0, b"x"))], None, None)
-    (entry,) = find_in_extent(section, extent("1", 1, size=1), covers(Offset(0)), 10)
+    (entry,) = run_steps(find_in_extent(section, extent("1", 1, size=1), covers(Offset(0)), 10))
     assert entry.where == InBlob("1", 0, 1, crc32c(b"x"))
+
+
+def test_many_entries_of_an_extent_are_found_in_steps() -> None:
+    size, count = 4 * ENTRIES_PER_STEP, 2 * ENTRIES_PER_STEP + 1
+    entries = [replace(index_entry(n), where=place_in_extent(n, b"x")) for n in range(size)]
+    search = Section(entries, None, None), extent("1", size, size=size), covers(Offset(7)), count
+    assert len(list(find_in_extent(*search))) == 2
+    found = run_steps(find_in_extent(*search))
+    assert [entry.base_offset for entry in found] == list(range(7, 7 + count))
 
 
 def test_extents_survive_a_checkpoint() -> None:

@@ -38,7 +38,7 @@ from tidings.core.pages import (
     Section,
     encode_page_in_steps,
 )
-from tidings.core.steps import Steps
+from tidings.core.steps import ENTRIES_PER_STEP, Steps
 from tidings.crc import crc32c
 from tidings.types import Offset, Slot, TopicPartition
 
@@ -143,7 +143,7 @@ def place_in_extent(position: int, data: bytes) -> InBlob:
 
 def find_in_extent(
     section: Section, extent: Extent, reaches: IndexPredicate, count_max: int
-) -> list[IndexEntry]:
+) -> Steps[list[IndexEntry]]:
     """Return an extent's index entries, starting at the first match, with locations resolved."""
     start_bytes = extent.end_bytes - extent.size_bytes
 
@@ -161,4 +161,10 @@ def find_in_extent(
         )
 
     first = bisect_left(section.entries, 1, key=lambda entry: reaches(meant(entry)))
-    return [meant(entry) for entry in section.entries[first : first + count_max]]
+    end = min(first + count_max, len(section.entries))
+    entries: list[IndexEntry] = []
+    for start in range(first, end, ENTRIES_PER_STEP):
+        if entries:
+            yield
+        entries += map(meant, section.entries[start : min(start + ENTRIES_PER_STEP, end)])
+    return entries

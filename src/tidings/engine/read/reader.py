@@ -36,7 +36,7 @@ from tidings.core.rewriting import call_own_blob
 from tidings.core.steps import ENTRIES_PER_STEP
 from tidings.core.topics import Topic
 from tidings.engine.journal import Journal, Missing
-from tidings.engine.pauses import pause_after
+from tidings.engine.pauses import pause_after, with_pauses
 from tidings.engine.read.cache import Cache, LoadingCache
 from tidings.engine.read.fresh_blobs import FreshBlobs
 from tidings.engine.read.index_pages import Document, IndexPages, Sections
@@ -364,7 +364,7 @@ class Reader:
         Raises:
             UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
         """
-        in_extents = await self._find_in_extents(name, reaches, min(count_max, ENTRIES_PER_STEP))
+        in_extents = await self._find_in_extents(name, reaches, count_max)
         if in_extents:
             return in_extents
         partition = self._partition(name)
@@ -424,7 +424,8 @@ class Reader:
                 return []
             async with self._reads:
                 stored = (await self._pages.fetch(extent.document))[name]
-            entries = find_in_extent(await self._decode(stored), extent, reaches, count_max)
+            section = await self._decode(stored)
+            entries = await with_pauses(find_in_extent(section, extent, reaches, count_max))
             if entries:
                 return entries
             searched = extent

@@ -22,6 +22,7 @@ from tidings.core.pages import (
 from tidings.core.partition import START, Partition
 from tidings.core.salvage import salvage_entry
 from tidings.core.state import State
+from tidings.core.steps import run_steps
 from tidings.core.table_documents import committed_files, reserved_files, verify_file
 from tidings.engine.read.index_pages import BlobReader, Document, IndexPages, blob_of
 from tidings.engine.read.record_bytes import IsIntact, inline_data, verify_batches
@@ -212,7 +213,8 @@ class IndexWalk:
         sections = [part.section for part in page.sections if part.partition == name]
         if not sections:
             return f"blob {extent.document.name} has no records of this partition"
-        entries = find_in_extent(sections[0], extent, covers(START), len(sections[0].entries))
+        steps = find_in_extent(sections[0], extent, covers(START), len(sections[0].entries))
+        entries = run_steps(steps)
         await self._read_batches(entries)
         return self._lost_entries(entries)
 
