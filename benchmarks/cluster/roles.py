@@ -68,8 +68,9 @@ class Costs:
         """Return the publisher's costs when clients are spread evenly over the brokers."""
         if size == 1:
             return self.receives_and_publishes
+        # Noise can make this small difference negative, which would inflate large clusters.
         return Cost(
-            self.publishes.entry + (size - 2) * self.extra_broker,
+            self.publishes.entry + (size - 2) * max(0.0, self.extra_broker),
             (self.receives_and_publishes.batch + (size - 1) * self.publishes.batch) / size,
         )
 
