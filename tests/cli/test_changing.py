@@ -9,7 +9,7 @@ import pytest
 from click.testing import Result
 from confluent_kafka import Consumer, ShareConsumer, TopicPartition
 
-from tidings.cli.group_reset import OFFSETS_FILE_BYTES_MAX
+from tidings.cli.administration.group_reset import OFFSETS_FILE_BYTES_MAX
 from tidings.testing.real_broker import RunningBroker
 
 pytestmark = pytest.mark.real

@@ -22,7 +22,8 @@ from confluent_kafka import (
 )
 from confluent_kafka.admin import AdminClient
 
-from tidings.cli import consume, main, output
+from tidings.cli import main, output
+from tidings.cli.records import consume
 from tidings.client.connection import connect
 from tidings.embedded import NewRecord
 from tidings.testing import broker

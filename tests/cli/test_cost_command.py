@@ -6,7 +6,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from tests import ROOT
-from tidings.cli.cost import cost
+from tidings.cli.operations.cost import cost
 from tidings.kafka.cluster.prices import MONTH_S
 
 PAGE = ROOT / "docs" / "cost.md"

@@ -5,7 +5,8 @@ import socket
 import pytest
 from click.testing import CliRunner
 
-from tidings.cli import health, main
+from tidings.cli import main
+from tidings.cli.operations import health
 from tidings.errors import Unavailable
 
 pytestmark = pytest.mark.real

@@ -14,8 +14,8 @@ import pytest
 from click.testing import CliRunner
 
 from tidings.cli import main
-from tidings.cli import run as run_module
-from tidings.cli.serve import serve
+from tidings.cli.applications import run as run_module
+from tidings.cli.broker.serve import serve
 from tidings.kafka import serve as broker
 
 WAIT_TIMEOUT_S = 120.0

@@ -9,7 +9,7 @@ pytestmark = pytest.mark.real
 
 
 def test_serve_command_imports_no_optional_modules() -> None:
-    program = "import sys, tidings.cli.serve; print(*sys.modules)"
+    program = "import sys, tidings.cli.broker.serve; print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     assert "tidings.kafka.handlers.produce" in modules
     optional = {

@@ -13,7 +13,7 @@ from click.testing import CliRunner
 from confluent_kafka import Producer
 
 from tidings.cli import main
-from tidings.cli.top import screen
+from tidings.cli.operations.top import screen
 from tidings.client.metrics_client import Sample, parse, read_page
 from tidings.client.overview import CallFigures, GroupLag, overview, quantile
 from tidings.errors import InvalidRequest

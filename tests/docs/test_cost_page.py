@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from tests import ROOT
-from tidings.cli.cost import cost
+from tidings.cli.operations.cost import cost
 from tidings.kafka.cluster.prices import Prices
 
 PAGE = ROOT / "docs" / "cost.md"
@@ -33,7 +33,9 @@ def test_output_shows_date_of_default_prices() -> None:
 
 
 def test_default_prices_cover_every_item() -> None:
-    price_file = (PAGE.parents[1] / "src" / "tidings" / "cli" / "prices.toml").read_text()
+    price_file = (
+        PAGE.parents[1] / "src" / "tidings" / "cli" / "operations" / "prices.toml"
+    ).read_text()
     assert re.findall(r"^(\w+) = [\d.]+ ", price_file, re.MULTILINE) == [
         field.name for field in fields(Prices)
     ]

@@ -2,22 +2,12 @@
 
 A command is imported only when it is used, so that a challenge node starts quickly.
 
-- `serve` runs a broker with its `settings`; `serve_output` reports its addresses, and `logs`
-  configures logging. `run` has such a broker around a command, which runs in the `foreground`.
-- `acls`, `cluster`, `console`, `consume`, `export`, `groups`, `health`, `produce`, `schemas`,
-  `tables`, `top`, `topics`, `transactions` and `users` are clients. They share `client_options`
-  (`--broker` and error handling), `security_options` (TLS and logins), `positions`, `confirmation`
-  and `completion`.
-- `produce_input` reads the input formats of `produce`, and `record_format` has the format strings
-  of `consume`. `topic_changes` and `group_reset` have subcommands of `topics` and `groups`.
-- `sql` prints results with `sql_results`, and has the shell in `sql_shell`.
-- `copy`, `verify`, `adopt` and `cost` are for operators, and `store_options` selects their data.
-  `image` configures the container image.
-- `challenge` (also `tidings check`), `maelstrom` and `sim` share `options`. `maelstrom_options` has
-  Maelstrom's options, and `run_folders` saves runs.
-- `trouble` prints its runs with `trouble_session`, reads files with `trouble_input`, and explains
-  results with `trouble_diagnosis` and `trouble_coverage`. It shares the options in
-  `promise_options` with `check`, and those in `command_options` with `run`.
+- The commands are in a package for each section of the help: `broker`, `applications`, `records`,
+  `administration`, `operations` and `glomers`. `image` has the programs of the container image.
+- `settings` resolves the broker's settings, and `logs` configures logging.
+- Clients share `client_options` (`--broker` and error handling), `security_options` (TLS and
+  logins), `positions`, `confirmation` and `completion`. Commands that judge runs share `options`
+  and `promise_options`.
 - `command_list` groups the commands by task. `spellings` translates the options of other Kafka
   tools, and `examples` has the examples in the help. `outline` shows help and completions without
   importing a command, from a file that `make generated` writes.
@@ -33,16 +23,13 @@ from typing import Any
 import click
 
 import tidings
-from tidings.cli.command_list import COMMANDS, GroupBySection, unknown_command
+from tidings.cli.command_list import COMMANDS, GroupBySection, module_of, unknown_command
 from tidings.cli.examples import add_examples
 from tidings.cli.startup import import_without_gc, prepare_process
 from tidings.inputs.escaping import visible
 
 # kio imports hypothesis if it is installed, which would take longer than the command itself.
 sys.modules.setdefault("hypothesis", None)  # type: ignore[arg-type] # as import documents it
-
-_MODULES = {"check": "challenge"}
-"""The modules that are not named after their command."""
 
 _HELP_OPTIONS = ["-h", "--help"]
 
@@ -117,7 +104,7 @@ class _Commands(GroupBySection):
         del ctx
         if cmd_name not in COMMANDS:
             return None
-        module = import_without_gc(f"{__name__}.{_MODULES.get(cmd_name, cmd_name)}")
+        module = import_without_gc(f"{__name__}.{module_of(cmd_name)}")
         command = getattr(module, cmd_name)
         assert isinstance(command, click.Command)
         add_examples(cmd_name, command)

@@ -15,6 +15,12 @@ SECTIONS = {
 
 COMMANDS = sorted(name for names in SECTIONS.values() for name in names)
 
+_PACKAGES = ("broker", "applications", "records", "administration", "operations", "glomers")
+"""The package of each section."""
+
+_MODULES = {"check": "challenge", "trouble": "trouble.command"}
+"""The modules that are not named after their command."""
+
 _SYNONYMS = {
     "serve": ("start", "up", "server", "broker", "dev"),
     "run -- COMMAND": ("exec", "test"),
@@ -43,6 +49,13 @@ class GroupBySection(click.Group):
             ]
             with formatter.section(title):
                 formatter.write_dl(rows)
+
+
+def module_of(name: str) -> str:
+    """Return the module that defines a command, relative to `tidings.cli`."""
+    sections = zip(_PACKAGES, SECTIONS.values(), strict=True)
+    package = next(package for package, names in sections if name in names)
+    return f"{package}.{_MODULES.get(name, name)}"
 
 
 def unknown_command(name: str) -> str:

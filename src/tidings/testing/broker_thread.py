@@ -38,7 +38,7 @@ from tidings.testing.full_disk import Disk, on_disk
 from tidings.testing.quarantine import Quarantine
 from tidings.testing.schema_registry import SchemaRegistry
 from tidings.testing.trouble.history import Event, Recorder, stored_events
-from tidings.testing.trouble.injector import Trouble
+from tidings.testing.trouble.injection.injector import Trouble
 
 if TYPE_CHECKING:
     from tidings.testing.trouble.promises import Promise

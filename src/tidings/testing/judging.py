@@ -12,8 +12,8 @@ from tidings.errors import InvalidRequest
 from tidings.testing.broker_thread import TIMEOUT_S, BrokerThread
 from tidings.testing.trouble.history import Event, Recorder
 from tidings.testing.trouble.history.listings import Listing, Rows
-from tidings.testing.trouble.idle_detection import Waiter
 from tidings.testing.trouble.promises import Promise, PromiseBroken, Verdict, judge
+from tidings.testing.trouble.runs.idle_detection import Waiter
 
 TIME_LIMIT_S = 120.0
 """The overall limit, added to the idle timeout, for an application that is never idle."""

@@ -8,8 +8,8 @@ import pytest
 
 from tests import ROOT
 from tests.support.cli.serve_command import Command
-from tidings.cli.settings.kafka import cluster_signs, data_folder, environment
-from tidings.cli.settings.kafka.images import VOLUMES
+from tidings.cli.image.configuration import cluster_signs, data_folder, environment
+from tidings.cli.image.configuration.images import VOLUMES
 from tidings.kafka.settings import DeclaredTopic, ListenerSettings
 from tidings.protocol.security.settings import ClientAuth
 

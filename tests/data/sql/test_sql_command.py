@@ -17,7 +17,7 @@ from kio.schema.errors import ErrorCode
 
 import tidings.testing
 from tidings.cli import main
-from tidings.cli.sql_shell import until_interrupted
+from tidings.cli.records.sql_shell import until_interrupted
 from tidings.client.errors import BrokerRefused
 from tidings.data.sql.async_session import open_session
 from tidings.embedded.topic_source import LogSource

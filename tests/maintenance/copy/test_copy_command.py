@@ -12,7 +12,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 import tidings
-from tidings.cli.copy import copy
+from tidings.cli.operations.copy import copy
 from tidings.errors import Unavailable
 from tidings.maintenance.copy.folders import FolderDestination
 from tidings.maintenance.verify import verify_folder

@@ -9,7 +9,7 @@ from click.testing import CliRunner
 
 import tidings
 from tests.maintenance.verify.test_verify import RecordingOrderStore, flip, store
-from tidings.cli.copy import copy
+from tidings.cli.operations.copy import copy
 from tidings.core.pages import IN_SEGMENTS
 from tidings.deployment.standalone import NoPeers
 from tidings.engine.log import Log, NewBatch

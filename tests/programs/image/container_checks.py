@@ -14,7 +14,7 @@ import pytest
 from tests import ROOT
 from tests.programs.image.docker import IMAGE, TIMEOUT_S, Project, cluster_at, consume, produce, run
 from tests.programs.image.run import IS_ISOLATED
-from tidings.cli.settings.kafka.images import IMAGES, VOLUMES
+from tidings.cli.image.configuration.images import IMAGES, VOLUMES
 from tidings.clock import SystemClock
 from tidings.testing.authority import Authority
 

@@ -21,7 +21,7 @@ from pathlib import Path
 
 import asyncpg
 
-import tidings.cli.serve
+import tidings.cli.broker.serve
 from tests.support.servers.databases import postgres_url
 from tidings.cli.settings.serve import FIELDS
 from tidings.inputs.config_type import Treatment

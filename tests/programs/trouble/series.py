@@ -21,13 +21,13 @@ from typing import NamedTuple
 
 from tests import ROOT
 from tests.support.servers.dependencies import Missing
+from tidings.cli.applications.trouble.command import task_of, trouble
+from tidings.cli.applications.trouble.input_files import InputOptions
 from tidings.cli.promise_options import PromiseOptions
-from tidings.cli.trouble import task_of, trouble
-from tidings.cli.trouble_input import InputOptions
 from tidings.testing.real_broker import RunningBroker
 from tidings.testing.trouble.history import Event, save_events
-from tidings.testing.trouble.plan import BASELINE, Plan, read_plan
-from tidings.testing.trouble.search import Run, plans_after
+from tidings.testing.trouble.injection.plan import BASELINE, Plan, read_plan
+from tidings.testing.trouble.runs.search import Run, plans_after
 from tidings.testing.trouble.supervision.commands import CommandRunner, Task
 
 PAGE = ROOT / "docs" / "trouble-results.md"

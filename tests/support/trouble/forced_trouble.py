@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from unittest.mock import patch
 
-from tidings.testing.trouble import injector, schedule
+from tidings.testing.trouble.injection import injector, schedule
+from tidings.testing.trouble.injection.moments import At
 from tidings.testing.trouble.kinds import KINDS, Kind
-from tidings.testing.trouble.moments import At
 
 
 def kind_named(name: str, variant: str | None = None, at: At | None = None) -> Kind:

@@ -8,8 +8,8 @@ import pytest
 from click.testing import CliRunner, Result
 
 from tidings.cli import main
-from tidings.testing.trouble import idle_detection, search
 from tidings.testing.trouble.promises import progress
+from tidings.testing.trouble.runs import idle_detection, search
 from tidings.testing.trouble.supervision import supervisor
 
 SERVICE = """

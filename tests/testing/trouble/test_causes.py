@@ -3,11 +3,11 @@
 from pathlib import Path
 from xml.etree import ElementTree as ET
 
-from tidings.testing.trouble.causes import group_by_cause
-from tidings.testing.trouble.injector import TroubleEvent
-from tidings.testing.trouble.junit import Case, write_junit
-from tidings.testing.trouble.plan import Plan
-from tidings.testing.trouble.search import Run, Search
+from tidings.testing.trouble.injection.injector import TroubleEvent
+from tidings.testing.trouble.injection.plan import Plan
+from tidings.testing.trouble.runs.causes import group_by_cause
+from tidings.testing.trouble.runs.junit import Case, write_junit
+from tidings.testing.trouble.runs.search import Run, Search
 
 SEEDS = {1: ["harmless", "kill"], 2: ["kill"], 3: ["kill", "outage"], 4: ["outage", "harmless"]}
 

@@ -20,8 +20,8 @@ from tests.support.trouble.forced_trouble import forced, kind_named
 from tests.support.trouble.table_service import expect_no_delayed_outputs
 from tests.testing.trouble.test_plugin import run_pytest
 from tidings.cli import main
-from tidings.testing.trouble import search
-from tidings.testing.trouble.moments import At
+from tidings.testing.trouble.injection.moments import At
+from tidings.testing.trouble.runs import search
 
 pytestmark = pytest.mark.real
 

@@ -2,7 +2,7 @@
 
 from xml.etree.ElementTree import parse
 
-from tidings.testing.trouble.junit import Case, write_junit
+from tidings.testing.trouble.runs.junit import Case, write_junit
 
 
 def test_report_omits_the_password_of_a_relay(tmp_path):

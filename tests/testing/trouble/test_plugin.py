@@ -10,8 +10,8 @@ import pytest
 from _pytest.config.argparsing import Parser
 
 from tests import ROOT
-from tidings.testing.trouble import pytest_plugin
 from tidings.testing.trouble.kinds import KIND_NAMES
+from tidings.testing.trouble.runs import pytest_plugin
 
 pytestmark = pytest.mark.real
 

@@ -10,11 +10,11 @@ import pytest
 
 from tests.support.trouble.forced_trouble import kind_named
 from tidings.errors import InvalidRequest
-from tidings.testing.trouble.cluster import Cluster, Interruption
+from tidings.testing.trouble.cluster.model import Cluster, Interruption
+from tidings.testing.trouble.injection.moments import At
+from tidings.testing.trouble.injection.scope import UNLIMITED
 from tidings.testing.trouble.kinds import dependencies
-from tidings.testing.trouble.moments import At
-from tidings.testing.trouble.relay import HOST, REPEATS_MAX, Relay, read_dependency
-from tidings.testing.trouble.scope import UNLIMITED
+from tidings.testing.trouble.relays.relay import HOST, REPEATS_MAX, Relay, read_dependency
 
 
 @pytest.mark.parametrize(

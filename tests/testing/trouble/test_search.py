@@ -5,13 +5,13 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
-from tidings.testing.trouble.consequences import ENABLE_IDEMPOTENCE
-from tidings.testing.trouble.injector import TroubleEvent
-from tidings.testing.trouble.plan import Plan
+from tidings.testing.trouble.injection.consequences import ENABLE_IDEMPOTENCE
+from tidings.testing.trouble.injection.injector import TroubleEvent
+from tidings.testing.trouble.injection.plan import Plan
 from tidings.testing.trouble.promises import Verdict
 from tidings.testing.trouble.promises.verdict import Breach
-from tidings.testing.trouble.search import SHRINK_TIME_S, Finding, Run, Search, Tally
-from tidings.testing.trouble.summary import describe_finding
+from tidings.testing.trouble.runs.search import SHRINK_TIME_S, Finding, Run, Search, Tally
+from tidings.testing.trouble.runs.summary import describe_finding
 
 NAMES = [f"000{digit}" for digit in range(8)]
 

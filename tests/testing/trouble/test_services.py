@@ -20,9 +20,9 @@ from tidings.cli import main
 from tidings.errors import InvalidRequest
 from tidings.testing import broker
 from tidings.testing.trouble.history import What
+from tidings.testing.trouble.injection.moments import At
+from tidings.testing.trouble.injection.plan import Plan
 from tidings.testing.trouble.kinds import produce
-from tidings.testing.trouble.moments import At
-from tidings.testing.trouble.plan import Plan
 
 pytestmark = pytest.mark.real
 

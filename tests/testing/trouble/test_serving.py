@@ -12,10 +12,10 @@ from tidings.deployment.standalone import in_memory
 from tidings.kafka.serve import serving
 from tidings.kafka.server.listeners import open_listeners
 from tidings.kafka.settings import BrokerSettings
-from tidings.testing.trouble.continuous_mode import EndlessTrouble
-from tidings.testing.trouble.moments import At
-from tidings.testing.trouble.plan import Plan
-from tidings.testing.trouble.schedule import RATES
+from tidings.testing.trouble.injection.moments import At
+from tidings.testing.trouble.injection.plan import Plan
+from tidings.testing.trouble.injection.schedule import RATES
+from tidings.testing.trouble.runs.continuous_mode import EndlessTrouble
 
 pytestmark = pytest.mark.real
 

@@ -6,15 +6,15 @@ from collections.abc import Sequence
 import pytest
 
 from tests.support.trouble.forced_trouble import kind_named
+from tidings.testing.trouble.injection.moments import At, Moment
+from tidings.testing.trouble.injection.plan import Plan, read_plan
+from tidings.testing.trouble.injection.schedule import Schedule
 from tidings.testing.trouble.kinds import INPUT_KINDS, KINDS, Kind
 from tidings.testing.trouble.kinds.kind import KindRole
-from tidings.testing.trouble.moment_classes import MomentClasses, class_of, foreseen_write
-from tidings.testing.trouble.moments import At, Moment
-from tidings.testing.trouble.plan import Plan, read_plan
-from tidings.testing.trouble.request_shapes import RequestShape
-from tidings.testing.trouble.schedule import Schedule
-from tidings.testing.trouble.seeds import Profile, choose_seeds
-from tidings.testing.trouble.targeting import STARTUP_CLASSES_MAX, pairs_of, plan_runs
+from tidings.testing.trouble.relays.request_shapes import RequestShape
+from tidings.testing.trouble.runs.moment_classes import MomentClasses, class_of, foreseen_write
+from tidings.testing.trouble.runs.seeds import Profile, choose_seeds
+from tidings.testing.trouble.runs.targeting import STARTUP_CLASSES_MAX, pairs_of, plan_runs
 
 RECORD_COUNT = 12
 

@@ -6,8 +6,8 @@ import sys
 from pathlib import Path
 
 from tidings.cli.image import health_check
+from tidings.cli.image.configuration.images import IMAGES, OWN_VOLUME, UID_SWITCHES, VOLUMES
 from tidings.cli.image.tools import TOOL_MODULES
-from tidings.cli.settings.kafka.images import IMAGES, OWN_VOLUME, UID_SWITCHES, VOLUMES
 
 _CONFLUENT_HOOKS = ("configure", "ensure")
 """Testcontainers and Compose files edit these scripts, which run before the broker starts."""

@@ -25,7 +25,7 @@ from tidings.cli.settings.resolution import (
 from tidings.cli.settings.values import EnvironmentOption, FilePath
 
 if TYPE_CHECKING:
-    from tidings.cli.settings.kafka.translation import Translation
+    from tidings.cli.image.configuration.translation import Translation
 
 _CHOICES = f"{__name__}.choices"
 _TRANSLATION = f"{__name__}.translation"
@@ -80,7 +80,7 @@ def _load(context: click.Context, *, config: Path | None, kafka_environment: boo
 
 def _translate(file: Path | None, *, kafka_environment: bool) -> "Translation":
     # Imported late, so that a broker without a Kafka configuration starts faster.
-    from tidings.cli.settings.kafka import environment, properties, translation  # noqa: PLC0415
+    from tidings.cli.image.configuration import environment, properties, translation  # noqa: PLC0415
 
     kafka_properties = properties.Properties()
     if file is not None:

@@ -144,7 +144,7 @@ def readable_path(file: Path) -> Path:
     """Return the path of a file or, in the image, of a copy if another user keeps it private."""
     if os.access(file, os.R_OK):
         return file
-    from tidings.cli.settings.kafka.file_owners import readable  # noqa: PLC0415 -- rare
+    from tidings.cli.image.configuration.file_owners import readable  # noqa: PLC0415 -- rare
 
     return readable(file)
 

@@ -15,9 +15,9 @@ from confluent_kafka import Producer
 
 from tidings.testing.judging import wait_until_done
 from tidings.testing.real_broker import RunningBroker
-from tidings.testing.trouble.plan import Plan
+from tidings.testing.trouble.injection.plan import Plan
+from tidings.testing.trouble.injection.scope import Scope
 from tidings.testing.trouble.promises import Verdict, judge, promise
-from tidings.testing.trouble.scope import Scope
 
 logger = logging.getLogger(__name__)
 

@@ -19,8 +19,8 @@ from tests.programs.trouble.series import (
     write_section,
 )
 from tidings.testing import broker
-from tidings.testing.trouble.plan import Plan
-from tidings.testing.trouble.search import Run
+from tidings.testing.trouble.injection.plan import Plan
+from tidings.testing.trouble.runs.search import Run
 
 
 @contextmanager

@@ -9,11 +9,11 @@ from tests.support.trouble.histories import History
 from tidings.errors import InvalidRequest
 from tidings.testing.trouble.history import Recorder, What
 from tidings.testing.trouble.history.listings import PREEXISTING, Listing, UnreadableListing
-from tidings.testing.trouble.idle_detection import Waiter
 from tidings.testing.trouble.promises import judge, promise
 from tidings.testing.trouble.promises.order import UNSORTED_LISTING
 from tidings.testing.trouble.promises.progress import Progress, progress_of
 from tidings.testing.trouble.report import render_report
+from tidings.testing.trouble.runs.idle_detection import Waiter
 
 DEAD_LETTERS = promise("orders", ["invoices", "dead"], "order_id", once=True)
 RETRIES = promise(["orders", "retry"], ["invoices", "retry"], "order_id", once=True)

@@ -11,7 +11,12 @@ from typing import NamedTuple
 import click
 from kio.schema.errors import ErrorCode
 
-from tidings.cli.group_reset import OFFSETS_FILE_BYTES_MAX, Move, moves_to, read_offsets
+from tidings.cli.administration.group_reset import (
+    OFFSETS_FILE_BYTES_MAX,
+    Move,
+    moves_to,
+    read_offsets,
+)
 from tidings.cli.image.tools.command import given_options, one_of
 from tidings.cli.image.tools.group_tables import say_error, say_rows
 from tidings.cli.output import say

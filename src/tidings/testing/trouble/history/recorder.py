@@ -21,7 +21,6 @@ from tidings.kafka.server.request_handler import (
     RequestHandler,
 )
 from tidings.protocol.wire.codec import Buffers
-from tidings.testing.trouble import messages
 from tidings.testing.trouble.history.commit_checks import COMMIT_APIS, CommitChecks
 from tidings.testing.trouble.history.events import SESSION_TIMED_OUT, Event, What, is_empty_fetch
 from tidings.testing.trouble.history.listings import PREEXISTING, Listing
@@ -32,6 +31,7 @@ from tidings.testing.trouble.history.requests import (
     is_recorded,
 )
 from tidings.testing.trouble.history.stored import event_of, final_state, stored_events
+from tidings.testing.trouble.injection import messages
 from tidings.types import Json
 
 if TYPE_CHECKING:

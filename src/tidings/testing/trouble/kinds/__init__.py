@@ -15,6 +15,7 @@ from difflib import get_close_matches
 from kio.schema.errors import ErrorCode
 
 from tidings.errors import InvalidRequest
+from tidings.testing.trouble.injection.moments import At
 from tidings.testing.trouble.kinds import (
     coordinators,
     dependencies,
@@ -27,7 +28,6 @@ from tidings.testing.trouble.kinds import (
     transactions,
 )
 from tidings.testing.trouble.kinds.kind import ErrorKind, Kind
-from tidings.testing.trouble.moments import At
 
 _ELECTION = (
     ErrorCode.not_leader_or_follower,

@@ -6,10 +6,10 @@ from kio.schema.errors import ErrorCode
 
 from tidings.kafka.known_brokers import group_key
 from tidings.protocol.wire.codec import Buffers
-from tidings.testing.trouble.cluster import Cluster
-from tidings.testing.trouble.exchange import Exchange
+from tidings.testing.trouble.cluster.model import Cluster
+from tidings.testing.trouble.injection.exchange import Exchange
+from tidings.testing.trouble.injection.moments import At, Moment
 from tidings.testing.trouble.kinds.kind import ErrorKind, RequestKind
-from tidings.testing.trouble.moments import At, Moment
 
 
 def _request_name(moment: Moment) -> str:

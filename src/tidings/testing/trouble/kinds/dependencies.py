@@ -6,12 +6,12 @@ import asyncio
 
 from kio.schema.errors import ErrorCode
 
-from tidings.testing.trouble.cluster import Cluster, Interruption
+from tidings.testing.trouble.cluster.model import Cluster, Interruption
+from tidings.testing.trouble.injection.moments import Moment
+from tidings.testing.trouble.injection.outages import RequestsOf
 from tidings.testing.trouble.kinds.kind import DependencyKind, KindRole
 from tidings.testing.trouble.kinds.restarts import KilledApplication, PausedInstance
-from tidings.testing.trouble.moments import Moment
-from tidings.testing.trouble.outages import RequestsOf
-from tidings.testing.trouble.relay import RelayedRequest
+from tidings.testing.trouble.relays.relay import RelayedRequest
 
 DELAY_S = 0.3
 """The delay of a slow request, during which other threads of the application move ahead."""

@@ -5,10 +5,10 @@
 import asyncio
 
 from tidings.protocol.wire.codec import Buffers, field
-from tidings.testing.trouble.cluster import Cluster
-from tidings.testing.trouble.exchange import Exchange
+from tidings.testing.trouble.cluster.model import Cluster
+from tidings.testing.trouble.injection.exchange import Exchange
+from tidings.testing.trouble.injection.moments import At, Moment
 from tidings.testing.trouble.kinds.kind import RequestKind
-from tidings.testing.trouble.moments import At, Moment
 
 DELAY_S = 0.3
 """The delay of late records. Many applications poll for 0.1 s."""

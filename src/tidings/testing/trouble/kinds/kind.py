@@ -7,10 +7,10 @@ from typing import ClassVar
 from kio.schema.errors import ErrorCode
 
 from tidings.protocol.wire.codec import Buffers
-from tidings.testing.trouble.cluster import Cluster
-from tidings.testing.trouble.exchange import Exchange
-from tidings.testing.trouble.moments import At, Moment
-from tidings.testing.trouble.relay import RelayedRequest
+from tidings.testing.trouble.cluster.model import Cluster
+from tidings.testing.trouble.injection.exchange import Exchange
+from tidings.testing.trouble.injection.moments import At, Moment
+from tidings.testing.trouble.relays.relay import RelayedRequest
 
 
 class Effect(Enum):

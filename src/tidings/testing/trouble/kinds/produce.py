@@ -7,10 +7,10 @@ import asyncio
 from kio.schema.errors import ErrorCode
 
 from tidings.protocol.wire.codec import Buffers
-from tidings.testing.trouble.cluster import Cluster
-from tidings.testing.trouble.exchange import Exchange
+from tidings.testing.trouble.cluster.model import Cluster
+from tidings.testing.trouble.injection.exchange import Exchange
+from tidings.testing.trouble.injection.moments import At, Moment
 from tidings.testing.trouble.kinds.kind import Effect, ErrorKind, KindRole, RequestKind
-from tidings.testing.trouble.moments import At, Moment
 
 DELAY_S = 0.2
 """The delay of a slow acknowledgement."""

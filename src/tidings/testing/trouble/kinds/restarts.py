@@ -5,10 +5,10 @@
 import asyncio
 
 from tidings.protocol.wire.codec import Buffers
-from tidings.testing.trouble.cluster import Cluster, Interruption
-from tidings.testing.trouble.exchange import Exchange
+from tidings.testing.trouble.cluster.model import Cluster, Interruption
+from tidings.testing.trouble.injection.exchange import Exchange
+from tidings.testing.trouble.injection.moments import At, Moment
 from tidings.testing.trouble.kinds.kind import Effect, KindRole, RequestKind
-from tidings.testing.trouble.moments import At, Moment
 
 STOP_DELAY_S = 0.05
 """The delay between delivering records to the application and sending it SIGTERM."""

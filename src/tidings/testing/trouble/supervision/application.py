@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from tidings.testing.environment import BROKER_VARIABLES
-from tidings.testing.trouble.input_writer import Input
-from tidings.testing.trouble.relay import Dependency
+from tidings.testing.trouble.injection.input_writer import Input
+from tidings.testing.trouble.relays.relay import Dependency
 from tidings.testing.trouble.supervision.process import STOP_TIMEOUT_S
 from tidings.testing.trouble.supervision.result import Timing
 

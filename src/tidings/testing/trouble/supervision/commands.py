@@ -17,7 +17,9 @@ from tidings.errors import InvalidRequest
 from tidings.testing.judging import record_promise
 from tidings.testing.real_broker import RunningBroker
 from tidings.testing.trouble.history import What
-from tidings.testing.trouble.idle_detection import COMMIT_TIMEOUT_S
+from tidings.testing.trouble.injection.moments import At
+from tidings.testing.trouble.injection.plan import BASELINE, Plan
+from tidings.testing.trouble.injection.scope import UNLIMITED, Scope
 from tidings.testing.trouble.kinds import KINDS
 from tidings.testing.trouble.kinds.inputs import (
     IdleRestart,
@@ -27,14 +29,12 @@ from tidings.testing.trouble.kinds.inputs import (
 )
 from tidings.testing.trouble.kinds.produce import FailedDelivery
 from tidings.testing.trouble.kinds.restarts import KilledApplication
-from tidings.testing.trouble.moment_classes import ObservedClass, foreseen_write
-from tidings.testing.trouble.moments import At
-from tidings.testing.trouble.plan import BASELINE, Plan
 from tidings.testing.trouble.promises import Promise
-from tidings.testing.trouble.relay import HOST
-from tidings.testing.trouble.scope import UNLIMITED, Scope
-from tidings.testing.trouble.search import Run
-from tidings.testing.trouble.seeds import avoid
+from tidings.testing.trouble.relays.relay import HOST
+from tidings.testing.trouble.runs.idle_detection import COMMIT_TIMEOUT_S
+from tidings.testing.trouble.runs.moment_classes import ObservedClass, foreseen_write
+from tidings.testing.trouble.runs.search import Run
+from tidings.testing.trouble.runs.seeds import avoid
 from tidings.testing.trouble.supervision.application import (
     FOLDER_VARIABLE,
     RUN_VARIABLE,

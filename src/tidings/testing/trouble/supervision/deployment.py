@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import IO
 
 from tidings.testing.broker_thread import BrokerThread
-from tidings.testing.trouble.cluster import Interruption
+from tidings.testing.trouble.cluster.model import Interruption
 from tidings.testing.trouble.history import Event, What
 from tidings.testing.trouble.supervision.application import Application
 from tidings.testing.trouble.supervision.process import Process

@@ -7,7 +7,7 @@ from functools import partial
 from tidings.embedded import EmbeddedLog
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.trouble.history import stored_events
-from tidings.testing.trouble.input_writer import (
+from tidings.testing.trouble.injection.input_writer import (
     Input,
     PendingRecord,
     partition_count_of,

@@ -9,10 +9,10 @@ from pathlib import Path
 from tidings.errors import InvalidRequest
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.judging import IDLE_OPTION, check_sources
-from tidings.testing.trouble.injector import Setup
-from tidings.testing.trouble.plan import BASELINE
+from tidings.testing.trouble.injection.injector import Setup
+from tidings.testing.trouble.injection.plan import BASELINE
 from tidings.testing.trouble.promises import Promise, PromiseBroken
-from tidings.testing.trouble.relay import read_dependency
+from tidings.testing.trouble.relays.relay import read_dependency
 from tidings.testing.trouble.supervision.application import INSTANCES_MAX, Application
 from tidings.testing.trouble.supervision.supervisor import Supervisor
 

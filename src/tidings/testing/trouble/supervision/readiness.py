@@ -12,8 +12,8 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache
 
 from tidings.testing.trouble.history import Event, Recorder, What
-from tidings.testing.trouble.idle_detection import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S
-from tidings.testing.trouble.instances import Instances
+from tidings.testing.trouble.injection.instances import Instances
+from tidings.testing.trouble.runs.idle_detection import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S
 
 STARTS_PER_TIMEOUT = 3
 """A start may be idle for this many times the duration of the longest start so far."""

@@ -23,22 +23,22 @@ from tidings.errors import InvalidRequest
 from tidings.inputs.addresses import write_address
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.judging import judge_all
-from tidings.testing.trouble.cluster import Interruption
+from tidings.testing.trouble.cluster.model import Interruption
 from tidings.testing.trouble.history import Event, What
 from tidings.testing.trouble.history.listings import UnreadableListing
-from tidings.testing.trouble.idle_detection import (
+from tidings.testing.trouble.injection.plan import BASELINE
+from tidings.testing.trouble.promises import Promise, Verdict
+from tidings.testing.trouble.promises.flow import Flow
+from tidings.testing.trouble.promises.parallel_sinks import find_parallel_sinks
+from tidings.testing.trouble.promises.progress import Progress, progress_of
+from tidings.testing.trouble.relays.relay import Relay
+from tidings.testing.trouble.runs.idle_detection import (
     COMMIT_TIMEOUT_S,
     PAUSES_PER_TIMEOUT,
     WORK_TIMEOUT_S,
     Waiter,
     longest_pause_s,
 )
-from tidings.testing.trouble.plan import BASELINE
-from tidings.testing.trouble.promises import Promise, Verdict
-from tidings.testing.trouble.promises.flow import Flow
-from tidings.testing.trouble.promises.parallel_sinks import find_parallel_sinks
-from tidings.testing.trouble.promises.progress import Progress, progress_of
-from tidings.testing.trouble.relay import Relay
 from tidings.testing.trouble.supervision.application import INSTANCE_VARIABLE, Application
 from tidings.testing.trouble.supervision.deployment import Deployment, Instance
 from tidings.testing.trouble.supervision.fatal_errors import FatalErrors

@@ -1,0 +1,5 @@
+"""The commands that administer any Kafka cluster.
+
+They are `topics`, `groups`, `schemas`, `tables`, `transactions`, `acls` and `users`.
+`topic_changes` and `group_reset` have subcommands of the first two.
+"""

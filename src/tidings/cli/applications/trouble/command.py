@@ -1,0 +1,408 @@
+"""`tidings trouble`: runs a command repeatedly, with different broker trouble each time."""
+
+import os
+import signal
+import sys
+import tempfile
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+
+import click
+from click.decorators import FC
+
+from tidings.cli.applications.command_options import TopicCounts, topic_option, variable_option
+from tidings.cli.applications.trouble.input_files import InputOptions, input_options
+from tidings.cli.applications.trouble.session import Session
+from tidings.cli.client_options import INTERRUPTED
+from tidings.cli.options import POSITIVE, SECONDS_ABOVE_ZERO
+from tidings.cli.output import say
+from tidings.cli.promise_options import PromiseOptions, promise_options
+from tidings.cli.settings.values import FilePath, ParsedValue
+from tidings.errors import InvalidRequest, TidingsError
+from tidings.system import extras
+from tidings.testing import broker
+from tidings.testing.environment import BROKER_VARIABLES, REGISTRY_VARIABLES
+from tidings.testing.trouble.injection.input_writer import Input
+from tidings.testing.trouble.injection.plan import Plan, read_plan
+from tidings.testing.trouble.injection.scope import OUTAGE_S, Scope
+from tidings.testing.trouble.kinds import excluded_kinds
+from tidings.testing.trouble.kinds.produce import FailedDelivery, Outage
+from tidings.testing.trouble.relays.relay import Dependency, read_dependency
+from tidings.testing.trouble.runs.idle_detection import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S
+from tidings.testing.trouble.supervision.application import (
+    INSTANCES_MAX,
+    TIME_LIMIT_S,
+    Application,
+)
+from tidings.testing.trouble.supervision.commands import CommandRunner, Task
+from tidings.testing.trouble.supervision.process import STOP_TIMEOUT_S
+
+_EXIT_SIGNALS = [getattr(signal, name) for name in ("SIGTERM", "SIGHUP") if hasattr(signal, name)]
+
+_ARGUMENTS = "tidings.trouble.arguments"
+
+_NOT_REPLAYED = ("--runs", "--seed", "--jobs", "--junit")
+"""The options with a value that a replay does not need."""
+
+JOBS_MAX = 64
+
+
+class _Replayable(click.Command):
+    """A command that saves its raw arguments, so that it can print a replay command line."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        ctx.meta[_ARGUMENTS] = list(args)
+        return super().parse_args(ctx, args)
+
+
+def _repeatable(name: str, metavar: str, text: str) -> Callable[[FC], FC]:
+    return click.option(name, multiple=True, metavar=metavar, help=f"{text} Can be repeated.")
+
+
+@click.command(
+    cls=_Replayable,
+    # Options after the command belong to it, even without `--`.
+    context_settings={"show_default": True, "allow_interspersed_args": False},
+)
+@click.option(
+    "--runs",
+    type=POSITIVE,
+    default=20,
+    help="Number of runs. The first is a baseline without trouble.",
+)
+@click.option(
+    "--seed",
+    "plan",
+    type=ParsedValue("seed", read_plan),
+    help="Replay one run, as identified in a report.",
+)
+@click.option(
+    "--time-limit",
+    type=SECONDS_ABOVE_ZERO,
+    default=TIME_LIMIT_S,
+    help="Time limit for each run. A run that exceeds it is stopped and fails.",
+)
+@click.option(
+    "--jobs",
+    type=click.IntRange(1, JOBS_MAX),
+    default=1,
+    help="Number of parallel runs. Runs must not share state: see TROUBLE_RUN and TROUBLE_FOLDER.",
+)
+@click.option(
+    "--keep-going", is_flag=True, help="Continue after a failure, and group failures by cause."
+)
+@click.option("--junit", type=FilePath(dir_okay=False), help="Write the results as JUnit XML.")
+@promise_options
+@click.option(
+    "--any-sink",
+    is_flag=True,
+    help="An output in any sink is enough, even if the baseline run writes each record to several.",
+)
+@_repeatable(
+    "--sink-command",
+    "COMMAND",
+    "A sink outside Kafka: a shell command that prints the key of each output on a line.",
+)
+@_repeatable(
+    "--source-command",
+    "COMMAND",
+    "A source outside Kafka, such as an outbox: a shell command that prints the key of each input "
+    "that the application has not marked as done.",
+)
+@click.option("--setup", metavar="COMMAND", help="Run this shell command before each run.")
+@click.option(
+    "--check",
+    metavar="COMMAND",
+    help="Run this shell command after each run. The run fails if the command does.",
+)
+@_repeatable(
+    "--relay",
+    "NAME=ADDRESS",
+    "Route a dependency through trouble. ADDRESS is its port, HOST:PORT or URL; the variable NAME "
+    "gets the same with the relay's address.",
+)
+@click.option(
+    "--instances",
+    type=click.IntRange(1, INSTANCES_MAX),
+    default=1,
+    help="Number of processes of the application that run side by side.",
+)
+@input_options
+@click.option(
+    "--input-command",
+    metavar="COMMAND",
+    help="Write the input with this shell command once the application is ready: a producer, a "
+    "script, or curl to the application itself.",
+)
+@click.option(
+    "--idle-timeout",
+    type=SECONDS_ABOVE_ZERO,
+    help=f"Check the promise after this long without progress. Default: {WORK_TIMEOUT_S:g}s while "
+    f"records are unprocessed, otherwise {COMMIT_TIMEOUT_S:g}s.",
+)
+@click.option(
+    "--stop-timeout",
+    type=SECONDS_ABOVE_ZERO,
+    default=STOP_TIMEOUT_S,
+    help="Grace period between SIGTERM and SIGKILL.",
+)
+@click.option(
+    "--no-restart", is_flag=True, help="Never restart the command: a crash fails the run."
+)
+@_repeatable(
+    "--exempt-client",
+    "PATTERN",
+    "Exempt clients whose client.id matches this pattern, such as 'test-*'.",
+)
+@_repeatable("--exempt-topic", "PATTERN", "Exempt topics whose name matches this pattern.")
+@_repeatable("--exempt-group", "PATTERN", "Exempt consumer groups whose id matches this pattern.")
+@_repeatable("--exclude", "KIND", "Exclude this kind of trouble, such as lost-acknowledgement.")
+@_repeatable("--only", "KIND", "Inject only this kind of trouble.")
+@click.option(
+    "--known-bugs",
+    is_flag=True,
+    help="Also inject faults that trigger known bugs in librdkafka, KafkaJS and kafka-go.",
+)
+@click.option(
+    "--failed-deliveries",
+    is_flag=True,
+    help="Also fail writes with an error that clients do not retry. This is the default for a "
+    "service with several sinks or instances, a relay, or any shell command.",
+)
+@click.option(
+    "--outage",
+    type=SECONDS_ABOVE_ZERO,
+    help=f"Let a partition reject all writes for this long. Default: {OUTAGE_S:g}s with a promise, "
+    "otherwise no outages.",
+)
+@topic_option
+@click.option(
+    "--partitions",
+    type=POSITIVE,
+    help="Partition count of new topics. Default: 1, but seeds vary it for the input.",
+)
+@variable_option
+@click.option(
+    "--port", type=click.IntRange(0, 65535), default=0, help="Broker port; 0 picks a free one."
+)
+@click.option(
+    "--output",
+    type=FilePath(file_okay=False),
+    help="Directory for each run's log and the HTML report. Default: a new temporary directory.",
+)
+@click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
+def trouble(
+    *,
+    runs: int,
+    plan: Plan | None,
+    jobs: int,
+    keep_going: bool,
+    junit: Path | None,
+    port: int,
+    **options: Any,  # noqa: ANN401 -- those of task_of
+) -> None:
+    """Find an application's bugs: run COMMAND with the trouble that real Kafka clusters cause.
+
+    Options go before the command: tidings trouble --runs 20 -- npm test
+
+    Each run gets a new, empty broker, whose address is in KAFKA_BOOTSTRAP_SERVERS,
+    SPRING_KAFKA_BOOTSTRAP_SERVERS, KAFKA_BROKERS and other variables. SCHEMA_REGISTRY_URL has its
+    schema registry, TROUBLE_RUN the run's number, and TROUBLE_FOLDER a new folder for its state.
+
+    A run fails if the command fails, exceeds the time limit, or breaks the promise given by its
+    sources and sinks. With a promise, the command is stopped when it has nothing left to do. A
+    failing run is repeated with fewer events, until a minimal set remains.
+
+    The exit status is 0 if all runs pass, and 1 if one fails or nothing was tested.
+    """
+    if port and max(jobs, options["instances"]) > 1:
+        raise click.UsageError("--jobs and --instances need free ports: omit --port.")
+    try:
+        task = task_of(**options)
+        replayed = _replay_options(
+            click.get_current_context().meta[_ARGUMENTS][: -len(task.application.command)]
+        )
+        with _signals_as_ctrl_c(), ExitStack() as stack:
+            brokers = [
+                stack.enter_context(broker(port=port, partitions=options["partitions"] or 1))
+                for _ in range(1 if plan else jobs)
+            ]
+            session = Session(CommandRunner(task, *brokers), replayed, junit)
+            status = session.replay(plan) if plan else session.explore(runs, keep_going=keep_going)
+        sys.exit(status)
+    except KeyboardInterrupt:
+        say("interrupted", err=True)
+        sys.exit(INTERRUPTED)
+    except InvalidRequest as error:
+        raise click.UsageError(str(error)) from error
+    except BrokenPipeError:
+        raise  # Click exits quietly on a broken pipe.
+    except (TidingsError, OSError) as error:
+        raise click.ClickException(str(error)) from error
+
+
+def task_of(
+    *,
+    time_limit: float,
+    promised: PromiseOptions,
+    any_sink: bool,
+    sink_command: tuple[str, ...],
+    source_command: tuple[str, ...],
+    setup: str | None,
+    check: str | None,
+    relay: tuple[str, ...],
+    instances: int,
+    files: InputOptions,
+    input_command: str | None,
+    idle_timeout: float | None,
+    stop_timeout: float,
+    no_restart: bool,
+    exempt_client: tuple[str, ...],
+    exempt_topic: tuple[str, ...],
+    exempt_group: tuple[str, ...],
+    exclude: tuple[str, ...],
+    only: tuple[str, ...],
+    known_bugs: bool,
+    failed_deliveries: bool,
+    outage: float | None,
+    topics: TopicCounts,
+    partitions: int | None,
+    variables: tuple[str, ...],
+    output: Path | None,
+    command: tuple[str, ...],
+) -> Task:
+    """Return the task that the command's options describe, and create its output directory.
+
+    Raises:
+        click.UsageError, InvalidRequest: The options are invalid.
+    """
+    sources, sinks = _named("source", source_command), _named("sink", sink_command)
+    promised = promised._replace(source=(*promised.source, *sources), sink=(*promised.sink, *sinks))
+    is_supervised = bool(files.input_paths or input_command or sources)
+    promise = promised.promise(needs_sink=not is_supervised and not check)
+    origins = [name for name in promise.origins if name not in sources] if promise else []
+    sink_count = len(promise.destinations) if promise else 0
+    for is_invalid, message in (
+        (input_command and not promise, "--input-command needs --source or --source-command."),
+        (idle_timeout and not promise, "--idle-timeout needs --source and --sink."),
+        (any_sink and promised.each_sink, "Use either --any-sink or --each-sink, not both."),
+        (any_sink and sink_count < 2, "--any-sink needs several sinks."),
+        (
+            instances > 1 and not (is_supervised or (promise and setup)),
+            "--instances needs --input, --input-command, --setup or --source-command.",
+        ),
+    ):
+        if is_invalid:
+            raise click.UsageError(message)
+    contents = files.read(origins)
+    # Every instance needs a partition.
+    partition_count = partitions or instances
+    inputs = [
+        Input(
+            name,
+            records,
+            topics.get(name) or partition_count,
+            may_add_partitions=not (topics.get(name) or partitions),
+            may_repeat=promised.duplicate_inputs,
+            may_restart=not no_restart,
+            may_scale=instances > 1 and not no_restart,
+        )
+        for name, records in contents.records.items()
+    ]
+    # Consumers do not create the topics that they subscribe to.
+    other_sources = promise.sources if promise and (inputs or input_command) else ()
+    fed = {*sources, *(source.topic for source in inputs)}
+    created = [name for name in (*topics, *other_sources) if name not in fed]
+    application = Application(
+        command,
+        (*BROKER_VARIABLES, "TIDINGS_BROKER", *variables),
+        inputs=inputs,
+        input_command=input_command or "",
+        dependencies=_read_dependencies(relay),
+        instance_count=instances,
+        is_restarted=is_supervised and not no_restart,
+        allows_duplicates=not promised.once and not check,
+        time_limit_s=time_limit,
+        idle_timeout_s=idle_timeout,
+        stop_timeout_s=stop_timeout,
+    )
+    has_commands = sources or sinks or setup or check or input_command
+    is_service = has_commands or relay or max(len(promised.sink), instances) > 1
+    if not (failed_deliveries or is_service or only):
+        # A plain command line must keep passing for an application that never checks its writes.
+        exclude += (FailedDelivery.name,)
+    excluded = excluded_kinds(exclude, only)
+    if outage is None:
+        # A test suite may rightly give up sooner than an outage ends.
+        is_requested = bool(only) and Outage.name not in excluded
+        outage = OUTAGE_S if promise or is_requested else 0.0
+    scope = Scope(exempt_client, exempt_topic, exempt_group, excluded, known_bugs, outage)
+    folder = output or Path(tempfile.mkdtemp(prefix="tidings-trouble-"))
+    folder.mkdir(parents=True, exist_ok=True)
+    return Task(
+        application,
+        folder,
+        promise,
+        scope,
+        topics={name: topics.get(name) or partition_count for name in created},
+        listings=sources | sinks,
+        setup=setup or "",
+        check=check or "",
+        schemas=contents.schemas,
+        registry_variables=_registry_variables(has_input_schemas=bool(contents.schemas)),
+        learns_sinks=sink_count > 1 and not any_sink and not promised.each_sink,
+        restarts_if_set_up=bool(setup) and not no_restart,
+    )
+
+
+def _registry_variables(*, has_input_schemas: bool) -> Sequence[str]:
+    """Return the variables for a run's registry; none if the user's environment names another."""
+    has_own = any(os.environ.get(name) for name in REGISTRY_VARIABLES) and not has_input_schemas
+    is_offered = extras.REGISTRY.is_installed() and not has_own
+    return (*REGISTRY_VARIABLES, "TIDINGS_SCHEMA_REGISTRY") if is_offered else ()
+
+
+def _named(role: str, commands: Sequence[str]) -> dict[str, str]:
+    """Return the commands of sources or sinks by name. The names are invalid for topics."""
+    if len(commands) == 1:
+        return {f"the {role} command": commands[0]}
+    return {f"{role} command {number}": command for number, command in enumerate(commands, 1)}
+
+
+def _read_dependencies(relays: Sequence[str]) -> list[Dependency]:
+    """Parse the values of --relay.
+
+    Raises:
+        InvalidRequest: One is invalid, or two have the same variable.
+    """
+    pairs = [relay.partition("=")[::2] for relay in relays]
+    if not all(address for _, address in pairs) or len(dict(pairs)) < len(pairs):
+        raise InvalidRequest("each --relay needs NAME=ADDRESS, with a variable of its own")
+    return [read_dependency(*pair) for pair in pairs]
+
+
+def _replay_options(arguments: Sequence[str]) -> list[str]:
+    """Return the options that a replay needs."""
+    remaining = iter(arguments)
+    options = []
+    for argument in remaining:
+        if argument in _NOT_REPLAYED:
+            next(remaining)
+        elif argument.partition("=")[0] not in (*_NOT_REPLAYED, "--keep-going", "--"):
+            options.append(argument)
+    return options
+
+
+@contextmanager
+def _signals_as_ctrl_c() -> Iterator[None]:
+    """Treat SIGTERM and SIGHUP like Ctrl-C, so that the command is stopped too."""
+    defaults = [number for number in _EXIT_SIGNALS if signal.getsignal(number) is signal.SIG_DFL]
+    for number in defaults:
+        signal.signal(number, signal.default_int_handler)
+    try:
+        yield
+    finally:
+        for number in defaults:
+            signal.signal(number, signal.SIG_DFL)

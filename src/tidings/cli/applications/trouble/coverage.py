@@ -1,0 +1,120 @@
+"""Says what the passing runs of `tidings trouble` have tried, and why they did not try more."""
+
+from collections.abc import Iterator, Sequence
+
+from tidings.cli.output import counted
+from tidings.testing.trouble.history import What
+from tidings.testing.trouble.injection.injector import TroubleEvent
+from tidings.testing.trouble.injection.moments import At
+from tidings.testing.trouble.kinds.dependencies import CutDependency
+from tidings.testing.trouble.kinds.inputs import DuplicateInput
+from tidings.testing.trouble.kinds.produce import FailedDelivery, Outage
+from tidings.testing.trouble.kinds.rebalances import SecondMemberJoins
+from tidings.testing.trouble.kinds.restarts import KilledApplication, PausedInstance
+from tidings.testing.trouble.runs.search import Run
+from tidings.testing.trouble.runs.targeting import Pair, pairs_of
+from tidings.testing.trouble.supervision.commands import Task
+from tidings.testing.trouble.supervision.result import Result
+
+PAIRS_SHOWN_MAX = 5
+
+INPUTS_MIN = 20
+"""Fewer records do not fill a typical pool of workers, or a batch."""
+
+INPUTS_PER_WORKER = 4
+"""Each worker that was seen needs this many records, so that some wait while others are at work."""
+
+
+def describe_coverage(
+    task: Task, baseline: Run[Result], events: Sequence[TroubleEvent], *, has_selected_kinds: bool
+) -> Iterator[str]:
+    """Yield the lines that end a search in which these events have happened."""
+    pairs = pairs_of(baseline.classes, baseline.opportunities)
+    applicable = dict.fromkeys(pair.kind.name for pair in pairs)
+    if task.promise is not None and pairs:
+        yield from _describe_pairs(pairs, events)
+    occurred = {event.kind for event in events}
+    if missed := [name for name in applicable if name not in occurred]:
+        yield (
+            f"Warning: these kinds apply, but never happened: {', '.join(missed)}. The runs were "
+            "too few, or ended before the moment came: raise --runs."
+        )
+    for kind, omission, reason in _reasons(task, baseline):
+        if kind not in applicable and kind not in occurred:
+            is_excluded = has_selected_kinds and kind in task.scope.excluded_kinds
+            yield f"{omission}, because {'that is excluded' if is_excluded else reason}."
+    # Other listeners' topics are foreseen too, but would only confuse here.
+    sinks = task.promise.sinks if task.promise else ()
+    foreseen = [observed.identity.subject for observed in baseline.classes if observed.is_foreseen]
+    if unused := [name for name in foreseen if name in sinks or "retry" in name]:
+        yield (
+            f"Without trouble, nothing was written to {', '.join(unused[:PAIRS_SHOWN_MAX])}. For a "
+            "full test of a retry or dead-letter topic, add a record that fails to the input."
+        )
+    if baseline.details.verdicts:
+        yield from _describe_input_size(baseline.details)
+
+
+def _describe_pairs(pairs: Sequence[Pair], events: Sequence[TroubleEvent]) -> Iterator[str]:
+    covered = {event.pair for event in events}
+    missed = [pair for pair in pairs if pair.key not in covered]
+    step_count = len({pair.observed.identity for pair in pairs})
+    yield (
+        f"Covered {len(pairs) - len(missed)} of {counted(len(pairs), 'pair')} of a fault and a "
+        f"step of the application, which has {counted(step_count, 'step')}."
+    )
+    if missed:
+        shown = "; ".join(dict.fromkeys(map(_describe_pair, missed[:PAIRS_SHOWN_MAX])))
+        more = f"; and {len(missed) - PAIRS_SHOWN_MAX} more" * (len(missed) > PAIRS_SHOWN_MAX)
+        yield f"Not covered: {shown}{more}."
+
+
+def _describe_pair(pair: Pair) -> str:
+    identity, text = pair.observed.identity, pair.observed.text
+    if identity.at is At.DEPENDENCY:
+        return f"{pair.kind.name} at a request to {identity.subject}" + f" ({text})" * bool(text)
+    if identity.subject in ("", pair.kind.name):
+        return pair.kind.name
+    return f"{pair.kind.name} at {identity.at.value} ({identity.subject})"
+
+
+def _reasons(task: Task, baseline: Run[Result]) -> Iterator[tuple[str, str, str]]:
+    """Yield important kinds, each with the words for its absence and the likely reason."""
+    application, result = task.application, baseline.details
+    has_written = any(c.identity.at is At.PRODUCE and not c.is_foreseen for c in baseline.classes)
+    if task.promise is None:
+        unkilled = "there is no promise: add --source, --sink and --input for a service"
+    elif result.is_restarted:
+        unkilled = "it made no request at which that could happen"
+    elif application.inputs or application.input_command or task.listings or task.setup:
+        unkilled = "it is not restarted: see --no-restart and --input"
+    else:
+        unkilled = "it writes its own input: use --input or --input-command instead"
+    yield KilledApplication.name, "Never killed", unkilled
+    if has_written and not task.scope.outage_s:
+        yield Outage.name, "No outages", "a test suite may time out in one. Add --outage"
+    if not result.is_restarted:
+        return
+    if has_written:
+        reason = "not every service checks its writes. Add --failed-deliveries"
+        yield FailedDelivery.name, "No write failed permanently", reason
+    if application.dependencies:
+        yield CutDependency.name, "No dependency failed", "no relay saw a request for a record"
+    elif task.listings or task.check:
+        yield CutDependency.name, "No dependency failed", "there is no --relay"
+    if any(event.what is What.FETCHED for event in result.history):
+        yield SecondMemberJoins.name, "No rebalances", "no consumer group reads its input"
+    if application.instance_count == 1:
+        yield PausedInstance.name, "No zombies or moving partitions", "--instances is 1"
+    if application.inputs and task.promise is not None and task.promise.once:
+        yield DuplicateInput.name, "No record was sent twice", "--duplicate-inputs is not set"
+
+
+def _describe_input_size(result: Result) -> Iterator[str]:
+    input_count = min(verdict.inputs for verdict in result.verdicts)
+    needed = max(INPUTS_MIN, INPUTS_PER_WORKER * result.concurrent_requests)
+    if result.is_restarted and input_count < needed:
+        yield (
+            f"The input has {counted(input_count, 'record')}, which may be too few to keep a pool "
+            f"of workers busy or to fill a batch. Use at least {needed}."
+        )

@@ -1,0 +1,261 @@
+"""Drives the runs of `tidings trouble`, and prints their results."""
+
+import shlex
+import time
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import closing
+from itertools import chain
+from pathlib import Path
+
+from tidings.cli.applications.trouble.coverage import describe_coverage
+from tidings.cli.applications.trouble.diagnosis import diagnose_baseline, diagnose_trouble
+from tidings.cli.output import counted, say, say_text
+from tidings.testing.environment import BROKER_VARIABLES
+from tidings.testing.trouble.history import What
+from tidings.testing.trouble.injection.injector import TroubleEvent
+from tidings.testing.trouble.injection.plan import BASELINE, Plan
+from tidings.testing.trouble.promises.judge import topics_with
+from tidings.testing.trouble.promises.order import UNSORTED_LISTING
+from tidings.testing.trouble.promises.uncommitted import NEVER_COMMITTED
+from tidings.testing.trouble.promises.verdict import Breach
+from tidings.testing.trouble.report import write_report
+from tidings.testing.trouble.runs.causes import Cause, group_by_cause
+from tidings.testing.trouble.runs.junit import Case, write_junit
+from tidings.testing.trouble.runs.search import Run, Search, plans_after
+from tidings.testing.trouble.runs.summary import describe_finding, describe_kinds, describe_run
+from tidings.testing.trouble.supervision.commands import CommandRunner
+from tidings.testing.trouble.supervision.result import TESTED_NOTHING, End, Result
+
+PASSED = 0
+FAILED = 1
+
+REPORT_LOG_LINES = 200
+"""How much of the end of the application's output a report has."""
+
+_NO_CLIENT = (
+    f"No client has connected to the broker. Its address is in {BROKER_VARIABLES[0]} and other "
+    "variables: add one with --variable, or use --port for a fixed address."
+)
+_NO_TROUBLE = (
+    "Nothing was tested. No trouble could happen: no non-exempt client produced, consumed or "
+    "joined a group, or all applicable kinds are excluded."
+)
+_POSITIONED = (
+    "The application starts at the end of its input, as with auto.offset.reset=latest. Its group "
+    "therefore gets committed offsets at the beginning, as if it had been deployed before."
+)
+
+
+class Session:
+    """One invocation of the command. Its public methods return the exit status."""
+
+    def __init__(self, runner: CommandRunner, options: Sequence[str], junit: Path | None) -> None:
+        """`options` are the command-line options that a replay needs besides the seed."""
+        self._task = runner.task
+        self._runner = runner
+        self._junit = junit
+        self._has_saved_failure = False
+        self._options = options
+        self._has_selected_kinds = any(o.startswith(("--only", "--exclude")) for o in options)
+        self._events: list[TroubleEvent] = []
+        self._warnings: set[str] = set()
+        self._logs_with_exits: list[str] = []
+        # The result of each seed, not counting repeats.
+        self._cases: dict[int, Case] = {}
+
+    def explore(self, run_count: int, *, keep_going: bool) -> int:
+        """Run a baseline, then seeds chosen from its results, by default until one fails."""
+        baseline = self._count(self._run(BASELINE))
+        if baseline.has_failed:
+            return self._report_failures([baseline])
+        failures = []
+        # The runs of a test suite are not alike enough for positions within classes.
+        plans = plans_after(baseline, run_count - 1, is_targeted=self._task.promise is not None)
+        with closing(self._runner.run_all(plans)) as runs:
+            for run in map(self._count, map(self._print, runs)):
+                if run.has_failed:
+                    failures.append(run)
+                    if not keep_going:
+                        break
+        if failures:
+            return self._report_failures(failures)
+        if run_count > 1 and not self._events:
+            self._report_coverage(baseline)
+            say(_NO_TROUBLE)
+            self._save(0, self._cases[0]._replace(failure=TESTED_NOTHING, details=_NO_TROUBLE))
+            return FAILED
+        return self._report_success(baseline)
+
+    def replay(self, plan: Plan) -> int:
+        """Run one plan."""
+        run = self._count(self._run(plan))
+        if missed := sorted((plan.only or frozenset()) - set(run.names)):
+            say(f"These events of the seed did not occur: {', '.join(missed)}.", err=True)
+        return self._report_failures([run]) if run.has_failed else self._report_success(run)
+
+    def _run(self, plan: Plan) -> Run[Result]:
+        return self._print(self._runner.run(plan))
+
+    def _print(self, run: Run[Result]) -> Run[Result]:
+        result = run.details
+        if self._runner.starts_at_end:
+            self._warn_once(_POSITIONED)
+        if self._task.learns_sinks and result.promises and result.promises[0].required_sinks:
+            sinks = " and ".join(result.promises[0].required_sinks)
+            self._warn_once(
+                f"Without trouble, records have an output in {sinks}, so each of these is "
+                "required. If one is enough, add --any-sink."
+            )
+        facts = [
+            f"seed {run.plan}",
+            counted(len(run.events), "event") if run.events else "no trouble",
+            *([f"restarted after {counted(result.exits, 'exit')}"] if result.exits else []),
+            f"{result.seconds:.1f} s",
+        ]
+        say(f"{', '.join(facts)}: {result.failure or 'passed'}")
+        if result.exits:
+            self._logs_with_exits.append(result.output.name)
+        if result.was_killed:
+            timeout = f"{self._task.application.stop_timeout_s:g} s"
+            self._warn_once(f"The command was killed {timeout} after SIGTERM: see --stop-timeout.")
+        return run
+
+    def _warn_once(self, text: str) -> None:
+        if text not in self._warnings:
+            self._warnings.add(text)
+            say(text, err=True)
+
+    def _count(self, run: Run[Result]) -> Run[Result]:
+        """Add a run to the totals. Report the first failure at once, in case we are stopped."""
+        result, details = run.details, ""
+        self._events += run.events
+        if run.has_failed:
+            details = f"{result.describe()}\nRepeat it with:\n  {self._replay_command(run.plan)}"
+        self._save(run.plan.seed, Case(f"seed {run.plan}", result.seconds, result.symptom, details))
+        if run.has_failed and run.plan.seed and not self._has_saved_failure:
+            self._has_saved_failure = True
+            self._report(run, describe_run(run, self._replay_command))
+        return run
+
+    def _save(self, seed: int, case: Case) -> None:
+        self._cases[seed] = case
+        if self._junit is not None:
+            write_junit(self._junit, list(self._cases.values()))
+
+    def _report_success(self, run: Run[Result]) -> int:
+        for note in dict.fromkeys(chain(*(verdict.notes for verdict in run.details.verdicts))):
+            say(f"Not judged: {note}. {self._remedy(note)}".strip())
+        for hint in run.details.hints:
+            say(hint)
+        if self._logs_with_exits:
+            say(
+                f"The application exited and was restarted in "
+                f"{counted(len(self._logs_with_exits), 'run')}, first in "
+                f"{self._logs_with_exits[0]}. Use --no-restart to treat that as a failure."
+            )
+        if run.plan == BASELINE:
+            self._report_coverage(run)
+        kinds = Counter(event.kind for event in self._events)
+        say(f"Trouble that occurred: {describe_kinds(kinds)}.")
+        say(f"{counted(len(self._cases), 'run')} passed. Their output is in {self._task.folder}.")
+        return PASSED
+
+    def _report_coverage(self, baseline: Run[Result]) -> None:
+        for line in describe_coverage(
+            self._task, baseline, self._events, has_selected_kinds=self._has_selected_kinds
+        ):
+            say(line)
+
+    def _remedy(self, note: str) -> str:
+        if note == UNSORTED_LISTING:
+            return "Add --listed-in-order or --any-order."
+        if note.startswith("order") and self._task.application.inputs:
+            return "Add --input-key or --any-order."
+        if note == NEVER_COMMITTED:
+            return "If it commits rarely, raise --idle-timeout."
+        if note.startswith("outputs") and not self._task.check:
+            return "Add --sink, --sink-command or --check."
+        return ""
+
+    def _report_failures(self, failures: Sequence[Run[Result]]) -> int:
+        first = failures[0]
+        if not first.plan.seed:
+            is_untested = first.details.failure == TESTED_NOTHING
+            self._report(
+                first, "Nothing was tested." if is_untested else "It fails without trouble."
+            )
+            return FAILED
+        say_text("\nRepeating the failure with fewer events, to find a minimal set.")
+        self._runner.expects_loss = all(Breach.LOST in run.details.breaches for run in failures)
+        causes = group_by_cause(failures, self._run, Search(self._run, time.perf_counter).shrink)
+        for number, cause in enumerate(causes, 1):
+            run = cause.finding.smallest
+            summary = describe_finding(cause.finding, self._replay_command, run.details.verdicts)
+            if len(failures) > 1:
+                say_text(f"\nCause {number} of {len(causes)}")
+            self._report(run, summary, number)
+            for seed in cause.seeds:
+                case = self._cases[seed]
+                details = f"{case.details}\n\n{summary}"
+                self._save(seed, case._replace(failure=_title(cause), details=details))
+        if len(failures) > 1:
+            self._list_causes(failures, causes)
+        return FAILED
+
+    def _list_causes(
+        self, failures: Sequence[Run[Result]], causes: Sequence[Cause[Result]]
+    ) -> None:
+        say_text(f"\n{len(failures)} of {counted(len(self._cases), 'run')} failed:")
+        for number, cause in enumerate(causes, 1):
+            say(f"  {number}. {_title(cause)}; seeds: {', '.join(map(str, cause.seeds))}")
+        explained = {seed for cause in causes for seed in cause.seeds}
+        if others := [str(run.plan.seed) for run in failures if run.plan.seed not in explained]:
+            say(f"  not examined; seeds: {', '.join(others)}")
+
+    def _report(self, run: Run[Result], summary: str, number: int = 1) -> None:
+        result = run.details
+        diagnosis = diagnose_trouble(result) if run.events else diagnose_baseline(result)
+        explanation = "\n".join(filter(None, (summary, *diagnosis, self._hint(result))))
+        say_text("\n".join(filter(None, (result.describe(), explanation))))
+        if self._task.promise is None or result.failure == TESTED_NOTHING:
+            return
+        if "Repeat it with" not in summary:
+            explanation += f"\nRepeat it with:\n  {self._replay_command(run.plan)}"
+        outcome = f"The application {result.failure}."
+        lines = (outcome, result.error, result.failed_check, *result.hints, explanation)
+        page = self._task.folder / ("report.html" if number == 1 else f"report-{number}.html")
+        text, log = "\n".join(filter(None, lines)), result.log_tail(REPORT_LOG_LINES)
+        write_report(page, result.history, result.verdicts, text, log)
+        say(f"What happened: {page}")
+
+    def _hint(self, result: Result) -> str:
+        """Return advice for fixing a command line that tests nothing, or an empty string."""
+        for verdict in result.verdicts:
+            if verdict.source in self._task.listings and not verdict.inputs:
+                return f"Nothing was listed by {verdict.source}: create the inputs with --setup."
+        if not result.had_clients:
+            return _NO_CLIENT
+        for verdict in result.verdicts:
+            if not verdict.inputs:
+                topics = ", ".join(topics_with(What.PRODUCED, result.history))
+                return f"The source {verdict.source} has no committed records. " + (
+                    f"Clients wrote to {topics}: check --source."
+                    if topics
+                    else "Add --input or --input-command."
+                )
+        if result.end is End.TIME_LIMIT and self._task.promise is None:
+            return (
+                "A command that never exits needs --source and --sink, so that it can be stopped "
+                "when it has nothing left to do."
+            )
+        return ""
+
+    def _replay_command(self, plan: Plan) -> str:
+        arguments = [f"--seed={plan}", *self._options, "--", *self._task.application.command]
+        return shlex.join(["tidings", "trouble", *arguments])
+
+
+def _title(cause: Cause[Result]) -> str:
+    symptom = cause.finding.smallest.details.symptom
+    return f"{symptom} after {' and '.join(sorted(cause.kinds))}" if cause.kinds else symptom

@@ -1,0 +1,109 @@
+"""Turns Kafka's broker properties into settings of `tidings serve`."""
+
+from dataclasses import dataclass
+
+from tidings.cli.image.configuration.cluster_signs import ClusterIndicators, cluster_signs
+from tidings.cli.image.configuration.ignored import Ignored, sort_unused
+from tidings.cli.image.configuration.listeners import translate_listeners
+from tidings.cli.image.configuration.properties import Properties, Property
+from tidings.cli.image.configuration.security import (
+    reject_unused,
+    translate_acls,
+    translate_tls_and_sasl,
+    translate_users,
+)
+from tidings.cli.image.configuration.topics import CREATE_TOPICS, translate_topics
+from tidings.cli.settings.resolution import ResolvedValue
+from tidings.cli.settings.serve import FIELDS
+from tidings.inputs.config_type import InvalidConfig
+from tidings.inputs.topic_configs import TOPIC_CONFIG_OF
+from tidings.kafka.configs.broker_configs import BROKER_CONFIGS, Unit
+from tidings.kafka.settings import DeclaredTopic
+
+_MINUTE_MS = 60_000
+_HOUR_MS = 60 * _MINUTE_MS
+
+_COARSER_UNITS = {
+    "log.retention.ms": {"log.retention.minutes": _MINUTE_MS, "log.retention.hours": _HOUR_MS},
+    "log.roll.ms": {"log.roll.hours": _HOUR_MS},
+}
+"""Fallbacks for each millisecond property, in Kafka's order of precedence."""
+
+
+@dataclass(frozen=True, slots=True)
+class Translation:
+    """The result of translating a set of properties."""
+
+    settings: dict[str, ResolvedValue]
+    """Keyed by Tidings setting key."""
+    users: dict[str, str]
+    """Passwords by user name."""
+    log_dirs: Property | None
+    topics: tuple[DeclaredTopic, ...]
+    cluster_signs: ClusterIndicators
+    ignored: Ignored
+
+
+def translate(properties: Properties) -> Translation:
+    """Return the settings that are equivalent to Kafka's properties.
+
+    Raises:
+        UsageError: A property is invalid, or concerns security and cannot be honored.
+    """
+    listeners = translate_listeners(properties)
+    signs = cluster_signs(properties, listeners.hosts)
+    declarations, topics = properties.get(CREATE_TOPICS), translate_topics(properties)
+    if declarations and any(topic.replication_factor > 1 for topic in topics):
+        signs.certain.append(declarations)
+    _convert_units(properties)
+    settings = {
+        **listeners.settings,
+        **translate_tls_and_sasl(properties, listeners),
+        **translate_acls(properties),
+        **_broker_configs(properties),
+        **_topic_defaults(properties),
+    }
+    node_id = properties.get("node.id") or properties.get("broker.id")
+    # -1 asks Kafka to generate an id.
+    if node_id is not None and node_id.value != "-1":
+        properties.take("node.id", "broker.id")
+        settings["node_id"] = node_id.as_setting()
+    if rack := properties.take("broker.rack"):
+        settings["rack"] = rack.as_setting()
+    users = translate_users(properties, listeners)
+    log_dirs = properties.take("log.dirs", "log.dir")
+    reject_unused(properties, listeners)
+    return Translation(settings, users, log_dirs, topics, signs, sort_unused(properties))
+
+
+def _convert_units(properties: Properties) -> None:
+    for name, alternatives in _COARSER_UNITS.items():
+        for alternative, unit_ms in alternatives.items():
+            if (value := properties.take(alternative)) and properties.get(name) is None:
+                try:
+                    milliseconds = max(-1, int(value.value) * unit_ms)
+                except ValueError:
+                    raise value.error(f"{value.value!r} is not an integer.") from None
+                properties.add(name, str(milliseconds), value.source)
+
+
+def _broker_configs(properties: Properties) -> dict[str, ResolvedValue]:
+    keys = {field: key for key, field in FIELDS.items()}
+    settings = {}
+    for name, config in BROKER_CONFIGS.items():
+        if config.field in keys and (value := properties.take(name)):
+            unit = "ms" if config.unit is Unit.SECONDS else ""
+            settings[keys[config.field]] = value.as_setting(value.value + unit)
+    return settings
+
+
+def _topic_defaults(properties: Properties) -> dict[str, ResolvedValue]:
+    pairs, sources = [], []
+    for name, topic_config in TOPIC_CONFIG_OF.items():
+        if value := properties.take(name):
+            try:
+                pairs.append(f"{topic_config}={BROKER_CONFIGS[name].parse(value.value)}")
+            except InvalidConfig as error:
+                raise value.error(f"{error}.") from error
+            sources.append(value.source)
+    return {"topic_defaults": ResolvedValue(", ".join(sources), ";".join(pairs))} if pairs else {}

@@ -1,0 +1,413 @@
+"""`tidings consume`: prints records."""
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+import click
+import msgspec
+from click.core import ParameterSource
+
+from tidings.cli.client_options import Brokers, broker_option, json_option, run_with_cluster
+from tidings.cli.completion import topics_argument
+from tidings.cli.output import say, say_bytes, say_json, warn
+from tidings.cli.positions import Position, offsets_of_position, position
+from tidings.cli.records.record_format import FORMAT_HELP, Formatter, read_format
+from tidings.cli.settings.values import ParsedValue
+from tidings.client import admin
+from tidings.client.cluster import Cluster
+from tidings.client.consumer import MAX_WAIT_MS, ConsumedRecord, fetch, records_of
+from tidings.client.record_filter import RecordFilter
+from tidings.client.record_lines import json_of
+from tidings.client.schemas import RegisteredSchemas
+from tidings.client.topic_search import TopicSearch
+from tidings.clock import SystemClock
+from tidings.data.schemas.decoding import Decoded, schema_header
+from tidings.data.schemas.lookup import Origin
+from tidings.data.schemas.parsed_schema import JsonDialect
+from tidings.data.schemas.record_types import TYPE, TYPES_MAX, TopicTypes
+from tidings.errors import InvalidRequest
+from tidings.inputs.conditions.parser import read_condition
+from tidings.inputs.conditions.tree import Condition
+from tidings.protocol.batches.fetched import end_of
+from tidings.system import extras
+from tidings.types import Json
+
+COMMIT_EVERY = 1000
+"""The number of records read between offset commits."""
+
+LAST_MAX = 1_000_000
+"""The maximum value of `--last`. The selected records are held in memory."""
+
+
+@click.command()
+@topics_argument
+@click.option("-p", "--partition", type=click.IntRange(min=0), help="Read only this partition.")
+@click.option(
+    "--from",
+    "start",
+    default="earliest",
+    show_default=True,
+    callback=position,
+    help="Where to start: earliest, latest, an offset, an ISO 8601 time, a relative time such as "
+    "-2h, or milliseconds since the epoch.",
+)
+@click.option(
+    "--last",
+    type=click.IntRange(1, LAST_MAX),
+    metavar="N",
+    help="Print the newest N matching records of each topic, oldest first.",
+)
+@click.option("-n", "--count", type=click.IntRange(min=1), help="Stop after this many records.")
+@click.option("-f", "--follow", is_flag=True, help="Wait for new records until Ctrl-C.")
+@click.option(
+    "-g",
+    "--group",
+    help="Start at the committed offsets of this consumer group, and commit as records are read. "
+    "The group must have no active members, because this command does not join it.",
+)
+@click.option(
+    "--key", "wanted_keys", multiple=True, help="Select records with this key. Can be repeated."
+)
+@click.option(
+    "--grep",
+    "search",
+    default="",
+    help="Select records that have all these words in the key, value or headers. Case is ignored. "
+    "Put a phrase in double quotes.",
+)
+@click.option(
+    "--where",
+    "conditions",
+    multiple=True,
+    type=ParsedValue("condition", lambda text: read_condition(text, SystemClock().now_ms())),
+    help="Select records with an SQL condition, such as 'value.total > 100'. Can be repeated.",
+)
+@click.option(
+    "--uncommitted", is_flag=True, help="Include records from open and aborted transactions."
+)
+@click.option("--format", "formatter", type=ParsedValue("text", read_format), help=FORMAT_HELP)
+@click.option("--keys", is_flag=True, help="Print the key and a tab before each value.")
+@click.option(
+    "--decode",
+    is_flag=True,
+    help="Print records that have a registered schema as JSON. Requires the 'registry' extra.",
+)
+@broker_option
+@json_option
+def consume(
+    *,
+    topics: tuple[str, ...],
+    partition: int | None,
+    start: Position,
+    last: int | None,
+    count: int | None,
+    follow: bool,
+    group: str | None,
+    wanted_keys: tuple[str, ...],
+    search: str,
+    conditions: tuple[Condition, ...],
+    uncommitted: bool,
+    formatter: Formatter | None,
+    keys: bool,
+    decode: bool,
+    broker: Brokers,
+    as_json: bool,
+) -> None:
+    """Print the records of one or more topics.
+
+    Each line is the value of a record, in order within its partition. With --json, each line is an
+    object with the partition, offset, timestamp in milliseconds, key, value and headers, and with
+    the topic if there are several. Bytes that are not UTF-8 are printed as {"base64": …}.
+    `tidings produce --json` reads these lines.
+    """
+    if formatter is not None and (as_json or keys):
+        raise click.UsageError("--format cannot be combined with --json or --keys.")
+    if follow and any("%" in topic for topic in topics):
+        raise click.ClickException("-f means --follow. For a format string, use --format.")
+    has_start = click.get_current_context().get_parameter_source("start") != ParameterSource.DEFAULT
+    if last is not None and (group is not None or has_start):
+        raise click.UsageError("--last cannot be combined with --from or --group.")
+    schemas = RegisteredSchemas()
+    names = list(dict.fromkeys(topics))
+    try:
+        if decode:
+            extras.REGISTRY.require("--decode")
+        filters = {
+            topic: RecordFilter(
+                schemas,
+                topic,
+                keys=wanted_keys,
+                search=search,
+                conditions=conditions,
+                only_committed=not uncommitted,
+            )
+            for topic in names
+        }
+    except InvalidRequest as error:
+        raise click.UsageError(str(error)) from error
+    printer = _Printer(schemas if decode else None, formatter, as_json, keys, len(names) > 1)
+
+    async def act(cluster: Cluster) -> None:
+        reader = _Reader(cluster, schemas, filters, printer, group, uncommitted, count)
+        cursors = [await reader.open(topic, partition, start) for topic in names]
+        try:
+            for cursor in cursors:
+                if group is not None:
+                    await reader.resume(cursor, group, warns=has_start)
+                if last is not None:
+                    await reader.print_last(cursor, last)
+            await (reader.follow(cursors) if follow else reader.read_to_end(cursors))
+        finally:
+            for cursor in cursors:
+                await reader.commit(cursor)
+            warnings = (text for selection in filters.values() for text in selection.warnings())
+            for warning in dict.fromkeys(warnings):
+                warn(warning)
+
+    run_with_cluster(broker, act)
+
+
+@dataclass(frozen=True, slots=True)
+class _Printer:
+    """Prints records in the selected output format."""
+
+    schemas: RegisteredSchemas | None
+    formatter: Formatter | None
+    as_json: bool
+    shows_keys: bool
+    shows_topic: bool
+    record_types: dict[Origin, TopicTypes] = field(default_factory=lambda: defaultdict(TopicTypes))
+    schema_ids: dict[tuple[Origin, str], int] = field(default_factory=dict)
+    ambiguities: set[str] = field(default_factory=set)
+
+    def print(self, topic: str, record: ConsumedRecord) -> None:
+        key, value = (self._decoded(Origin(topic, part), record) for part in ("key", "value"))
+        if self.as_json:
+            line = json_of(record, key, value)
+            say_json({"topic": topic, **line} if self.shows_topic else line)
+        elif self.formatter is not None:
+            say_bytes(self.formatter(topic, record, _plain(key), _plain(value)), ends_line=False)
+        else:
+            say_bytes((_plain(key) + b"\t" if self.shows_keys else b"") + _plain(value))
+
+    def _decoded(self, origin: Origin, record: ConsumedRecord) -> Json:
+        """Return a key or value as JSON if it has a registered schema, or else its bytes."""
+        part = origin.part
+        data = record.fields.key if part == "key" else record.fields.value
+        if self.schemas is None:
+            return data
+        header = schema_header(record.fields.headers, part)
+        decoded = self.schemas.decoder.to_json(origin, data, header, JsonDialect.PRINTED)
+        if decoded is None:
+            return data
+        where = f"partition {record.partition}, offset {record.offset}"
+        if decoded.is_ambiguous:
+            if decoded.reason not in self.ambiguities:
+                self.ambiguities.add(decoded.reason)
+                warn(f"Some {part}s of {origin.topic} are not decoded, because {decoded.reason}.")
+            return data
+        if decoded.reason:
+            say(f"{where}: the {part} does not fit its schema: {decoded.reason}", err=True)
+            return data
+        if decoded.loss:
+            say(f"{where}: the JSON differs from the {part}: {decoded.loss}", err=True)
+        self._check_type(origin, decoded)
+        return msgspec.Raw(decoded.value)
+
+    def _check_type(self, origin: Origin, decoded: Decoded) -> None:
+        """Warn once if two schemas' types print alike. JSON tells the types of one schema apart."""
+        known = self.record_types[origin]
+        record_type = decoded.record_type
+        if record_type in known.seen or len(known.seen) >= TYPES_MAX:
+            return
+        self.schema_ids[origin, record_type.name] = decoded.schema.id
+        other = known.add(record_type)
+        if other is not None and self.schema_ids[origin, other.name] != decoded.schema.id:
+            warn(
+                f"The {origin.part}s of {origin.topic} have the types {other.name} and "
+                f"{record_type.name}, which look alike in JSON. Select one with the condition "
+                f"""{origin.part}."{TYPE}" = '{record_type.name}'."""
+            )
+
+
+def _plain(content: Json) -> bytes:
+    return b"" if content is None else bytes(content)
+
+
+@dataclass(slots=True)
+class _Cursor:
+    """The read progress in one topic. All mappings are keyed by partition."""
+
+    topic: str
+    leaders: Mapping[int, int]
+    positions: dict[int, int]
+    committed: dict[int, int]
+    """The positions at the start, or at the last commit."""
+    ends: Mapping[int, int]
+    stops: Mapping[int, int]
+    """Where reading stops: the end offset, or the first offset of an open transaction."""
+
+
+class _Reader:
+    """Reads topics, and passes the matching records to a printer."""
+
+    def __init__(  # noqa: PLR0917 -- private, with one caller
+        self,
+        cluster: Cluster,
+        schemas: RegisteredSchemas,
+        filters: Mapping[str, RecordFilter],
+        printer: _Printer,
+        group: str | None,
+        uncommitted: bool,  # noqa: FBT001
+        count: int | None,
+    ) -> None:
+        self._cluster = cluster
+        self._schemas = schemas
+        self._filters = filters
+        self._printer = printer
+        self._group = group
+        self._only_committed = not uncommitted
+        self._remaining = count
+        self._needs_schemas = printer.schemas is not None or any(
+            selection.reads_content for selection in filters.values()
+        )
+        self._read_count = 0
+
+    async def open(self, topic: str, partition: int | None, start: Position) -> _Cursor:
+        cluster = self._cluster
+        leaders = await cluster.leaders(topic, partition=partition)
+        stops = await admin.offsets(
+            cluster, topic, leaders, admin.LATEST, committed=self._only_committed
+        )
+        ends = await admin.offsets(cluster, topic, leaders, admin.LATEST)
+        if not self._only_committed:
+            stops = ends
+        positions = await offsets_of_position(cluster, topic, leaders, start, ends)
+        return _Cursor(topic, leaders, positions, dict(positions), ends, stops)
+
+    async def resume(self, cursor: _Cursor, group: str, *, warns: bool) -> None:
+        """Seek to the group's committed offset in each partition that has one."""
+        offsets = await admin.committed(self._cluster, group, {cursor.topic: list(cursor.leaders)})
+        cursor.positions |= {number: offset for (_, number), offset in offsets.items()}
+        cursor.committed = dict(cursor.positions)
+        if offsets and warns:
+            warn(
+                f"--from is ignored for partitions of {cursor.topic} in which {group} has "
+                "committed offsets. Use `tidings groups reset` to move them."
+            )
+
+    async def print_last(self, cursor: _Cursor, count: int) -> None:
+        """Search backwards from the end, and print the matches in order."""
+        if self._needs_schemas:
+            await self._schemas.refresh(self._cluster)
+        spans = {n: range(first, cursor.stops[n]) for n, first in cursor.positions.items()}
+        search = TopicSearch(
+            self._cluster,
+            cursor.topic,
+            cursor.leaders,
+            spans,
+            self._filters[cursor.topic],
+            newest_first=True,
+        )
+        records: list[ConsumedRecord] = []
+        while len(records) < count and not search.is_over:
+            records += [match.kept for match in await search.step(count - len(records))]
+        for record in reversed(records):
+            if self._remaining != 0:
+                self._print(cursor, record)
+        cursor.positions = dict(cursor.stops)
+
+    async def read_to_end(self, cursors: Sequence[_Cursor]) -> None:
+        """Read each topic in turn, up to the stop offsets recorded at startup."""
+        for cursor in cursors:
+            while self._remaining != 0 and (
+                remaining := {n: at for n, at in cursor.positions.items() if at < cursor.stops[n]}
+            ):
+                await self._poll(cursor, remaining, cursor.stops, MAX_WAIT_MS)
+            if self._remaining != 0:
+                _report_open_transactions(cursor)
+
+    async def follow(self, cursors: Sequence[_Cursor]) -> None:
+        """Poll the topics in turn, with long polling only after a round without records."""
+        wait_ms = 0
+        while self._remaining != 0:
+            count_before = self._read_count
+            for cursor in cursors:
+                if self._remaining != 0:
+                    await self._poll(cursor, dict(cursor.positions), None, wait_ms)
+            is_idle = self._read_count == count_before
+            wait_ms = max(MAX_WAIT_MS // len(cursors), 1) if is_idle else 0
+
+    async def commit(self, cursor: _Cursor) -> None:
+        """Commit the current offsets for a topic if `--group` was given."""
+        if self._group is not None and cursor.positions != cursor.committed:
+            await admin.commit(self._cluster, self._group, cursor.topic, cursor.positions)
+            cursor.committed = dict(cursor.positions)
+
+    async def _poll(
+        self,
+        cursor: _Cursor,
+        positions: Mapping[int, int],
+        stops: Mapping[int, int] | None,
+        wait_ms: int,
+    ) -> None:
+        results = await fetch(
+            self._cluster,
+            cursor.topic,
+            cursor.leaders,
+            positions,
+            committed=self._only_committed,
+            max_wait_ms=wait_ms,
+            must_advance=stops is not None,
+        )
+        self._schemas.expire()
+        for fetched in results:
+            number = fetched.partition
+            end = (
+                end_of(fetched.data) if stops is None else min(end_of(fetched.data), stops[number])
+            )
+            for record in records_of(*fetched):
+                if positions[number] <= record.offset < end:
+                    await self._process(cursor, record)
+                    if self._remaining == 0:
+                        return
+            # Move past transaction markers and aborted records.
+            cursor.positions[number] = max(cursor.positions[number], end)
+
+    async def _process(self, cursor: _Cursor, record: ConsumedRecord) -> None:
+        if self._needs_schemas:
+            await self._load_schemas(cursor.topic, record)
+        if self._filters[cursor.topic].keep(record) is not None:
+            self._print(cursor, record)
+        # Advance only after printing, so that the group rereads the record if stdout was closed.
+        cursor.positions[record.partition] = record.offset + 1
+        self._read_count += 1
+        if self._read_count % COMMIT_EVERY == 0:
+            await self.commit(cursor)
+
+    async def _load_schemas(self, topic: str, record: ConsumedRecord) -> None:
+        fields = record.fields
+        try:
+            for part, data in ("key", fields.key), ("value", fields.value):
+                await self._schemas.prepare(
+                    self._cluster, Origin(topic, part), data, schema_header(fields.headers, part)
+                )
+        except ImportError as error:
+            feature = "Filtering records that have a schema"
+            raise InvalidRequest(extras.REGISTRY.missing_message(feature)) from error
+
+    def _print(self, cursor: _Cursor, record: ConsumedRecord) -> None:
+        self._printer.print(cursor.topic, record)
+        if self._remaining is not None:
+            self._remaining -= 1
+
+
+def _report_open_transactions(cursor: _Cursor) -> None:
+    for number, stop in cursor.stops.items():
+        if stop < cursor.ends[number]:
+            say(
+                f"{cursor.topic} {number}: an open transaction starts at offset {stop}. Add "
+                "--uncommitted to print the records after it.",
+                err=True,
+            )

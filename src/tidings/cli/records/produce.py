@@ -1,0 +1,442 @@
+"""`tidings produce`: sends lines, rows or a whole file as records."""
+
+import gc
+import os
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from itertools import chain
+from typing import BinaryIO, NamedTuple, TypeVar
+
+import click
+import msgspec
+
+from tidings.cli.client_options import Brokers, broker_option, pairs, run_with_cluster, split_pair
+from tidings.cli.completion import topic_argument
+from tidings.cli.output import counted, progress_bar, say, show_progress, warn
+from tidings.cli.records.produce_input import (
+    FORMATS,
+    LINES,
+    RECORDS,
+    WHOLE,
+    Input,
+    InputSettings,
+)
+from tidings.cli.settings.values import Duration, InputFile, ParsedValue, Word
+from tidings.client.admin import wait_until_served
+from tidings.client.cluster import Cluster
+from tidings.client.file_loader import Encoder, Encoders, Loader, Outgoing, Survey
+from tidings.client.producer import Retries
+from tidings.client.resume_point import ResumePoint, read_resume_point
+from tidings.client.schemas import RegisteredSchemas
+from tidings.clock import SystemClock
+from tidings.errors import InvalidRequest
+from tidings.inputs.rows.model import RowOptions, read_delimiter, read_types
+from tidings.inputs.text import read_encoding, read_separator
+from tidings.inputs.times import epoch_seconds_hint
+from tidings.protocol.batches.record_batch import Compression
+from tidings.protocol.batches.records import Headers
+from tidings.system import extras
+
+_ALLOCATIONS_PER_COLLECTION = 100_000
+"""More than a chunk needs. Rows have no cycles, so searching them for garbage only costs time."""
+
+_Command = TypeVar("_Command", bound=Callable[..., object])
+
+
+def _headers(context: click.Context, parameter: click.Parameter, texts: Sequence[str]) -> Headers:
+    """Parse `--header`. A name may repeat."""
+    del context, parameter
+    return [(name, os.fsencode(value)) for name, value in map(split_pair, texts)]
+
+
+def _csv_options(command: _Command) -> _Command:
+    options = [
+        click.option(
+            "--delimiter",
+            type=ParsedValue("character", read_delimiter),
+            help=r"CSV: the delimiter, such as ';' or '\t'. Default: detected.",
+        ),
+        click.option(
+            "--decimal",
+            type=click.Choice([".", ","]),
+            help="CSV: the decimal mark. Default: detected.",
+        ),
+        click.option(
+            "--skip-lines",
+            type=click.IntRange(min=0),
+            help="CSV: the number of lines above the header. Default: detected.",
+        ),
+        click.option(
+            "--skip-footer",
+            type=click.IntRange(min=0),
+            help="CSV: the number of rows to drop at the end.",
+        ),
+        click.option(
+            "--columns", metavar="NAME,…", help="CSV: column names for a file without a header."
+        ),
+        click.option(
+            "--type",
+            "types",
+            multiple=True,
+            metavar="COLUMN=TYPE",
+            callback=pairs,
+            help="CSV: set the type of a column to string, number or boolean. Can be repeated.",
+        ),
+        click.option(
+            "--no-quoting", is_flag=True, help="CSV: quotation marks are ordinary characters."
+        ),
+        click.option(
+            "--keep-empty-rows", is_flag=True, help="CSV: also send rows with only empty cells."
+        ),
+    ]
+    for option in reversed(options):
+        command = option(command)
+    return command
+
+
+class _SchemaChoice(NamedTuple):
+    """The value of `--schema` or `--key-schema`, with its Protobuf message name."""
+
+    reference: str | None
+    message: str | None
+
+    def encoder(self, schemas: RegisteredSchemas) -> Encoder | None:
+        if self.reference is None:
+            return None
+        subject, _, version = self.reference.rpartition("@")
+        if subject and version.isdecimal():
+            return schemas.encoder(subject, int(version), self.message)
+        return schemas.encoder(self.reference.removesuffix("@latest"), None, self.message)
+
+
+@click.command(context_settings={"allow_extra_args": True})  # to explain them
+@topic_argument
+@click.option(
+    "--file",
+    "source",
+    type=InputFile(),
+    default="-",
+    show_default="standard input",
+    help="The file to read. It is validated before anything is sent.",
+)
+@click.option(
+    "--format",
+    "input_format",
+    type=Word(FORMATS, {"tsv": "csv", "ndjson": "jsonl"}),
+    help="The input format. csv, json, jsonl and parquet give one JSON record for each row; whole "
+    "gives a single record. Default: from the file name, or else lines.",
+)
+@click.option(
+    "--json",
+    "as_json",
+    is_flag=True,
+    help="Read complete records, as printed by `tidings consume --json` or `kcat -J`.",
+)
+@click.option(
+    "--key-field",
+    metavar="FIELD",
+    help="Take each key from this field, such as id or customer.id. Lines must be JSON.",
+)
+@click.option("-k", "--constant-key", metavar="KEY", help="Give all records this key.")
+@click.option(
+    "--key",
+    metavar="FIELD|KEY",
+    help="Short for --key-field if the input has rows, and for --constant-key otherwise.",
+)
+@click.option(
+    "-K",
+    "--key-separator",
+    type=ParsedValue("text", read_separator),
+    help=r"Split each line into key and value at this separator, such as ':' or '\t'.",
+)
+@click.option(
+    "-H",
+    "--header",
+    "headers",
+    multiple=True,
+    metavar="NAME=VALUE",
+    callback=_headers,
+    help="Add a header to all records. Can be repeated.",
+)
+@click.option(
+    "-p", "--partition", type=click.IntRange(min=0), help="Send all records to this partition."
+)
+@click.option(
+    "--any-partition", is_flag=True, help="With --json: ignore the partitions in the input."
+)
+@click.option(
+    "--schema",
+    metavar="SUBJECT[@VERSION]",
+    help="Serialize JSON values with this registered Avro, Protobuf or JSON schema.",
+)
+@click.option("--message", metavar="NAME", help="The Protobuf message type for --schema.")
+@click.option("--key-schema", metavar="SUBJECT[@VERSION]", help="Like --schema, for keys.")
+@click.option("--key-message", metavar="NAME", help="The Protobuf message type for --key-schema.")
+@click.option(
+    "--encoding",
+    type=ParsedValue("name", read_encoding),
+    help="The text encoding, such as windows-1252. Default: from the byte-order mark, or UTF-8.",
+)
+@_csv_options
+@click.option(
+    "-z",
+    "--compression",
+    type=Word([codec.name.lower() for codec in Compression]),
+    default="none",
+    show_default=True,
+    help="The compression codec.",
+)
+@click.option(
+    "--retry-timeout",
+    "retry_timeout_s",
+    type=Duration(min=0),
+    default=60,
+    show_default=True,
+    help="How long to retry while the broker is unavailable, in seconds or as a duration.",
+)
+@click.option(
+    "--resume-at",
+    type=ParsedValue("position", read_resume_point),
+    help="Continue a failed load of the same input at the position that it printed.",
+)
+@broker_option
+def produce(
+    *,
+    topic: str,
+    source: BinaryIO,
+    input_format: str | None,
+    as_json: bool,
+    key_field: str | None,
+    constant_key: str | None,
+    key: str | None,
+    key_separator: bytes | None,
+    headers: Headers,
+    partition: int | None,
+    any_partition: bool,
+    schema: str | None,
+    message: str | None,
+    key_schema: str | None,
+    key_message: str | None,
+    encoding: str | None,
+    delimiter: str | None,
+    decimal: str | None,
+    skip_lines: int | None,
+    skip_footer: int | None,
+    columns: str | None,
+    types: dict[str, str],
+    no_quoting: bool,
+    keep_empty_rows: bool,
+    compression: str,
+    retry_timeout_s: float,
+    resume_at: ResumePoint | None,
+    broker: Brokers,
+) -> None:
+    """Send records to TOPIC from standard input or a file.
+
+    Each line is a record, and blank lines are skipped. In CSV, JSON, JSON Lines and Parquet files,
+    each row is a JSON record. The broker may create the topic if it does not exist.
+
+    Retries store no record twice. After a failure, the output says how to continue.
+    """
+    if extra := click.get_current_context().args:
+        raise click.UsageError(
+            f"Unexpected argument {extra[0]!r}. To send a file, use --file {extra[0]}. To send "
+            f"text, pipe it: echo TEXT | tidings produce {topic}"
+        )
+    key_options = {
+        "--key": key,
+        "--key-field": key_field,
+        "--constant-key": constant_key,
+        "--key-separator": key_separator,
+    }
+    key_sources = [name for name, value in key_options.items() if value is not None]
+    conflicts = {
+        "--json and --format cannot be combined.": as_json and input_format,
+        "--json and --key-separator cannot be combined.": as_json and key_separator,
+        f"{' and '.join(key_sources)} cannot be combined.": len(key_sources) > 1,
+        "--key-field requires CSV, JSON, JSON Lines or Parquet.": key_field is not None
+        and (as_json or input_format in (LINES, WHOLE)),
+        "--key-separator requires --format lines.": key_separator
+        and input_format not in (None, LINES),
+        "--any-partition requires --json.": any_partition and not as_json,
+        "--partition and --any-partition cannot be combined.": any_partition
+        and partition is not None,
+        "--encoding does not apply to --format whole.": encoding and input_format == WHOLE,
+        "--message requires --schema.": message and not schema,
+        "--key-message requires --key-schema.": key_message and not key_schema,
+        "--key-schema requires --key, --key-separator or --json.": key_schema
+        and not (key_sources or as_json),
+    }
+    for conflict, applies in conflicts.items():
+        if applies:
+            raise click.UsageError(conflict)
+    try:
+        if schema or key_schema:
+            extras.REGISTRY.require("Producing with a schema")
+        names = columns.split(",") if columns else ()
+        rows = RowOptions(
+            encoding,
+            delimiter,
+            decimal,
+            skip_lines,
+            skip_footer,
+            names,
+            read_types(types),
+            is_quoted=not no_quoting,
+            keeps_empty_rows=keep_empty_rows,
+        )
+    except InvalidRequest as error:
+        raise click.UsageError(str(error)) from error
+    chosen_format = RECORDS if as_json else LINES if key_separator else input_format
+    destination = _Destination(topic, headers, partition, any_partition)
+
+    async def act(cluster: Cluster) -> None:
+        encoders = Encoders()
+        if schema or key_schema:
+            schemas = RegisteredSchemas()
+            await schemas.refresh(cluster)
+            choices = _SchemaChoice(key_schema, key_message), _SchemaChoice(schema, message)
+            encoders = Encoders(*(choice.encoder(schemas) for choice in choices))
+        with ExitStack() as cleanup:
+            cleanup.callback(gc.set_threshold, *gc.get_threshold())
+            gc.set_threshold(_ALLOCATIONS_PER_COLLECTION)
+            try:
+                settings = InputSettings(
+                    chosen_format, key, key_field, constant_key, key_separator, rows, encoders
+                )
+                records = Input(source, settings, cleanup)
+                for note in records.notes:
+                    say(note, err=True)
+                survey = records.estimate() or _survey(records)
+                loader = Loader(
+                    cluster,
+                    topic,
+                    await destination.open(cluster, survey),
+                    SystemClock().now_ms,
+                    compression=Compression[compression.upper()],
+                    unit=records.unit,
+                    retries=Retries(retry_timeout_s, warn),
+                    start=resume_at,
+                )
+                await _check(loader, records, survey)
+            except InvalidRequest as error:
+                raise InvalidRequest(f"Nothing was sent: {error}") from error
+            await _send(records, survey, destination, loader)
+
+    run_with_cluster(broker, act)
+
+
+def _survey(records: Input) -> Survey | None:
+    """Validate all records, unless the input can be read only once."""
+    if not records.is_repeatable:
+        return None
+    show_progress("Checking the file…")
+    try:
+        return Survey(chain.from_iterable(records.chunks()))
+    finally:
+        show_progress("")
+
+
+async def _check(loader: Loader, records: Input, survey: Survey | None) -> None:
+    """Raise InvalidRequest if the topic would reject a record."""
+    if survey is None:
+        return
+    try:
+        await loader.check(survey)
+    except InvalidRequest:
+        if not survey.is_estimate:
+            raise
+        await _check(loader, records, _survey(records))
+
+
+class _Destination:
+    """Chooses the partition of each record, and adds the `--header` values."""
+
+    def __init__(
+        self,
+        topic: str,
+        headers: Headers,
+        partition: int | None,
+        any_partition: bool,  # noqa: FBT001 -- private, with one caller
+    ) -> None:
+        self._topic = topic
+        self._headers = headers
+        self._partition = partition
+        self._keeps_partitions = partition is None and not any_partition
+        self._count = 0
+        self._warnings: set[str] = set()
+
+    async def open(self, cluster: Cluster, survey: Survey | None) -> dict[int, int]:
+        """Return the topic's leaders, or raise InvalidRequest if it lacks a partition."""
+        leaders = await cluster.leaders(self._topic, creates=True)
+        await wait_until_served(cluster, self._topic)
+        self._count = len(leaders)
+        if self._partition is not None and self._partition not in leaders:
+            raise InvalidRequest(f"{self._topic} has no partition {self._partition}.")
+        if survey is not None:
+            highest, line = survey.last_partition
+            if self._keeps_partitions and highest >= self._count:
+                raise InvalidRequest(
+                    f"{self._topic} has no partition {highest}, which line {line} names. Add "
+                    "partitions to the topic, or use --any-partition."
+                )
+        return leaders
+
+    def address(self, record: Outgoing) -> Outgoing:
+        """Return a record with its final partition and headers."""
+        if record.timestamp_ms is not None and (hint := epoch_seconds_hint(record.timestamp_ms)):
+            self.warn_once("time", f"line {record.number} is dated 1970: {hint}")
+        partition = record.partition if self._keeps_partitions else self._partition
+        if partition is not None and partition >= self._count:
+            # A pipe cannot be checked in advance, and stopping would leave half a copy. The
+            # modulo keeps the records of each source partition together and in order.
+            self.warn_once(
+                "partition",
+                f"{self._topic} has only {counted(self._count, 'partition')}, so records of "
+                f"partition P go to P modulo {self._count}. Use --any-partition to partition "
+                "by key instead.",
+            )
+            partition %= self._count
+        if partition == record.partition and not self._headers:
+            return record
+        return msgspec.structs.replace(
+            record, headers=[*record.headers, *self._headers], partition=partition
+        )
+
+    def warn_once(self, subject: str, message: str) -> None:
+        """Print the first warning about a subject."""
+        if subject not in self._warnings:
+            self._warnings.add(subject)
+            warn(message)
+
+
+async def _send(
+    records: Input, survey: Survey | None, destination: _Destination, loader: Loader
+) -> None:
+    is_complete = False
+    try:
+        for chunk in records.chunks():
+            for warning in records.encoders.warnings():
+                destination.warn_once(warning, warning)
+            await loader.send([destination.address(record) for record in chunk])
+            sent = counted(loader.acknowledged, "record")
+            show_progress(
+                f"{progress_bar(loader.records_read, survey.count)} {sent}" if survey else sent
+            )
+        is_complete = True
+    finally:
+        show_progress("")
+        say(f"{counted(loader.acknowledged, 'record')} acknowledged", err=True)
+        if records.blank_lines:
+            say(f"{counted(records.blank_lines, 'blank line')} skipped", err=True)
+        if not is_complete and loader.resume_point != ResumePoint():
+            doubt = f" That may store {counted(loader.in_doubt, 'record')} twice."
+            say(
+                f"To continue, send the same input with --resume-at {loader.resume_point}."
+                + (doubt if loader.in_doubt else ""),
+                err=True,
+            )
+    if loader.resume_point.first > loader.records_read + 1:
+        raise InvalidRequest(
+            f"--resume-at is past the end: the input has {counted(loader.records_read, 'record')}."
+        )

@@ -1,0 +1,4 @@
+"""The Kafka cluster that one broker imitates under trouble.
+
+Its `model` has `nodes`, leader `epochs`, group `members` and a `second_member`.
+"""
