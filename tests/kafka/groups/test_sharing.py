@@ -143,6 +143,36 @@ def acquired_ranges(partition: Any) -> list[tuple[int, int, int]]:
 ACCEPT, RELEASE, REJECT, RENEW = ([int(verdict)] for verdict in list(AcknowledgeType)[1:])
 
 
+@pytest.mark.parametrize(
+    ("min_bytes", "waited_s", "count"), [(1500, 0, 2), (2500, 1, 3), (9000, 5, 3)]
+)
+def test_fetch_waits_only_while_fewer_than_min_bytes_are_available(
+    min_bytes: int, waited_s: float, count: int
+) -> None:
+    @with_share_group()
+    async def test(broker: Broker) -> None:
+        for _ in range(2):
+            await append(broker, bytes(1000))
+        loop = asyncio.get_running_loop()
+        start_s = loop.time()
+        async with asyncio.TaskGroup() as tasks:
+            loop.call_later(1, lambda: waited_s and tasks.create_task(append(broker, bytes(1000))))
+            acquired = await Member(broker).acquire(min_bytes=min_bytes, max_wait=5000)
+        assert acquired == [(0, count - 1, 1)]
+        assert loop.time() - start_s == pytest.approx(waited_s, abs=0.1)
+
+    test()
+
+
+@with_share_group()
+async def test_fetch_does_not_wait_if_its_limit_equals_its_minimum(broker: Broker) -> None:
+    for _ in range(5):
+        await append(broker, bytes(1000))
+    start_s = asyncio.get_running_loop().time()
+    assert await Member(broker).acquire(min_bytes=2500, max_bytes=2500, max_wait=5000)
+    assert asyncio.get_running_loop().time() - start_s < 0.1
+
+
 @pytest.mark.parametrize("version", [1, 2])
 def test_each_record_is_acquired_by_one_member_at_a_time(version: int) -> None:
     @with_share_group()

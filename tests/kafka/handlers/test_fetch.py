@@ -311,25 +311,25 @@ def test_fetch_with_an_error_does_not_wait() -> None:
     assert (partition.error_code, waited_s) == (ErrorCode.unknown_topic_or_partition, 0)
 
 
-@pytest.mark.parametrize("arrival_read", [1, 2])
-def test_fetch_sees_records_appended_during_its_read(arrival_read: int) -> None:
+def test_fetch_sees_records_appended_during_its_read() -> None:
     log = RecordsLog(a=2)
     log.add(A1, BATCH)
-    reads = 0
 
     def arrive() -> None:
-        nonlocal reads
-        reads += 1
-        # The watch is first open during the second read, which has already passed partition 0.
-        if reads == arrival_read:
-            log.add(A0, BATCH)
-        elif reads == 1:
-            log.state.next_slot += 1
+        # The watch is not open yet, and the read has already passed partition 0.
+        log.before_fetch = lambda: None
+        log.add(A0, BATCH)
 
     log.before_fetch = arrive
-    fields = {"max_wait": 500, "min_bytes": 2 * len(BATCH)}
-    partition, waited_s = run(timed_fetch(log, {}, **fields))
-    assert (base_offsets(partition.records), waited_s) == ([0], 0)
+    partition, waited_s = run(timed_fetch(log, {}, max_wait=500, min_bytes=10_000))
+    assert (base_offsets(partition.records), waited_s) == ([0], 0.5)
+
+
+def test_waiting_fetch_reads_once_when_its_minimum_is_reached() -> None:
+    log = RecordsLog(a=2)
+    arrivals = {number / 1000: BATCH for number in range(1, 101)}
+    partition, waited_s = run(timed_fetch(log, arrivals, max_wait=500, min_bytes=50 * len(BATCH)))
+    assert (len(base_offsets(partition.records)), waited_s, log.fetches) == (50, 0.05, 1)
 
 
 def test_fetch_of_no_partitions_returns_an_empty_response() -> None:

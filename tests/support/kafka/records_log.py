@@ -153,6 +153,9 @@ class RecordsLog(ConfiguredLog):
             batches.append(batch)
         return batches
 
+    def backlog_bytes(self, name: TopicPartition, offset: Offset, **_isolation: bool) -> float:
+        return sum(len(batch.data) for batch in self._batches_from(name, offset))
+
     def held(
         self, name: TopicPartition, offset: Offset, size_bytes_max: int
     ) -> list[RecordBatch] | None:

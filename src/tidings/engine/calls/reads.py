@@ -40,6 +40,10 @@ class ReadCalls(Calls):
         """Return the result of `fetch` if it is available immediately, otherwise None."""
         return self._reader.held(name, offset, size_bytes_max) if self.has_recovered else None
 
+    def backlog_bytes(self, name: TopicPartition, offset: Offset, *, is_committed: bool) -> float:
+        """Return how many bytes can be read from `offset` on; see `Reader.backlog_bytes`."""
+        return self._reader.backlog_bytes(name, offset, is_committed=is_committed)
+
     def expect_fetch(self, name: TopicPartition, offset: Offset, size_bytes_max: int) -> None:
         """Announce a `fetch`, so that a remote store is read while the caller waits for another."""
         self._reader.read_ahead.expect(name, offset, size_bytes_max)

@@ -63,6 +63,7 @@ LOGGED_LOSSES_MAX = 1000
 """The number of losses that are remembered, so that each is logged once although clients retry."""
 
 _timestamp = attrgetter("max_timestamp_ms")
+_last_offset = attrgetter("last_offset")
 
 
 class RecordBatch(msgspec.Struct, frozen=True, gc=False):
@@ -181,6 +182,29 @@ class Reader:
     def _compacted_offset(self, name: TopicPartition) -> int:
         partition = self._journal.state.partitions.get(name)
         return partition.compacted_offset if partition else 0
+
+    def backlog_bytes(self, name: TopicPartition, offset: Offset, *, is_committed: bool) -> float:
+        """Return the size of the batches from the one that contains `offset` to the log end.
+
+        With `is_committed`, the end is the last stable offset. No store is read, so the result is
+        infinite if the index is no longer in memory. It is also infinite if one fetch cannot return
+        that many batches, or would raise an error. In all those cases a reader should not wait.
+        """
+        state = self._journal.state
+        if not state.has_partition(name):
+            return math.inf
+        partition = state.partitions.get(name) or Partition()
+        end = partition.stable_offset if is_committed else partition.end_offset
+        if end <= offset <= partition.end_offset:
+            return 0
+        if not max(partition.start_offset, partition.log_start_offset) <= offset < end:
+            return math.inf
+        entries = partition.entries
+        first = bisect_left(entries, offset, key=_last_offset)
+        last = bisect_left(entries, end - 1, first, key=_last_offset)
+        if last - first >= self._settings.fetch_batches_max:
+            return math.inf
+        return entries[last].end_bytes - entries[first].end_bytes + entries[first].where.size_bytes
 
     def held(
         self, name: TopicPartition, offset: Offset, size_bytes_max: int, count_max: float = math.inf

@@ -59,6 +59,7 @@ class FetchLimits(NamedTuple):
     wait_ms: int
     is_strict: bool
     """Whether `records_max` is a strict limit; otherwise batches are delivered whole."""
+    min_bytes: int = 1
 
 
 class FetchedShare(msgspec.Struct, frozen=True):
@@ -242,7 +243,7 @@ class Sharing:
     async def fetch(
         self, session_key: SessionKey, names: Sequence[TopicIdPartition], limits: FetchLimits
     ) -> dict[TopicIdPartition, FetchedShare]:
-        """Acquire records for a member, waiting if none are available.
+        """Acquire records for a member, waiting while fewer than `min_bytes` are available.
 
         Partitions without records or errors are left out.
         """
@@ -263,23 +264,51 @@ class Sharing:
                 while True:
                     if session_key not in self.sessions:
                         return fetched
-                    fetched |= await self._acquire_all(
-                        session_key, live, partitions, limits, settings
-                    )
                     now_ms = loop_now_ms()
+                    if now_ms >= end_ms or self._has_enough(live, partitions, limits, settings):
+                        fetched |= await self._acquire_all(
+                            session_key, live, partitions, limits, settings
+                        )
                     if fetched:
                         return fetched
                     if now_ms >= end_ms:
                         return await self._save_moved(live)
                     due_ms = [live[name].partition.next_expiry_ms or end_ms for name in partitions]
                     try:
-                        async with asyncio.timeout((min([end_ms, *due_ms]) - now_ms) / 1000):
+                        async with asyncio.timeout((min([end_ms, *due_ms]) - loop_now_ms()) / 1000):
                             await watch.wait()
                     except TimeoutError:
                         pass
             finally:
                 for name in partitions:
                     del live[name].watches[watch]
+
+    def _has_enough(
+        self,
+        live: Mapping[TopicIdPartition, LiveSharePartition],
+        partitions: Mapping[TopicIdPartition, TopicPartition],
+        limits: FetchLimits,
+        settings: GroupSettings,
+    ) -> bool:
+        """Whether a fetch should acquire records now, instead of waiting for more.
+
+        As in Kafka, all bytes after the first available record count, even those of locked records.
+        """
+        missing_bytes: float = min(limits.min_bytes, limits.bytes_max)
+        if missing_bytes <= 1:
+            return True
+        now_ms = loop_now_ms()
+        for name, topic_partition in partitions.items():
+            partition = live[name].partition
+            expiry_ms = partition.next_expiry_ms
+            if not self._is_usable(live[name], topic_partition) or 0 < (expiry_ms or 0) <= now_ms:
+                return True
+            offset = partition.first_available(settings.sharing)
+            if offset is not None:
+                missing_bytes -= self._log.backlog_bytes(
+                    topic_partition, Offset(offset), is_committed=settings.share_reads_committed
+                )
+        return missing_bytes <= 0
 
     async def _save_moved(
         self, live: Mapping[TopicIdPartition, LiveSharePartition]

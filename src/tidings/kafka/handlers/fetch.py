@@ -18,7 +18,7 @@ transactions whose records it has to skip.
 
 import asyncio
 from bisect import bisect_left
-from collections.abc import AsyncIterator, Container, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Mapping, Sequence
 from contextlib import asynccontextmanager
 
 import msgspec
@@ -30,6 +30,7 @@ from tidings.engine.read.watch import Watch
 from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
+from tidings.kafka.handlers.fetch_min_bytes import MinBytes
 from tidings.kafka.handlers.fetch_partition import check_topic, look_at, read_from
 from tidings.kafka.partitions import (
     NO_LEADER_EPOCH,
@@ -211,27 +212,62 @@ async def _fetch_with_wait(log: Log, request: Entity, turn: _Turn) -> list[Fetch
     """Fetch until `min_bytes` are available, a partition has an error, or the wait times out."""
     next_slot = log.state.next_slot
     fetched = await _fetch_all(log, turn)
-    wait_s, min_bytes = _wait_of(request, turn)
-    if wait_s <= 0 or not fetched or await _has_enough(fetched, min_bytes):
+    minimum = _minimum_of(log, request, turn)
+    if minimum.wait_s <= 0 or not fetched or await minimum.is_met_by(turn.wanted, fetched):
         return fetched
-    try:
-        async with turn.context.turn.waiting(wait_s), _watching(log, turn.wanted) as watch:
-            # Records may have arrived before the watch was open.
-            if log.state.next_slot != next_slot or turn.loading:
-                fetched = await _fetch_all(log, turn)
-            while not await _has_enough(fetched, min_bytes):
-                fetched = await _fetch_again(log, turn, fetched, await watch.wait())
-    except TimeoutError:
-        pass
-    return fetched
+    async with _watching(log, turn.wanted) as watch:
+        # Records may have arrived before the watch was open.
+        if log.state.next_slot != next_slot or turn.loading:
+            async for chunk in slices(turn.wanted):
+                watch.stir(*[item.name for item in chunk])
+        return await _wait_for_minimum(log, turn, fetched, minimum, watch=watch, wait=watch.wait)
 
 
-def _wait_of(request: Entity, turn: _Turn) -> tuple[float, int]:
+def _minimum_of(log: Log, request: Entity, turn: _Turn) -> MinBytes:
     """Return how long a request waits after its first look, and for how many bytes."""
     wait_s = 0.0 if turn.context.has_waited else request.max_wait.total_seconds()
+    min_bytes = min(request.min_bytes, max(turn.size_bytes_max, 1)) if wait_s > 0 else 0
     if turn.loading:
-        return max(wait_s, READ_WAIT_S), max(request.min_bytes, 1)
-    return wait_s, request.min_bytes
+        wait_s, min_bytes = max(wait_s, READ_WAIT_S), max(min_bytes, 1)
+    return MinBytes(log, min_bytes, wait_s, is_committed=turn.is_committed)
+
+
+async def _wait_for_minimum(
+    log: Log,
+    turn: _Turn,
+    fetched: list[FetchedPartition],
+    minimum: MinBytes,
+    *,
+    watch: Watch,
+    wait: Callable[[], Awaitable[Mapping[TopicPartition, None]]],
+) -> list[FetchedPartition]:
+    """Wait for records, and return the results of `turn.wanted`, to which `wait` may add.
+
+    `wait` returns the partitions that changed in `watch`. They are read once enough has arrived, or
+    at the timeout, because a read after each arrival would repeat the work for all earlier ones.
+    """
+    unread: dict[TopicPartition, None] = {}
+    is_reading = False
+    try:
+        async with turn.context.turn.waiting(minimum.wait_s):
+            while True:
+                woken_by = await wait()
+                unread.update(woken_by)
+                # The result of a background read expires, so it is taken at once.
+                if turn.loading or await minimum.is_available(turn.wanted, woken_by):
+                    is_reading = True
+                    fetched = await _fetch_again(log, turn, fetched, unread)
+                    is_reading, unread = False, {}
+                    if await minimum.is_met_by(turn.wanted, fetched):
+                        break
+    except TimeoutError:
+        if is_reading:
+            # These arrivals are left for the next request.
+            del turn.wanted[len(fetched) :]
+            watch.stir(*unread)
+        elif unread:
+            return await _fetch_again(log, turn, fetched, unread)
+    return fetched
 
 
 @asynccontextmanager
@@ -258,43 +294,18 @@ async def _fetch_in_session(
     Only partitions that have changed, or that receive records during the wait, are read.
     """
     fetched = await _fetch_all(log, turn)
-    wait_s, min_bytes = _wait_of(request, turn)
-    try:
-        async with turn.context.turn.waiting(wait_s):
-            while not await _has_enough(fetched, min_bytes):
-                fetched = await _fetch_arrivals(log, turn, fetched, session)
-    except TimeoutError:
-        pass
-    return fetched
-
-
-async def _fetch_arrivals(
-    log: Log, turn: _Turn, fetched: list[FetchedPartition], session: FetchSession
-) -> list[FetchedPartition]:
-    """Wait for records in a session, and return the results of all partitions read so far."""
-    woken_by = await session.wait()
+    minimum = _minimum_of(log, request, turn)
+    if minimum.wait_s <= 0 or await minimum.is_met_by(turn.wanted, fetched):
+        return fetched
     included = {item.name for item in turn.wanted}
-    others = session.woken(name for name in woken_by if name not in included)
-    turn.wanted.extend(others)
-    placeholders = [FetchedPartition(item.name.partition, ErrorCode.none) for item in others]
-    try:
-        return await _fetch_again(log, turn, fetched + placeholders, woken_by)
-    except asyncio.CancelledError:
-        # The time ran out during the read. These arrivals are left for the next request.
-        del turn.wanted[len(fetched) :]
-        session.watch.stir(*woken_by)
-        raise
 
+    async def wait() -> Mapping[TopicPartition, None]:
+        woken_by = await session.wait()
+        turn.wanted.extend(session.woken(name for name in woken_by if name not in included))
+        included.update(woken_by)
+        return woken_by
 
-async def _has_enough(fetched: Sequence[FetchedPartition], min_bytes: int) -> bool:
-    size_bytes = 0
-    async for chunk in slices(fetched):
-        for partition in chunk:
-            if partition.error_code:
-                return True
-            if partition.batches:
-                size_bytes += partition.size_bytes
-    return size_bytes >= min_bytes
+    return await _wait_for_minimum(log, turn, fetched, minimum, watch=session.watch, wait=wait)
 
 
 async def _fetch_all(log: Log, turn: _Turn) -> list[FetchedPartition]:
@@ -314,12 +325,11 @@ async def _fetch_again(
     places: list[int] = []
     async for chunk in slices(enumerate(turn.wanted)):
         places += [place for place, item in chunk if item.name in woken_by]
-        if any(fetched[place].batches for place, _ in chunk):
+        if any(fetched[place].batches for place, _ in chunk if place < len(fetched)):
             # Their share of the request's size limit may have changed.
             return await _fetch_all(log, turn)
-    for place, partition in (await _fetch_from(log, turn, places)).items():
-        fetched[place] = partition
-    return fetched
+    results = dict(enumerate(fetched)) | await _fetch_from(log, turn, places)
+    return [results[place] for place in range(len(turn.wanted))]
 
 
 async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int, FetchedPartition]:

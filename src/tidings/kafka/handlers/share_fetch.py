@@ -66,6 +66,7 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
         limits = FetchLimits(
             records_max=request.max_records,
             bytes_max=min(request.max_bytes, context.answer_bytes_max),
+            min_bytes=request.min_bytes,
             wait_ms=0 if acknowledgements else request.max_wait // _MILLISECOND,
             is_strict=field(request, "share_acquire_mode", 0) == _STRICT,
         )
