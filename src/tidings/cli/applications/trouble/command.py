@@ -281,6 +281,8 @@ def task_of(
     sources, sinks = _named("source", source_command), _named("sink", sink_command)
     promised = promised._replace(source=(*promised.source, *sources), sink=(*promised.sink, *sinks))
     is_supervised = bool(files.input_paths or input_command or sources)
+    # Earlier releases refused these command lines, so none of them has to keep its verdict.
+    is_short_form = is_supervised and not promised.source
     promise = promised.promise(needs_sink=not is_supervised and not check)
     origins = [name for name in promise.origins if name not in sources] if promise else []
     sink_count = len(promise.destinations) if promise else 0
@@ -354,6 +356,7 @@ def task_of(
         registry_variables=_registry_variables(has_input_schemas=bool(contents.schemas)),
         learns_sinks=sink_count > 1 and not any_sink and not promised.each_sink,
         restarts_if_set_up=bool(setup) and not no_restart,
+        is_short_form=is_short_form,
     )
 
 

@@ -72,6 +72,9 @@ class What(Enum):
     offsets number its records. `words` is set if the record is older than the application."""
     DISAPPEARED = "disappeared"
     """A listing no longer showed a record."""
+    REQUESTED = "requested"
+    """An HTTP dependency accepted a request that changes it. `topic` is the dependency's variable.
+    The record's key is the method and the target, and its value is the body."""
     CHECKED = "checked"
     """A listing was read after all earlier commits had arrived. Records that appear later were
     therefore missing when those commits were sent."""

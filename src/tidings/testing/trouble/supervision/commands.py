@@ -68,6 +68,8 @@ class Task(NamedTuple):
     """Whether the baseline decides which of the promise's sinks each need an output."""
     restarts_if_set_up: bool = False
     """Whether the application is restarted if `setup` writes its input."""
+    is_short_form: bool = False
+    """Whether the command line leaves the description to the baselines. It has all faults on."""
 
 
 class CommandRunner:
