@@ -6,8 +6,11 @@ from urllib.parse import unquote
 from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-HEAD_BYTES_MAX = 16 * 1024
-"""The maximum size of a request line plus headers."""
+HEAD_BYTES_MAX = 64 * 1024
+"""The maximum size of a request line plus headers.
+
+Browsers send the cookies of every application on localhost, whatever its port.
+"""
 
 _FRAMING_BYTES = len("  HTTP/1.1\r\n\r\n")
 _HEADER_FRAMING_BYTES = len(": \r\n")
