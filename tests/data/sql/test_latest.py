@@ -109,10 +109,44 @@ def test_flattened_event_with_null_payload_is_a_deletion():
         async with tidings.open("memory:") as log:
             await log.create_topic("t")
             for key, payload in (b"1", b'{"n":1}'), (b"2", b'{"n":2}'), (b"1", b"null"):
-                await log.append("t", b'{"schema":{"a":1},"payload":%s}' % payload, key=key)
+                await log.append(
+                    "t", b'{"schema":{"type":"struct"},"payload":%s}' % payload, key=key
+                )
             return await log.sql("select value.payload.n from latest('t')")
 
     assert asyncio.run(main()).to_pylist() == [{"n": 2}]
+
+
+def latest_offsets(records):
+    async def main():
+        async with tidings.open("memory:") as log:
+            await log.create_topic("t")
+            for key, value in records:
+                await log.append("t", json.dumps(value).encode(), key=json.dumps(key).encode())
+            return await log.sql("select offset from latest('t') order by 1")
+
+    return asyncio.run(main())["offset"].to_pylist()
+
+
+@pytest.mark.parametrize(
+    ("schemas", "offsets"),
+    [
+        (["eu", "us", "eu"], [1, 2]),
+        ([1, 2], [0, 1]),
+        ([{"name": "eu"}, {"name": "us"}], [0, 1]),
+        ([{"name": "eu"}, {"name": "us"}, {"type": "int32"}, {"type": "int64"}], [0, 1, 3]),
+        ([None, {"type": "int32"}], [1]),
+        ([None, None], [1]),
+    ],
+)
+def test_key_field_named_schema_is_ignored_only_in_envelopes(schemas, offsets):
+    records = [({"schema": schema, "payload": 1}, {"n": 1}) for schema in schemas]
+    assert latest_offsets(records) == offsets
+
+
+def test_null_payload_outside_an_envelope_is_not_a_deletion():
+    records = [(1, {"schema": "eu", "payload": None}), (2, {"schema": None, "payload": None})]
+    assert latest_offsets(records) == [0]
 
 
 @pytest.mark.parametrize("name", ["earlier", "shop.public.users"])

@@ -41,12 +41,22 @@ class Shape(NamedTuple):
 def shape_of(schema: pa.Schema) -> Shape:
     """Return the shape of a topic with these columns."""
     key, payload = (
-        (name, "payload") if fields_at(schema, (name,)).keys() == {"schema", "payload"} else (name,)
+        (name, "payload") if _may_be_envelope(schema, name) else (name,)
         for name in ("key", "value")
     )
     fields = fields_at(schema, payload)
     is_change_event = {"after", "source"} <= fields.keys() and fields.get("op") == pa.string()
     return Shape(key, payload, is_change_event)
+
+
+def _may_be_envelope(schema: pa.Schema, column: str) -> bool:
+    """Return whether a column can hold envelopes. Their `schema` is null, or has a `type`."""
+    fields = fields_at(schema, (column,))
+    if fields.keys() != {"schema", "payload"}:
+        return False
+    # A field that has only been null has one of these types.
+    is_untyped = fields["schema"] in (pa.string(), pa.null())
+    return is_untyped or "type" in fields_at(schema, (column, "schema"))
 
 
 def fields_at(schema: pa.Schema, path: Path) -> dict[str, pa.DataType]:

@@ -92,7 +92,7 @@ class LatestRecords:
         self._result, self._events = quoted(name + SUFFIX), quoted(f"{name} (events)")
         self._columns = ColumnSets(table.converter.columns[1], shape)
         self._has_rows = shape.is_change_event and bool(fields_at(self._schema, shape.row))
-        self._key = _sql(shape.key)
+        self._key = self._key_in(())
         self._op = _sql((*shape.payload, "op")) if shape.is_change_event else "''"
         annotation = self._columns.annotation if self._has_rows else None
         connection.register(f"{name} (events)", Dataset(table, annotation))
@@ -100,10 +100,27 @@ class LatestRecords:
             f"SELECT {', '.join(map(quoted, self._schema.names))} FROM {self._events} LIMIT 0"
         )
 
+    def _key_in(self, alias: Path) -> str:
+        """Return an expression for the key without its embedded schema."""
+        key = _sql((*alias, *self._shape.key))
+        if len(self._shape.key) == 1:
+            return key
+        return f"struct_pack(payload := {key}, data := {self._schema_as_data((*alias, 'key'))})"
+
+    def _schema_as_data(self, column: Path) -> str:
+        """Return an expression for the field `schema` that is null in real envelopes."""
+        schema = _sql((*column, "schema"))
+        if not fields_at(self._schema, (column[-1], "schema")):
+            return schema
+        return f'CASE WHEN {schema}."type" IS NULL THEN {schema} END'
+
     def fill(self) -> None:
         """Scan the topic. The table is incomplete if that changes the topic's columns."""
         self._table.bounds = Bounds()
-        has_value = f"({_sql(self._shape.payload)} IS NOT NULL OR raw IS NOT NULL)"
+        contents = [_sql(self._shape.payload), "raw"]
+        if len(self._shape.payload) > 1:
+            contents.append(self._schema_as_data(("value",)))
+        has_value = f"({' OR '.join(f'{content} IS NOT NULL' for content in contents)})"
         is_truncate = f"coalesce({self._op} = 't', false)"
         self._replace(
             _LAST_OF_KEY.format(
@@ -175,7 +192,7 @@ class LatestRecords:
                         SELECT {self._key} FROM {self._result} WHERE {has_placeholder}
                     )
                 ) GROUP BY 1
-            ) known ON known."(key)" = r.{self._key} AND r.raw_key IS NULL
+            ) known ON known."(key)" = {self._key_in(("r",))} AND r.raw_key IS NULL
         """)
         for name, count in self._placeholders(names).items():
             self._warn(
