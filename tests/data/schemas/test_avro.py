@@ -133,6 +133,17 @@ def test_avro_compatibility_follows_specification(reader, writer, is_compatible)
     assert (parse(reader).misreads(parse(writer)) == []) is is_compatible
 
 
+@pytest.mark.parametrize("others", [["null"], ["null", record() | {"name": "Other"}]])
+def test_incompatibility_in_union_names_the_field(others):
+    def envelope(id_type):
+        row = record(FIELD_A, {"name": "id", "type": id_type}) | {"name": "Row"}
+        return parse(record({"name": "after", "type": [*others, row]}))
+
+    (problem,) = envelope("string").misreads(envelope("long"))
+    location = f"#/fields/0/type/{len(others)}/fields/1/type"
+    assert problem == f"{location}: long cannot be read as string (in the field 'id')"
+
+
 def test_avro_decimal_scale_change_is_incompatible():
     old, new = ({"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": scale}
                 for scale in (2, 3))  # fmt: skip

@@ -220,3 +220,12 @@ def test_shared_subschemas_are_visited_once():
         return parse({"definitions": closed, "$ref": "#/definitions/d30"})
 
     assert len(nested("integer").misreads(nested("string"))) == 1
+
+
+def test_incompatibility_in_optional_object_names_the_property():
+    def envelope(id_type):
+        row = {"type": "object", "properties": {"id": {"type": id_type}}}
+        return parse({"type": "object", "properties": {"after": one_of({"type": "null"}, row)}})
+
+    problems = envelope("string").misreads(envelope("integer"))
+    assert problems[-1].startswith("#/properties/after/oneOf/1/properties/id")

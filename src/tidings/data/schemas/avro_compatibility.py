@@ -12,6 +12,9 @@ from tidings.data.schemas.avro_types import MISSING, NAMED, AvroField, AvroType,
 PROBLEMS_MAX: Final = 20
 """The maximum number of problems to report."""
 
+_IN_FIELD: Final = " (in the field "
+"""Introduces the name of the innermost field, because a location has only its index."""
+
 _READS: Final = {
     "long": ("int",),
     "float": ("int", "long"),
@@ -51,9 +54,7 @@ class _Check:
                 for problem in self.problems(reader, member, where)
             ]
         if reader.kind == "union":
-            if any(not self.problems(member, writer, where) for member in reader.parts):
-                return []
-            return [f"{where}: no branch of the union can read {_description(writer)}"]
+            return self._branches(reader, writer, where)
         if reader.kind != writer.kind:
             if writer.kind in _READS.get(reader.kind, ()):
                 return []
@@ -81,6 +82,20 @@ class _Check:
                 pass
         return problems
 
+    def _branches(self, union: AvroType, writer: AvroType, where: str) -> list[str]:
+        """Return nothing if a branch can read a type, or else the problems of its successor."""
+        problems = [
+            self.problems(member, writer, f"{where}/{index}")
+            for index, member in enumerate(union.parts)
+        ]
+        if not all(problems):
+            return []
+        alike = [index for index, member in enumerate(union.parts) if member.kind == writer.kind]
+        named = [index for index in alike if not _names(union.parts[index], writer, where)]
+        if named or len(alike) == 1:
+            return problems[(named or alike)[0]]
+        return [f"{where}: no branch of the union can read {_description(writer)}"]
+
     def _fields(self, reader: AvroType, writer: AvroType, where: str) -> list[str]:
         problems = []
         for index, (field, part) in enumerate(zip(reader.fields, reader.parts, strict=True)):
@@ -92,7 +107,10 @@ class _Check:
                 )
             elif names:
                 written = writer.parts[writer.by_name[names[0]]]
-                problems += self.problems(part, written, f"{location}/type")
+                problems += [
+                    problem if _IN_FIELD in problem else f"{problem}{_IN_FIELD}{field.name!r})"
+                    for problem in self.problems(part, written, f"{location}/type")
+                ]
             elif field.default is MISSING:
                 problems.append(
                     f"{location}: missing default: the writer schema lacks {field.name!r}"

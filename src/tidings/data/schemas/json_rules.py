@@ -164,6 +164,11 @@ class _Rules:
         ]
         if _matched(fits) < min(len(new_members), len(old_members)):
             yield f"{where}/{new.criterion}: some members are incompatible with every old member"
+            # An optional object has one obvious successor, whose problems name the property.
+            for at, other in enumerate(old_members):
+                alike = [member for member in new_members if member.kind == other.kind]
+                if len(alike) == 1:
+                    yield from self.compare(alike[0], other, f"{where}/{old.criterion}/{at}")
 
     # Objects ------------------------------------------------------------------------------------
 
