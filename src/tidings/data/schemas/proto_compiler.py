@@ -9,7 +9,7 @@ import atexit
 import os
 import subprocess
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from threading import Lock, Timer
@@ -48,7 +48,13 @@ def compile_all(jobs: Sequence[Job]) -> list[bytes | str]:
     Raises:
         Unavailable: protoc timed out, crashed or could not start. The files may still be valid.
     """
-    return _compiler.compile(jobs) if jobs else []
+    return _compile_jobs(jobs) if jobs else []
+
+
+def delegate(compile_jobs: Callable[[Sequence[Job]], list[bytes | str]]) -> None:
+    """Replace protoc, in a process that may not write the files that protoc needs."""
+    global _compile_jobs  # noqa: PLW0603 -- the restriction applies to the whole process
+    _compile_jobs = compile_jobs
 
 
 class _Compiler:
@@ -140,6 +146,7 @@ def _compile(job: Job, folder: Path) -> bytes | str:
 
 
 _compiler = _Compiler()
+_compile_jobs: Callable[[Sequence[Job]], list[bytes | str]] = _compiler.compile
 atexit.register(_compiler.stop)
 
 if __name__ == "__main__":

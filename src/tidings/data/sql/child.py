@@ -16,8 +16,10 @@ import msgspec
 import pyarrow as pa
 
 from tidings.data.columns.types import EXACT_MAX
+from tidings.data.schemas import proto_compiler
 from tidings.data.sql.messages import (
     TOO_LARGE,
+    Compile,
     Done,
     MayRead,
     OffsetsAt,
@@ -34,7 +36,7 @@ from tidings.data.sql.names import type_name
 from tidings.data.sql.results import WRITERS, as_json, printed_type, rows_of
 from tidings.data.sql.session import QuerySession
 from tidings.data.sql.source import Part
-from tidings.errors import InvalidRequest, TidingsError
+from tidings.errors import InvalidRequest, TidingsError, Unavailable
 from tidings.system.child_process import Channel, connect_to_parent
 
 ROWS_MAX = 1000
@@ -116,12 +118,20 @@ class ParentReader:
             self._channel.send(self.progress())
         return self._call(Read(topic, dict(positions), size), list[Part])
 
+    def compile(self, jobs: Sequence[proto_compiler.Job]) -> list[bytes | str]:
+        """See `proto_compiler.compile_all`."""
+        try:
+            return self._call(Compile(list(jobs)), list[Any])
+        except InvalidRequest as error:
+            raise Unavailable(str(error)) from error  # The schemas may still be valid.
+
 
 def main() -> None:
     """Run the query that the parent sends."""
     channel = connect_to_parent(niceness=NICENESS)
     reader = ParentReader(channel)
     _limit()
+    proto_compiler.delegate(reader.compile)
     request = channel.receive(msgspec.msgpack.Decoder(QueryRequest))
     try:
         done = Done(_result(reader, request))

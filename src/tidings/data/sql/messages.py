@@ -6,6 +6,8 @@ call, and finishes with `Done`.
 
 import msgspec
 
+from tidings.data.schemas.proto_compiler import Job
+
 MESSAGE_BYTES_MAX = 64 * 1024 * 1024
 """The maximum message size. A child process that sends a larger message is killed."""
 
@@ -78,6 +80,12 @@ class Read(msgspec.Struct, tag=True, frozen=True):
     size: int
 
 
+class Compile(msgspec.Struct, tag=True, frozen=True):
+    """Calls `proto_compiler.compile_all`, which writes files."""
+
+    jobs: list[Job]
+
+
 class Progress(msgspec.Struct, tag=True, frozen=True):
     """The number of records read so far, and the number of offsets in the topics."""
 
@@ -92,8 +100,8 @@ class Done(msgspec.Struct, tag=True, frozen=True):
     reason: str = ""
 
 
-Method = Topics | MayRead | TopicId | TypeHints | Spans | OffsetsAt | Read
-"""The `Source` calls that a child can make."""
+Method = Topics | MayRead | TopicId | TypeHints | Spans | OffsetsAt | Read | Compile
+"""The calls that a child can make."""
 
 ChildMessage = Method | Progress | Done
 """All messages that a child can send."""

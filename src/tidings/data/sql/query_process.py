@@ -6,10 +6,12 @@ from collections.abc import AsyncGenerator
 
 import msgspec
 
+from tidings.data.schemas.proto_compiler import compile_all
 from tidings.data.sql.messages import (
     MESSAGE_BYTES_MAX,
     TOO_LARGE,
     ChildMessage,
+    Compile,
     Done,
     MayRead,
     Method,
@@ -165,3 +167,5 @@ async def _call(source: Source, method: Method) -> object:
             return await source.offsets_at(topic, time_ms)
         case Read(topic, positions, size):
             return await source.read(topic, positions, size)
+        case Compile(jobs):
+            return await asyncio.get_running_loop().run_in_executor(None, compile_all, jobs)
