@@ -63,7 +63,8 @@ RENAMED = avro("A", {"name": "c", "type": "long", "aliases": ["a"]})
         ([version("A", 1, A), version(":.t:B", 1, B), version(":.t:orders-key", 2, A)], {"b": 7}),
         ([version(":.t:B", 1, B)], {"b": 7}),
         ([version("A", 1, A), version(":.t:A", 1, A)], {"a": 7}),
-        ([version("A", 1, A), version(":.t:B", 1, B)], None),
+        ([version("A", 1, A), version(":.t:B", 1, B)], {"a": 7}),
+        ([version(":.s:A", 1, A), version(":.t:B", 1, B)], None),
         ([version("orders-value", 1, A), version(":.t:orders-value", 1, B)], None),
         (
             [version("orders-value", 1, A, deleted=True), version(":.t:orders-value", 1, B)],
@@ -108,7 +109,7 @@ def test_schema_and_renames_come_from_the_topics_subject(versions, expected):
 
 
 def test_ambiguous_record_keeps_its_bytes_with_a_warning(run, kafka):
-    publish(kafka, [version("A", 1, A), version(":.t:B", 1, B)], [framed(1, 7)])
+    publish(kafka, [version(":.s:A", 1, A), version(":.t:B", 1, B)], [framed(1, 7)])
     results = [
         run("consume", "orders", "--decode"),
         run("consume", "orders", "--where", "value is not null"),
@@ -116,7 +117,21 @@ def test_ambiguous_record_keeps_its_bytes_with_a_warning(run, kafka):
     ]
     for result in results:
         assert result.stdout_bytes.endswith(framed(1, 7) + b"\n")
-        assert "the schema id 1 is ambiguous: it is in the subjects A and :.t:B" in result.stderr
+        assert (
+            "the schema id 1 is ambiguous: it is in the subjects :.s:A and :.t:B" in result.stderr
+        )
+
+
+def test_topic_without_subject_uses_default_context_with_one_warning(run, kafka):
+    publish(kafka, [version("A", 1, A), version(":.t:B", 1, B)], [framed(1, 7)] * 2)
+    results = [
+        run("consume", "orders", "--decode"),
+        run("consume", "orders", "--decode", "--where", "value.a = 7"),
+        run("sql", "select value.a from orders", "--json"),
+    ]
+    for result in results:
+        assert lines(result) == [{"a": 7}] * 2
+        assert result.stderr.count("decoded with A from the default context, although") == 1
 
 
 def test_filter_follows_renames_as_queries_do(run, kafka):

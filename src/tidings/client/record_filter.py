@@ -145,6 +145,8 @@ class RecordFilter:
         decoded = self._schemas.decoder.to_value(
             origin, data, header, names_types=self._names_types
         )
+        if decoded and decoded.assumption:
+            self._failures.setdefault(f"{part} schema", decoded.assumption)
         # A 64-bit integer key can look like the start of a schema id prefix.
         if decoded and decoded.reason and not (part == "key" and len(data or b"") == 8):
             failure = f"Some {part}s of {self._topic} were compared as bytes: {decoded.reason}."

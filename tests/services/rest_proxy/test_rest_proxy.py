@@ -334,7 +334,7 @@ def test_record_is_decoded_in_the_context_of_its_topic() -> None:
             path = f"/topics/{topic}/partitions/0/records?offset=0&timeout=30000"
             replies.append(proxy.request("GET", path, **accept).body)
     assert replies[0][0]["value"] is True
-    assert "the schema id 1 is ambiguous" in replies[1]["message"]
+    assert replies[1][0]["value"] == -1, "a topic without a subject uses the default context"
 
 
 def test_avro_uses_standard_json_encoding(proxy: Proxy) -> None:

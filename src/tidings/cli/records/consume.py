@@ -161,9 +161,9 @@ def consume(
         finally:
             for cursor in cursors:
                 await reader.commit(cursor)
-            warnings = (text for selection in filters.values() for text in selection.warnings())
-            for warning in dict.fromkeys(warnings):
-                warn(warning)
+            for selection in filters.values():
+                for warning in selection.warnings():
+                    printer.warn_once(warning)
 
     run_with_cluster(broker, act)
 
@@ -179,7 +179,12 @@ class _Printer:
     shows_topic: bool
     record_types: dict[Origin, TopicTypes] = field(default_factory=lambda: defaultdict(TopicTypes))
     schema_ids: dict[tuple[Origin, str], int] = field(default_factory=dict)
-    ambiguities: set[str] = field(default_factory=set)
+    warnings: set[str] = field(default_factory=set)
+
+    def warn_once(self, warning: str) -> None:
+        if warning not in self.warnings:
+            self.warnings.add(warning)
+            warn(warning)
 
     def print(self, topic: str, record: ConsumedRecord) -> None:
         key, value = (self._decoded(Origin(topic, part), record) for part in ("key", "value"))
@@ -202,10 +207,12 @@ class _Printer:
         if decoded is None:
             return data
         where = f"partition {record.partition}, offset {record.offset}"
+        if decoded.assumption:
+            self.warn_once(decoded.assumption)
         if decoded.is_ambiguous:
-            if decoded.reason not in self.ambiguities:
-                self.ambiguities.add(decoded.reason)
-                warn(f"Some {part}s of {origin.topic} are not decoded, because {decoded.reason}.")
+            self.warn_once(
+                f"Some {part}s of {origin.topic} are not decoded, because {decoded.reason}."
+            )
             return data
         if decoded.reason:
             say(f"{where}: the {part} does not fit its schema: {decoded.reason}", err=True)

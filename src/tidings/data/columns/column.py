@@ -104,6 +104,8 @@ class Column:
         self.record_types = TopicTypes()
         self.ambiguities: dict[str, None] = {}
         """Why some records have no known schema."""
+        self.assumptions: dict[str, None] = {}
+        """The warnings about schemas that were chosen from several."""
         self._origin = origin
         self._schemas = schemas
         self._target = target
@@ -214,6 +216,8 @@ class Column:
         )
         if found and self.record_types.add(found[0].record_type):
             self.add_label(TYPE)
+        if found and found[0].assumption and len(self.assumptions) < FIELDS_REPORTED_MAX:
+            self.assumptions[found[0].assumption] = None
         return found
 
     def _labels_of(self, layout: Layout) -> dict[str, Any]:

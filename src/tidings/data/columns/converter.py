@@ -147,17 +147,20 @@ class Converter:
 
     def warnings(self, topic: str) -> list[str]:
         """Return a warning for each column with type mismatches in this pass."""
-        return [
+        misfits = [
             f"{count:,} {name}{'s' * (count != 1)} of {topic} did not fit the column's type"
             f"{_listed(self._misfit_fields[name], name)}. "
             f"The column {RAW_COLUMNS[name]} has the original{'s' * (count != 1)}."
             for name, count in self.misfits.items()
-        ] + [
+        ]
+        ambiguities = [
             f"Some {column.name}s of {topic} were not decoded, because {ambiguity}."
             for column in self.columns
             if self.misfits[column.name]
             for ambiguity in column.ambiguities
         ]
+        assumptions = [text for column in self.columns for text in column.assumptions]
+        return misfits + ambiguities + assumptions
 
     @staticmethod
     def _needs(name: str, selected: Collection[str]) -> bool:

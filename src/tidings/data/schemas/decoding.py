@@ -58,6 +58,8 @@ class Decoded(NamedTuple):
     loss: str = ""
     """What the record has and the value does not show, or ""."""
     record_type: RecordType = RecordType("")
+    assumption: str = ""
+    """See `WriterSchema`."""
 
 
 def schema_id_of(data: bytes | None) -> int | None:
@@ -274,9 +276,11 @@ class Decoder:
         except Unavailable:
             raise
         except Exception as error:  # noqa: BLE001 -- the libraries raise many undocumented types
-            return Decoded(None, writer.schema, _reason(error))
+            return Decoded(None, writer.schema, _reason(error), assumption=writer.assumption)
         loss = "; ".join(f"in {location}, {change}" for location, change in losses.items())
-        return Decoded(value, writer.schema, loss=loss, record_type=record_type)
+        return Decoded(
+            value, writer.schema, loss=loss, record_type=record_type, assumption=writer.assumption
+        )
 
     def _writer(self, origin: Origin, identifier: int | bytes | None) -> WriterSchema | None:
         """Look up a schema id or a GUID."""

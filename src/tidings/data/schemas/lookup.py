@@ -10,7 +10,8 @@ narrowed down to the first of these groups that has any:
 4. all of them.
 
 Within the group, deleted versions count only if there are no others. If different schemas remain,
-the record is ambiguous and is not decoded.
+the record is ambiguous and is not decoded. The exception is the last group: there the default
+context wins, as in Confluent's deserializers, and the reader is warned.
 """
 
 from collections.abc import Sequence
@@ -43,6 +44,8 @@ class WriterSchema(NamedTuple):
     """If set, it says why `schema` is only one of several candidates."""
     follows_renames: bool = False
     """Whether the later versions of its subject describe this topic."""
+    assumption: str = ""
+    """A warning, if `schema` was chosen from several only because it is in the default context."""
 
 
 def find_writer(
@@ -59,7 +62,8 @@ def find_writer(
     ]
     subjects = [name for part in PARTS for name in catalog.in_any_context(f"{origin.topic}-{part}")]
     contexts = [*map(context_of, subjects)]
-    group = own or [v for v in versions if context_of(v.subject) in contexts] or versions
+    related = own or [version for version in versions if context_of(version.subject) in contexts]
+    group = related or versions
     group = [version for version in group if not version.deleted] or group
     # In a context, only a restored backup gives two schemas one id; see `Catalog.owner`.
     newest = {context_of(version.subject): version for version in group}
@@ -71,7 +75,13 @@ def find_writer(
             f"{' and '.join(version.subject for version in newest.values())}. {advice}"
             f"{'' if own else f' under the subject {origin.subject} of its context'}"
         )
-        return WriterSchema(schema, ambiguity)
+        if related or DEFAULT_CONTEXT not in newest:
+            return WriterSchema(schema, ambiguity)
+        assumption = (
+            f"The {origin.part}s of {origin.topic} are decoded with {schema.subject} from the "
+            f"default context, although {ambiguity}."
+        )
+        return WriterSchema(schema, assumption=assumption)
     if own:
         return WriterSchema(schema, follows_renames=True)
     # A subject that is named after the record belongs to all topics with that record.

@@ -56,6 +56,8 @@ class Schemas:
         if decoded.is_ambiguous:
             return Registered("", f"a schema, but {decoded.reason}")
         name = _name_of(decoded.schema)
+        if decoded.assumption:
+            name += " (assumed: other contexts have the same schema id)"
         if decoded.loss:
             return Registered("", f"{name}, but JSON cannot show it: {decoded.loss}")
         if decoded.reason:

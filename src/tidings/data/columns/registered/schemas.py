@@ -47,6 +47,8 @@ class Layout(NamedTuple):
     """See `labels_of`."""
     ambiguity: str = ""
     """Why the schema is unknown, if several have the record's id."""
+    assumption: str = ""
+    """See `WriterSchema`."""
 
 
 def apply_records(catalog: Catalog, batches: Iterable[pa.RecordBatch]) -> None:
@@ -120,7 +122,10 @@ class Schemas:
             layout = self._layout(writer, record_type, payload, names_types=names_types)
             labels = labels_of(writer, record_type)
             self._layouts[key] = layout._replace(record_type=record_type, labels=labels)
-        return self._layouts[key], payload
+        layout = self._layouts[key]
+        return layout._replace(
+            assumption=writer.assumption
+        ) if writer.assumption else layout, payload
 
     def _layout(
         self, writer: WriterSchema, record_type: RecordType, payload: bytes, *, names_types: bool
