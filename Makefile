@@ -88,7 +88,7 @@ scans: setup  ## Compare sql, export and consume with kafka-console-consumer on 
 	tests/support/servers/install_from_debian
 	$(BIN)/python -m tests.programs.comparisons.scans $(OPTIONS)
 
-clients: setup  ## Test all client releases, compare with Apache Kafka, and update docs/clients.md.
+clients: setup  ## Test all client releases, compare with Apache Kafka, and update docs/reference/clients.md.
 	$(BIN)/python -m tests.programs.comparisons.rights
 	$(BIN)/python -m tests.programs.comparisons.groups
 	$(BIN)/python -m tests.programs.comparisons.configs
@@ -103,10 +103,10 @@ kafka-tests: setup  ## Run Apache Kafka's integration tests against Tidings; OPT
 	tests/support/servers/install_from_debian
 	$(BIN)/python -m tests.programs.kafka_suite.run $(OPTIONS)
 
-software: setup  ## Test Kafka frameworks against Tidings, and update docs/clients.md.
+software: setup  ## Test Kafka frameworks against Tidings, and update docs/reference/clients.md.
 	$(BIN)/python -m tests.programs.clients.run_software
 
-trouble: setup  ## Run `tidings trouble` on known bugs, and update docs/trouble-results.md.
+trouble: setup  ## Run `tidings trouble` on known bugs, and update docs/explanation/trouble-results.md.
 	$(BIN)/python -m tests.programs.trouble.services.run_services $(OPTIONS)
 	$(BIN)/python -m tests.programs.trouble.applications.run_collection $(OPTIONS)
 	$(BIN)/python -m tests.programs.trouble.bugs.run_bugs $(OPTIONS)

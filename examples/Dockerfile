@@ -2,7 +2,7 @@
 #   docker build -f examples/Dockerfile -t tidings .
 #   docker run -p 9092:9092 -p 8081:8081 -p 8092:8092 -v tidings:/data tidings serve --advertise localhost:9092
 # Clients on this machine connect to localhost:9092. The schema registry is on port 8081, and the
-# console on 8092. The image also reads the KAFKA_* variables of Kafka's images: docs/containers.md.
+# console on 8092. The image also reads the KAFKA_* variables of Kafka's images: docs/guides/containers.md.
 #
 # SQL and Iceberg tables add 310 MB:
 #   docker build -f examples/Dockerfile --build-arg TABLES=true -t tidings .

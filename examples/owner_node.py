@@ -3,7 +3,7 @@
 
 The owner keeps the key's log in memory, and the other nodes forward requests to it. That needs
 neither lin-kv nor seq-kv. But a key is unavailable while its owner is unreachable, and its records
-are lost when the owner restarts. docs/gossip-glomers.md compares this with other designs.
+are lost when the owner restarts. docs/guides/gossip-glomers.md compares this with other designs.
 """
 
 import itertools

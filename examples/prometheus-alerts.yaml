@@ -1,5 +1,5 @@
 # Alert rules for brokers that Prometheus scrapes as the job "tidings". Add this file to
-# `rule_files` in prometheus.yml. docs/troubleshooting.md has the remedies.
+# `rule_files` in prometheus.yml. docs/guides/troubleshooting.md has the remedies.
 groups:
   - name: tidings
     rules:

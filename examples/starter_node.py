@@ -2,7 +2,7 @@
 """A starter node for Gossip Glomers challenge 5. It needs only the standard library.
 
 It passes 5a. It fails 5b with `poll-skip`, because each node knows only the records that were sent
-to it. docs/gossip-glomers.md explains the failure and how to fix it.
+to it. docs/guides/gossip-glomers.md explains the failure and how to fix it.
 """
 
 import json

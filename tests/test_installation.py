@@ -88,7 +88,7 @@ def test_package_description_has_no_relative_links(monkeypatch, source_url):
     text = metadata["readme"]["text"]
     assert all(link.startswith("http") for link in re.findall(r"\]\((.*?)\)", text))
     assert "ten-minute tutorial" in text
-    assert (f"]({source_url}/docs/tutorial.md)" in text) == bool(source_url)
+    assert (f"]({source_url}/docs/guides/tutorial.md)" in text) == bool(source_url)
 
 
 @pytest.mark.parametrize("compiler", ["false", "true", "no-such-compiler"])

@@ -5,9 +5,9 @@ from collections.abc import Callable
 from docs.generators import apis, configs, outline, settings, structures
 
 GENERATED_FILES: dict[str, Callable[[], str]] = {
-    "docs/kafka-support.md": apis.page,
-    "docs/configs.md": configs.page,
-    "docs/settings.md": settings.page,
+    "docs/reference/kafka-support.md": apis.page,
+    "docs/reference/configs.md": configs.page,
+    "docs/reference/settings.md": settings.page,
     "docs/stored-structures.md": structures.page,
     "src/tidings/cli/outline.json": outline.outline_text,
 }

@@ -1,4 +1,4 @@
-"""Generates docs/kafka-support.md from the API table. Run by `make docs`."""
+"""Generates docs/reference/kafka-support.md from the API table. Run by `make docs`."""
 
 from tidings.kafka.apis import APIS, Api, advertised
 from tidings.kafka.security.rights import NEEDED
@@ -7,8 +7,8 @@ _BEFORE = """\
 # APIs
 
 `make docs` writes this page from the table in `src/tidings/kafka/apis.py`, which also answers
-ApiVersions and dispatches requests. With ACLs, a client needs the [rights](acls.md) that concern
-its request.
+ApiVersions and dispatches requests. With ACLs, a client needs the
+[rights](../guides/acls.md) that concern its request.
 
 The highest versions are those of Apache Kafka 4.4. The
 lowest include versions that Kafka 4 removed and [older clients](clients.md) still send.

@@ -1,4 +1,4 @@
-"""Generates docs/configs.md from the config tables, for `make docs`."""
+"""Generates docs/reference/configs.md from the config tables, for `make docs`."""
 
 from collections.abc import Iterable, Iterator, Sequence
 

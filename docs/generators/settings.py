@@ -1,4 +1,4 @@
-"""Generates docs/settings.md from the settings of `tidings serve`. Run by `make docs`."""
+"""Generates docs/reference/settings.md from the settings of `tidings serve`. Run by `make docs`."""
 
 from tidings.cli.settings.resolution import PREFIX, Setting
 from tidings.cli.settings.serve import SERVE_SETTINGS
@@ -12,10 +12,10 @@ A setting can come from these sources. The first one that has it wins:
 
 1. an option of `tidings serve`;
 2. an environment variable, unless it is empty;
-3. with `--kafka-environment`, the `KAFKA_*` variables of [Kafka's images](containers.md),
+3. with `--kafka-environment`, the `KAFKA_*` variables of [Kafka's images](image.md),
    which `--no-kafka-environment` turns off again;
 4. the file that `--config FILE` or `{PREFIX}_CONFIG` names: TOML, or Kafka's
-   [`server.properties`](containers.md#serverproperties).
+   [`server.properties`](image.md#kafkas-volumes-and-settings).
 
 ```sh
 tidings serve --port 19092
@@ -34,8 +34,8 @@ shutdown_timeout = 10
 The name of a variable is `{PREFIX}_` and the option in uppercase, with `_` for `-`. In the TOML
 file, the name is in lowercase without the prefix, and may have dots in place of underscores. An
 unknown name or an invalid value is an error that names its source. [Some
-settings](security.md#listeners) can differ between listeners. The variables that Kubernetes sets
-for a Service named `tidings-serve` are ignored.
+settings](../guides/security.md#listeners) can differ between listeners. The variables that
+Kubernetes sets for a Service named `tidings-serve` are ignored.
 
 | value | forms |
 |---|---|

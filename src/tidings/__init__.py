@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from tidings.embedded import EmbeddedLog
 
-__version__ = "0.1.0"
+__version__ = "0.2.0"
 
 
 def open(  # noqa: A001 -- as of gzip and tarfile; nobody imports it by itself
@@ -31,8 +31,8 @@ def open(  # noqa: A001 -- as of gzip and tarfile; nobody imports it by itself
 ) -> "AbstractAsyncContextManager[EmbeddedLog]":
     """Open a log inside this process: `async with tidings.open("data") as log: …`.
 
-    `path_or_url` is `"memory:"`, or the path or `file:` URL of a data folder. See docs/library.md
-    for examples.
+    `path_or_url` is `"memory:"`, or the path or `file:` URL of a data folder. See
+    docs/guides/library.md for examples.
 
     Raises:
         Unavailable: Another process has the folder open, or it cannot be used.

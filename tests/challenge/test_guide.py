@@ -1,4 +1,4 @@
-"""The requests in docs/gossip-glomers.md produce the documented replies."""
+"""The requests in docs/guides/gossip-glomers.md produce the documented replies."""
 
 import json
 import re
@@ -10,7 +10,7 @@ import pytest
 from tests import ROOT
 from tidings.challenge.workbench.network import default_services
 
-GUIDE = (ROOT / "docs" / "gossip-glomers.md").read_text()
+GUIDE = (ROOT / "docs" / "guides" / "gossip-glomers.md").read_text()
 INIT, RPCS, SERVICE_CALLS = (
     [json.loads(line) for line in block.splitlines() if line]
     for block in re.findall(r"^```json\n(.*?)^```", GUIDE, re.DOTALL | re.MULTILINE)

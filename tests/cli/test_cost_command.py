@@ -9,7 +9,7 @@ from tests import ROOT
 from tidings.cli.operations.cost import cost
 from tidings.kafka.cluster.prices import MONTH_S
 
-PAGE = ROOT / "docs" / "cost.md"
+PAGE = ROOT / "docs" / "explanation" / "cost.md"
 
 
 def run_cost(*options: str) -> Result:

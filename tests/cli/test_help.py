@@ -10,10 +10,13 @@ import pytest
 from click.shell_completion import ShellComplete
 from click.testing import CliRunner
 
+import tidings
+from tests import ROOT
 from tests.support.cli.commands import all_commands, check_arguments
 from tidings.cli import command_list, main, outline
 from tidings.cli.completion import LiveArgument
 from tidings.cli.examples import EXAMPLES
+from tidings.core.levels import NEWEST_LEVEL
 
 COMMANDS = all_commands()
 
@@ -115,12 +118,18 @@ def test_topic_name_completion_falls_back_to_real_command(tmp_path, fresh_kafka)
         ("help topics create", "topics create --help"),
         ("help run touch executed", "run --help"),
         ("help nothing", "nothing"),
-        ("version", "--version"),
     ],
 )
-def test_help_and_version_work_as_commands(line, same_as):
+def test_help_works_as_a_command(line, same_as):
     result, expected = (CliRunner().invoke(main, text.split()) for text in (line, same_as))
     assert (result.exit_code, result.output) == (expected.exit_code, expected.output)
+
+
+def test_version_command_adds_the_format_level_to_the_output_of_the_option():
+    command, option = (CliRunner().invoke(main, [word]).output for word in ("version", "--version"))
+    assert option == f"tidings {tidings.__version__}\n"
+    assert command == f"{option.strip()} (format level {NEWEST_LEVEL})\n"
+    assert command in (ROOT / "docs" / "guides" / "upgrading.md").read_text()
 
 
 def test_names_from_other_tools_suggest_a_valid_command_line():

@@ -60,7 +60,7 @@ def test_unsupported_alias_gets_advice(line, advice):
 
 
 def test_every_alias_is_documented_and_maps_to_an_option():
-    page = (ROOT / "docs" / "command-line.md").read_text()
+    page = (ROOT / "docs" / "reference" / "command-line.md").read_text()
     for path, command in COMMANDS.items():
         native_options = {name for option in command.params for name in option.opts}
         for name, spelling in spellings_of(path, command).items():

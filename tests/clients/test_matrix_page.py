@@ -1,4 +1,4 @@
-"""The client compatibility matrix and its page, docs/clients.md."""
+"""The client compatibility matrix and its page, docs/reference/clients.md."""
 
 import pytest
 
@@ -46,11 +46,11 @@ def test_failure_counts_as_client_bug_only_if_every_kafka_version_fails(
 
 def test_page_lists_every_client_release() -> None:
     """To update the page, run: make clients OPTIONS=--resume."""
-    text = (ROOT / "docs" / "clients.md").read_text()
+    text = (ROOT / "docs" / "reference" / "clients.md").read_text()
     listed = [(row[0], version) for row in rows(text) for version in row[1].split(", ")]
     assert listed == [(release.client, release.version) for release in RELEASES.values()]
 
 
 def test_page_lists_every_framework():
     """To update the page, run: make software."""
-    assert section() in (ROOT / "docs" / "clients.md").read_text()
+    assert section() in (ROOT / "docs" / "reference" / "clients.md").read_text()

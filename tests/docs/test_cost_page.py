@@ -1,4 +1,4 @@
-"""Price files of `tidings cost`, as described in docs/cost.md."""
+"""Price files of `tidings cost`, as described in docs/explanation/cost.md."""
 
 import re
 from dataclasses import fields
@@ -11,7 +11,7 @@ from tests import ROOT
 from tidings.cli.operations.cost import cost
 from tidings.kafka.cluster.prices import Prices
 
-PAGE = ROOT / "docs" / "cost.md"
+PAGE = ROOT / "docs" / "explanation" / "cost.md"
 
 
 def run_with_prices(folder: Path, prices: str) -> Result:
@@ -33,9 +33,7 @@ def test_output_shows_date_of_default_prices() -> None:
 
 
 def test_default_prices_cover_every_item() -> None:
-    price_file = (
-        PAGE.parents[1] / "src" / "tidings" / "cli" / "operations" / "prices.toml"
-    ).read_text()
+    price_file = (ROOT / "src" / "tidings" / "cli" / "operations" / "prices.toml").read_text()
     assert re.findall(r"^(\w+) = [\d.]+ ", price_file, re.MULTILINE) == [
         field.name for field in fields(Prices)
     ]

@@ -3,6 +3,7 @@
 import ast
 import re
 import shlex
+import textwrap
 import tomllib
 from functools import cache
 from pathlib import Path
@@ -28,7 +29,7 @@ DOCUMENTS = sorted(
 )
 SOURCE = ROOT / "src" / "tidings"
 
-_FENCE = re.compile(r"^```(\w*)\n(.*?)^```", re.DOTALL | re.MULTILINE)
+_FENCE = re.compile(r"^( *)```(\w*)\n(.*?)^\1```", re.DOTALL | re.MULTILINE)
 _LINK = re.compile(r"\]\(([^)\s]+)\)")
 _TEST_NAME = re.compile(r"`(test_\w+)`")
 
@@ -40,8 +41,8 @@ def read_text(name: str) -> str:
 def code_blocks(document: Path, language: str) -> list[str]:
     """Return the document's fenced code blocks in the given language."""
     return [
-        body
-        for block_language, body in _FENCE.findall(document.read_text())
+        textwrap.dedent(body)
+        for _, block_language, body in _FENCE.findall(document.read_text())
         if block_language == language
     ]
 
@@ -101,6 +102,8 @@ def check_extras(requirement: str) -> None:
 
 def check_command(words: list[str]) -> None:
     match words:
+        case ["tidings", "version" | "--version"]:
+            pass  # test_help.py runs both
         case ["tidings", *arguments] if "|" in arguments:
             check_arguments(arguments[: arguments.index("|")])
             check_command(arguments[arguments.index("|") + 1 :])
@@ -130,7 +133,7 @@ def check_command(words: list[str]) -> None:
             pass
         case ["kcat" | "curl", *_] | ["echo", _, "|", "kcat", *_]:
             pass
-        case ["./maelstrom", "test", *_] | ["etcdctl" | "kafka-configs", *_]:
+        case ["./maelstrom", "test", *_] | ["etcdctl" | "kafka-configs" | "kafka-topics.sh", *_]:
             pass
         case ["docker", "build", "-f", file, *_]:
             assert (ROOT / file).exists()
@@ -196,21 +199,21 @@ def test_commands_and_python_examples_are_extracted() -> None:
 
 
 @pytest.mark.parametrize("design", MODULES)
-@pytest.mark.parametrize("document", ["docs/designs.md", "docs/stored-data.md"])
+@pytest.mark.parametrize("document", ["docs/explanation/designs.md", "docs/stored-data.md"])
 def test_every_design_is_documented(design: str, document: str) -> None:
     assert f"`{design}`" in read_text(document)
-    assert re.search(rf"^## `{design}`", read_text("docs/designs.md"), re.MULTILINE)
+    assert re.search(rf"^## `{design}`", read_text("docs/explanation/designs.md"), re.MULTILINE)
 
 
 @pytest.mark.parametrize("command", [path for path in all_commands() if " " not in path])
 def test_every_command_is_documented(command: str) -> None:
-    assert f"`tidings {command}" in read_text("docs/command-line.md")
+    assert f"`tidings {command}" in read_text("docs/reference/command-line.md")
 
 
 def test_every_user_option_is_documented() -> None:
     """`tidings sim` is exempt: it is a developer tool, documented by `--help`."""
-    pages = ("workbench", "settings", "command-line", "console", "cost", "trouble", "promises")
-    documents = "".join(read_text(f"docs/{name}.md") for name in (*pages, "trouble-kinds"))
+    pages = [*ROOT.glob("docs/reference/*.md"), *ROOT.glob("docs/guides/*.md")]
+    documents = "".join(page.read_text() for page in [*pages, ROOT / "docs/explanation/cost.md"])
     for path, command in all_commands().items():
         for option in command.params:
             if isinstance(option, click.Option) and path != "sim":
@@ -245,7 +248,7 @@ def anomaly_names() -> list[str]:
 def test_every_anomaly_is_documented() -> None:
     names = anomaly_names()
     assert len(names) >= 20
-    rows = re.findall(r"^\| (`.*?) \| \S", read_text("docs/checker.md"), re.MULTILINE)
+    rows = re.findall(r"^\| (`.*?) \| \S", read_text("docs/reference/checker.md"), re.MULTILINE)
     documented = [name for row in rows for name in re.findall(r"`([^`]+)`", row)]
     assert sorted(documented) == names
 
@@ -258,13 +261,13 @@ def test_every_error_and_error_code_is_documented() -> None:
     ]
     for error_class in errors:
         if error_class is TidingsError:
-            assert "`TidingsError`" in read_text("docs/guarantees.md")
+            assert "`TidingsError`" in read_text("docs/explanation/guarantees.md")
             continue
-        _, definite, _ = table_row("docs/guarantees.md", f"`{error_class.__name__}`")
+        _, definite, _ = table_row("docs/explanation/guarantees.md", f"`{error_class.__name__}`")
         assert definite == ("yes" if error_class.definite else "no")
         code = CODE_OF_ERROR[error_class]
         name = f"{int(code)} {code.name.lower().replace('_', '-')}"
-        assert f"`{error_class.__name__}`" in table_row("docs/designs.md", name)[1]
+        assert f"`{error_class.__name__}`" in table_row("docs/explanation/designs.md", name)[1]
 
 
 @pytest.mark.parametrize("path", GENERATED_FILES)
@@ -373,5 +376,6 @@ def test_decisions_are_numbered_indexed_and_follow_template() -> None:
 def test_every_page_is_in_site_navigation() -> None:
     """`make docs` checks more, but is not part of the test suite."""
     lines = read_text("docs/index.md").splitlines()
-    for path in sorted((ROOT / "docs").glob("*.md")):
-        assert path.name == "index.md" or path.stem in lines, f"docs/index.md lacks {path.stem}"
+    for path in sorted((ROOT / "docs").rglob("*.md")):
+        name = path.relative_to(ROOT / "docs").with_suffix("").as_posix()
+        assert name in [*lines, "index"] or name.startswith("decisions/"), f"index.md lacks {name}"

@@ -272,7 +272,7 @@ def store() -> Iterator[str]:
 
 @pytest.mark.real
 def test_documented_postgres_role_and_database_are_sufficient(store: str) -> None:
-    page = (EXAMPLES.parent / "docs" / "cluster.md").read_text()
+    page = (EXAMPLES.parent / "docs" / "guides" / "cluster.md").read_text()
     (sql,) = re.findall(r"^```sql\n(.*?)^```", page, re.DOTALL | re.MULTILINE)
 
     async def main() -> None:

@@ -1,4 +1,4 @@
-"""The programs in docs/groups.md are those in `examples`. The tutorial runs the first one."""
+"""The programs in docs/reference/groups.md are those in `examples`. The tutorial runs one."""
 
 import os
 import re
@@ -18,7 +18,7 @@ from tests import ROOT
 
 
 def test_page_shows_the_example_files():
-    page = (ROOT / "docs" / "groups.md").read_text()
+    page = (ROOT / "docs" / "reference" / "groups.md").read_text()
     examples = re.findall(r"`(examples/\S+)`:\n\n```py\n(.*?)^```", page, re.DOTALL | re.MULTILINE)
     assert len(examples) == page.count("```py") == 2
     for path, block in examples:

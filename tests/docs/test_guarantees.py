@@ -7,7 +7,7 @@ import pytest
 from tests import ROOT
 
 TESTS_BY_GUARANTEE = {
-    "docs/guarantees.md": {
+    "docs/explanation/guarantees.md": {
         "No acknowledged record is lost": [
             "test_no_loss_or_duplicate_after_five_kills",
         ],
@@ -44,7 +44,7 @@ TESTS_BY_GUARANTEE = {
         "A transaction that its producer does not end": [
             "test_producer_can_continue_after_a_transaction_timeout",
         ],
-        "[Compaction](retention.md#compaction) keeps the latest record of each key": [
+        "[Compaction](../reference/retention.md#compaction) keeps the latest record of each key": [
             "test_compaction_matches_kafka_model",
         ],
         "With `group.protocol=consumer`, a partition goes to the next member": [
@@ -128,7 +128,7 @@ TESTS_BY_GUARANTEE = {
             "test_blob_of_dead_writer_is_deleted_by_another_node",
         ],
     },
-    "docs/designs.md": {
+    "docs/explanation/designs.md": {
         "An acknowledged send is stored in the services": [
             "test_world_with_node_crashes_is_valid",
             "test_world_with_all_faults_is_valid",

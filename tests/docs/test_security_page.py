@@ -1,4 +1,4 @@
-"""Run the commands in the first section of docs/security.md, and its clients."""
+"""Run the commands in the first section of docs/guides/security.md, and its clients."""
 
 import os
 import re
@@ -17,7 +17,7 @@ from tests.support.servers.skipping import skip_if_missing
 
 pytestmark = pytest.mark.real
 
-PAGE = ROOT / "docs" / "security.md"
+PAGE = ROOT / "docs" / "guides" / "security.md"
 
 
 @pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl is not installed")

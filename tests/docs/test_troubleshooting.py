@@ -1,4 +1,4 @@
-"""Trigger each fault in docs/troubleshooting.md and check its documented message and metric."""
+"""Trigger each fault in docs/guides/troubleshooting.md and check its message and metric."""
 
 import contextlib
 import json
@@ -51,7 +51,7 @@ class Row(NamedTuple):
 
 def read_rows() -> dict[str, Row]:
     rows = {}
-    for line in (ROOT / "docs" / "troubleshooting.md").read_text().splitlines():
+    for line in (ROOT / "docs" / "guides" / "troubleshooting.md").read_text().splitlines():
         if line.startswith("| ") and "| message |" not in line:
             name, message, *metric, _ = (cell.strip() for cell in line.strip("|").split("|"))
             match = re.fullmatch(r"(?:`(.+)` (rises|is 0))?", "".join(metric))

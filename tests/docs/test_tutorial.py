@@ -100,7 +100,7 @@ def test_readme_and_tutorial_work_in_order(tmp_path):
     folder = tmp_path / "checkout"
     with running_broker(create_checkout(folder), folder) as address:
         readme = follow_page("README.md", folder, address, ["test_orders.py", "news.py"])
-        steps = follow_page("docs/tutorial.md", folder, address, ["billing.py"])
+        steps = follow_page("docs/guides/tutorial.md", folder, address, ["billing.py"])
     *tutorial, buggy, fixed, transactional = steps
     for step in (*readme, *tutorial, fixed, transactional):
         assert step.returncode == 0, (step.args, step.stdout, step.stderr)

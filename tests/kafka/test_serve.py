@@ -18,7 +18,9 @@ import apsw
 import pytest
 from kio.schema.errors import ErrorCode
 
+import tidings
 from tests.support.kafka.broker_in_memory import read_response, request_frame
+from tidings.core.levels import FIRST_LEVEL, NEWEST_LEVEL
 from tidings.deployment.standalone import new_memory
 from tidings.engine.settings import Settings
 from tidings.kafka import serve
@@ -323,6 +325,13 @@ def stop_during_fetch(wait_ms: int, shutdown_timeout: float) -> tuple[int, list[
             return len(response), [json.loads(line) for line in process.stderr]
         finally:
             process.kill()
+
+
+def test_startup_log_gives_the_version_and_the_format_levels() -> None:
+    _, log_lines = stop_during_fetch(wait_ms=0, shutdown_timeout=0)
+    (line,) = [line for line in log_lines if "format_level" in line]
+    assert (line["version"], line["format_level_max"]) == (tidings.__version__, NEWEST_LEVEL)
+    assert line["format_level"] == FIRST_LEVEL  # A new journal has no entry that raises it.
 
 
 def test_sigterm_lets_requests_in_progress_finish() -> None:

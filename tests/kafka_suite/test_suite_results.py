@@ -90,7 +90,7 @@ def test_invalid_expectations_are_rejected(tmp_path, failures) -> None:
 
 def test_differences_page_totals_match_expected_failures() -> None:
     expectations = Expectations.load(ROOT / "tests/programs/kafka_suite/expectations.toml")
-    page = (ROOT / "docs" / "differences.md").read_text()
+    page = (ROOT / "docs" / "reference" / "differences.md").read_text()
     (total,) = re.findall(r"^\| total \|(.*)\|$", page, re.MULTILINE)
     tests, passed, *failed = (int(cell.strip() or 0) for cell in total.split("|"))
     kinds = [

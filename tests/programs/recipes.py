@@ -1,4 +1,4 @@
-"""Runs the recipes of docs/running-tests.md in copies of their projects; see `make recipes`."""
+"""Runs the recipes of docs/guides/running-tests.md in copies of the projects: `make recipes`."""
 
 import os
 import re
@@ -14,7 +14,7 @@ from tests import ROOT
 from tests.support.servers import dependencies
 
 RECIPES = ROOT / "examples" / "recipes"
-PAGE = (ROOT / "docs" / "running-tests.md").read_text()
+PAGE = (ROOT / "docs" / "guides" / "running-tests.md").read_text()
 
 TIME_LIMIT_S = 1800
 

@@ -21,7 +21,7 @@ from tidings.cli import main
 
 HERE = Path(__file__).parent
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-REFERENCE = (ROOT / "docs" / "api.md").read_text()
+REFERENCE = (ROOT / "docs" / "reference" / "api.md").read_text()
 
 
 def command_exists(words, kind):
@@ -66,7 +66,7 @@ def exists(name, kind):
             return callable(pkgutil.resolve_name(PROJECT["scripts"][words[0]]))
         case "metric":
             # tests/kafka/metrics checks that a running broker exports the metrics on this page.
-            return words[0] in (ROOT / "docs" / "operations.md").read_text()
+            return words[0] in (ROOT / "docs" / "reference" / "metrics.md").read_text()
         case _ if words:
             return command_exists(words, kind)
         case _:
@@ -118,7 +118,7 @@ def test_api_reference_names_exist_and_cover_documented_imports():
     names = public_names()
     assert len(names) > 50
     assert [name for name in sorted(names) if not python_name_exists(name, "name")] == []
-    pages = [*ROOT.glob("*.md"), *ROOT.glob("docs/*.md")]
+    pages = [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")]
     imported = {
         f"{module}.{name.strip()}"
         for page in pages

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.real
 WAIT_TIMEOUT_S = 120.0
 GUIDES = [
     ROOT / "README.md",
-    *(ROOT / "docs" / f"{name}.md" for name in ("testing-your-app", "promises")),
+    *(ROOT / "docs" / f"{name}.md" for name in ("guides/testing-your-app", "reference/promises")),
 ]
 
 TESTS = """

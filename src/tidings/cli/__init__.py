@@ -36,6 +36,14 @@ _HELP_OPTIONS = ["-h", "--help"]
 _NOT_WRITTEN = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
 
+def _say_version() -> None:
+    """Print what `--version` does, and the highest format level that this version supports."""
+    from tidings.cli.output import say  # noqa: PLC0415 -- help starts faster
+    from tidings.core.levels import NEWEST_LEVEL  # noqa: PLC0415
+
+    say(f"tidings {tidings.__version__} (format level {NEWEST_LEVEL})")
+
+
 class _Commands(GroupBySection):
     def main(self, *args: Any, **settings: Any) -> Any:  # noqa: ANN401 -- click's own signature
         prepare_process()
@@ -60,6 +68,9 @@ class _Commands(GroupBySection):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         if args[:1] == ["help"] and not ctx.resilient_parsing:
             args = [*self._command_path(ctx, args[1:]), "--help"]
+        elif args == ["version"] and not ctx.resilient_parsing:
+            _say_version()
+            ctx.exit()
         elif args[:1] == ["version"]:
             args = ["--version", *args[1:]]
         return super().parse_args(ctx, args)

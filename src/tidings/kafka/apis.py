@@ -1,7 +1,8 @@
 """The table of the APIs and versions that the broker supports, with their handlers.
 
-The ApiVersions response, request dispatch and docs/kafka-support.md are all derived from it. To add
-an API, write a handler and add a row here. Two APIs have a fast path that bypasses their rows:
+The ApiVersions response, request dispatch and docs/reference/kafka-support.md are all derived
+from it. To add an API, write a handler and add a row here. Two APIs have a fast path that bypasses
+their rows:
 typical Produce requests go to `tidings.kafka.server.produce_rounds`, and typical Fetch requests to
 `fetch_fast_path`. Both give the same responses, but faster; `tidings.kafka.state.fast_paths` says
 when they are open.

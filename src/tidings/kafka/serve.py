@@ -16,6 +16,7 @@ import msgspec
 
 import tidings
 from tidings.clock import SystemClock
+from tidings.core.levels import NEWEST_LEVEL
 from tidings.deployment.memory_budget import scaled_engine
 from tidings.deployment.standalone import ENGINE, Storage, Stores, in_folder, in_memory
 from tidings.engine.log import Log
@@ -406,6 +407,16 @@ async def _log_recovery(log: Log) -> None:
     state = log.state
     counts = {"slots": int(state.next_slot), "topics": len(state.topics)}
     logger.info("read the journal: %d slots, %d topics", *counts.values(), extra={"fields": counts})
+    versions = {
+        "version": tidings.__version__,
+        "format_level_max": NEWEST_LEVEL,
+        "format_level": state.level,
+    }
+    logger.info(
+        "Tidings %s supports format levels up to %d; the journal has level %d",
+        *versions.values(),
+        extra={"fields": versions},
+    )
 
 
 def engine_settings(settings: BrokerSettings, engine: Settings = ENGINE) -> Settings:

@@ -48,7 +48,7 @@ class DeclaredTopic(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class BrokerSettings:
-    """The settings of a broker. docs/settings.md lists the corresponding command-line options."""
+    """The settings of a broker. docs/reference/settings.md lists their command-line options."""
 
     node_id: int = 1
     """The broker's id in responses to clients."""

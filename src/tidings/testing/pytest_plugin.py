@@ -1,4 +1,4 @@
-"""The pytest fixtures that Tidings installs; see docs/testing-your-app.md.
+"""The pytest fixtures that Tidings installs; see docs/guides/testing-your-app.md.
 
 Every pytest session loads this module, even one that has nothing to do with Kafka. So it imports
 nothing before a test needs a broker, and loads the hooks only into a pytest that supports them.

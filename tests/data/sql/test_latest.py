@@ -12,7 +12,9 @@ from tidings.embedded import NewRecord
 
 UNAVAILABLE = "__debezium_unavailable_value"
 
-(QUERY,) = re.findall(r"^select .*latest.*op.*", (ROOT / "docs/sql.md").read_text(), re.MULTILINE)
+(QUERY,) = re.findall(
+    r"^select .*latest.*op.*", (ROOT / "docs/guides/sql.md").read_text(), re.MULTILINE
+)
 
 
 def event(op, key=None, partition=0, **row):

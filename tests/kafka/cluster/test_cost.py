@@ -114,7 +114,7 @@ def test_tenfold_traffic_barely_increases_store_calls() -> None:
 
 
 def test_performance_page_matches_the_cost_model_limits() -> None:
-    page = (ROOT / "docs" / "performance.md").read_text()
+    page = (ROOT / "docs" / "explanation" / "performance.md").read_text()
     rows = re.findall(r"^\| (.+?) \| (.+?) \| (.+?) \| .+ \|$", page, re.MULTILINE)
     table = {name: cells for name, *cells in rows}
     for column, limits in enumerate((etcd_limits(3), postgres_limits(3))):

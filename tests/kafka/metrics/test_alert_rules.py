@@ -82,6 +82,6 @@ def test_each_alert_fires_only_for_its_fault(tmp_path: Path) -> None:
 def test_rules_use_documented_metrics() -> None:
     # test_broker_metrics.py checks this docs page against a running broker.
     documented = re.findall(
-        r"^\| `(\w+)` \|", (ROOT / "docs" / "operations.md").read_text(), re.MULTILINE
+        r"^\| `(\w+)` \|", (ROOT / "docs" / "reference" / "metrics.md").read_text(), re.MULTILINE
     )
     assert set(re.findall(r"(tidings_\w+?)(?:_count)?\b", RULES.read_text())) <= set(documented)

@@ -20,6 +20,7 @@ from prometheus_client import Metric
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests import ROOT
+from tidings.core.levels import NEWEST_LEVEL
 from tidings.deployment.registrations import CELL, Registration, encode_brokers
 from tidings.kafka.cluster.metrics import families
 from tidings.kafka.cluster.presence import Presence
@@ -151,6 +152,8 @@ def test_metrics_reflect_the_client_workload(exported: dict[str, Metric]) -> Non
     assert (beyond_end.labels, beyond_end.value) == ({"group": "ahead", **labels}, 5)
     assert value(exported["tidings_publishes"], outcome="appended") > 1
     assert value(exported["tidings_journal_next_slot"]) > 1
+    assert value(exported["tidings_format_level"]) == NEWEST_LEVEL
+    assert value(exported["tidings_format_level_max"]) == NEWEST_LEVEL
     assert value(exported["tidings_index_entries"]) >= 1
     counts = {
         sample.labels["api"]: sample.value
@@ -167,7 +170,7 @@ def documented_types() -> dict[str, str]:
     """Return the type of each documented metric, by name."""
     rows = re.findall(
         r"^\| `(\w+)` \| (counter|gauge|histogram) \|",
-        (DOCS / "operations.md").read_text(),
+        (DOCS / "reference" / "metrics.md").read_text(),
         re.MULTILINE,
     )
     assert len(rows) == len(dict(rows))
@@ -203,7 +206,7 @@ def test_docs_list_every_exported_metric_with_its_type(
 
 
 def dashboard_queries() -> list[str]:
-    dashboard = json.loads((DOCS / "grafana-dashboard.json").read_text())
+    dashboard = json.loads((DOCS / "guides" / "grafana-dashboard.json").read_text())
     variables = [
         variable["query"]
         for variable in dashboard["templating"]["list"]

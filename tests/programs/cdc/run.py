@@ -3,8 +3,10 @@
     make cdc OPTIONS="--seed 1 --changes 1000"
 
 Debezium captures random inserts, updates, deletes, truncates and alterations in each format. The
-query of docs/sql.md and the view of docs/tables.md must then equal the source table, value by
-value, except where the query's warnings say otherwise. Tables whose columns never lose or gain a
+query of docs/guides/sql.md and the view of docs/guides/tables.md must then equal the source table,
+value by value, except where the query's warnings say otherwise.
+
+Tables whose columns never lose or gain a
 value without an event must be equal, and those that are never altered must give no warning. The
 exit status is 1 if any of that fails.
 """
@@ -54,7 +56,9 @@ def captures(forms: Sequence[str]) -> list[tuple[str, str]]:
 
 def documented(page: str, pattern: str) -> str:
     """Return the SQL block of a page that has a pattern."""
-    blocks = re.findall(r"```sql\n(.*?)```", (ROOT / "docs" / page).read_text(), re.DOTALL)
+    blocks = re.findall(
+        r"```sql\n(.*?)```", (ROOT / "docs" / "guides" / page).read_text(), re.DOTALL
+    )
     (block,) = [block for block in blocks if pattern in block]
     return block
 

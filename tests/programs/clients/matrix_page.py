@@ -1,4 +1,4 @@
-"""Renders docs/clients.md from the results of the matrix."""
+"""Renders docs/reference/clients.md from the results of the matrix."""
 
 from collections.abc import Mapping, Sequence
 from itertools import groupby

@@ -1,4 +1,4 @@
-"""Runs the matrix of client releases and writes docs/clients.md.
+"""Runs the matrix of client releases and writes docs/reference/clients.md.
 
 Each release gets a new Tidings broker. Scenarios that fail are then repeated on Apache Kafka. The
 exit status is 1 if a scenario fails only on Tidings, or if a release cannot be fetched.
@@ -23,7 +23,7 @@ from tests.support.clients.releases import RELEASES, Release
 from tests.support.servers.dependencies import Missing
 
 RESULTS = ROOT / "build" / "clients"
-PAGE = ROOT / "docs" / "clients.md"
+PAGE = ROOT / "docs" / "reference" / "clients.md"
 
 KAFKA_ATTEMPTS = 10
 """Kafka may briefly report a new topic as unknown, so a failure that differs is retried."""

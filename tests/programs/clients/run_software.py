@@ -1,4 +1,4 @@
-"""Runs Kafka frameworks and tools against Tidings, and updates docs/clients.md.
+"""Runs Kafka frameworks and tools against Tidings, and updates docs/reference/clients.md.
 
 It takes a few minutes, and stops at the first wrong result.
 """
@@ -22,7 +22,7 @@ from tests.support.servers import brokers, dependencies
 from tidings.types import Json
 
 PROGRAMS = Path(__file__).with_name("software")
-DOCUMENT = ROOT / "docs" / "clients.md"
+DOCUMENT = ROOT / "docs" / "reference" / "clients.md"
 
 TIMEOUT_S = 180.0
 """The time limit for each program, generous enough for a busy machine."""
@@ -34,8 +34,8 @@ SECTION = """\
 ## Frameworks and tools
 
 `make software` runs each of these on one task. `make test` also kills Kafka Connect and Kafka
-Streams during exactly-once processing. The [schema registry](schema-registry.md) lists its own
-clients.
+Streams during exactly-once processing. The [schema registry](../guides/schema-registry.md) lists
+its own clients.
 
 | software | version | task |
 | --- | --- | --- |
@@ -66,7 +66,7 @@ def main() -> None:
 
 
 def section() -> str:
-    """Return the section for docs/clients.md, which assumes that every program has passed."""
+    """Return the section for docs/reference/clients.md, which assumes that all programs passed."""
     rows = [f"| {item.name} | {item.version} | {item.task} |\n" for item in SOFTWARE]
     return SECTION.format(rows="".join(rows))
 

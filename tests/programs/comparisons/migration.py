@@ -1,4 +1,4 @@
-"""Follows docs/migrating.md from Apache Kafka to Tidings and back. Part of `make clients`.
+"""Follows docs/guides/migrating.md from Apache Kafka to Tidings and back. Part of `make clients`.
 
 After each move, every record must be there once and in order, and the group must resume at the end.
 """
@@ -19,7 +19,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from tests import ROOT
 from tests.support.servers import brokers, dependencies
 
-PAGE = (ROOT / "docs" / "migrating.md").read_text()
+PAGE = (ROOT / "docs" / "guides" / "migrating.md").read_text()
 TOPIC, GROUP, PARTITIONS = "orders", "billing", (0, 1)
 MIRROR_MAKER = "org.apache.kafka.connect.mirror.MirrorMaker"
 TOPIC_COMMAND = "org.apache.kafka.tools.TopicCommand"

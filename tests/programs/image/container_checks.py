@@ -226,7 +226,7 @@ def test_host_network_serves_http_only_beside_kafka_and_leaves_other_ports(proje
 
 
 def test_documented_compose_change_works(project):
-    page = (ROOT / "docs/containers.md").read_text()
+    page = (ROOT / "docs/guides/containers.md").read_text()
     (change,) = re.findall(r"```diff\n(.*?)```", page, re.DOTALL)
     lines = [line[1:] for line in change.splitlines() if not line.startswith("-")]
     project.file.write_text("\n".join(lines).replace("image: tidings", f"image: {IMAGE}"))

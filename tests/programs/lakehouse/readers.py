@@ -1,4 +1,4 @@
-"""Spark, Trino and ClickHouse, configured as in docs/tables.md and bound to loopback."""
+"""Spark, Trino and ClickHouse, configured as in docs/guides/tables.md and bound to loopback."""
 
 import json
 import os
@@ -17,7 +17,7 @@ from tests.support.servers.ports import free_port
 
 HERE = Path(__file__).parent
 
-PAGE = ROOT / "docs" / "tables.md"
+PAGE = ROOT / "docs" / "guides" / "tables.md"
 
 WAIT_TIMEOUT_S = 1200.0
 
@@ -45,7 +45,7 @@ Row = Sequence[object]
 
 
 def documented_config(language: str, marker: str, catalog: str) -> str:
-    """Return the code block of docs/tables.md that contains `marker`, with this catalog's URL."""
+    """Return the code block of tables.md that contains `marker`, with this catalog's URL."""
     blocks = re.findall(rf"```{language}\n(.*?)```", PAGE.read_text(), re.DOTALL)
     (text,) = [block for block in blocks if marker in block]
     return str(text.replace("http://127.0.0.1:8181", catalog))

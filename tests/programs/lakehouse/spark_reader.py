@@ -1,6 +1,6 @@
 """Runs a Spark query on the catalog, and prints the first row as JSON.
 
-Usage: python spark_reader.py JARS SETTINGS QUERY. SETTINGS are the lines from docs/tables.md.
+Usage: python spark_reader.py JARS SETTINGS QUERY. SETTINGS are lines from docs/guides/tables.md.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""Runs the @EmbeddedKafka example of docs/testing-your-app.md; part of `make trouble`."""
+"""Runs the @EmbeddedKafka example of docs/guides/testing-your-app.md; part of `make trouble`."""
 
 import re
 import shlex
@@ -11,7 +11,7 @@ from pathlib import Path
 from tests import ROOT
 
 PROJECT = ROOT / "examples" / "recipes" / "spring"
-PAGE = ROOT / "docs" / "testing-your-app.md"
+PAGE = ROOT / "docs" / "guides" / "testing-your-app.md"
 
 
 def main() -> int:

@@ -30,7 +30,7 @@ from tidings.testing.trouble.injection.plan import BASELINE, Plan, read_plan
 from tidings.testing.trouble.runs.search import Run, plans_after
 from tidings.testing.trouble.supervision.commands import CommandRunner, Task
 
-PAGE = ROOT / "docs" / "trouble-results.md"
+PAGE = ROOT / "docs" / "explanation" / "trouble-results.md"
 RESULTS = ROOT / "build" / "trouble"
 
 RUNS_PER_TURN = 5

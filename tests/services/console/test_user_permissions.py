@@ -30,7 +30,7 @@ from tidings.services.console.application import console_application
 
 pytestmark = pytest.mark.real
 
-ACLS_PAGE = ROOT / "docs" / "acls.md"
+ACLS_PAGE = ROOT / "docs" / "guides" / "acls.md"
 
 PASSWORDS = {"admin": "first secret", "stranger": "second", "reader": "third"}
 RESTRICTED_USERS = ["stranger", "reader", None]
@@ -42,7 +42,7 @@ CONTENT = "for few eyes"
 
 
 class Task(NamedTuple):
-    """An action that exercises one row of the table in docs/acls.md."""
+    """An action that exercises one row of the table in docs/guides/acls.md."""
 
     task: str
     command: list[str] | tuple[str, dict[str, Any]]

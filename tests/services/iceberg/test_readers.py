@@ -35,11 +35,11 @@ PAID_ORDER_IDS = range(0, ORDER_COUNT, 10)
 
 TABLE_CONFIGS = ("table.enable=true", "table.interval=1s")
 
-PAGE = ROOT / "docs" / "tables.md"
+PAGE = ROOT / "docs" / "guides" / "tables.md"
 
 
 def example(language: str, catalog: str) -> str:
-    """Return the first example in a language from docs/tables.md, adapted to this catalog."""
+    """Return the first example in a language from tables.md, adapted to this catalog."""
     match = re.search(rf"```{language}\n(.*?)```", PAGE.read_text(), re.DOTALL)
     assert match is not None
     return match[1].replace("http://127.0.0.1:8181", catalog)

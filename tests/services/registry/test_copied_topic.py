@@ -1,4 +1,4 @@
-"""Migrate a registry by copying `_schemas`, as described in docs/schema-registry.md."""
+"""Migrate a registry by copying `_schemas`, as described in docs/guides/schema-registry.md."""
 
 import json
 import re
@@ -16,7 +16,7 @@ from tidings.testing import broker
 
 pytestmark = pytest.mark.real
 
-DOCUMENT = ROOT / "docs" / "schema-registry.md"
+DOCUMENT = ROOT / "docs" / "guides" / "schema-registry.md"
 WAIT_TIMEOUT_S = 60.0
 
 

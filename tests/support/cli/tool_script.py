@@ -174,7 +174,7 @@ acls --list --cluster
 _DIFFERENCES = {
     # Notices of Kafka 4.2.
     r"(?m)^.*is deprecated and will be removed.*\n": "",
-    # The fields that docs/containers.md lists as omitted.
+    # The fields that docs/reference/image.md lists as omitted.
     r"\tTopicId: \S+|\t(LastKnown)?Elr: | synonyms=\{.*\}": "",
     # Kafka also lists the configs that a topic inherits from this broker.
     r"min\.insync\.replicas=1,?|,min\.insync\.replicas=1": "",

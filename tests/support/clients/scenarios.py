@@ -119,7 +119,7 @@ CLIENT_SCENARIOS = {
     "login-plain": "TLS with SASL/PLAIN",
     "login-scram": "TLS with SASL/SCRAM-SHA-256",
 }
-"""The description of each scenario for client libraries, in the order of docs/clients.md."""
+"""The description of each scenario for client libraries, in the order of clients.md."""
 
 APPLICATION_SCENARIOS = {
     "streams-count": "Kafka Streams: count words, then restore the counts in a new instance",

@@ -25,7 +25,7 @@ from tidings.testing.trouble.runs import search
 
 pytestmark = pytest.mark.real
 
-PAGE = (ROOT / "docs" / "testing-your-app.md").read_text()
+PAGE = (ROOT / "docs" / "guides" / "testing-your-app.md").read_text()
 
 COMPOSE_SUITE = """
 from confluent_kafka import Producer
@@ -75,7 +75,7 @@ def test_testcontainers_example_passes_with_trouble(tmp_path: Path) -> None:
 
 def test_supervised_process_is_killed_and_restarted(tmp_path: Path) -> None:
     shutil.copy(EXAMPLE / "billing.py", tmp_path)
-    tests = python_block((ROOT / "docs" / "promises.md").read_text(), "supervise(")
+    tests = python_block((ROOT / "docs" / "reference" / "promises.md").read_text(), "supervise(")
     options = "--kafka-trouble=2", "--kafka-trouble-only=killed-application"
     report = run_pytest(tmp_path, *options, tests=tests)
     assert "1 passed" in report
@@ -83,13 +83,13 @@ def test_supervised_process_is_killed_and_restarted(tmp_path: Path) -> None:
 
 
 def test_promise_example_passes(tmp_path: Path) -> None:
-    tests = python_block((ROOT / "docs" / "promises.md").read_text(), "def bill(")
+    tests = python_block((ROOT / "docs" / "reference" / "promises.md").read_text(), "def bill(")
     assert "1 passed" in run_pytest(tmp_path, tests=tests)
 
 
 @pytest.mark.parametrize("has_bug", [True, False])
 def test_billing_example_loses_an_invoice_only_with_its_bug(tmp_path, monkeypatch, has_bug) -> None:
-    page = (ROOT / "docs" / "trouble.md").read_text().replace("\\\n", "")
+    page = (ROOT / "docs" / "guides" / "trouble.md").read_text().replace("\\\n", "")
     (line,) = re.findall(r"^tidings trouble (.* billing.py) --skip-known", page, re.MULTILINE)
     monkeypatch.chdir(EXAMPLE)
     monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}")
@@ -120,7 +120,7 @@ def test_compose_example_passes_with_trouble(tmp_path: Path, monkeypatch) -> Non
 
 
 def test_database_example_detects_marker_written_before_invoice(tmp_path, monkeypatch) -> None:
-    page = (ROOT / "docs" / "trouble.md").read_text().replace("\\\n", "")
+    page = (ROOT / "docs" / "guides" / "trouble.md").read_text().replace("\\\n", "")
     (line,) = re.findall(r"^tidings trouble (.* --relay DATABASE_URL.*)", page, re.MULTILINE)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(search, "REPEATS", 0)

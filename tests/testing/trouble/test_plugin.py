@@ -16,7 +16,7 @@ from tidings.testing.trouble.runs import pytest_plugin
 pytestmark = pytest.mark.real
 
 WAIT_TIMEOUT_S = 300.0
-GUIDE = ROOT / "docs" / "testing-your-app.md"
+GUIDE = ROOT / "docs" / "guides" / "testing-your-app.md"
 
 TESTS = '''
 import asyncio, signal, time, unittest, aiokafka, pytest, tidings.testing
@@ -224,6 +224,6 @@ def test_guide_example_fails_with_documented_report(tmp_path: Path) -> None:
 
 
 def test_docs_list_every_trouble_kind() -> None:
-    page = (GUIDE.parent / "trouble-kinds.md").read_text()
+    page = (ROOT / "docs" / "reference" / "trouble-kinds.md").read_text()
     cells = re.findall(r"^\| ([a-z ,]+) \|", page, re.MULTILINE)
     assert set(KIND_NAMES) <= set(", ".join(cells).split(", "))

@@ -1,4 +1,4 @@
-"""Every setting of `tidings serve`. docs/settings.md is generated from this module."""
+"""Every setting of `tidings serve`. docs/reference/settings.md is generated from this module."""
 
 from functools import partial
 

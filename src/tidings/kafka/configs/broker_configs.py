@@ -1,8 +1,8 @@
 """The table of all broker configs, under their Kafka names.
 
 It defines the options of `tidings serve`, the DescribeConfigs response, the dynamic configs, and
-docs/configs.md. To add a config that has a setting, add a field to `BrokerSettings`, a row here,
-and the option to `tidings.cli.settings.serve`.
+docs/reference/configs.md. To add a config that has a setting, add a field to `BrokerSettings`,
+a row here, and the option to `tidings.cli.settings.serve`.
 
 Kafka has hundreds more. They are omitted rather than given made-up values.
 """

@@ -1,4 +1,4 @@
-"""Metrics, health and readiness, as described in docs/operations.md.
+"""Metrics, health and readiness, as described in docs/reference/metrics.md.
 
 `service` instruments a broker and serves the endpoints of `http`, in the format of
 `tidings.web.prometheus`.

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import tidings
 from tidings.core.extents import compacted_part, end_of
+from tidings.core.levels import NEWEST_LEVEL
 from tidings.core.state import State
 from tidings.kafka.broker import Broker
 from tidings.kafka.server.connections import Connections, Guests
@@ -97,6 +98,12 @@ def _guests(guests: Guests) -> Iterator[Family]:
 def _journal(broker: Broker) -> Iterator[Family]:
     journal = broker.log.journal
     state = journal.state
+    yield _gauge("tidings_format_level", "The format level of the journal.", state.level)
+    yield _gauge(
+        "tidings_format_level_max",
+        "The highest format level that this version supports.",
+        NEWEST_LEVEL,
+    )
     yield _gauge(
         "tidings_journal_next_slot", "The next journal slot to apply.", float(state.next_slot)
     )

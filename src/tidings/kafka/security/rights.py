@@ -1,7 +1,8 @@
 """The permissions that each API requires.
 
 The handlers check these rights, as `tests/kafka/security/test_rights.py` verifies. To add an API,
-give it a row, which is empty if all clients may use it. docs/kafka-support.md shows the table.
+give it a row, which is empty if all clients may use it. docs/reference/kafka-support.md shows
+the table.
 """
 
 import msgspec
@@ -136,5 +137,5 @@ NEEDED: dict[str, tuple[Right, ...]] = {
     "alter_share_group_offsets": (READ_GROUP, READ_TOPIC),
     "delete_share_group_offsets": (DELETE_GROUP, READ_TOPIC),
 }
-"""The required permissions, by kio API name. If an API has several, docs/acls.md says when each
-applies."""
+"""The required permissions, by kio API name. If an API has several, docs/guides/acls.md says
+when each applies."""

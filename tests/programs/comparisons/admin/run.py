@@ -53,7 +53,7 @@ def assigned_by(step: Step, before: State) -> State:
 
 
 def is_known_to_differ(step: Step, state: State) -> bool:
-    """Whether a step meets a difference that docs/differences.md lists.
+    """Whether a step meets a difference that docs/reference/differences.md lists.
 
     One broker's cleanup policy applies on all Tidings brokers. And of mixed replica counts, Kafka
     takes any one for new partitions.

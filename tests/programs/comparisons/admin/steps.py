@@ -177,7 +177,7 @@ class Steps:
         is_incremental = rng.random() < 0.65
         configs = self._configs(kind, rng.randint(is_incremental, 2))
         if not name and not is_incremental:
-            # Kafka sets this default itself, and refuses to remove it; see docs/differences.md.
+            # Kafka sets this default itself, and refuses to remove it; see differences.md.
             configs.append({"name": "min.insync.replicas", "value": "1"})
         # Only Tidings lets clients append to the lists of a subscription.
         operations = [SET] * 5 + [DELETE] * 3 + [APPEND, SUBTRACT] * (kind != CLIENT_METRICS)

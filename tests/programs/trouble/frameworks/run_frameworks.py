@@ -1,4 +1,4 @@
-"""Runs `tidings trouble` on the services of `catalog`, and updates docs/trouble-results.md.
+"""Runs `tidings trouble` on the services of `catalog`, and updates trouble-results.md.
 
 This is part of `make trouble`. One search runs at a time, as a user would start it, and ends at its
 first failure. Its output, logs and report are in build/trouble/frameworks. The exit status is 1

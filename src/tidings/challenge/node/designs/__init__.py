@@ -1,4 +1,4 @@
-"""The designs of challenge 5b, one module each. docs/designs.md explains them.
+"""The designs of challenge 5b, one module each. docs/explanation/designs.md explains them.
 
 They are `naive`, `offset_list`, `local_index`, `gossip` and `journal`. Each module defines
 `create(network, rng) -> Design`. Only the selected one is imported, so that a node starts quickly.

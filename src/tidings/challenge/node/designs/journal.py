@@ -49,7 +49,7 @@ GATHER_OPERATIONS_PER_NODE = 1.6
 GATHER_S_PER_NODE = 0.005
 GATHER_S_MAX = 0.014
 GATHER_APPENDS = 2.0
-"""How long a publish waits for more operations; see `Settings` and docs/designs.md.
+"""How long a publish waits for more operations; see `Settings` and docs/explanation/designs.md.
 
 An entry costs up to two messages per node: the swap and its reply, and a forward and a gossip
 message for each other node. Waiting therefore bounds the messages per operation at any size.

@@ -1,7 +1,7 @@
 """What each of Kafka's container images does when no variable says otherwise.
 
 A broker cannot know which image a Compose file was written for, so it honors the volumes, users and
-paths of all of them. docs/containers.md shows this table.
+paths of all of them. docs/reference/image.md shows this table.
 """
 
 from collections.abc import Mapping
