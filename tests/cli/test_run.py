@@ -105,7 +105,7 @@ def test_sigkill_of_the_whole_group_leaves_no_process():
 
 KILLED_AT_ONCE = """
 import os, signal, subprocess
-from tidings.testing.trouble.supervision.process import Process
+from tidings.system.process import Process
 
 class Popen(subprocess.Popen):
     def __init__(self, command, **options):

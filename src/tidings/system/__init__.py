@@ -2,7 +2,9 @@
 
 - `child_process` runs a module in another process, and exchanges messages with it.
 - `extras` detects optional dependencies, and explains how to install them.
+- `foreground` runs a `process` with our terminal and signals, as a shell runs a job.
 - `log_throttle` limits how often a recurring problem is logged.
 - `memory_limit` reads the limit of the process's cgroup.
 - `open_files` keeps some file descriptors in reserve.
+- `process` starts and stops a user's command, and `process_group` signals all that it has started.
 """

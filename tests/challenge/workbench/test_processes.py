@@ -3,7 +3,6 @@
 import asyncio
 import os
 import select
-import signal
 import sys
 from pathlib import Path
 
@@ -11,7 +10,6 @@ import pytest
 
 from tests import ROOT
 from tests.support.challenge.in_process import make_network, make_settings
-from tidings.challenge.node.posix import signal_group
 from tidings.challenge.workbench import cluster as cluster_module
 from tidings.challenge.workbench import processes, runner
 from tidings.challenge.workbench.cluster import NodeCluster
@@ -289,9 +287,3 @@ def test_stderr_is_echoed_with_node_name_prefix(tmp_path: Path) -> None:
 
     assert asyncio.run(main()).failure is None
     assert echoed == ["n0: hello"]
-
-
-def test_signalling_exited_process_does_not_raise() -> None:
-    pid = os.posix_spawn("/bin/true", ["true"], {})
-    os.waitpid(pid, 0)
-    signal_group(pid, signal.SIGKILL)

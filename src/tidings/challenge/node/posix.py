@@ -5,7 +5,6 @@ The module can be imported on every platform, so that the other commands work.
 
 import contextlib
 import os
-import signal
 import sys
 
 from tidings.errors import InvalidRequest
@@ -26,11 +25,6 @@ def require_posix(feature: str) -> None:
 
 # The type checker recognizes a platform only by `sys.platform`.
 if sys.platform == "win32" or os.name == "nt":
-    KILL = STOP = CONTINUE = signal.SIGTERM
-
-    def signal_group(group: int, number: signal.Signals) -> None:
-        """Raise NotImplementedError."""
-        raise NotImplementedError(group, number)
 
     def set_blocking(descriptor: int, *, is_blocking: bool) -> None:
         """Raise NotImplementedError."""
@@ -46,19 +40,6 @@ if sys.platform == "win32" or os.name == "nt":
 
 else:
     import fcntl
-
-    KILL, STOP, CONTINUE = signal.SIGKILL, signal.SIGSTOP, signal.SIGCONT
-
-    def signal_group(group: int, number: signal.Signals) -> None:
-        """Send a signal to a process group, unless it has exited."""
-        try:
-            os.killpg(group, number)
-        except ProcessLookupError:
-            return
-        except PermissionError:
-            # macOS raises this for a group that has only zombie processes.
-            if sys.platform != "darwin":
-                raise
 
     def set_blocking(descriptor: int, *, is_blocking: bool) -> None:
         """Set the blocking mode of a file descriptor."""

@@ -8,7 +8,6 @@ from functools import partial
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from tidings.challenge.node.posix import CONTINUE, STOP
 from tidings.challenge.workbench.client import NodeConnection, RequestFailed
 from tidings.challenge.workbench.network import Network
 from tidings.challenge.workbench.processes import (
@@ -80,12 +79,12 @@ class NodeCluster:
     def pause(self, node_id: str) -> None:
         """Suspend a node's process. Messages to it are queued."""
         self.states[node_id] = NodeState.PAUSED
-        self._processes[node_id].signal(STOP)
+        self._processes[node_id].group.pause(is_paused=True)
 
     def resume(self, node_id: str) -> None:
         """Resume a paused node."""
         self.states[node_id] = NodeState.RUNNING
-        self._processes[node_id].signal(CONTINUE)
+        self._processes[node_id].group.pause(is_paused=False)
 
     async def watch(self) -> None:
         """Wait until a node fails.

@@ -14,10 +14,10 @@ from typing import BinaryIO, Final, cast
 
 import msgspec
 
-from tidings.challenge.node.posix import CONTINUE, KILL, signal_group
 from tidings.challenge.workbench.diagnostics import Diagnostics, excerpt
 from tidings.challenge.workbench.envelope import MalformedMessage, format_line, parse_line
 from tidings.challenge.workbench.network import ClientClosed, Envelope, UnknownAddress
+from tidings.system.process_group import ProcessGroup
 from tidings.types import Json
 
 LINE_BYTES_MAX: Final = 16 * 2**20
@@ -83,6 +83,8 @@ class NodeProcess(asyncio.SubprocessProtocol):
         self._log = log
         self._echo = echo
         self._loop = asyncio.get_running_loop()
+        self.group: ProcessGroup
+        """The node's process and its children, once it is started."""
         self._transport: asyncio.SubprocessTransport | None = None
         self._stdin: asyncio.WriteTransport | None = None
         self._exited = self._loop.create_future()
@@ -103,23 +105,17 @@ class NodeProcess(asyncio.SubprocessProtocol):
             self._loop.call_soon(self._flush)
         self._outgoing.append(format_line(message, self._next_id()))
 
-    def signal(self, number: signal.Signals) -> None:
-        """Send a signal to the process and its children."""
-        transport = self._transport
-        if transport is not None and transport.get_returncode() is None:
-            signal_group(transport.get_pid(), number)
-
     async def kill(self) -> None:
         """Kill the process, as a crash would, and wait for it to exit."""
         self._is_stopping = True
-        self.signal(KILL)
+        self.group.kill()
         await asyncio.shield(self._exited)
 
     async def stop(self) -> None:
         """Stop the process with SIGTERM, then SIGKILL, and wait for it to exit."""
         self._is_stopping = True
-        self.signal(signal.SIGTERM)
-        self.signal(CONTINUE)
+        self.group.send(signal.SIGTERM)
+        self.group.pause(is_paused=False)
         try:
             async with asyncio.timeout(TERMINATION_S):
                 await asyncio.shield(self._exited)
@@ -160,6 +156,7 @@ class NodeProcess(asyncio.SubprocessProtocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Store the transport."""
         self._transport = cast("asyncio.SubprocessTransport", transport)
+        self.group.id = self._transport.get_pid()
         self._stdin = cast("asyncio.WriteTransport", self._transport.get_pipe_transport(0))
 
     def pipe_data_received(self, fd: int, data: bytes) -> None:
@@ -177,8 +174,8 @@ class NodeProcess(asyncio.SubprocessProtocol):
 
     def process_exited(self) -> None:
         """Kill the remaining children. Some output may still be in the pipes."""
-        assert self._transport is not None
-        signal_group(self._transport.get_pid(), KILL)
+        self.group.kill()
+        self.group.release()
         self._loop.call_later(PIPE_CLOSE_S, self._finish)
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -283,7 +280,7 @@ class NodeProcess(asyncio.SubprocessProtocol):
         if self._is_stopping:
             return
         self._is_stopping = True
-        self.signal(KILL)
+        self.group.kill()
         self._fail(NodeFailed(self.with_stderr(f"node {self.node_id} {problem}")))
 
 
@@ -303,11 +300,13 @@ async def start_process(process: NodeProcess, command: Sequence[str]) -> None:
     Raises:
         NodeFailed: The command could not be executed.
     """
+    process.group = group = ProcessGroup()
     try:
         await asyncio.get_running_loop().subprocess_exec(
-            lambda: process, *command, start_new_session=True
+            lambda: process, *command, start_new_session=True, preexec_fn=group.registration()
         )
     except OSError as error:
+        group.release()
         raise NodeFailed(
             f"node {process.node_id} did not start: {error.strerror} ({command[0]}).\n"
             "--bin must name an executable file. A script needs a valid shebang line (#!…)."

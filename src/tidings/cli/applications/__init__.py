@@ -1,5 +1,5 @@
 """The commands that test an application.
 
-`run` has a broker around a command, which runs in the `foreground`. `trouble` also injects faults.
+`run` has a broker around a command. `trouble` also injects faults.
 They share `command_options`.
 """

@@ -8,7 +8,6 @@ import click
 from click.core import ParameterSource
 
 from tidings.cli.applications.command_options import TopicCounts, topic_option, variable_option
-from tidings.cli.applications.foreground import Job
 from tidings.cli.broker.serve import run_broker, serve
 from tidings.cli.settings.listener_overrides import Serving
 from tidings.cli.settings.resolution import PREFIX, is_given, variable_of
@@ -17,8 +16,9 @@ from tidings.kafka.serve import Ready
 from tidings.kafka.settings import DeclaredTopic
 from tidings.services.registry import web_part as registry
 from tidings.system import extras
+from tidings.system.foreground import Job
+from tidings.system.process import CannotStart
 from tidings.testing.environment import BROKER_VARIABLES, REGISTRY_VARIABLES, reachable_host
-from tidings.testing.trouble.supervision.process import CannotStart
 
 _DEFAULTS = {
     "port": 0,

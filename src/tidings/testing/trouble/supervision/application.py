@@ -3,10 +3,10 @@
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from tidings.system.process import STOP_TIMEOUT_S
 from tidings.testing.environment import BROKER_VARIABLES
 from tidings.testing.trouble.injection.input_writer import Input
 from tidings.testing.trouble.relays.relay import Dependency
-from tidings.testing.trouble.supervision.process import STOP_TIMEOUT_S
 from tidings.testing.trouble.supervision.result import Timing
 
 RUN_VARIABLE = "TROUBLE_RUN"

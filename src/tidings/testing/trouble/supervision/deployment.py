@@ -5,11 +5,11 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from typing import IO
 
+from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.trouble.cluster.model import Interruption
 from tidings.testing.trouble.history import Event, What
 from tidings.testing.trouble.supervision.application import Application
-from tidings.testing.trouble.supervision.process import Process
 
 PAUSE_MAX_S = 6.0
 """The longest pause. Other instances learn of a rebalance within 3 s, but may wait for a lock."""

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from typing import IO
 
 from tidings.errors import InvalidRequest
-from tidings.testing.trouble.supervision.process import Process
+from tidings.system.process import Process
 from tidings.testing.trouble.supervision.shell import SHELL, TIMEOUT_S
 
 RETRY_INTERVAL_S = 0.5

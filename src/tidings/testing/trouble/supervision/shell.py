@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import IO
 
 from tidings.errors import InvalidRequest
-from tidings.testing.trouble.supervision.process import Process
+from tidings.system.process import Process
 
 TIMEOUT_S = 120.0
 

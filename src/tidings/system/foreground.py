@@ -20,7 +20,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import NoReturn
 
-from tidings.testing.trouble.supervision.process import STOP_TIMEOUT_S, Process
+from tidings.system.process import STOP_TIMEOUT_S, Process
 
 LEFTOVER_TIMEOUT_S = 5.0
 """The time between SIGTERM and SIGKILL for processes that outlive the command."""
@@ -110,9 +110,11 @@ else:
                     self._loop.add_signal_handler(number, self._send, number)
 
         def _send(self, number: int) -> None:
-            pid = self._process.pid
+            if number in _FOR_GROUP or number == signal.SIGCONT:
+                self._process.group.send(number)
+                return
             with suppress(ProcessLookupError, PermissionError):
-                os.kill(pid if number in _FOR_MAIN_PROCESS else -pid, number)
+                os.kill(self._process.pid, number)
 
         def _wait(self) -> int:
             pid = self._process.pid
