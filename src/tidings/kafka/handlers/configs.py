@@ -50,7 +50,7 @@ from tidings.kafka.security.rights import (
 )
 from tidings.protocol.security.acls import CLUSTER_NAME, ResourceType
 from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.paced_encoding import EncodedItems, Steps, encode_items
+from tidings.protocol.wire.paced_encoding import EncodedItems, EncodingPace, encode_items
 from tidings.protocol.wire.schema import Entity, item_class, response_class
 from tidings.topics.configs import check_lags, own_configs, parse_configs
 from tidings.topics.names import name_refusal
@@ -166,7 +166,7 @@ async def _describe(
             item_class(response_class("describe_configs", context.api_version), "results"),
             "configs",
         )
-        encoded = await encode_items(entity, _wanted_of(configs, request, names), Steps())
+        encoded = await encode_items(entity, _wanted_of(configs, request, names), EncodingPace())
         if len(cache) < KNOWN_CONFIGS_MAX:
             cache[key] = encoded
     return {**described, "configs": encoded}

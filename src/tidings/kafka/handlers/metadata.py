@@ -32,7 +32,7 @@ from tidings.kafka.security.rights import (
 from tidings.kafka.state.assignments import DOCUMENTS
 from tidings.protocol.security.acls import ResourceType
 from tidings.protocol.wire.codec import encode_item_paced, field
-from tidings.protocol.wire.paced_encoding import Steps
+from tidings.protocol.wire.paced_encoding import EncodingPace
 from tidings.protocol.wire.pacing import slices
 from tidings.protocol.wire.schema import Entity
 from tidings.topics.configs import replication_factor, stored_configs
@@ -114,7 +114,7 @@ class _Topics:
         self._wants_operations = field(
             request, "include_topic_authorized_operations", default=False
         )
-        self._pace = Steps()
+        self._pace = EncodingPace()
         self._known = broker.encoded_topics.seen_from(self._view())
 
     async def row(self, name: str, topic: Topic) -> TopicRow:

@@ -22,7 +22,7 @@ from tidings.protocol.wire.decoding import (
     reader_of,
 )
 from tidings.protocol.wire.encoding import Writer, writer_of
-from tidings.protocol.wire.paced_encoding import Grow, Steps, encode_paced
+from tidings.protocol.wire.paced_encoding import EncodingPace, Grow, encode_paced
 from tidings.protocol.wire.schema import (
     Entity,
     fields_of,
@@ -154,7 +154,7 @@ def _response_writer(module: str, version: int) -> Writer:
 
 
 async def encode_item_paced(
-    module: str, version: int, array: str, item: Mapping[str, Any], pace: Steps
+    module: str, version: int, array: str, item: Mapping[str, Any], pace: EncodingPace
 ) -> bytes:
     """Encode one item of a top-level array of a response, for `encode_response_paced`."""
     return bytes(await encode_paced(item_class(response_class(module, version), array), item, pace))
@@ -164,7 +164,7 @@ async def encode_response_paced(
     module: str, version: int, body: Mapping[str, Any], grow: Grow | None = None
 ) -> memoryview:
     """Encode a response body in steps; see `tidings.protocol.wire.paced_encoding`."""
-    return memoryview(await encode_paced(response_class(module, version), body, Steps(grow)))
+    return memoryview(await encode_paced(response_class(module, version), body, EncodingPace(grow)))
 
 
 def throttled(module: str, version: int, body: bytes, delay_ms: int) -> bytes:

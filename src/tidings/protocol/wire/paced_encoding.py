@@ -33,15 +33,15 @@ COPIED_BYTES = 1024 * 1024
 
 Grow = Callable[[int], Awaitable[None]]
 
-PacedWriter = Callable[[bytearray, Any, "Steps"], Awaitable[None]]
+PacedWriter = Callable[[bytearray, Any, "EncodingPace"], Awaitable[None]]
 
 
 async def encode_paced(
-    entity: Entity, values: Mapping[str, Any], pace: "Steps | None" = None
+    entity: Entity, values: Mapping[str, Any], pace: "EncodingPace | None" = None
 ) -> bytearray:
     """Encode an entity in steps. See `tidings.protocol.wire.encoding.encode` for the errors."""
     out = bytearray()
-    await _writer_of(entity)(out, values, pace or Steps())
+    await _writer_of(entity)(out, values, pace or EncodingPace())
     return out
 
 
@@ -53,7 +53,7 @@ class EncodedItems(msgspec.Struct, frozen=True):
 
 
 async def encode_items(
-    entity: Entity, items: Iterable[Mapping[str, Any]], pace: "Steps"
+    entity: Entity, items: Iterable[Mapping[str, Any]], pace: "EncodingPace"
 ) -> EncodedItems:
     """Encode structures in steps."""
     data, count = bytearray(), 0
@@ -64,7 +64,7 @@ async def encode_items(
     return EncodedItems(count, bytes(data))
 
 
-class Steps(Pace):
+class EncodingPace(Pace):
     """Paces the encoding of one or more messages, and counts their bytes.
 
     `grow` is awaited with each increase in size before more is written. It may raise to abort.
@@ -110,7 +110,7 @@ def _writer_of(entity: Entity) -> PacedWriter:
         if field.tag is not None
     ]
 
-    async def write_entity(out: bytearray, values: Mapping[str, Any], pace: Steps) -> None:
+    async def write_entity(out: bytearray, values: Mapping[str, Any], pace: EncodingPace) -> None:
         for name, default, write, write_paced in plain:
             value = values.get(name, default)
             if write_paced is None:
@@ -142,7 +142,9 @@ def _has_structures(entity: Entity) -> bool:
 def _structure_writer(field: Field) -> PacedWriter:
     write_present = _writer_of(field.entity)
 
-    async def write_structure(out: bytearray, value: Mapping[str, Any] | None, pace: Steps) -> None:
+    async def write_structure(
+        out: bytearray, value: Mapping[str, Any] | None, pace: EncodingPace
+    ) -> None:
         if field.is_nullable:
             out += NO_ENTITY if value is None else AN_ENTITY
         if value is not None:
@@ -156,7 +158,9 @@ def _array_writer(field: Field, *, flexible: bool) -> PacedWriter:
     write_small = writer_of(field.entity)
     write_large = _writer_of(field.entity) if _has_structures(field.entity) else None
 
-    async def write_item(out: bytearray, item: Mapping[str, Any] | bytes, pace: Steps) -> None:
+    async def write_item(
+        out: bytearray, item: Mapping[str, Any] | bytes, pace: EncodingPace
+    ) -> None:
         # Nested items are counted as they are written, and must not be counted twice.
         before = len(out) - pace.counted_bytes
         if isinstance(item, bytes):
@@ -171,7 +175,7 @@ def _array_writer(field: Field, *, flexible: bool) -> PacedWriter:
     async def write_array(
         out: bytearray,
         items: EncodedItems | Iterable[Any] | AsyncIterable[Any] | None,
-        pace: Steps,
+        pace: EncodingPace,
     ) -> None:
         if isinstance(items, EncodedItems):
             write_count(out, items.item_count)
