@@ -119,13 +119,15 @@ recipes: setup  ## Run the recipes for Spring, Go, Node.js and CI; OPTIONS=node 
 SIM_DESIGNS := journal gossip offset-list naive
 SIM_SEEDS := 2000
 SIM_CLUSTER_SEEDS := 500
+# Each run tries fresh seeds. To repeat one, set the first seed that it printed.
+SIM_FROM := $(shell date +%s)0000
 
-sim: setup  ## Simulate thousands of runs of every correct design and of clusters.
+sim: setup  ## Simulate every correct design and clusters, with thousands of fresh seeds.
 	for design in $(SIM_DESIGNS); do \
-	  $(BIN)/tidings sim --design $$design --seeds $(SIM_SEEDS) || exit 1; \
+	  $(BIN)/tidings sim --design $$design --from $(SIM_FROM) --seeds $(SIM_SEEDS) || exit 1; \
 	done
 	for kind in cluster delivery liveness publishing upkeep groups transactions compaction restored failover resends mistakes clones; do \
-	  $(BIN)/tidings sim --design $$kind --seeds $(SIM_CLUSTER_SEEDS) || exit 1; \
+	  $(BIN)/tidings sim --design $$kind --from $(SIM_FROM) --seeds $(SIM_CLUSTER_SEEDS) || exit 1; \
 	done
 
 restores: setup  ## Test the documented backups, restores, failover and upgrades on real stores.
@@ -172,12 +174,10 @@ endef
 
 test: static unit  ## Run all checks, with real servers and clients.
 
-QUICK := $(addprefix tests/,core engine protocol topics inputs embedded kafka data cli web deployment test_tidy.py)
-
-quick: setup imports  ## Run the linter and the fast tests; TESTS=tests/kafka selects one area instead.
+quick: setup imports  ## Run the linter and all tests without a server; TESTS=tests/kafka selects one area.
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
-	$(BIN)/pytest -q -n 2 --dist worksteal $(or $(TESTS),-m "not real" $(QUICK))
+	$(BIN)/pytest -q -n 2 --dist worksteal -m "not real" $(TESTS)
 
 static: setup  ## Check style, types and import rules in parallel.
 	@$(MAKE) --no-print-directory --jobs 5 types lint imports collection
@@ -208,7 +208,7 @@ WORKERS := 5
 
 unit: setup
 	tests/support/servers/install_from_debian
-	$(BIN)/pytest -n $(WORKERS) --dist worksteal
+	$(BIN)/pytest -n $(WORKERS) --dist worksteal --durations 20
 
 format: setup
 	$(BIN)/ruff check --fix-only .

@@ -1,6 +1,7 @@
-"""Setup for every test: deterministic Hypothesis examples, and garbage collection settings."""
+"""Setup for every test: deterministic Hypothesis examples and logs, and garbage collection."""
 
 import gc
+import logging
 
 import pytest
 from hypothesis import settings
@@ -10,6 +11,9 @@ settings.load_profile("repeatable")
 
 # With the default thresholds, scanning the collected tests takes a tenth of a worker's CPU time.
 gc.set_threshold(20_000, 10, 50)
+
+# On a busy machine any request may hold the event loop, and the warning would join a captured log.
+logging.getLogger("tidings.kafka.state.loop_holds").setLevel(logging.ERROR)
 
 
 @pytest.fixture(autouse=True)

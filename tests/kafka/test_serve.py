@@ -322,7 +322,9 @@ def stop_during_fetch(wait_ms: int, shutdown_timeout: float) -> tuple[int, list[
                 process.send_signal(signal.SIGTERM)
                 response = client.makefile("rb").read()
             assert process.wait(WAIT_TIMEOUT_S) == 0
-            return len(response), [json.loads(line) for line in process.stderr]
+            lines = [json.loads(line) for line in process.stderr]
+            # A busy machine adds warnings about the event loop.
+            return len(response), [line for line in lines if "held_s" not in line]
         finally:
             process.kill()
 

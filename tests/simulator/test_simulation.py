@@ -1,23 +1,18 @@
-"""Simulated runs of every correct design: fixed seeds, regression seeds and source-derived seeds.
+"""Simulated runs of every correct design: fixed seeds, and seeds that once failed.
 
-A failed run prints the command that repeats it.
+A failed run prints the command that repeats it. `make sim` tries fresh seeds.
 """
 
-import hashlib
-import random
 from pathlib import Path
 
 import pytest
 
-from tests import ROOT
 from tidings.simulator.batch import run_seeds
 from tidings.simulator.cluster_plan import CLUSTER
 from tidings.simulator.plan import CORRECT_DESIGNS
 
 REGRESSION_SEEDS_FILE = Path(__file__).with_name("seeds.txt")
-SOURCE = ROOT / "src" / "tidings"
-FIXED_SEED_COUNT = 6
-DERIVED_SEED_COUNT = 6
+SEEDS_PER_TEST = 6
 
 
 def assert_valid(design: str, seeds: list[int]) -> None:
@@ -31,19 +26,10 @@ def assert_valid(design: str, seeds: list[int]) -> None:
     assert batch.counts["poll ok"]
 
 
+@pytest.mark.parametrize("first", [0, SEEDS_PER_TEST])
 @pytest.mark.parametrize("design", [*CORRECT_DESIGNS, CLUSTER])
-def test_fixed_seeds_are_valid(design: str) -> None:
-    assert_valid(design, list(range(FIXED_SEED_COUNT)))
-
-
-@pytest.mark.parametrize("design", [*CORRECT_DESIGNS, CLUSTER])
-def test_seeds_derived_from_the_source_are_valid(design: str) -> None:
-    # These seeds change with every source edit, yet are reproducible on any machine.
-    source = hashlib.sha256()
-    for file in sorted(SOURCE.rglob("*.py")):
-        source.update(file.read_bytes())
-    rng = random.Random(source.digest())
-    assert_valid(design, [rng.randrange(2**32) for _ in range(DERIVED_SEED_COUNT)])
+def test_fixed_seeds_are_valid(design: str, first: int) -> None:
+    assert_valid(design, list(range(first, first + SEEDS_PER_TEST)))
 
 
 @pytest.mark.parametrize(

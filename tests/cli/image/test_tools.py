@@ -261,3 +261,12 @@ def test_console_consumer_is_a_member_until_sigterm(tool, kafka):
 def test_kafka_acls_removes_nothing_without_a_clear_request(tool):
     assert "--force" in tool("kafka-acls --remove --topic a", status=1, stdin="")
     assert "principal" in tool("kafka-acls --remove --topic a --operation Read --force", status=2)
+
+
+@pytest.mark.parametrize(
+    ("answer", "is_removed"), [("n", False), ("", False), ("no", False), ("y", True), ("Y", True)]
+)
+def test_kafka_acls_removes_only_if_the_answer_is_yes(tool, answer, is_removed):
+    tool("kafka-acls --add --topic a --allow-principal User:alice --operation Read")
+    assert "(y/n)" in tool("kafka-acls --remove --topic a", stdin=f"{answer}\n")
+    assert ("User:alice" not in tool("kafka-acls --list")) == is_removed

@@ -14,7 +14,7 @@ def test_blocking_request_is_logged_with_a_rate_limit(
     holds = Holds(lambda: now_s)
     observed = []
     holds.observe = lambda api, held_s: observed.append((api, held_s))
-    with caplog.at_level(logging.WARNING):
+    with caplog.at_level(logging.WARNING, "tidings.kafka.state.loop_holds"):
         holds.note("metadata", HOLD_S_MAX)
         assert not caplog.messages
         for _ in range(3):
