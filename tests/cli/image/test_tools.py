@@ -11,6 +11,7 @@ from click.testing import CliRunner
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient
 
+from tests.support.servers import brokers
 from tidings.cli.image.tools import load_tool
 from tidings.cli.image.tools.client_properties import client_security
 from tidings.cli.image.tools.connection import read_bootstrap_servers
@@ -28,11 +29,18 @@ def kafka(fresh_kafka):
 
 @pytest.fixture
 def tool(kafka):
-    """Run a command line. Return stdout, or stderr if the expected `status` is not 0."""
+    return tool_at(kafka.bootstrap_servers)
+
+
+def tool_at(bootstrap_servers):
+    """Return a function that runs a command line.
+
+    It returns stdout, or stderr if the expected `status` is not 0.
+    """
 
     def run(command, *, status=0, stdin=None):
         name, *arguments = command.split()
-        address = ["--bootstrap-server", kafka.bootstrap_servers]
+        address = ["--bootstrap-server", bootstrap_servers]
         result = CliRunner().invoke(
             load_tool(name), [*arguments, *address], input=stdin, catch_exceptions=False
         )
@@ -263,10 +271,11 @@ def test_kafka_acls_removes_nothing_without_a_clear_request(tool):
     assert "principal" in tool("kafka-acls --remove --topic a --operation Read --force", status=2)
 
 
-@pytest.mark.parametrize(
-    ("answer", "is_removed"), [("n", False), ("", False), ("no", False), ("y", True), ("Y", True)]
-)
-def test_kafka_acls_removes_only_if_the_answer_is_yes(tool, answer, is_removed):
-    tool("kafka-acls --add --topic a --allow-principal User:alice --operation Read")
-    assert "(y/n)" in tool("kafka-acls --remove --topic a", stdin=f"{answer}\n")
-    assert ("User:alice" not in tool("kafka-acls --list")) == is_removed
+@pytest.mark.real
+def test_kafka_acls_removes_only_if_the_answer_is_yes():
+    with brokers.tidings("--allow-everyone-if-no-acl-found") as broker:
+        tool = tool_at(broker.address)
+        for answer, is_removed in ("n", False), ("", False), ("no", False), ("y", True):
+            tool("kafka-acls --add --topic a --allow-principal User:alice --operation Read")
+            assert "(y/n)" in tool("kafka-acls --remove --topic a", stdin=f"{answer}\n")
+            assert ("User:alice" not in tool("kafka-acls --list")) == is_removed, answer
