@@ -13,7 +13,7 @@ def actor_of(event: Event) -> str:
     """Return the actor of an event, usually a client id."""
     if event.what is What.TROUBLE:
         return "trouble"
-    if event.what in (What.APPEARED, What.DISAPPEARED, What.CHECKED):
+    if event.what in (What.APPEARED, What.DISAPPEARED, What.REQUESTED, What.CHECKED):
         return event.topic
     return event.client or ("the application" if event.what in _OF_THE_PROCESS else "the test")
 
@@ -63,6 +63,8 @@ def action_of(event: Event) -> str:
             return f"listed {_contents(event)} for the first time{_words(event)}"
         case What.DISAPPEARED:
             return f"no longer listed {_contents(event)}"
+        case What.REQUESTED:
+            return f"accepted {_contents(event)}"
         case What.CHECKED:
             return "was read after the commit had arrived"
         case What.EXPECTED:
