@@ -49,7 +49,7 @@ TESTED_SEPARATELY = {
     "rolling restart",
     "outage",
     "failed delivery",
-    *(kind.name for kind in KINDS if kind.at is At.DEPENDENCY),
+    *(kind.name for kind in KINDS if kind.at in (At.DEPENDENCY, At.REGISTRY)),
 }
 
 LAYOUTS = [kind for kind in INPUT_KINDS if kind.at is At.INPUT and kind.name != "duplicate input"]

@@ -9,39 +9,12 @@ from unittest.mock import patch
 import pytest
 
 from tests.support.trouble.forced_trouble import kind_named
-from tidings.errors import InvalidRequest
 from tidings.testing.trouble.cluster.model import Cluster, Interruption
 from tidings.testing.trouble.injection.moments import At
 from tidings.testing.trouble.injection.scope import UNLIMITED
 from tidings.testing.trouble.kinds import dependencies
-from tidings.testing.trouble.relays.relay import HOST, REPEATS_MAX, Relay, read_dependency
-
-
-@pytest.mark.parametrize(
-    ("target", "address", "value"),
-    [
-        ("5432", ("127.0.0.1", 5432), "7"),
-        ("db1:5432", ("db1", 5432), "127.0.0.1:7"),
-        ("[::1]:6379", ("::1", 6379), "127.0.0.1:7"),
-        (
-            "postgres://a:p@ss:1@db:5432/run$RUN?x=$y",
-            ("db", 5432),
-            "postgres://a:p@ss:1@127.0.0.1:7/run3?x=$y",
-        ),
-        ("jdbc:sqlserver://db:1433;a=b", ("db", 1433), "jdbc:sqlserver://127.0.0.1:7;a=b"),
-    ],
-)
-def test_dependency_url_is_rewritten_to_relay_address(target, address, value) -> None:
-    dependency = read_dependency("DATABASE", target)
-    assert (dependency.host, dependency.port) == address
-    assert dependency.value(7, {"RUN": "3"}) == value
-
-
-@pytest.mark.parametrize("target", ["", "db", "db1", "70000", "postgres://a:secret@db/shop1"])
-def test_address_without_port_is_rejected_without_leaking_it(target: str) -> None:
-    with pytest.raises(InvalidRequest, match="with its port") as raised:
-        read_dependency("DATABASE", target)
-    assert "secret" not in str(raised.value)
+from tidings.testing.trouble.relays.addresses import HOST, read_dependency
+from tidings.testing.trouble.relays.relay import REPEATS_MAX, Relay
 
 
 async def relay_requests(requests: list[bytes], kind=None) -> tuple[list, list, list, list]:

@@ -9,6 +9,7 @@ from functools import partial
 from tidings.inputs.topic_configs import KAFKA_DEFAULTS, TopicConfig
 from tidings.kafka.broker import Broker
 from tidings.kafka.state.encoded_topics import EncodedTopics
+from tidings.testing.trouble.cluster.commit_activity import CommitActivity
 from tidings.testing.trouble.cluster.epochs import LeaderEpochs
 from tidings.testing.trouble.cluster.members import (
     ConsumerGroup,
@@ -69,6 +70,9 @@ class Cluster:
         self.interrupt: Interrupt | None = None
         """None unless a supervisor can restart the application."""
         self.has_relays = False
+        self.relayed_count = 0
+        """The number of moments at all relays."""
+        self.commits = CommitActivity()
         self._pending_interruptions = 0
         self._delayed_requests = 0
         self.ports_with_exemptions: set[int] = set()

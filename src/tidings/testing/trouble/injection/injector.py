@@ -36,15 +36,19 @@ from tidings.testing.trouble.injection.input_writer import Input
 from tidings.testing.trouble.injection.instances import Instances
 from tidings.testing.trouble.injection.messages import ClientRequest
 from tidings.testing.trouble.injection.moments import At, Moment, group_of
+from tidings.testing.trouble.injection.outages import REGISTRY_REQUESTS
 from tidings.testing.trouble.injection.plan import BASELINE, Plan
 from tidings.testing.trouble.injection.rejoins import COMMIT_LATENCY_S
 from tidings.testing.trouble.injection.schedule import DrawnEvent, Schedule
 from tidings.testing.trouble.injection.scope import UNLIMITED, Scope
 from tidings.testing.trouble.kinds import INPUT_KINDS, KINDS, Kind
+from tidings.testing.trouble.kinds.dependencies import RegistryOutage
 from tidings.testing.trouble.kinds.inputs import EmptyBatches, MorePartitions
 from tidings.testing.trouble.kinds.kind import DependencyKind, RequestKind
 from tidings.testing.trouble.kinds.rebalances import SecondMemberJoinsIdleGroup
-from tidings.testing.trouble.relays.relay import Dependency, Relay, RelayedRequest
+from tidings.testing.trouble.relays.addresses import Dependency
+from tidings.testing.trouble.relays.relay import Relay, RelayedRequest
+from tidings.testing.trouble.relays.request_shapes import http_shape
 from tidings.testing.trouble.runs.moment_classes import (
     MomentClass,
     MomentClasses,
@@ -120,6 +124,7 @@ class _Run:
         self.consequences = Consequences()
         self.events: list[TroubleEvent] = []
         self.closed: deque[Peer] = deque(maxlen=CLOSED_CONNECTIONS_MAX)
+        self.registry_request_count = 0
         self.is_positioned: Callable[[str], bool] | None = None
         """Tells the topics for which groups get committed offsets at the start."""
 
@@ -214,7 +219,8 @@ class _Run:
         moments = iter(cluster.moments.find(state, request, is_open))
         exchange.proceed = partial(self._apply_next, exchange, moments)
         second_member = cluster.second_members.get(group_of(request))
-        buffers = await exchange.proceed()
+        with cluster.commits.tracking(request):
+            buffers = await exchange.proceed()
         if second_member is not None and request.module in _REVEAL_REBALANCE:
             await second_member.notify()
         if request.module == "heartbeat" and exchange.has_error(buffers, _REJOIN):
@@ -391,6 +397,21 @@ class Trouble:
             assert isinstance(drawn.kind, SecondMemberJoinsIdleGroup), "the only kind for At.IDLE"
             run.report(drawn, moment)
             drawn.kind.start(run.cluster, moment)
+
+    def rejects_registry_request(self, method: str, path: str) -> bool:
+        """Apply any event that is scheduled for a request; return whether the registry is down."""
+        run, cluster = self._run, self._run.cluster
+        if run.setup.plan is None or cluster.is_suspended:
+            return False
+        if cluster.instances.working and cluster.outages.error_of(REGISTRY_REQUESTS) is None:
+            position = run.registry_request_count = run.registry_request_count + 1
+            shape = http_shape(method, path)
+            moment = Moment(At.REGISTRY, REGISTRY_REQUESTS.name, position, position, shape=shape)
+            if (drawn := run.draw(moment)) is not None:
+                assert isinstance(drawn.kind, RegistryOutage), "the only kind for At.REGISTRY"
+                run.report(drawn, moment)
+                drawn.kind.start(cluster)
+        return cluster.outages.error_of(REGISTRY_REQUESTS) is not None
 
     def draw_layout(self, sources: Sequence[Input]) -> list[Kind]:
         """Return the kinds that shape the application's input in this run."""

@@ -45,6 +45,8 @@ class At(Enum):
     """The runner decides how the input is partitioned, batched and paced."""
     IDLE = "idle"
     """No request: the runner has noticed for the first time that the application is idle."""
+    RECOVERED = "recovered"
+    """No request: the application is idle after all other trouble, before its last input."""
     FIRST_FETCH = "first fetch"
     """The first fetch of a run that has records to return."""
     PRODUCE = "produce"
@@ -55,6 +57,8 @@ class At(Enum):
     """The same fetch, as the start of the application's work on these records."""
     DEPENDENCY = "dependency"
     """A request to a dependency, such as a database, through a relay."""
+    REGISTRY = "registry"
+    """A request to the schema registry, once the application has received or written records."""
     FIND_COORDINATOR = "find coordinator"
     JOIN = "join"
     SYNC = "sync"
@@ -93,6 +97,10 @@ class Moment(NamedTuple):
     """The shape of a request to a dependency."""
     is_startup: bool = False
     """Whether that request comes from a process that has neither received nor written records."""
+    is_http: bool = False
+    """Whether it is a whole HTTP request, which trouble can answer."""
+    database_error: str = ""
+    """The error with which another transaction could make it fail, if there is one."""
 
     @property
     def records(self) -> str:

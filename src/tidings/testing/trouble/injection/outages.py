@@ -1,6 +1,7 @@
 """Trouble that lasts: partitions that reject writes, and dependencies that refuse connections."""
 
 import time
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from kio.schema.errors import ErrorCode
@@ -14,8 +15,17 @@ class RequestsOf(NamedTuple):
     variable: str
 
 
-Target = TopicPartition | str | RequestsOf
-"""A partition, the variable of a relay, or a relay's requests."""
+@dataclass(frozen=True, slots=True)
+class HttpRequestsOf:
+    """The HTTP requests to a relay or to the schema registry, which get the status 503."""
+
+    name: str
+
+
+REGISTRY_REQUESTS = HttpRequestsOf("the schema registry")
+
+Target = TopicPartition | str | RequestsOf | HttpRequestsOf
+"""A partition, the variable of a relay, or some requests."""
 
 
 class Outages:

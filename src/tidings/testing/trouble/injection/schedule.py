@@ -35,6 +35,8 @@ RATES = {
     At.LAST_INPUT: Rate(0.6),
     At.ARRIVAL: Rate(0.4),
     At.IDLE: Rate(0.35),
+    At.RECOVERED: Rate(0),
+    At.REGISTRY: Rate(0.5),
     At.FIRST_FETCH: Rate(0.4),
     At.PRODUCE: Rate(0.75, 3, _RECORD_GAPS),
     At.FETCH: Rate(0.5, 2, _RECORD_GAPS),
@@ -99,7 +101,11 @@ class Schedule:
         # Each kind has a rank of its own, so that excluding one does not reorder the others.
         ranked = sorted(
             (kind for kind in self._kinds if kind.at is moment.at),
-            key=lambda kind: (_rank(label, kind.name) / kind.weight, _rank(label, kind.variant)),
+            key=lambda kind: (
+                kind.is_drawn_last,
+                _rank(label, kind.name) / kind.weight,
+                _rank(label, kind.variant),
+            ),
         )
         kind = next(filter(fits, ranked), None)
         name = f"{zlib.crc32(label.encode()) & 0xFFFF:04x}"

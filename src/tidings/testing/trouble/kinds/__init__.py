@@ -11,6 +11,7 @@ a cluster would first wait for a timeout, the wait is skipped.
 
 from collections.abc import Iterable
 from difflib import get_close_matches
+from http import HTTPStatus
 
 from kio.schema.errors import ErrorCode
 
@@ -128,10 +129,20 @@ KINDS: tuple[Kind, ...] = (
     dependencies.DependencyOutage(),
     dependencies.PausedAtRequest(),
     dependencies.FailingRequests(),
+    dependencies.RejectedRequest(HTTPStatus.SERVICE_UNAVAILABLE),
+    dependencies.RejectedRequest(HTTPStatus.TOO_MANY_REQUESTS),
+    dependencies.ServerError(),
+    dependencies.UnavailableServer(),
+    dependencies.Deadlock(),
+    dependencies.HungDependency(),
+    dependencies.RegistryOutage(),
 )
 """All variants of all kinds."""
 
 KIND_NAMES = tuple(dict.fromkeys(kind.name for kind in KINDS))
+
+OPTIONAL_KINDS = frozenset(kind.name for kind in KINDS if kind.is_optional)
+"""The names of the kinds that happen only on request."""
 
 _SPECIAL_CASES = {
     restarts.KilledApplication.name: inputs.IdleRestart.name,
@@ -140,13 +151,17 @@ _SPECIAL_CASES = {
 """Excluding a kind also excludes another that does the same to the application."""
 
 
-def excluded_kinds(exclude: Iterable[str] = (), only: Iterable[str] = ()) -> frozenset[str]:
+def excluded_kinds(
+    exclude: Iterable[str] = (), only: Iterable[str] = (), include: Iterable[str] = ()
+) -> frozenset[str]:
     """Return the names of the kinds that two options rule out. Hyphens may replace spaces.
+
+    Optional kinds are ruled out too, unless they are in `only` or `include`.
 
     Raises:
         InvalidRequest: A name is unknown, or no kind is left.
     """
-    allowed = set(map(_kind_name, only)) or set(KIND_NAMES)
+    allowed = set(map(_kind_name, only)) or (set(KIND_NAMES) - OPTIONAL_KINDS).union(include)
     for name in map(_kind_name, exclude):
         allowed -= {name, _SPECIAL_CASES.get(name, name)}
     if not allowed:
@@ -163,4 +178,4 @@ def _kind_name(text: str) -> str:
     raise InvalidRequest(f"unknown kind of trouble {text!r}: {hint}")
 
 
-__all__ = ["INPUT_KINDS", "KINDS", "KIND_NAMES", "Kind", "excluded_kinds"]
+__all__ = ["INPUT_KINDS", "KINDS", "KIND_NAMES", "OPTIONAL_KINDS", "Kind", "excluded_kinds"]

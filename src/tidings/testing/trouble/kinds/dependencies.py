@@ -3,18 +3,27 @@
 # ruff: noqa: ARG002 -- kinds share one signature, and most need only a part of it
 
 import asyncio
+from contextlib import suppress
+from http import HTTPStatus
 
 from kio.schema.errors import ErrorCode
 
+from tidings.errors import InvalidRequest
 from tidings.testing.trouble.cluster.model import Cluster, Interruption
-from tidings.testing.trouble.injection.moments import Moment
-from tidings.testing.trouble.injection.outages import RequestsOf
-from tidings.testing.trouble.kinds.kind import DependencyKind, KindRole
+from tidings.testing.trouble.injection.moments import At, Moment
+from tidings.testing.trouble.injection.outages import REGISTRY_REQUESTS, HttpRequestsOf, RequestsOf
+from tidings.testing.trouble.kinds.kind import DependencyKind, Kind, KindRole
 from tidings.testing.trouble.kinds.restarts import KilledApplication, PausedInstance
 from tidings.testing.trouble.relays.relay import RelayedRequest
 
 DELAY_S = 0.3
-"""The delay of a slow request, during which other threads of the application move ahead."""
+"""A slow request is held until the application has been still for this long."""
+
+HOLD_MAX_S = 30.0
+"""The longest that a slow request is held, including the reading of the sinks."""
+
+HANG_S = 11.0
+"""How long a connection hangs. It outlasts the common request timeouts of up to 10 s."""
 
 AUTO_COMMIT_S = 5.5
 """Outlasts the default `auto.commit.interval.ms`."""
@@ -58,17 +67,22 @@ class KilledAtRequest(_BeforeOrAfter):
 
     async def apply(self, call: RelayedRequest) -> None:
         """See `DependencyKind`."""
-        await (call.execute() if self._is_executed else _delay(call))
+        await (call.link.execute() if self._is_executed else _hold(call.cluster, reads_sinks=False))
         call.cluster.interrupt_now(Interruption.KILL, call.instance)
         raise ConnectionResetError
 
 
-class CutDependency(_BeforeOrAfter):
+class FailedRequest(DependencyKind):
+    """The base class of trouble after which the application has to handle an error."""
+
+    role = KindRole.MAY_LOSE
+
+
+class CutDependency(_BeforeOrAfter, FailedRequest):
     """The connection closes, as during a failover."""
 
     name = "cut dependency"
     weight = 2.0  # What follows a failed request differs from one request to the next.
-    role = KindRole.MAY_LOSE
 
     def describe(self, cluster: Cluster, moment: Moment) -> str:
         """See `Kind`."""
@@ -77,7 +91,7 @@ class CutDependency(_BeforeOrAfter):
     async def apply(self, call: RelayedRequest) -> None:
         """See `DependencyKind`."""
         if self._is_executed:
-            await call.execute()
+            await call.link.execute()
         raise ConnectionResetError
 
 
@@ -93,24 +107,176 @@ class SlowDependency(DependencyKind):
 
     async def apply(self, call: RelayedRequest) -> None:
         """See `DependencyKind`."""
-        await _delay(call)
+        await _hold(call.cluster, reads_sinks=True)
+        if call.link.has_client_left:
+            # It has timed out and may have retried, and this kind is not about reordering.
+            raise ConnectionResetError
 
 
-async def _delay(call: RelayedRequest) -> None:
-    """Wait long enough for the application to commit, if it does so in the background."""
-    with call.cluster.busy():
+async def _hold(cluster: Cluster, *, reads_sinks: bool) -> None:
+    """Wait until the application has committed what it will without this request's response.
+
+    With `reads_sinks`, also record which outputs are missing after those commits. The readings at
+    commits cannot be relied on for that, since they are given up if they are slow.
+    """
+    recorder, commit_count = cluster.recorder, cluster.commits.finished_count
+    with cluster.busy(), suppress(TimeoutError):
+        async with asyncio.timeout(HOLD_MAX_S):
+            await _await_commits(cluster)
+            while reads_sinks and recorder and cluster.commits.finished_count > commit_count:
+                commit_count = cluster.commits.finished_count
+                with suppress(InvalidRequest):  # The final reading reports an error that lasts.
+                    await asyncio.get_running_loop().run_in_executor(None, recorder.read_listings)
+                # A commit in between leaves open whether the reading came after it.
+                while cluster.commits.is_in_progress:  # noqa: ASYNC110 -- commits have no event
+                    await asyncio.sleep(DELAY_S)
+
+
+async def _await_commits(cluster: Cluster) -> None:
+    """Wait until no commit arrives any more, and none is to be expected from a timer."""
+    commits, relayed_count = cluster.commits, cluster.relayed_count
+    is_commit_due = not cluster.moments.has_committed
+    timeout_s = AUTO_COMMIT_S
+    while True:
+        finished_count = commits.finished_count
         await asyncio.sleep(DELAY_S)
-        for _ in range(round(AUTO_COMMIT_S / DELAY_S)):
-            if not call.cluster.members.subscribers or call.cluster.moments.has_committed:
-                break
-            await asyncio.sleep(DELAY_S)
+        if commits.is_in_progress or commits.finished_count > finished_count:
+            is_commit_due, relayed_count = not cluster.moments.has_committed, cluster.relayed_count
+            continue
+        # Requests that have overtaken this one may be committed by a timer.
+        is_commit_due |= cluster.relayed_count > relayed_count
+        timeout_s -= DELAY_S
+        if not is_commit_due or not cluster.members.subscribers or timeout_s < 0:
+            return
 
 
-class DependencyOutage(DependencyKind):
+class HungDependency(FailedRequest):
+    """A connection delivers nothing, as when a firewall has forgotten it, and is then reset."""
+
+    name = "hung dependency"
+    is_optional = is_tried_once = True
+
+    def fits(self, cluster: Cluster, moment: Moment) -> bool:
+        """See `Kind`."""
+        return self.name not in cluster.outages.kinds
+
+    def describe(self, cluster: Cluster, moment: Moment) -> str:
+        """See `Kind`."""
+        return f"the connection hung at {_request(moment)} for up to {HANG_S:g} s, and then closed"
+
+    async def apply(self, call: RelayedRequest) -> None:
+        """See `DependencyKind`."""
+        call.cluster.outages.kinds.add(self.name)
+        with call.cluster.busy():
+            await call.link.swallow(HANG_S)
+
+
+class RejectedRequest(FailedRequest):
+    """A load balancer or rate limiter answers one HTTP request, which the server never sees."""
+
+    name = "rejected request"
+    is_drawn_last = True
+    weight = CutDependency.weight
+
+    def __init__(self, status: HTTPStatus) -> None:
+        self._status = status
+        self.variant = self.aspect = str(status.value)
+
+    def fits(self, cluster: Cluster, moment: Moment) -> bool:
+        """See `Kind`."""
+        return moment.is_http
+
+    def describe(self, cluster: Cluster, moment: Moment) -> str:
+        """See `Kind`."""
+        return f"{_request(moment)} got the response {self._status.value} {self._status.phrase}"
+
+    async def apply(self, call: RelayedRequest) -> None:
+        """See `DependencyKind`."""
+        call.link.reject(self._status)
+
+
+class ServerError(RejectedRequest):
+    """The server fails one HTTP request, as when it has lost its own database connection."""
+
+    name = "server error"
+    is_optional, is_drawn_last = True, False
+
+    def __init__(self, status: HTTPStatus = HTTPStatus.INTERNAL_SERVER_ERROR) -> None:
+        super().__init__(status)
+
+
+class UnavailableServer(ServerError):
+    """All HTTP requests get 503 for a while, as behind a load balancer during a deployment."""
+
+    weight = 1.0
+
+    def __init__(self) -> None:
+        super().__init__(HTTPStatus.SERVICE_UNAVAILABLE)
+
+    def fits(self, cluster: Cluster, moment: Moment) -> bool:
+        """See `Kind`."""
+        return moment.is_http and self.name not in cluster.outages.kinds
+
+    def describe(self, cluster: Cluster, moment: Moment) -> str:
+        """See `Kind`."""
+        return f"{super().describe(cluster, moment)}, as did all others for {OUTAGE_S:g} s"
+
+    async def apply(self, call: RelayedRequest) -> None:
+        """See `DependencyKind`."""
+        target = HttpRequestsOf(call.variable)
+        call.cluster.outages.begin(self.name, target, ErrorCode.network_exception, OUTAGE_S)
+        await super().apply(call)
+
+
+class Deadlock(FailedRequest):
+    """PostgreSQL or MySQL aborts a transaction in favor of another, and the connection stays open.
+
+    PostgreSQL reports a serialization failure instead, if the isolation level allows one.
+    """
+
+    name = "deadlock"
+    is_optional = True
+    weight = CutDependency.weight
+
+    def fits(self, cluster: Cluster, moment: Moment) -> bool:
+        """See `Kind`."""
+        return bool(moment.database_error)
+
+    def describe(self, cluster: Cluster, moment: Moment) -> str:
+        """See `Kind`."""
+        return f"{_request(moment)} failed with {moment.database_error}"
+
+    async def apply(self, call: RelayedRequest) -> None:
+        """See `DependencyKind`."""
+        await call.link.fail_transaction()
+
+
+class RegistryOutage(Kind):
+    """The schema registry answers all requests with 503 for a while."""
+
+    name = "registry outage"
+    at = At.REGISTRY
+    role = KindRole.MAY_LOSE
+    is_optional = True
+    weight = CutDependency.weight
+
+    def fits(self, cluster: Cluster, moment: Moment) -> bool:
+        """See `Kind`."""
+        return self.name not in cluster.outages.kinds
+
+    def describe(self, cluster: Cluster, moment: Moment) -> str:
+        """See `Kind`."""
+        return f"an outage of {OUTAGE_S:g} s began with {_request(moment)}"
+
+    def start(self, cluster: Cluster) -> None:
+        """Begin the outage."""
+        cluster.outages.begin(self.name, REGISTRY_REQUESTS, ErrorCode.network_exception, OUTAGE_S)
+
+
+class DependencyOutage(FailedRequest):
     """All requests and new connections fail for a while, as during a restart of the dependency."""
 
     name = "dependency outage"
-    role = KindRole.MAY_LOSE
 
     def fits(self, cluster: Cluster, moment: Moment) -> bool:
         """See `Kind`."""

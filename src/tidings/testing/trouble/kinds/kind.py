@@ -51,6 +51,13 @@ class Kind(ABC):
     """For a layout of the input: whether any run may have it, since it hides no loss."""
     weight: ClassVar[float] = 1.0
     """How often it is drawn, relative to the other kinds that fit a moment."""
+    is_optional: ClassVar[bool] = False
+    """Whether the user has to ask for it, since it may fail a command line that has passed."""
+    is_drawn_last: ClassVar[bool] = False
+    """Whether a random seed draws it only if nothing else fits. Every new kind that is not optional
+    needs this, so that existing seeds keep their events. Targets are not affected."""
+    is_tried_once: ClassVar[bool] = False
+    """Whether one step of each dependency stands for all, because the trouble takes long."""
 
     def fits(self, cluster: Cluster, moment: Moment) -> bool:
         """Whether a Kafka cluster could cause this trouble at a moment."""

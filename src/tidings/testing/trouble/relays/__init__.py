@@ -1,4 +1,6 @@
 """Trouble for an application's requests to other servers.
 
-A `relay` finds moments in those requests, which have `request_shapes`.
+`addresses` points the application at a `relay`, which finds moments in its requests, and tells
+them apart by their `request_shapes`. Trouble acts on the `link` of one connection, which follows
+`http_traffic` and can cause `deadlocks`.
 """

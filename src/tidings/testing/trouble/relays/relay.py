@@ -5,120 +5,37 @@ responded. `request_shapes` tells requests apart.
 """
 
 import asyncio
-import re
 import zlib
-from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
-from string import Template
+from collections.abc import Awaitable, Callable
+from http import HTTPStatus
 from typing import NamedTuple
 
-from tidings.errors import InvalidRequest
-from tidings.inputs.addresses import read_address
 from tidings.testing.trouble.cluster.model import Cluster
+from tidings.testing.trouble.history.http_requests import request_events
 from tidings.testing.trouble.injection.moments import At, Moment
-from tidings.testing.trouble.injection.outages import RequestsOf
-from tidings.testing.trouble.relays.request_shapes import RequestShape, ShapeReader
+from tidings.testing.trouble.injection.outages import HttpRequestsOf, RequestsOf
+from tidings.testing.trouble.relays.addresses import HOST, HTTP, Dependency, read_dependency
+from tidings.testing.trouble.relays.http_traffic import HttpRequest
+from tidings.testing.trouble.relays.link import Link
+from tidings.testing.trouble.relays.request_shapes import RequestShape
 
-HOST = "127.0.0.1"
-
-CHUNK_BYTES = 64 * 1024
+__all__ = ["HOST", "Dependency", "Relay", "RelayedRequest", "read_dependency"]
 
 CONNECTIONS_MAX = 1000
-
-RESPONSE_TIMEOUT_S = 2.0
-"""How long trouble waits for a response that it withholds. Some requests have none."""
 
 REPEATS_MAX = 3
 """After this many consecutive requests that were seen before, the application is only polling."""
 
 FINGERPRINTS_MAX = 100_000
 
-_TARGET = re.compile(
-    r"(?P<prefix>[^/]*://(?:[^/?#]*@)?)?(?P<address>[^/?#@;]*?[0-9]+)(?P<suffix>[/?#;].*)?",
-    re.DOTALL,
-)
 
-
-class Dependency(NamedTuple):
-    """A server that the application uses, and the variable from which it reads the address."""
-
-    variable: str
-    host: str
-    port: int
-    prefix: str
-    suffix: str
-    """The variable's value has the relay's port between `prefix` and `suffix`."""
-
-    direct_address: str
-    """What precedes `suffix` in the address that the user gave."""
-
-    def value(self, port: int | None, variables: Mapping[str, str]) -> str:
-        """Return the variable's value for a relay at `port`, or with None for the server itself.
-
-        A URL's path may use `variables`.
-        """
-        address = self.direct_address if port is None else f"{self.prefix}{port}"
-        return address + Template(self.suffix).safe_substitute(variables)
-
-
-def read_dependency(variable: str, target: str) -> Dependency:
-    """Parse a port on this machine, `HOST:PORT`, or a URL that contains both.
-
-    Raises:
-        InvalidRequest: The variable or the target is invalid.
-    """
-    if not variable.isidentifier():
-        raise InvalidRequest("a relay needs the name of a variable, as in DATABASE=localhost:5432")
-    if match := _TARGET.fullmatch(target):
-        is_port = target.isdecimal()
-        with suppress(InvalidRequest):
-            host, port = read_address(f"{HOST}:{target}" if is_port else match["address"])
-            prefix = "" if is_port else f"{match['prefix'] or ''}{HOST}:"
-            suffix = match["suffix"] or ""
-            return Dependency(variable, host, port, prefix, suffix, target.removesuffix(suffix))
-    # The target is not quoted, since it may contain a password.
-    raise InvalidRequest(
-        f"{variable} needs the dependency's address with its port, such as 5432, localhost:5432 "
-        "or postgresql://localhost:5432/shop"
-    )
-
-
-class RelayedRequest:
+class RelayedRequest(NamedTuple):
     """A request to a dependency, which has not been forwarded yet."""
 
-    def __init__(self, relay: "Relay", instance: int, link: "_Link", data: bytes) -> None:
-        self.cluster = relay.cluster
-        self.variable = relay.dependency.variable
-        self.instance = instance
-        self._link = link
-        self._data = data
-
-    async def execute(self) -> None:
-        """Forward the request, and wait for the response, which the application never gets."""
-        self._link.is_withholding = True
-        self._link.server.write(self._data)
-        with suppress(TimeoutError):
-            async with asyncio.timeout(RESPONSE_TIMEOUT_S):
-                await self._link.responded.wait()
-
-
-class _Link:
-    """A relayed connection."""
-
-    def __init__(self, client: asyncio.StreamWriter, server: asyncio.StreamWriter) -> None:
-        self.client = client
-        self.server = server
-        self.is_withholding = False
-        self.responded = asyncio.Event()
-        self.responded.set()
-
-    async def forward_responses(self, reader: asyncio.StreamReader) -> None:
-        while data := await reader.read(CHUNK_BYTES):
-            self.responded.set()
-            if not self.is_withholding:
-                self.client.write(data)
-                await self.client.drain()
-        raise ConnectionAbortedError
+    cluster: Cluster
+    variable: str
+    instance: int
+    link: Link
 
 
 class Relay:
@@ -138,6 +55,8 @@ class Relay:
         self.connection_count = 0
         self.error = ""
         """Why the latest attempt to reach the dependency failed; empty if it succeeded."""
+        self.unread_requests = ""
+        """Why the history may lack HTTP requests that the dependency has accepted, if it may."""
         self._inject = inject
         self._follows_delivery = follows_delivery
         self._servers: list[asyncio.Server] = []
@@ -147,7 +66,7 @@ class Relay:
         self._startup_shapes = {""}
         self._repeats = 0
         self._position = 0
-        self._links: list[_Link] = []
+        self._links: list[Link] = []
         self.concurrent_requests = 0
         """The most requests that were in progress at once, while the application was at work."""
 
@@ -192,34 +111,56 @@ class Relay:
             self.error = f"cannot connect to {host}:{port}: {error.strerror or error}"
             raise
         self.error = ""
-        link = _Link(writer, server)
+        link = Link((reader, writer), (responses, server), self._note_answered)
         self._links.append(link)
         try:
             async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(link.forward_responses(responses))
-                await self._forward_requests(instance, reader, link)
+                tasks.create_task(link.forward_responses())
+                try:
+                    await self._forward_requests(instance, link)
+                except ConnectionError:
+                    await link.abandon()
+                    raise
         finally:
+            self._note_unread(link)
             self._links.remove(link)
             server.close()
 
-    async def _forward_requests(
-        self, instance: int, reader: asyncio.StreamReader, link: _Link
-    ) -> None:
-        shapes = ShapeReader()
-        while data := await reader.read(CHUNK_BYTES):
-            if self._is_down:
+    async def _forward_requests(self, instance: int, link: Link) -> None:
+        variable = self.dependency.variable
+        while await link.read_request():
+            self._note_unread(link)
+            if self._is_down or self._refuses(instance, link.shape):
                 raise ConnectionResetError
-            shape = shapes.read(data)
-            if self._refuses(instance, shape):
-                raise ConnectionResetError
+            if self.cluster.outages.error_of(HttpRequestsOf(variable)) is not None:
+                link.reject(HTTPStatus.SERVICE_UNAVAILABLE)
             if link.responded.is_set():
                 link.responded.clear()
-                if moment := self._moment_of(instance, data, shape):
-                    await self._inject(RelayedRequest(self, instance, link, data), moment)
-            link.server.write(data)
-            await link.server.drain()
-        if not link.server.is_closing():
-            link.server.write_eof()
+                if moment := self._moment_of(instance, link):
+                    await self._inject(
+                        RelayedRequest(self.cluster, variable, instance, link), moment
+                    )
+            await link.forward_request()
+        link.end_requests()
+
+    def _note_answered(self, request: HttpRequest) -> None:
+        if (recorder := self.cluster.recorder) is not None:
+            events = request_events(
+                recorder.now(),
+                self.dependency.variable,
+                method=request.method,
+                target=request.target,
+                headers=request.headers,
+                body=bytes(request.body),
+                status=request.status,
+            )
+            recorder.note(*events)
+
+    def _note_unread(self, link: Link) -> None:
+        if link.http.error:
+            self.unread_requests = link.http.error
+        elif link.http.is_http is False and self.dependency.protocol == HTTP:
+            self.unread_requests = "a connection is encrypted, or does not use HTTP/1"
 
     @property
     def _is_down(self) -> bool:
@@ -234,9 +175,9 @@ class Relay:
             self._startup_shapes.add(shape.key)
         return False
 
-    def _moment_of(self, instance: int, request: bytes, shape: RequestShape) -> Moment | None:
+    def _moment_of(self, instance: int, link: Link) -> Moment | None:
         """Return a moment if a request is new, or closely follows a new one, as a COMMIT does."""
-        fingerprint = zlib.crc32(request)
+        fingerprint, shape = zlib.crc32(link.request), link.shape
         self._repeats = self._repeats + 1 if fingerprint in self._fingerprints else 0
         if len(self._fingerprints) < FINGERPRINTS_MAX:
             self._fingerprints.add(fingerprint)
@@ -244,10 +185,17 @@ class Relay:
         if (is_startup and self._follows_delivery) or self._repeats > REPEATS_MAX:
             return None
         if shape.key and not is_startup:
-            waiting_count = sum(not link.responded.is_set() for link in self._links)
+            waiting_count = sum(not other.responded.is_set() for other in self._links)
             self.concurrent_requests = max(self.concurrent_requests, waiting_count)
         position = self._position = self._position + 1
-        variable = self.dependency.variable
+        self.cluster.relayed_count += 1
         return Moment(
-            At.DEPENDENCY, variable, position, position, shape=shape, is_startup=is_startup
+            At.DEPENDENCY,
+            self.dependency.variable,
+            position,
+            position,
+            shape=shape,
+            is_startup=is_startup,
+            is_http=link.http.is_between_requests,
+            database_error=link.database_error,
         )

@@ -14,6 +14,8 @@ import struct
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from tidings.testing.trouble.relays.addresses import MYSQL, POSTGRESQL
+
 SCANNED_BYTES_MAX = 16 * 1024
 
 TEXT_CHARS_MAX = 120
@@ -24,7 +26,7 @@ STATEMENTS_MAX = 1000
 _POSTGRES_CODES = (196608, 196610, 80877103, 80877104)
 """The first request's code: protocol 3.0 or 3.2, or a request for TLS or GSSAPI."""
 
-_MYSQL_QUERY, _MYSQL_PREPARE, _MYSQL_EXECUTE = 0x03, 0x16, 0x17
+MYSQL_QUERY, MYSQL_PREPARE, MYSQL_EXECUTE = 0x03, 0x16, 0x17
 
 _TLS_RECORD = re.compile(rb"[\x14-\x17]\x03[\x00-\x04]")
 _TLS_DATA = 0x17
@@ -65,6 +67,8 @@ class ShapeReader:
     """Finds the shapes of the requests on one connection."""
 
     def __init__(self) -> None:
+        self.protocol = ""
+        """`POSTGRESQL` or `MYSQL`, once the connection has shown that."""
         self._read = self._read_first
         self._statements: dict[bytes, str] = {}
 
@@ -78,17 +82,17 @@ class ShapeReader:
 
     def _read_first(self, chunk: bytes) -> RequestShape:
         if int.from_bytes(chunk[4:8]) in _POSTGRES_CODES:
-            self._read = self._read_postgres
+            self.protocol, self._read = POSTGRESQL, self._read_postgres
             return _NO_EFFECT
         if chunk[3:4] == b"\1" and int.from_bytes(chunk[:3], "little") <= len(chunk) - 4:
-            self._read = self._read_mysql
+            self.protocol, self._read = MYSQL, self._read_mysql
             return _NO_EFFECT
         self._read = _read_other
         return _read_other(chunk, may_be_login=True)
 
     def _read_postgres(self, chunk: bytes) -> RequestShape:
         statements = []
-        for kind, body in _postgres_messages(chunk[:SCANNED_BYTES_MAX]):
+        for kind, body in postgres_messages(chunk[:SCANNED_BYTES_MAX]):
             first, second, *_ = *body.split(b"\0", 2), b""
             if kind == b"Q":
                 statements.append(_sql_text(first))
@@ -102,12 +106,12 @@ class ShapeReader:
         if chunk[3:4] != b"\0" or len(chunk) < 5:  # Commands have the sequence number 0.
             return _NO_EFFECT
         command, body = chunk[4], chunk[5:SCANNED_BYTES_MAX].removeprefix(b"\0\1")
-        if command == _MYSQL_EXECUTE:
+        if command == MYSQL_EXECUTE:
             return _sql_shape(self._statements.get(chunk[5:9], "a prepared statement"))
-        if command not in (_MYSQL_QUERY, _MYSQL_PREPARE):
+        if command not in (MYSQL_QUERY, MYSQL_PREPARE):
             return _NO_EFFECT
         text = _sql_text(body, has_quoted_strings=True)
-        if command == _MYSQL_PREPARE:  # MySQL numbers a connection's statements from 1.
+        if command == MYSQL_PREPARE:  # MySQL numbers a connection's statements from 1.
             self._prepare(struct.pack("<I", len(self._statements) + 1), text)
             return _NO_EFFECT
         return _sql_shape(text)
@@ -117,7 +121,7 @@ class ShapeReader:
             self._statements[name] = text
 
 
-def _postgres_messages(chunk: bytes) -> Iterator[tuple[bytes, bytes]]:
+def postgres_messages(chunk: bytes) -> Iterator[tuple[bytes, bytes]]:
     """Yield the type and the body of each message. A startup message has the type 0."""
     position = 0
     while chunk[position : position + 1].isalpha():
@@ -141,11 +145,16 @@ def _sql_shape(text: str) -> RequestShape:
     return RequestShape(text, text if len(text) <= TEXT_CHARS_MAX else f"{text[:TEXT_CHARS_MAX]}…")
 
 
+def http_shape(method: str, path: str) -> RequestShape:
+    """Return the shape of an HTTP request."""
+    text = f"{method} {_PATH_VALUE.sub('?', path)}"
+    return RequestShape(text, text[:TEXT_CHARS_MAX])
+
+
 def _read_other(chunk: bytes, *, may_be_login: bool = False) -> RequestShape:
     chunk = chunk[:SCANNED_BYTES_MAX]
     if match := _HTTP.match(chunk):
-        text = f"{match[1].decode()} {_PATH_VALUE.sub('?', match[2].decode(errors='replace'))}"
-        return RequestShape(text, text[:TEXT_CHARS_MAX])
+        return http_shape(match[1].decode(), match[2].decode(errors="replace"))
     if match := _REDIS.match(chunk):
         command = match[1].decode().upper()
         key = f"{command} {(match[2] or b'').decode()}"
