@@ -22,6 +22,7 @@ from tidings.cli.promise_options import PromiseOptions, promise_options
 from tidings.cli.settings.values import FilePath, ParsedValue
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.system import extras
+from tidings.system.process import STOP_TIMEOUT_S
 from tidings.testing import broker
 from tidings.testing.environment import BROKER_VARIABLES, REGISTRY_VARIABLES
 from tidings.testing.trouble.injection.input_writer import Input
@@ -37,7 +38,6 @@ from tidings.testing.trouble.supervision.application import (
     Application,
 )
 from tidings.testing.trouble.supervision.commands import CommandRunner, Task
-from tidings.testing.trouble.supervision.process import STOP_TIMEOUT_S
 
 _EXIT_SIGNALS = [getattr(signal, name) for name in ("SIGTERM", "SIGHUP") if hasattr(signal, name)]
 
