@@ -6,11 +6,13 @@ from tidings.cli.output import counted
 from tidings.testing.trouble.history import What
 from tidings.testing.trouble.injection.injector import TroubleEvent
 from tidings.testing.trouble.injection.moments import At
-from tidings.testing.trouble.kinds.dependencies import CutDependency
-from tidings.testing.trouble.kinds.inputs import DuplicateInput
+from tidings.testing.trouble.kinds.dependencies import CutDependency, Deadlock, HungDependency
+from tidings.testing.trouble.kinds.inputs import DuplicateInput, MalformedInput
 from tidings.testing.trouble.kinds.produce import FailedDelivery, Outage
 from tidings.testing.trouble.kinds.rebalances import SecondMemberJoins
 from tidings.testing.trouble.kinds.restarts import KilledApplication, PausedInstance
+from tidings.testing.trouble.relays.addresses import MYSQL, POSTGRESQL
+from tidings.testing.trouble.runs.moment_classes import describe_step
 from tidings.testing.trouble.runs.search import Run
 from tidings.testing.trouble.runs.targeting import Pair, pairs_of
 from tidings.testing.trouble.supervision.commands import Task
@@ -70,12 +72,8 @@ def _describe_pairs(pairs: Sequence[Pair], events: Sequence[TroubleEvent]) -> It
 
 
 def _describe_pair(pair: Pair) -> str:
-    identity, text = pair.observed.identity, pair.observed.text
-    if identity.at is At.DEPENDENCY:
-        return f"{pair.kind.name} at a request to {identity.subject}" + f" ({text})" * bool(text)
-    if identity.subject in ("", pair.kind.name):
-        return pair.kind.name
-    return f"{pair.kind.name} at {identity.at.value} ({identity.subject})"
+    step = describe_step(pair.observed.identity, pair.observed.text)
+    return f"{pair.kind.name} at {step}" if step else pair.kind.name
 
 
 def _reasons(task: Task, baseline: Run[Result]) -> Iterator[tuple[str, str, str]]:
@@ -100,12 +98,25 @@ def _reasons(task: Task, baseline: Run[Result]) -> Iterator[tuple[str, str, str]
         yield FailedDelivery.name, "No write failed permanently", reason
     if application.dependencies:
         yield CutDependency.name, "No dependency failed", "no relay saw a request for a record"
+        if HungDependency.name in task.scope.excluded_kinds:
+            yield (
+                HungDependency.name,
+                "No deadlocks, server errors or hangs",
+                "--all-faults is not set",
+            )
+        is_database = any(
+            server.protocol in (POSTGRESQL, MYSQL) for server in application.dependencies
+        )
+        if is_database and Deadlock.name not in task.scope.excluded_kinds:
+            yield Deadlock.name, "No deadlocks", "no relay could read a write, as with TLS"
     elif task.listings or task.check:
         yield CutDependency.name, "No dependency failed", "there is no --relay"
     if any(event.what is What.FETCHED for event in result.history):
         yield SecondMemberJoins.name, "No rebalances", "no consumer group reads its input"
     if application.instance_count == 1:
         yield PausedInstance.name, "No zombies or moving partitions", "--instances is 1"
+    if application.inputs:
+        yield MalformedInput.name, "No malformed or null records", "--bad-records is not set"
     if application.inputs and task.promise is not None and task.promise.once:
         yield DuplicateInput.name, "No record was sent twice", "--duplicate-inputs is not set"
 

@@ -24,6 +24,7 @@ from tidings.testing.trouble.injection.instances import Instances
 from tidings.testing.trouble.injection.libraries import Libraries
 from tidings.testing.trouble.injection.moments import Moments
 from tidings.testing.trouble.injection.outages import Outages
+from tidings.testing.trouble.injection.redeliveries import Redeliveries
 from tidings.testing.trouble.injection.rejoins import Rejoins
 from tidings.testing.trouble.injection.scope import Scope
 from tidings.types import TopicPartition
@@ -73,6 +74,9 @@ class Cluster:
         self.relayed_count = 0
         """The number of moments at all relays."""
         self.commits = CommitActivity()
+        self.redeliveries = Redeliveries(self.commits)
+        self.announce: Callable[[str], None] | None = None
+        """Writes an event to the application's log."""
         self._pending_interruptions = 0
         self._delayed_requests = 0
         self.ports_with_exemptions: set[int] = set()
@@ -116,7 +120,9 @@ class Cluster:
             ):
                 yield group_id, subscriber, group
 
-    def add_second_member(self, group_id: str, *, sorts_first: bool) -> SecondMember:
+    def add_second_member(
+        self, group_id: str, *, sorts_first: bool, stays: bool = True
+    ) -> SecondMember:
         """Start a background task in which a second member joins a group and leaves it again."""
         subscriber = self.members.subscribers[group_id]
         member = SecondMember(self.broker, group_id, subscriber, sorts_first=sorts_first)
@@ -127,7 +133,9 @@ class Cluster:
             del self.second_members[group_id]
 
         # The visit outlives the request that starts it; `close` cancels it.
-        task = asyncio.get_running_loop().create_task(member.run(self._note_membership))
+        task = asyncio.get_running_loop().create_task(
+            member.run(self._note_membership, stays=stays)
+        )
         self._tasks.add(task)
         task.add_done_callback(finish)
         return member
@@ -172,6 +180,7 @@ class Cluster:
     def is_busy(self) -> bool:
         """Whether an event is still in progress. Any thread may read this."""
         is_waiting = bool(self._pending_interruptions or self._delayed_requests)
+        is_waiting |= self.redeliveries.is_holding_back
         return is_waiting or bool(self.second_members) or self.outages.is_in_progress
 
     def close(self) -> None:

@@ -38,6 +38,7 @@ MEMBERSHIP_MAX_S = 10.0
 HEARTBEAT_MAX_S = 3.5
 """The longest wait for the application's next heartbeat. Most clients send one every 3 s."""
 
+_BRIEF_MEMBERSHIP_S = 0.005
 _HEAD_START_S = 0.02
 _POLL_S = 0.05
 _SESSION_TIMEOUT_MS = 45_000
@@ -80,13 +81,16 @@ class SecondMember:
                 await self._noticed.wait()
                 await asyncio.sleep(_POLL_S)
 
-    async def run(self, note: Note) -> None:
-        """Join, stay and leave; return when the group has recovered."""
+    async def run(self, note: Note, *, stays: bool) -> None:
+        """Join, stay and leave; return when the group has recovered.
+
+        Unless it `stays`, the member is gone before the others rejoin, and takes no partition.
+        """
         is_classic = bool(self._subscriber.protocols)
         note(What.JOINED, self._group_id, self._member_id)
         with suppress(TidingsError):  # The broker is stopping, or its disk is full.
             with suppress(TimeoutError):
-                async with asyncio.timeout(MEMBERSHIP_MAX_S):
+                async with asyncio.timeout(MEMBERSHIP_MAX_S if stays else _BRIEF_MEMBERSHIP_S):
                     await (self._stay_in_classic_group() if is_classic else self._stay_in_group())
             if is_classic:
                 await self._coordinator.leave(self._group_id, [Claim(self._member_id)])

@@ -70,6 +70,8 @@ class Exchange:
         """Partitions that get an error instead of being served."""
         self.may_wait = True
         """Whether a fetch may wait for more records."""
+        self.is_one_batch = False
+        """Whether a fetch returns a single batch."""
         self.proceed: Step = self.execute
         """Applies the request's remaining events, then executes it; returns the response."""
         self._peer = peer
@@ -218,7 +220,7 @@ class Exchange:
             # Kafka may decline to create a session. Without one, each request names all partitions.
             max_wait = body.max_wait if self.may_wait else timedelta(0)
             body = replace(body, session_epoch=_NO_SESSION_EPOCH, max_wait=max_wait)
-            if cluster.moments.small_fetches and not self.is_exempt():
+            if self.is_one_batch or (cluster.moments.small_fetches and not self.is_exempt()):
                 bytes_max = _ONE_BATCH_BYTES
         pending = self._pending
         if body is not self.request.body:

@@ -56,6 +56,15 @@ def readable_end(state: State, body: Entity, partition: TopicPartition) -> Offse
     return state.end_offset(partition)
 
 
+def offsets_with_records(state: State, body: Entity) -> list[tuple[TopicPartition, Offset]]:
+    """Return the partitions of a request that have records to read, each with its fetch offset."""
+    return [
+        (partition, offset)
+        for partition, offset in fetch_offsets(state, body)
+        if offset < readable_end(state, body, partition)
+    ]
+
+
 async def wait_for_records(log: Log, body: Entity) -> bool:
     """Wait up to `WAIT_MAX_S` for records to read; return whether there are any."""
     offsets = dict(fetch_offsets(log.state, body))

@@ -35,7 +35,7 @@ from tidings.testing.trouble.injection.exchange import (
 from tidings.testing.trouble.injection.input_writer import Input
 from tidings.testing.trouble.injection.instances import Instances
 from tidings.testing.trouble.injection.messages import ClientRequest
-from tidings.testing.trouble.injection.moments import At, Moment, group_of
+from tidings.testing.trouble.injection.moments import LAYOUT_MOMENTS, At, Moment, group_of
 from tidings.testing.trouble.injection.outages import REGISTRY_REQUESTS
 from tidings.testing.trouble.injection.plan import BASELINE, Plan
 from tidings.testing.trouble.injection.rejoins import COMMIT_LATENCY_S
@@ -54,6 +54,7 @@ from tidings.testing.trouble.runs.moment_classes import (
     MomentClasses,
     ObservedClass,
     class_of,
+    describe_step,
 )
 from tidings.testing.trouble.runs.seeds import Opportunity, Profile, avoid
 from tidings.types import Offset, TopicPartition
@@ -98,6 +99,8 @@ class TroubleEvent(NamedTuple):
     """A remedy for the client behavior that was observed, if any."""
     pair: tuple[MomentClass, str, str] | None = None
     """The class of its moment, its kind and that kind's aspect."""
+    step: str = ""
+    """That class, in words; empty for a layout of the input."""
 
 
 class Setup(NamedTuple):
@@ -148,11 +151,14 @@ class _Run:
         kind, cluster = drawn.kind, self.cluster
         words = kind.describe(cluster, moment)
         logger.info("trouble: %s", words)
+        if (announce := cluster.announce) is not None and moment.at not in LAYOUT_MOMENTS:
+            announce(words)
         if len(self.events) < EVENTS_MAX:
             state = cluster.broker.log.state
             advice = self.consequences.watch(state, len(self.events), moment, kind.effect)
             pair = class_of(moment), kind.name, kind.aspect
-            self.events.append(TroubleEvent(drawn.name, kind.name, words, advice, pair))
+            step = describe_step(pair[0], moment.shape.text)
+            self.events.append(TroubleEvent(drawn.name, kind.name, words, advice, pair, step))
         if cluster.recorder is not None:
             has_records = moment.end > moment.offset
             cluster.recorder.note(
@@ -206,6 +212,9 @@ class _Run:
             await asyncio.sleep(COMMIT_LATENCY_S)
         if request.module == "join_group":
             await cluster.members.expire_abandoned(cluster.broker, request)
+        if request.module == "fetch" and not exchange.errors:
+            offsets = fetches.offsets_with_records(cluster.broker.log.state, request.body)
+            exchange.is_one_batch = bool(offsets) and await cluster.redeliveries.admit(offsets)
         state = cluster.broker.log.state
         for number, description, advice in self.consequences.observe(state, request):
             event = self.events[number]
@@ -388,13 +397,13 @@ class Trouble:
         """Add requests and trouble to a history."""
         self._inner, self._run.cluster.recorder = recorder.request_handler, recorder
 
-    def note_idle(self, topic: str) -> None:
-        """Apply any event that is scheduled for the first pause of a topic's consumer."""
+    def note_idle(self, topic: str, at: At = At.IDLE) -> None:
+        """Apply any event that is scheduled for a pause of a topic's consumer."""
         run = self._run
-        moment = Moment(At.IDLE, topic, 1, 1, partition=TopicPartition(topic, 0))
+        moment = Moment(at, topic, 1, 1, partition=TopicPartition(topic, 0))
         drawn = run.draw(moment)
         if drawn is not None:
-            assert isinstance(drawn.kind, SecondMemberJoinsIdleGroup), "the only kind for At.IDLE"
+            assert isinstance(drawn.kind, SecondMemberJoinsIdleGroup), "the only kinds for a pause"
             run.report(drawn, moment)
             drawn.kind.start(run.cluster, moment)
 

@@ -1,6 +1,6 @@
 """Writes an application's input, laid out as it could be in a real topic.
 
-Every layout has the same distinct committed records, and keeps those with the same key in order.
+Every layout has the same distinct valid records, and keeps those with the same key in order.
 Layouts differ in their partitions, offsets and times of arrival, and in what lies between records.
 """
 
@@ -25,13 +25,16 @@ from tidings.protocol.batches.walk import read_record
 from tidings.testing.trouble.injection.transaction_writer import TransactionWriter
 from tidings.testing.trouble.kinds import Kind
 from tidings.testing.trouble.kinds.inputs import (
+    BAD_RECORD_HEADER,
     AbortedInput,
     CompactedInput,
     DuplicateInput,
     EmptyBatches,
     IdleRestart,
     LateInput,
+    MalformedInput,
     MorePartitions,
+    NullInput,
     PacedInput,
     ReturningPartition,
     SingleRecords,
@@ -47,6 +50,11 @@ BATCHES_MAX = 100
 
 BATCH_BYTES_MAX = 256 * 1024
 """A batch ends with the record that reaches this size."""
+
+_BAD_VALUES: dict[type[Kind], tuple[bytes | None, ...]] = {
+    MalformedInput: (b'{"malformed": ', b"\xff\xfe malformed"),
+    NullInput: (None,),
+}
 
 _REMOVED = RecordFields(0, None, None, ())
 """Stands in for a record that compaction has removed."""
@@ -137,13 +145,33 @@ async def write_input(
         else:
             by_partition[number].append(_fields_of(record, now_ms))
     layout = list(filter(source.suits, layout))
+    bad_records = _bad_records(source, layout, now_ms)
     for number, records in by_partition.items():
+        for index, bad_record in enumerate(bad_records, 1):
+            # A good record follows each, so that an application that stops leaves work undone.
+            records.insert(index * len(records) // (len(bad_records) + 1), bad_record)
         partition = TopicPartition(source.topic, number)
         writer = _PartitionWriter(
             broker, partition, layout, triggers_known_bugs=triggers_known_bugs
         )
         await writer.write(list(_batches(records, 1 if SingleRecords in kinds else BATCH_RECORDS)))
     return pending
+
+
+def _bad_records(source: Input, layout: Sequence[Kind], now_ms: int) -> list[RecordFields]:
+    """Return the records that a layout adds to each partition.
+
+    They share no key or id with a good record, for which a null value would be a valid deletion.
+    """
+    values = [value for kind in layout for value in _BAD_VALUES.get(type(kind), ())]
+    if not values:
+        return []
+    first, *others = source.records
+    headers = [entry for entry in first.headers if all(entry in other.headers for other in others)]
+    key = BAD_RECORD_HEADER.encode() if source.has_keys else None
+    return [
+        RecordFields(now_ms, key, value, (*headers, (BAD_RECORD_HEADER, b""))) for value in values
+    ]
 
 
 def _fields_of(record: NewRecord, now_ms: int) -> RecordFields:

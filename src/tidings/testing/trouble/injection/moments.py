@@ -73,6 +73,9 @@ class At(Enum):
     """The commit of a transaction."""
 
 
+LAYOUT_MOMENTS = (At.INPUT, At.LAST_INPUT, At.ARRIVAL, At.FIRST_FETCH)
+"""The moments whose trouble is a condition of the whole run, rather than a fault at one point."""
+
 NO_PARTITION = TopicPartition("", 0)
 NO_REQUEST = ClientRequest("", 0, "", None)
 

@@ -55,6 +55,8 @@ INPUT_KINDS: tuple[Kind, ...] = (
     inputs.IdleRestart(),
     inputs.PacedInput(),
     inputs.SingleRecords(),
+    inputs.MalformedInput(),
+    inputs.NullInput(),
 )
 
 KINDS: tuple[Kind, ...] = (
@@ -79,6 +81,7 @@ KINDS: tuple[Kind, ...] = (
     leaders.NewLeaderForConsumer(At.FETCH, ErrorCode.unknown_leader_epoch),
     fetch.LateRecords(),
     fetch.SmallBatches(),
+    fetch.SplitRedelivery(),
     fetch.EvictedSession(),
     fetch.JustCompacted(),
     *(
@@ -93,6 +96,7 @@ KINDS: tuple[Kind, ...] = (
     ),
     rebalances.SecondMemberJoinsAmidRecords(),
     rebalances.SecondMemberJoinsIdleGroup(),
+    rebalances.EmptyRebalance(),
     rebalances.Eviction(),
     rebalances.LostCommit(),
     rebalances.EvictionAmidRecords(),

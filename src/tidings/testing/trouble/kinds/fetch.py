@@ -62,6 +62,22 @@ class SmallBatches(RequestKind):
         return await exchange.proceed()
 
 
+class SplitRedelivery(SmallBatches):
+    """Records that are delivered again arrive in other portions: see `redeliveries`."""
+
+    variant = aspect = "on redelivery"
+    is_drawn_last = True
+
+    def describe(self, cluster: Cluster, moment: Moment) -> str:
+        """See `Kind`."""
+        return "any redelivery began with a single record batch, and the others followed later"
+
+    async def apply(self, exchange: Exchange, moment: Moment) -> Buffers:
+        """See `RequestKind`."""
+        exchange.cluster.redeliveries.is_splitting = True
+        return await exchange.proceed()
+
+
 class EvictedSession(RequestKind):
     """The broker creates a fetch session and evicts it, so the next fetch is rejected.
 

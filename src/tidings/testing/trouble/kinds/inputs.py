@@ -6,6 +6,9 @@ from tidings.testing.trouble.cluster.model import Cluster
 from tidings.testing.trouble.injection.moments import At, Moment
 from tidings.testing.trouble.kinds.kind import Effect, Kind, KindRole
 
+BAD_RECORD_HEADER = "tidings-bad-record"
+"""Marks a malformed or null record that trouble has added to the input. It needs no output."""
+
 
 class _Layout(Kind):
     at = At.INPUT
@@ -58,6 +61,25 @@ class EmptyBatches(CompactedInput):
 
     name = "empty batches"
     description = "had the empty batches that compaction leaves"
+
+
+class MalformedInput(_Layout):
+    """Another producer has written records that no deserializer accepts, between the others."""
+
+    name = "malformed input"
+    role, combines = KindRole.ALONE, False
+    is_optional = True
+    description = "contained malformed records"
+
+
+class NullInput(MalformedInput):
+    """There are records without a value between the others, as Debezium writes after a delete."""
+
+    name = "null input"
+    description = "contained records with a null value"
+
+
+BAD_RECORD_KINDS = frozenset((MalformedInput.name, NullInput.name))
 
 
 class LateInput(_Layout):

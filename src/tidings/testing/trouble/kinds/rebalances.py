@@ -97,6 +97,26 @@ class SecondMemberJoinsIdleGroup(Kind):
         cluster.add_second_member(_group_to_join(cluster, moment), sorts_first=True)
 
 
+class EmptyRebalance(SecondMemberJoinsIdleGroup):
+    """A second member joins and crashes at once, so that the rebalance moves no partition.
+
+    A cooperative consumer then gets no revocation, and may act on what an earlier one has left.
+    """
+
+    at = At.RECOVERED
+    variant = aspect = "takes nothing"
+    is_drawn_last = True
+
+    def describe(self, cluster: Cluster, moment: Moment) -> str:
+        """See `Kind`."""
+        group_id = _group_to_join(cluster, moment)
+        return f"a second member joined the group {group_id}, and left before it got a partition"
+
+    def start(self, cluster: Cluster, moment: Moment) -> None:
+        """Add the second member to the group."""
+        cluster.add_second_member(_group_to_join(cluster, moment), sorts_first=False, stays=False)
+
+
 def _group_to_join(cluster: Cluster, moment: Moment) -> str:
     """Return a group that is at work at this moment, preferably the client's own; else empty."""
     candidates = []
@@ -112,6 +132,7 @@ def _group_to_join(cluster: Cluster, moment: Moment) -> str:
             At.COMMIT: group_id == moment.subject,
             At.FETCH: is_reader,
             At.IDLE: is_reader,
+            At.RECOVERED: is_reader,
         }
         if is_related.get(moment.at, True):
             clients = [member.client_id for member in group.members]

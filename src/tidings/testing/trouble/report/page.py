@@ -10,7 +10,7 @@ from tidings.testing.trouble.history.events import Event, What
 from tidings.testing.trouble.promises import Verdict, Violation
 from tidings.testing.trouble.report.packing import pack
 from tidings.testing.trouble.report.sentences import action_of, actor_of
-from tidings.testing.trouble.report.stories import story_of
+from tidings.testing.trouble.report.stories import narrowed, origin_of, story_of
 from tidings.web.document import document
 from tidings.web.markup import Markup, join, tag
 
@@ -51,10 +51,10 @@ def render_report(
 ) -> str:
     """Return a self-contained HTML page.
 
-    `summary` has the seed and the replay command, and `log` the application's last lines of output.
+    `summary` has the seed and the replay command, and `log` some of the application's output.
     """
     log_text = without_password("\n".join(log))
-    log_section = tag("section", tag("h2", "End of the log"), tag("pre", log_text, id="log"))
+    log_section = tag("section", tag("h2", "From the log"), tag("pre", log_text, id="log"))
     featured = _featured(verdicts)
     stories = {id(violation): story_of(violation, events) for violation in featured}
     packed, count = pack(events, [index for story in stories.values() for index in story])
@@ -156,16 +156,19 @@ def _promise(verdict: Verdict, events: Sequence[Event], stories: dict[int, list[
 def _story(
     violation: Violation, events: Sequence[Event], story: list[int], *, is_open: bool
 ) -> Markup:
+    shown = {index: events[index] for index in story}
+    if (origin := origin_of(violation, events)) is not None:
+        shown[origin] = narrowed(events[origin], violation.locations[0][2])
     steps = [
         tag(
             "li",
-            tag("time", f"{events[index].at:.3f} s"),
+            tag("time", f"{event.at:.3f} s"),
             " ",
-            tag("b", actor_of(events[index])),
-            f" {action_of(events[index])}",
+            tag("b", actor_of(event)),
+            f" {action_of(event)}",
             class_="proof" if index in violation.events else None,
         )
-        for index in story
+        for index, event in shown.items()
     ]
     return tag(
         "details",

@@ -1,13 +1,17 @@
 """Selects the events that explain a violation.
 
 A story consists of the events that prove the violation, the fetches and commits of the affected
-records, and the membership changes and trouble around them.
+records, and the membership changes and trouble around them. The story of a lost record begins with
+that record.
 """
 
 from collections.abc import Sequence
 
+import msgspec
+
 from tidings.testing.trouble.history.events import Event, What
 from tidings.testing.trouble.promises import Violation
+from tidings.testing.trouble.promises.verdict import Breach
 
 EVENTS_MAX = 24
 """The maximum number of events in a story. The events closest to the violation are kept."""
@@ -43,10 +47,34 @@ def story_of(violation: Violation, events: Sequence[Event]) -> list[int]:
         for index, event in enumerate(events)
         if event.what in _CONTEXT and begin_s <= event.at <= end_s and index not in related
     ]
-    middle = violation.events[len(violation.events) // 2]
+    origin = origin_of(violation, events)
+    # A record is written long before it is lost, which is around its last fetch or its commit.
+    middle = violation.events[len(violation.events) // 2] if origin is None else max(related)
     context.sort(key=lambda index: (events[index].what is not What.TROUBLE, abs(index - middle)))
     kept = sorted(related, key=lambda index: (index not in violation.events, abs(index - middle)))
-    return sorted((kept + context)[:EVENTS_MAX])
+    later = [index for index in kept + context if origin is None or index > origin]
+    return sorted(([] if origin is None else [origin]) + later[: EVENTS_MAX - (origin is not None)])
+
+
+def origin_of(violation: Violation, events: Sequence[Event]) -> int | None:
+    """Return the index of the event that wrote a record without outputs; else None."""
+    if violation.kind not in (Breach.LOST, Breach.UNPROCESSED):
+        return None
+    record = dict.fromkeys(violation.locations[:1])
+    return next(
+        (
+            index
+            for index, event in enumerate(events)
+            if event.what in (What.PRODUCED, What.APPEARED) and _contains_any(event, record)
+        ),
+        None,
+    )
+
+
+def narrowed(event: Event, offset: int) -> Event:
+    """Return the write of a batch as the write of its record at an offset."""
+    records = event.records[offset - event.first :][:1]
+    return msgspec.structs.replace(event, first=offset, last=offset, records=records)
 
 
 def _contains_any(event: Event, locations: dict[tuple[str, int, int], None]) -> bool:

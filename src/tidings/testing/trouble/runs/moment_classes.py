@@ -13,7 +13,7 @@ import zlib
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
-from tidings.testing.trouble.injection.moments import SUBJECTS_MAX, At, Moment
+from tidings.testing.trouble.injection.moments import LAYOUT_MOMENTS, SUBJECTS_MAX, At, Moment
 from tidings.testing.trouble.injection.plan import TARGET_NAME_CHARS
 from tidings.testing.trouble.injection.schedule import DrawnEvent, without_random_parts
 from tidings.testing.trouble.kinds import Kind
@@ -67,6 +67,13 @@ def class_of(moment: Moment) -> MomentClass:
     return MomentClass(
         moment.at, without_random_parts(subject), moment.shape.key, moment.is_startup
     )
+
+
+def describe_step(identity: MomentClass, text: str) -> str:
+    """Describe a class whose requests have this text; return nothing for a layout."""
+    if identity.at in (At.DEPENDENCY, At.REGISTRY):
+        return f"a request to {identity.subject}" + f" ({text})" * bool(text)
+    return "" if identity.at in LAYOUT_MOMENTS else f"{identity.at.value} ({identity.subject})"
 
 
 def foreseen_write(topic: str, kinds: Sequence[Kind]) -> ObservedClass:

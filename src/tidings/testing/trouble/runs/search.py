@@ -6,7 +6,7 @@ blamed, and a result is repeated before it is reported. Only runs that fail in t
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Generic, NamedTuple, TypeVar
 
 from tidings.testing.trouble.injection.injector import TroubleEvent
@@ -83,6 +83,30 @@ def plans_after(baseline: Run[T], count: int, *, is_targeted: bool = False) -> l
     if is_targeted:
         return plan_runs(baseline.classes, baseline.opportunities, count)
     return [Plan(seed) for seed in choose_seeds(baseline.opportunities, count)]
+
+
+def shrink_with_short_waits(
+    first: Run[T],
+    run: Callable[[Plan], Run[T]],
+    run_briefly: Callable[[Plan], Run[T]],
+    *,
+    has_timed_out: Callable[[Run[T]], bool],
+    now_s: Callable[[], float],
+) -> Finding[T]:
+    """Shrink a failure with `run_briefly`, which gives up on an idle application early.
+
+    Such a run mistakes a long backoff for a hang. So if the smallest run has timed out, `run` has
+    to confirm it, or else the failure is shrunk again with `run` alone.
+    """
+    finding = Search(run_briefly, now_s).shrink(first)
+    smallest, tally = finding.smallest, finding.tally
+    if smallest is first or not has_timed_out(smallest):
+        return finding
+    for _ in range(1 if tally.failures == tally.runs else REPEATS):
+        confirmation = run(smallest.plan)
+        if confirmation.fails_like(first):
+            return replace(finding, smallest=confirmation)
+    return Search(run, now_s).shrink(first)
 
 
 class Search(Generic[T]):

@@ -1,0 +1,90 @@
+"""Marks trouble in the application's log, and selects the lines around it.
+
+The end of a log shows only the shutdown, which the supervisor has caused.
+"""
+
+import mmap
+import re
+from pathlib import Path
+from typing import IO, NamedTuple
+
+LINE_BYTES_MAX = 800
+"""A longer line counts as several."""
+
+EVENTS_MAX = 4
+"""The most events whose surroundings are shown. The latest are chosen."""
+
+_MARK = b"--- tidings: "
+_TROUBLE_MARK = _MARK + b"trouble: "
+_END_MARK = _MARK + b"the run is over ---\n"
+
+_COLOR = re.compile(r"\x1b\[[0-9;]*m")
+
+
+class Excerpt(NamedTuple):
+    """Some lines of a log."""
+
+    lines: list[str]
+    is_around_trouble: bool = False
+    """Otherwise they are its last lines before the shutdown."""
+
+
+def mark_trouble(log: IO[bytes], words: str) -> None:
+    """Write an event to the log that the application writes too."""
+    log.write(b"%s%s ---\n" % (_TROUBLE_MARK, words.encode(errors="replace")))
+    log.flush()
+
+
+def mark_end(log: IO[bytes]) -> None:
+    """Write that whatever follows is the application's shutdown."""
+    log.write(_END_MARK)
+    log.flush()
+
+
+def read_excerpt(path: Path, line_count: int, *, includes_end: bool) -> Excerpt:
+    """Return about `line_count` lines. With `includes_end`, some of them are the last ones."""
+    if not path.stat().st_size:
+        return Excerpt([])
+    with path.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as log:
+        end = log.rfind(_END_MARK)
+        end = position = len(log) if end < 0 else end
+        events: list[int] = []
+        while len(events) < EVENTS_MAX and (position := log.rfind(_TROUBLE_MARK, 0, position)) >= 0:
+            events.insert(0, position)
+        includes_end |= not events
+        share = line_count // (len(events) + includes_end)
+        spans = [
+            (_before(log, position, share // 4), _after(log, position, share - share // 4, end))
+            for position in events
+        ]
+        if includes_end:
+            spans.append((_before(log, end, share), end))
+        excerpt = Excerpt(_lines(log, spans), bool(events))
+        if all(line == "…" or line.startswith(_MARK.decode()) for line in excerpt.lines):
+            # An application that buffers its output writes all of it during the shutdown.
+            rest = _lines(log, [(max(end, _before(log, len(log), line_count)), len(log))])
+            excerpt.lines.extend(rest if len(rest) > 1 else ())
+        return excerpt
+
+
+def _before(log: mmap.mmap, position: int, line_count: int) -> int:
+    for _ in range(line_count):
+        limit = max(0, position - LINE_BYTES_MAX)
+        position = max(limit, log.rfind(b"\n", limit, max(0, position - 1)) + 1)
+    return position
+
+
+def _after(log: mmap.mmap, position: int, line_count: int, end: int) -> int:
+    for _ in range(line_count):
+        limit = min(end, position + LINE_BYTES_MAX)
+        position = log.find(b"\n", position, limit) + 1 or limit
+    return position
+
+
+def _lines(log: mmap.mmap, spans: list[tuple[int, int]]) -> list[str]:
+    """Return the lines of spans that may overlap, with an ellipsis for each gap between them."""
+    pieces, position = [], min(spans)[0]
+    for start, end in sorted(spans):
+        pieces += ["…\n".encode()] * (start > position) + [log[max(start, position) : end]]
+        position = max(position, end)
+    return _COLOR.sub("", b"".join(pieces).decode(errors="replace")).splitlines()
