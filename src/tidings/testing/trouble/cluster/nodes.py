@@ -37,6 +37,10 @@ class ThreeNodes:
     def __init__(self) -> None:
         self._first_id = 0
         self._ports: Sequence[int] = ()
+        self.hosts: dict[int, str] = {}
+        """The host name to advertise to an instance in a container."""
+        self.outside_ports: set[int] = set()
+        """The ports of named listeners whose clients are not part of the application."""
         # The number of times that each leader or coordinator has moved.
         self._moves: dict[str | TopicPartition, int] = {}
 
@@ -50,6 +54,8 @@ class ThreeNodes:
 
     def instance_at(self, port: int) -> int:
         """Return the instance that connects to a port."""
+        if port in self.outside_ports:
+            return len(self._ports)
         return self._ports.index(port) // NODES if port in self._ports else 0
 
     @property
@@ -64,8 +70,9 @@ class ThreeNodes:
         ports = (
             [listener.port] * NODES if is_named else self.ports_of(self.instance_at(listener.port))
         )
+        host = "" if is_named else self.hosts.get(self.instance_at(listener.port))
         return [
-            KnownBroker(node_id, listener.host, port)
+            KnownBroker(node_id, host or listener.host, port)
             for node_id, port in zip(self.node_ids, ports, strict=True)
         ]
 

@@ -340,6 +340,12 @@ class Trouble:
         self._run = _Run(self._run.setup, self._disconnect_node)
         self._inner = REQUEST_HANDLER
 
+    def forget_data(self) -> None:
+        """Continue the run on an empty broker, after the application has reset it."""
+        run = self._run
+        run.cluster = Cluster(run.setup.scope, self._disconnect_node)
+        run.consequences = Consequences()
+
     def attach(self, broker: Broker, first: Listening) -> Sequence[Listening]:
         """Prepare a broker before clients connect; return its listeners, starting with `first`."""
         cluster = self._run.cluster

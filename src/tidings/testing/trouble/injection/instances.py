@@ -67,6 +67,10 @@ class Instances:
         """Let the first instance join its group without waiting for the others."""
         self._all_joining.set()
 
+    def expect_no_join(self, instance: int) -> None:
+        """Let the others join their groups without waiting for an instance."""
+        self._joining.add(instance)
+
     async def start_together(self, instance: int, request: ClientRequest) -> None:
         """Delay the first joins until all instances join, so that one does not do all the work.
 
