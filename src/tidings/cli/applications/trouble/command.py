@@ -4,15 +4,15 @@ import os
 import signal
 import sys
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
 import click
-from click.decorators import FC
 
 from tidings.cli.applications.command_options import TopicCounts, topic_option, variable_option
+from tidings.cli.applications.trouble.fault_options import FaultOptions, fault_options, repeatable
 from tidings.cli.applications.trouble.input_files import InputOptions, input_options
 from tidings.cli.applications.trouble.session import Session
 from tidings.cli.client_options import INTERRUPTED
@@ -27,10 +27,7 @@ from tidings.testing import broker
 from tidings.testing.environment import BROKER_VARIABLES, REGISTRY_VARIABLES
 from tidings.testing.trouble.injection.input_writer import Input
 from tidings.testing.trouble.injection.plan import Plan, read_plan
-from tidings.testing.trouble.injection.scope import OUTAGE_S, Scope
-from tidings.testing.trouble.kinds import excluded_kinds
-from tidings.testing.trouble.kinds.produce import FailedDelivery, Outage
-from tidings.testing.trouble.relays.relay import Dependency, read_dependency
+from tidings.testing.trouble.relays.addresses import Dependency, read_dependency
 from tidings.testing.trouble.runs.idle_detection import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S
 from tidings.testing.trouble.supervision.application import (
     INSTANCES_MAX,
@@ -55,10 +52,6 @@ class _Replayable(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         ctx.meta[_ARGUMENTS] = list(args)
         return super().parse_args(ctx, args)
-
-
-def _repeatable(name: str, metavar: str, text: str) -> Callable[[FC], FC]:
-    return click.option(name, multiple=True, metavar=metavar, help=f"{text} Can be repeated.")
 
 
 @click.command(
@@ -93,6 +86,11 @@ def _repeatable(name: str, metavar: str, text: str) -> Callable[[FC], FC]:
 @click.option(
     "--keep-going", is_flag=True, help="Continue after a failure, and group failures by cause."
 )
+@click.option(
+    "--no-shrink",
+    is_flag=True,
+    help="Report a failure with all of its events, without repeating it to find a minimal set.",
+)
 @click.option("--junit", type=FilePath(dir_okay=False), help="Write the results as JUnit XML.")
 @promise_options
 @click.option(
@@ -100,12 +98,12 @@ def _repeatable(name: str, metavar: str, text: str) -> Callable[[FC], FC]:
     is_flag=True,
     help="An output in any sink is enough, even if the baseline run writes each record to several.",
 )
-@_repeatable(
+@repeatable(
     "--sink-command",
     "COMMAND",
     "A sink outside Kafka: a shell command that prints the key of each output on a line.",
 )
-@_repeatable(
+@repeatable(
     "--source-command",
     "COMMAND",
     "A source outside Kafka, such as an outbox: a shell command that prints the key of each input "
@@ -117,7 +115,7 @@ def _repeatable(name: str, metavar: str, text: str) -> Callable[[FC], FC]:
     metavar="COMMAND",
     help="Run this shell command after each run. The run fails if the command does.",
 )
-@_repeatable(
+@repeatable(
     "--relay",
     "NAME=ADDRESS",
     "Route a dependency through trouble. ADDRESS is its port, HOST:PORT or URL; the variable NAME "
@@ -151,32 +149,7 @@ def _repeatable(name: str, metavar: str, text: str) -> Callable[[FC], FC]:
 @click.option(
     "--no-restart", is_flag=True, help="Never restart the command: a crash fails the run."
 )
-@_repeatable(
-    "--exempt-client",
-    "PATTERN",
-    "Exempt clients whose client.id matches this pattern, such as 'test-*'.",
-)
-@_repeatable("--exempt-topic", "PATTERN", "Exempt topics whose name matches this pattern.")
-@_repeatable("--exempt-group", "PATTERN", "Exempt consumer groups whose id matches this pattern.")
-@_repeatable("--exclude", "KIND", "Exclude this kind of trouble, such as lost-acknowledgement.")
-@_repeatable("--only", "KIND", "Inject only this kind of trouble.")
-@click.option(
-    "--known-bugs",
-    is_flag=True,
-    help="Also inject faults that trigger known bugs in librdkafka, KafkaJS and kafka-go.",
-)
-@click.option(
-    "--failed-deliveries",
-    is_flag=True,
-    help="Also fail writes with an error that clients do not retry. This is the default for a "
-    "service with several sinks or instances, a relay, or any shell command.",
-)
-@click.option(
-    "--outage",
-    type=SECONDS_ABOVE_ZERO,
-    help=f"Let a partition reject all writes for this long. Default: {OUTAGE_S:g}s with a promise, "
-    "otherwise no outages.",
-)
+@fault_options
 @topic_option
 @click.option(
     "--partitions",
@@ -199,6 +172,7 @@ def trouble(
     plan: Plan | None,
     jobs: int,
     keep_going: bool,
+    no_shrink: bool,
     junit: Path | None,
     port: int,
     **options: Any,  # noqa: ANN401 -- those of task_of
@@ -229,7 +203,7 @@ def trouble(
                 stack.enter_context(broker(port=port, partitions=options["partitions"] or 1))
                 for _ in range(1 if plan else jobs)
             ]
-            session = Session(CommandRunner(task, *brokers), replayed, junit)
+            session = Session(CommandRunner(task, *brokers), replayed, junit, shrinks=not no_shrink)
             status = session.replay(plan) if plan else session.explore(runs, keep_going=keep_going)
         sys.exit(status)
     except KeyboardInterrupt:
@@ -259,14 +233,7 @@ def task_of(
     idle_timeout: float | None,
     stop_timeout: float,
     no_restart: bool,
-    exempt_client: tuple[str, ...],
-    exempt_topic: tuple[str, ...],
-    exempt_group: tuple[str, ...],
-    exclude: tuple[str, ...],
-    only: tuple[str, ...],
-    known_bugs: bool,
-    failed_deliveries: bool,
-    outage: float | None,
+    faults: FaultOptions,
     topics: TopicCounts,
     partitions: int | None,
     variables: tuple[str, ...],
@@ -332,15 +299,12 @@ def task_of(
     )
     has_commands = sources or sinks or setup or check or input_command
     is_service = has_commands or relay or max(len(promised.sink), instances) > 1
-    if not (failed_deliveries or is_service or only):
-        # A plain command line must keep passing for an application that never checks its writes.
-        exclude += (FailedDelivery.name,)
-    excluded = excluded_kinds(exclude, only)
-    if outage is None:
-        # A test suite may rightly give up sooner than an outage ends.
-        is_requested = bool(only) and Outage.name not in excluded
-        outage = OUTAGE_S if promise or is_requested else 0.0
-    scope = Scope(exempt_client, exempt_topic, exempt_group, excluded, known_bugs, outage)
+    scope = faults.scope(
+        has_input=bool(files.input_paths),
+        has_promise=promise is not None,
+        is_service=bool(is_service),
+        is_short_form=is_short_form,
+    )
     folder = output or Path(tempfile.mkdtemp(prefix="tidings-trouble-"))
     folder.mkdir(parents=True, exist_ok=True)
     return Task(

@@ -18,11 +18,10 @@ from tidings.testing.trouble.injection.plan import BASELINE, Plan
 from tidings.testing.trouble.promises.judge import topics_with
 from tidings.testing.trouble.promises.order import UNSORTED_LISTING
 from tidings.testing.trouble.promises.uncommitted import NEVER_COMMITTED
-from tidings.testing.trouble.promises.verdict import Breach
 from tidings.testing.trouble.report import write_report
 from tidings.testing.trouble.runs.causes import Cause, group_by_cause
 from tidings.testing.trouble.runs.junit import Case, write_junit
-from tidings.testing.trouble.runs.search import Run, Search, plans_after
+from tidings.testing.trouble.runs.search import Finding, Run, plans_after, shrink_with_short_waits
 from tidings.testing.trouble.runs.summary import describe_finding, describe_kinds, describe_run
 from tidings.testing.trouble.supervision.commands import CommandRunner
 from tidings.testing.trouble.supervision.result import TESTED_NOTHING, End, Result
@@ -31,7 +30,9 @@ PASSED = 0
 FAILED = 1
 
 REPORT_LOG_LINES = 200
-"""How much of the end of the application's output a report has."""
+"""How much of the application's output a report has."""
+
+_TIMEOUTS = (End.IDLE, End.STALLED, End.NOT_RESTARTED)
 
 _NO_CLIENT = (
     f"No client has connected to the broker. Its address is in {BROKER_VARIABLES[0]} and other "
@@ -50,11 +51,19 @@ _POSITIONED = (
 class Session:
     """One invocation of the command. Its public methods return the exit status."""
 
-    def __init__(self, runner: CommandRunner, options: Sequence[str], junit: Path | None) -> None:
+    def __init__(
+        self,
+        runner: CommandRunner,
+        options: Sequence[str],
+        junit: Path | None,
+        *,
+        shrinks: bool = True,
+    ) -> None:
         """`options` are the command-line options that a replay needs besides the seed."""
         self._task = runner.task
         self._runner = runner
         self._junit = junit
+        self._shrinks = shrinks
         self._has_saved_failure = False
         self._options = options
         self._has_selected_kinds = any(o.startswith(("--only", "--exclude")) for o in options)
@@ -132,7 +141,7 @@ class Session:
         self._events += run.events
         if run.has_failed:
             details = f"{result.describe()}\nRepeat it with:\n  {self._replay_command(run.plan)}"
-        self._save(run.plan.seed, Case(f"seed {run.plan}", result.seconds, result.symptom, details))
+        self._save(run.plan.seed, Case(_case_name(run), result.seconds, result.symptom, details))
         if run.has_failed and run.plan.seed and not self._has_saved_failure:
             self._has_saved_failure = True
             self._report(run, describe_run(run, self._replay_command))
@@ -186,9 +195,11 @@ class Session:
                 first, "Nothing was tested." if is_untested else "It fails without trouble."
             )
             return FAILED
+        if not self._shrinks:
+            self._list_failures(failures)
+            return FAILED
         say_text("\nRepeating the failure with fewer events, to find a minimal set.")
-        self._runner.expects_loss = all(Breach.LOST in run.details.breaches for run in failures)
-        causes = group_by_cause(failures, self._run, Search(self._run, time.perf_counter).shrink)
+        causes = group_by_cause(failures, self._run, self._shrink)
         for number, cause in enumerate(causes, 1):
             run = cause.finding.smallest
             summary = describe_finding(cause.finding, self._replay_command, run.details.verdicts)
@@ -202,6 +213,29 @@ class Session:
         if len(failures) > 1:
             self._list_causes(failures, causes)
         return FAILED
+
+    def _shrink(self, failure: Run[Result]) -> Finding[Result]:
+        return shrink_with_short_waits(
+            failure,
+            self._run,
+            self._run_briefly,
+            has_timed_out=lambda run: run.details.end in _TIMEOUTS,
+            now_s=time.perf_counter,
+        )
+
+    def _run_briefly(self, plan: Plan) -> Run[Result]:
+        self._runner.has_short_waits = True
+        try:
+            return self._run(plan)
+        finally:
+            self._runner.has_short_waits = False
+
+    def _list_failures(self, failures: Sequence[Run[Result]]) -> None:
+        """List the failures after the first, which has been reported."""
+        if len(failures) > 1:
+            say_text(f"\n{len(failures)} of {counted(len(self._cases), 'run')} failed:")
+            for run in failures:
+                say(f"  seed {run.plan}: {run.details.symptom} after {_describe_faults(run)}")
 
     def _list_causes(
         self, failures: Sequence[Run[Result]], causes: Sequence[Cause[Result]]
@@ -225,7 +259,7 @@ class Session:
         outcome = f"The application {result.failure}."
         lines = (outcome, result.error, result.failed_check, *result.hints, explanation)
         page = self._task.folder / ("report.html" if number == 1 else f"report-{number}.html")
-        text, log = "\n".join(filter(None, lines)), result.log_tail(REPORT_LOG_LINES)
+        text, log = "\n".join(filter(None, lines)), result.log_excerpt(REPORT_LOG_LINES).lines
         write_report(page, result.history, result.verdicts, text, log)
         say(f"What happened: {page}")
 
@@ -254,6 +288,17 @@ class Session:
     def _replay_command(self, plan: Plan) -> str:
         arguments = [f"--seed={plan}", *self._options, "--", *self._task.application.command]
         return shlex.join(["tidings", "trouble", *arguments])
+
+
+def _describe_faults(run: Run[Result]) -> str:
+    """Name each fault of a run with its step; without any, the layouts of its input."""
+    faults = [f"{event.kind} at {event.step}" for event in run.events if event.step]
+    return ", ".join(dict.fromkeys(faults or [event.kind for event in run.events])) or "no trouble"
+
+
+def _case_name(run: Run[Result]) -> str:
+    # CI systems merge cases that have the same name.
+    return f"{_describe_faults(run)} [seed {run.plan.seed}]"
 
 
 def _title(cause: Cause[Result]) -> str:

@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial, reduce
 from itertools import count
+from math import inf
 from pathlib import Path
 from queue import SimpleQueue
 from typing import NamedTuple
@@ -30,7 +31,7 @@ from tidings.testing.trouble.kinds.inputs import (
 from tidings.testing.trouble.kinds.produce import FailedDelivery
 from tidings.testing.trouble.kinds.restarts import KilledApplication
 from tidings.testing.trouble.promises import Promise
-from tidings.testing.trouble.relays.relay import HOST
+from tidings.testing.trouble.relays.addresses import HOST
 from tidings.testing.trouble.runs.idle_detection import COMMIT_TIMEOUT_S
 from tidings.testing.trouble.runs.moment_classes import ObservedClass, foreseen_write
 from tidings.testing.trouble.runs.search import Run
@@ -90,8 +91,8 @@ class CommandRunner:
         self._is_first_run = True
         self.starts_at_end = False
         """Whether the application's groups need committed offsets to see their input."""
-        self.expects_loss = False
-        """Whether runs only repeat a known loss, so that they need not wait long for the record."""
+        self.has_short_waits = False
+        """Whether runs give up on an idle application early, as those that shrink a failure do."""
 
     def run(self, plan: Plan, cancelled: threading.Event | None = None) -> Run[Result]:
         """Run the command on an empty broker, with the trouble of a plan.
@@ -150,9 +151,9 @@ class CommandRunner:
         environment = {RUN_VARIABLE: str(number), FOLDER_VARIABLE: folder}
         if task.registry_variables:
             environment |= dict.fromkeys(task.registry_variables, broker.schema_registry_url)
-        application = application._replace(
-            environment=environment, work_timeout_s=COMMIT_TIMEOUT_S if self.expects_loss else None
-        )
+        application = application._replace(environment=environment)
+        if self.has_short_waits and (application.idle_timeout_s or inf) > COMMIT_TIMEOUT_S:
+            application = application._replace(idle_timeout_s=None, work_timeout_s=COMMIT_TIMEOUT_S)
         variables = application.shell_variables(broker.bootstrap_servers)
         self._set_up(broker, variables)
         if task.promise is not None:

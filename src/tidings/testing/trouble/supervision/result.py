@@ -1,7 +1,5 @@
 """The result of one supervised run."""
 
-import os
-import re
 from collections.abc import Sequence
 from enum import Enum
 from pathlib import Path
@@ -10,14 +8,12 @@ from typing import NamedTuple
 from tidings.testing.trouble.history import Event
 from tidings.testing.trouble.promises import Promise, Verdict
 from tidings.testing.trouble.promises.verdict import Breach
+from tidings.testing.trouble.report.log_excerpts import Excerpt, read_excerpt
 
-LOG_LINES_MAX = 20
-LINE_BYTES_MAX = 800
-"""How many lines of a failed run's output are printed, and their greatest average length."""
+LOG_LINES_MAX = 32
+"""How many lines of a failed run's output are printed."""
 
 TESTED_NOTHING = "tested nothing"
-
-_COLOR = re.compile(r"\x1b\[[0-9;]*m")
 
 
 class End(Enum):
@@ -123,16 +119,15 @@ class Result(NamedTuple):
             return ", ".join(breach.value for breach in self.breaches)
         return self.failure
 
-    def log_tail(self, line_count: int) -> list[str]:
-        """Return the last lines of the application's output."""
-        with self.output.open("rb") as file:
-            file.seek(max(0, file.seek(0, os.SEEK_END) - line_count * LINE_BYTES_MAX))
-            text = file.read().decode(errors="replace")
-        return _COLOR.sub("", text).splitlines()[-line_count:]
+    def log_excerpt(self, line_count: int) -> Excerpt:
+        """Return the application's output around the trouble, and before a crash or a limit."""
+        has_ended_itself = self.end in (End.EXITED, End.TIME_LIMIT, End.OUTPUT_LIMIT)
+        return read_excerpt(self.output, line_count, includes_end=has_ended_itself)
 
     def describe(self) -> str:
-        """Return the evidence: the end of the log, the verdicts, errors and hints."""
-        log = self.log_tail(LOG_LINES_MAX)
-        lines = [f"The end of {self.output}:", *(f"  {line}" for line in log)] if log else []
+        """Return the evidence: an excerpt of the log, the verdicts, errors and hints."""
+        log, is_around_trouble = self.log_excerpt(LOG_LINES_MAX)
+        heading = f"{'Around the trouble in' if is_around_trouble else 'The end of'} {self.output}:"
+        lines = [heading, *(f"  {line}" for line in log)] if log else []
         lines += [str(verdict) for verdict in self.verdicts if verdict.inputs]
         return "\n".join(filter(None, (*lines, self.error, self.failed_check, *self.hints)))

@@ -26,12 +26,14 @@ from tidings.testing.judging import judge_all
 from tidings.testing.trouble.cluster.model import Interruption
 from tidings.testing.trouble.history import Event, What
 from tidings.testing.trouble.history.listings import UnreadableListing
+from tidings.testing.trouble.injection.moments import At
 from tidings.testing.trouble.injection.plan import BASELINE
 from tidings.testing.trouble.promises import Promise, Verdict
 from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.promises.parallel_sinks import find_parallel_sinks
 from tidings.testing.trouble.promises.progress import Progress, progress_of
 from tidings.testing.trouble.relays.relay import Relay
+from tidings.testing.trouble.report.log_excerpts import mark_end, mark_trouble
 from tidings.testing.trouble.runs.idle_detection import (
     COMMIT_TIMEOUT_S,
     PAUSES_PER_TIMEOUT,
@@ -141,7 +143,7 @@ class Supervisor:
                 has_work=lambda: not self._has_committed_all(),
                 needs_all=bool(filled),
                 start_s=application.timing.start_s,
-                idle_timeout_s=application.idle_timeout_s,
+                idle_timeout_s=application.idle_timeout_s or application.work_timeout_s,
             )
         self._relays: list[Relay] = []
         self._input_command: InputCommand | None = None
@@ -205,6 +207,10 @@ class Supervisor:
         self._deployment = Deployment(application, thread, variables.__getitem__, output)
         stack.callback(self._deployment.kill_all)  # after a second Ctrl-C
         stack.callback(self._deployment.stop_all)
+        if self._promises:  # Of a test suite, the summary at the end matters most.
+            self._cluster.announce = partial(mark_trouble, output)
+            stack.callback(mark_end, output)
+            stack.callback(thread.call, partial(setattr, self._cluster, "announce", None))
         if application.is_restarted:
             self._cluster.interrupt = self._deployment.interrupt
             # Trouble must not interrupt the stop, after which nothing restarts the process.
@@ -345,7 +351,8 @@ class Supervisor:
         if self._learns_sinks:
             yield from self._await_parallel_sinks()
         recorder = self._thread.record()
-        deadline_s = recorder.now() + (self._application.idle_timeout_s or WORK_TIMEOUT_S)
+        timeout_s = self._application.idle_timeout_s or self._application.work_timeout_s
+        deadline_s = recorder.now() + (timeout_s or WORK_TIMEOUT_S)
         while self._thread.trouble.is_rejoin_overdue:
             yield None if recorder.now() < deadline_s else End.STALLED
         yield End.FINISHED
@@ -408,16 +415,21 @@ class Supervisor:
         yield from self._wait(PAUSE_QUIET_S, PAUSE_TIMEOUT_S)
         if self._watches_start and self._has_skipped_input():
             yield End.SKIPPED_INPUT
-        self._thread.call(lambda: self._thread.trouble.note_idle(self._awaited_topics[0]))
-        while self._cluster.is_busy:
-            yield None
+        yield from self._offer_pause(At.IDLE)
         if self._feeder.is_scaling:
             yield from self._scale_out_and_in()
+            yield from self._wait(PAUSE_QUIET_S, PAUSE_TIMEOUT_S)
+        yield from self._offer_pause(At.RECOVERED)
         if self._feeder.is_split_by_restart:
             yield from self._wait(COMMIT_TIMEOUT_S, None, until=self._has_committed_all)
             for number in list(self._deployment.instances):
                 self._deployment.interrupt(Interruption.KILL, number)
         self._feeder.finish()
+
+    def _offer_pause(self, at: At) -> Iterator[None]:
+        self._thread.call(lambda: self._thread.trouble.note_idle(self._awaited_topics[0], at))
+        while self._cluster.is_busy:
+            yield None
 
     def _scale_out_and_in(self) -> Iterator[End | None]:
         instances, readiness = self._cluster.instances, self._readiness
