@@ -140,6 +140,11 @@ class CommitOffsets(msgspec.Struct, frozen=True, array_like=True, tag=2, gc=Fals
     """Topic ids by name. Omitted topics default to `ANY_TOPIC`."""
     transaction: Annotated[InTransaction | None, Since(TRANSACTIONS_LEVEL)] = None
     """If set, the offsets stay pending until this transaction ends."""
+    retention_ms: int = 0
+    """The minimum time to keep the offsets, outside a transaction.
+
+    Below format level 10 all nodes ignore it, so the commit itself needs no level.
+    """
 
 
 class MarkPagesDurable(msgspec.Struct, frozen=True, array_like=True, tag=3, gc=False):

@@ -33,6 +33,8 @@ class Committed(msgspec.Struct, frozen=True, array_like=True):
     """An arbitrary string from the client."""
     committed_ms: int
     """The publisher's wall-clock time, in Unix milliseconds."""
+    retention_ms: int = 0
+    """The offset does not expire until this long after its commit."""
 
 
 class Group(msgspec.Struct, frozen=True, array_like=True):
@@ -80,7 +82,7 @@ class Groups:
             group = replace(group, committed=dict(group.committed), pending=pending)
         return group
 
-    def commit(self, operation: CommitOffsets, now_ms: int) -> Done | Refused:
+    def commit(self, operation: CommitOffsets, now_ms: int, retention_ms: int) -> Done | Refused:
         """Set a group's committed offsets. The partitions must exist."""
         if self.is_outdated(operation):
             return Refused(Reason.FENCED)
@@ -96,7 +98,8 @@ class Groups:
             before = committed.get(partition)
             if before is not None and offset < before.offset and not operation.may_move_back:
                 continue
-            after = committed[partition] = Committed(offset, leader_epoch, metadata, now_ms)
+            after = Committed(offset, leader_epoch, metadata, now_ms, retention_ms)
+            committed[partition] = after
             for offsets in group.pending.values():
                 if partition in offsets:
                     offsets[partition] = None

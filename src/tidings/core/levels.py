@@ -50,7 +50,10 @@ VERIFIED_LEVEL = 9
 Idle producers expire by an operation, instead of after a fixed time.
 """
 
-NEWEST_LEVEL = VERIFIED_LEVEL
+RETAINED_LEVEL = 10
+"""A committed offset keeps the retention time that its client asked for."""
+
+NEWEST_LEVEL = RETAINED_LEVEL
 """The highest level that this version of Tidings supports."""
 
 

@@ -62,6 +62,7 @@ TOPIC_PARTITIONS_MAX = 10_000
 
 TOPIC_ID_BYTES = 16
 
+RETENTION_MS_MAX = 2**63 - 1
 LEADER_EPOCH_MAX = 2**31 - 1
 
 GROUP_VERSION_MAX = 2**63 - 1
@@ -187,6 +188,8 @@ def _is_commit_within_limits(commit: CommitOffsets) -> bool:
     for epoch, _ in commit.details:
         if not -1 <= epoch <= LEADER_EPOCH_MAX:
             return False
+    if not 0 <= commit.retention_ms <= RETENTION_MS_MAX:
+        return False
     return _is_version(commit.version) and len(commit.details) in (0, len(commit.offsets))
 
 

@@ -78,6 +78,7 @@ from tidings.core.levels import (
     AMENDED_LEVEL,
     EXACT_LEVEL,
     FENCED_LEVEL,
+    RETAINED_LEVEL,
     SHARED_LEVEL,
     STRICT_LEVEL,
     VERIFIED_LEVEL,
@@ -192,7 +193,8 @@ class State(Contents):
                     return UNKNOWN
                 if operation.transaction is not None:
                     return commit_in_transaction(self, operation, operation.transaction, now_ms)
-                return self.group_table.commit(operation, now_ms)
+                retention_ms = operation.retention_ms if self.level >= RETAINED_LEVEL else 0
+                return self.group_table.commit(operation, now_ms, retention_ms)
             case (
                 AddToTransaction()
                 | EndTransaction()

@@ -2,13 +2,19 @@
 
 import asyncio
 import random
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Any
 
 import pytest
 
 from tests.kafka.handlers.test_transactions import TransactionalProducer
+from tests.support.kafka.broker_in_memory import call
 from tests.support.kafka.groups_log import Committed, GroupsLog, StoredGroup
 from tests.support.kafka.single_broker import single_broker
 from tests.support.kafka.slow_stores import GatedOrder
+from tests.support.virtual_time import on_virtual_time
+from tidings.core.levels import RETAINED_LEVEL
 from tidings.core.membership.document import (
     GroupDocument,
     MemberDocument,
@@ -17,8 +23,10 @@ from tidings.core.membership.document import (
 )
 from tidings.core.membership.messages import Claim
 from tidings.errors import Unavailable
+from tidings.kafka.broker import Broker
 from tidings.kafka.groups.group_coordinator import GroupCoordinator
 from tidings.kafka.groups.offset_retention import CHECK_INTERVAL_S, OffsetRetention
+from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.clock import EPOCH_MS, SimClock
 from tidings.testing.loop import run
 from tidings.types import Offset, TopicPartition
@@ -81,6 +89,55 @@ def test_offsets_expire_within_twice_a_short_retention_period() -> None:
             running.cancel()
 
     run(main())
+
+
+@asynccontextmanager
+async def running_broker(**options: Any) -> AsyncIterator[Broker]:
+    async with single_broker(**options) as broker, asyncio.TaskGroup() as tasks:
+        running = tasks.create_task(broker.run())
+        yield broker
+        running.cancel()
+
+
+def commit_request(offset: int, retention_ms: int, partition: int = 0) -> dict[str, object]:
+    partitions = [{"partition_index": partition, "committed_offset": offset}]
+    topics = [{"name": "t", "partitions": partitions}]
+    return {"group_id": "g", "retention_time": retention_ms, "topics": topics}
+
+
+@pytest.mark.parametrize("version", [2, 3, 4])
+@pytest.mark.parametrize(
+    ("requested_ms", "kept_minutes"),
+    [([-1], 2), ([0], 2), ([1], 2), ([600_000], 10), ([600_000, -1], 2), ([2**63 - 1], 20)],
+)
+@on_virtual_time
+async def test_offset_is_kept_for_the_longer_of_both_retention_times(
+    version: int, requested_ms: list[int], kept_minutes: int
+) -> None:
+    stores = {"order": MemoryOrderStore(), "blobs": MemoryBlobStore()}
+    async with running_broker(**stores) as broker:
+        await broker.log.create_topic("t", 2)
+        await call(broker, "offset_commit", version, **commit_request(1, -1, partition=1))
+        for retention_ms in requested_ms:
+            await call(broker, "offset_commit", version, **commit_request(7, retention_ms))
+    async with running_broker(**stores, seed="restarted", offsets_retention_minutes=2) as broker:
+        await asyncio.sleep(60 * kept_minutes - 10)
+        assert broker.log.state.committed_offset("g", A) == 7
+        await asyncio.sleep(140)
+        assert broker.log.state.committed_offset("g", A) == (7 if kept_minutes == 20 else None)
+        assert broker.log.state.committed_offset("g", B) is None
+
+
+@pytest.mark.parametrize(("level", "stored_ms"), [(RETAINED_LEVEL - 1, 0), (RETAINED_LEVEL, 5000)])
+@on_virtual_time
+async def test_commit_with_a_retention_time_succeeds_beside_older_brokers(
+    level: int, stored_ms: int
+) -> None:
+    async with running_broker(known_level=lambda: level) as broker:
+        await broker.log.create_topic("t")
+        await call(broker, "offset_commit", 2, **commit_request(7, 5000))
+        commit = broker.log.state.groups["g"].committed[A]
+        assert (commit.offset, commit.retention_ms) == (7, stored_ms)
 
 
 def test_many_groups_expire_in_the_time_of_a_few_writes() -> None:

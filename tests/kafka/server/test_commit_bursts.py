@@ -111,6 +111,20 @@ async def test_pipelined_commits_share_round_trips_and_the_last_wins(has_rivals)
 
 
 @on_virtual_time
+async def test_pipelined_commits_keep_their_own_retention_times():
+    def with_retention(index, retention_ms):
+        topics = [{"name": "a", "partitions": [{"partition_index": index, "committed_offset": 1}]}]
+        values = {"group_id": "g", "retention_time": retention_ms, "topics": topics}
+        return request_frame("offset_commit", 2, values)
+
+    async with connected_clients() as clients:
+        clients.send(with_retention(0, 1), with_retention(0, 5000), with_retention(1, 7000))
+        await asyncio.sleep(0.5)
+        committed = clients.broker.log.state.groups["g"].committed
+        assert [committed[name].retention_ms for name in sorted(committed)] == [5000, 7000]
+
+
+@on_virtual_time
 async def test_commit_decoded_on_a_thread_is_not_overtaken():
     async with connected_clients() as clients:
         run = clients.broker.workers.run

@@ -20,6 +20,7 @@ class Committed:
     leader_epoch: int
     metadata: str
     committed_ms: int = 0
+    retention_ms: int = 0
 
 
 @dataclass
@@ -90,8 +91,9 @@ class GroupsLog(ConfiguredLog):
         transaction: None = None,
         topic_ids: Mapping[str, bytes] | None = None,
         first_document: bytes | None = None,
+        retention_ms: int = 0,
     ) -> None:
-        del topic_ids
+        del topic_ids, retention_ms
         assert transaction is None, "transactions are tested on a real log"
         assert may_move_back, "a Kafka client may commit any offset"
         self._check(group, version)

@@ -34,6 +34,7 @@ class GroupCalls(Calls):
         transaction: InTransaction | None = None,
         topic_ids: Mapping[str, bytes] | None = None,
         first_document: bytes | None = None,
+        retention_ms: int = 0,
     ) -> None:
         """Commit a group's offsets. Each offset is the next one to read in its partition.
 
@@ -41,6 +42,7 @@ class GroupCalls(Calls):
         holds the leader epoch and the metadata that a client sent with an offset. With a
         `transaction`, the offsets take effect when the transaction commits. `topic_ids` maps topic
         names to ids. `first_document` is saved with the offsets, unless the group has a document.
+        `retention_ms` is stored with them from format level 10 on.
 
         Raises:
             UnknownProducer, ProducerFenced, NoTransaction: The transaction is not open.
@@ -55,7 +57,14 @@ class GroupCalls(Calls):
                 transaction = replace(transaction, joins=True)
         in_order = [details.get(name, NO_DETAIL) for name in offsets] if details else []
         commit = CommitOffsets(
-            group, list(offsets.items()), may_move_back, in_order, version, topic_ids, transaction
+            group,
+            list(offsets.items()),
+            may_move_back,
+            in_order,
+            version,
+            topic_ids,
+            transaction,
+            retention_ms,
         )
         if first_document is None:
             await self._do(commit, Done)

@@ -257,11 +257,13 @@ class GroupCoordinator:
         details: Details,
         *,
         transaction: InTransaction | None = None,
+        retention_ms: int = 0,
     ) -> GroupError:
         """Commit offsets, which may move backwards, if the generation is current.
 
         Transactional offsets take effect when the transaction commits. Others take effect
-        atomically if they fit one journal entry (about 10,000 do), and otherwise in parts.
+        atomically if they fit one journal entry (about 10,000 do), and otherwise in parts. They
+        are kept for at least `retention_ms`.
 
         Raises:
             UnknownProducer, ProducerFenced, NoTransaction: The transaction is not open.
@@ -284,6 +286,7 @@ class GroupCoordinator:
                 details,
                 topic_ids=topic_ids if is_whole else {n.topic: topic_ids[n.topic] for n in names},
                 transaction=transaction,
+                retention_ms=retention_ms,
             )
             if refusal is not GroupError.NONE:
                 return refusal
@@ -305,6 +308,7 @@ class GroupCoordinator:
         *,
         topic_ids: Mapping[str, bytes],
         transaction: InTransaction | None,
+        retention_ms: int,
     ) -> GroupError:
         """Commit offsets that fit in one journal entry."""
         while True:
@@ -323,6 +327,7 @@ class GroupCoordinator:
                 version=version,
                 transaction=transaction,
                 topic_ids=topic_ids,
+                retention_ms=retention_ms,
             )
             try:
                 if self._groups.is_new_and_uncontested(group_id):

@@ -30,6 +30,10 @@ class Committed(Protocol):
     def committed_ms(self) -> int:
         """The wall-clock time of the commit."""
 
+    @property
+    def retention_ms(self) -> int:
+        """The retention time that the client asked for, or 0."""
+
 
 class StoredGroup(Protocol):
     """A group in the folded state."""
@@ -110,6 +114,7 @@ class GroupLog(Protocol):
         transaction: InTransaction | None = ...,
         topic_ids: Mapping[str, bytes] | None = ...,
         first_document: bytes | None = ...,
+        retention_ms: int = ...,
     ) -> None:
         """Commit offsets, provided that the group's document is still at `version`."""
 

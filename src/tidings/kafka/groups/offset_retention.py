@@ -2,7 +2,7 @@
 
 This implements Kafka's `offsets.retention.minutes`. The period starts when the last member leaves
 (KIP-211), so a group on an idle topic keeps its offsets. For groups that never had members, it
-starts at the commit.
+starts at the commit. An offset stays longer if its commit asked for that.
 """
 
 import asyncio
@@ -57,25 +57,27 @@ class OffsetRetention:
                     tasks.create_task(self._expire_group(group_id))
 
     async def _expire_group(self, group_id: str) -> None:
-        before_ms = self._clock.now_ms() - self._retention_ms
+        find = partial(find_expired, now_ms=self._clock.now_ms(), retention_ms=self._retention_ms)
         try:
             description = await self._coordinator.describe(group_id)
             if description is not None and description.state is GroupState.EMPTY:
-                await self._coordinator.expire(group_id, partial(find_expired, before_ms=before_ms))
+                await self._coordinator.expire(group_id, find)
         except TidingsError as error:
             logger.warning("cannot delete the expired offsets of group %s yet: %s", group_id, error)
 
 
-def find_expired(stored: StoredGroup, before_ms: int) -> Expired | None:
+def find_expired(stored: StoredGroup, now_ms: int, retention_ms: int) -> Expired | None:
     """Return the expired parts of an empty group, or None."""
     if stored.document and isinstance(decode_group(stored.document), ShareGroupDocument):
         # A share group keeps its offsets.
         return None
-    if stored.pending or empty_since_ms(stored) > before_ms:
+    if stored.pending or empty_since_ms(stored) > now_ms - retention_ms:
         # An open transaction may commit more offsets, or the group was active recently.
         return None
     expired = [
-        name for name, commit in stored.committed.items() if commit.committed_ms <= before_ms
+        name
+        for name, commit in stored.committed.items()
+        if commit.committed_ms + max(retention_ms, commit.retention_ms) <= now_ms
     ]
     if len(expired) == len(stored.committed):
         return Expired(is_whole_group=True)

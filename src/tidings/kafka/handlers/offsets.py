@@ -6,6 +6,7 @@ offset in an open transaction is not stable yet.
 
 OffsetCommit
     v1   the commit timestamp is ignored; v0 stored offsets in ZooKeeper
+    v2   up to v4, a retention time, which is honored if it is longer than the broker's
     v6   the leader epoch of the last record read
     v7   static members (KIP-345)
     v9   a missing group is GROUP_ID_NOT_FOUND; before, ILLEGAL_GENERATION. Members of consumer
@@ -23,6 +24,7 @@ OffsetFetch
 
 import uuid
 from collections.abc import Collection, Hashable, Iterator, Mapping, Sequence
+from datetime import timedelta
 from itertools import groupby
 from operator import attrgetter
 from typing import Any
@@ -60,6 +62,8 @@ BURST_VERSION_MAX = 10
 
 NO_OFFSET = {"committed_offset": -1, "committed_leader_epoch": -1, "metadata": ""}
 """The response fields for a partition without a committed offset."""
+
+_MILLISECOND = timedelta(milliseconds=1)
 
 _BEFORE_EPOCHS = {
     ErrorCode.group_id_not_found: ErrorCode.illegal_generation,
@@ -128,11 +132,13 @@ def _may_merge(broker: Broker, context: Context, requests: Collection[Entity]) -
 
 
 def _member_of(request: Entity) -> Hashable:
+    """Return the fields that commits must share to be merged into one operation."""
     return (
         request.group_id,
         request.member_id,
         getattr(request, "group_instance_id", None),
         request.generation_id_or_member_epoch,
+        getattr(request, "retention_time", None),
     )
 
 
@@ -241,6 +247,7 @@ async def _commit_in_order(
 async def _commit(broker: Broker, request: Entity, commit: OffsetsToCommit) -> ErrorCode:
     if not commit.offsets:
         return ErrorCode.none
+    retention: timedelta | None = getattr(request, "retention_time", None)
     try:
         refusal = await broker.coordinator.commit(
             request.group_id,
@@ -248,6 +255,7 @@ async def _commit(broker: Broker, request: Entity, commit: OffsetsToCommit) -> E
             request.generation_id_or_member_epoch,
             commit.offsets,
             commit.details,
+            retention_ms=max(retention // _MILLISECOND, 0) if retention else 0,
         )
     except TidingsError as error:
         return code_of_failure(error)
