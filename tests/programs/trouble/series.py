@@ -22,6 +22,7 @@ from typing import NamedTuple
 from tests import ROOT
 from tests.support.servers.dependencies import Missing
 from tidings.cli.applications.trouble.command import task_of, trouble
+from tidings.cli.applications.trouble.fault_options import FaultOptions
 from tidings.cli.applications.trouble.input_files import InputOptions
 from tidings.cli.promise_options import PromiseOptions
 from tidings.testing.real_broker import RunningBroker
@@ -100,9 +101,10 @@ def task_of_arguments(arguments: list[str]) -> Task:
     values = trouble.make_context("trouble", arguments).params
     promised = PromiseOptions(*map(values.pop, PromiseOptions._fields))
     files = InputOptions(*map(values.pop, InputOptions._fields))
-    for name in ("runs", "plan", "jobs", "keep_going", "junit", "port"):
+    faults = FaultOptions(*map(values.pop, FaultOptions._fields))
+    for name in ("runs", "plan", "jobs", "keep_going", "no_shrink", "junit", "port"):
         del values[name]
-    return task_of(promised=promised, files=files, **values)
+    return task_of(promised=promised, files=files, faults=faults, **values)
 
 
 def runner_of(task: Task, kafka: RunningBroker) -> Runner:

@@ -10,7 +10,14 @@ from tidings.testing.trouble.injection.injector import TroubleEvent
 from tidings.testing.trouble.injection.plan import Plan
 from tidings.testing.trouble.promises import Verdict
 from tidings.testing.trouble.promises.verdict import Breach
-from tidings.testing.trouble.runs.search import SHRINK_TIME_S, Finding, Run, Search, Tally
+from tidings.testing.trouble.runs.search import (
+    SHRINK_TIME_S,
+    Finding,
+    Run,
+    Search,
+    Tally,
+    shrink_with_short_waits,
+)
 from tidings.testing.trouble.runs.summary import describe_finding
 
 NAMES = [f"000{digit}" for digit in range(8)]
@@ -96,3 +103,25 @@ def test_failure_that_needs_only_an_outage_says_so(kinds: list[str], is_said: bo
     run = Run(Plan(1), True, [TroubleEvent("0000", kind, "") for kind in kinds], None)
     text = describe_finding(Finding(run, run, Tally(4, 4), Tally(0, 1)), str)
     assert ("It needs only an outage. Giving up is correct" in text) == is_said
+
+
+@pytest.mark.parametrize(
+    ("backoffs", "full_run_count"), [({"0005"}, range(2, 100)), (set(), range(1, 2))]
+)
+def test_hang_is_shrunk_with_short_waits_and_confirmed_with_the_full_one(
+    backoffs: set[str], full_run_count: range
+) -> None:
+    waits = []
+
+    def run(plan: Plan, wait: str = "full") -> Run[str]:
+        names = [name for name in ("0005", "0006", "0007") if plan.allows(name)]
+        waits.append(wait)
+        has_failed = "0007" in names or (wait == "short" and bool(backoffs & set(names)))
+        return Run(plan, has_failed, [TroubleEvent(name, "kind", "") for name in names], wait)
+
+    first = run(Plan(1), "first")
+    finding = shrink_with_short_waits(
+        first, run, lambda plan: run(plan, "short"), has_timed_out=lambda _: True, now_s=float
+    )
+    assert (finding.smallest.names, finding.smallest.details) == (["0007"], "full")
+    assert waits.count("full") in full_run_count

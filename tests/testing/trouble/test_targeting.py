@@ -10,11 +10,14 @@ from tidings.testing.trouble.injection.moments import At, Moment
 from tidings.testing.trouble.injection.plan import Plan, read_plan
 from tidings.testing.trouble.injection.schedule import Schedule
 from tidings.testing.trouble.kinds import INPUT_KINDS, KINDS, Kind
+from tidings.testing.trouble.kinds.dependencies import FailedRequest
+from tidings.testing.trouble.kinds.inputs import MorePartitions
 from tidings.testing.trouble.kinds.kind import KindRole
 from tidings.testing.trouble.relays.request_shapes import RequestShape
 from tidings.testing.trouble.runs.moment_classes import MomentClasses, class_of, foreseen_write
-from tidings.testing.trouble.runs.seeds import Profile, choose_seeds
-from tidings.testing.trouble.runs.targeting import STARTUP_CLASSES_MAX, pairs_of, plan_runs
+from tidings.testing.trouble.runs.pairs import STARTUP_CLASSES_MAX, pairs_of
+from tidings.testing.trouble.runs.seeds import Profile, avoid, choose_seeds
+from tidings.testing.trouble.runs.targeting import RUNS_PER_SEQUENCE, plan_runs
 
 RECORD_COUNT = 12
 
@@ -35,8 +38,22 @@ def moments(migration_count: int = 0, steps: Sequence[str] = ("select", "insert"
     return layouts + result
 
 
+def consumer_moments() -> list[Moment]:
+    """Return the moments of a consumer that makes one request and one commit for each record."""
+    result = [Moment(kind.at, kind.name, 1, 1) for kind in INPUT_KINDS]
+    result += [Moment(At.FIRST_FETCH, "", 1, 1), Moment(At.FETCH, "orders", 1, RECORD_COUNT)]
+    for n in range(1, RECORD_COUNT + 1):
+        result.append(Moment(At.DEPENDENCY, "DB", n, n, shape=RequestShape("insert")))
+        result.append(Moment(At.COMMIT, "billing", n, n))
+    return [*result, Moment(At.IDLE, "orders", 1, 1), Moment(At.RECOVERED, "orders", 1, 1)]
+
+
 def fitting(moment: Moment):
-    return lambda kind: kind not in INPUT_KINDS or kind.name == moment.subject
+    def fits(kind: Kind) -> bool:
+        is_other_layout = kind in INPUT_KINDS and kind.name != moment.subject
+        return not is_other_layout and not kind.is_optional and kind.name != "rejected request"
+
+    return fits
 
 
 def baseline(run: Sequence[Moment]):
@@ -69,7 +86,9 @@ def test_19_runs_try_each_fault_once_at_each_step_of_the_work(migration_count: i
     counts = keys_of(plans, run)
     work = [pair.key for pair in pairs_of(*baseline(moments())) if pair.kind not in INPUT_KINDS]
     assert len(work) > 25
-    assert {counts[key] for key in work} == {1}
+    assert all(counts[key] for key in work)
+    first_round = keys_of(plans[: 19 - 19 // RUNS_PER_SEQUENCE], run)
+    assert max(first_round[key] for key in work) == 1
     assert len({key[0] for key in counts if key[0].is_startup}) <= STARTUP_CLASSES_MAX
 
 
@@ -86,7 +105,7 @@ def test_plan_hits_the_same_steps_after_a_longer_start() -> None:
 
 def test_events_that_repeat_records_never_follow_one_that_may_lose_a_record() -> None:
     run, mixed_count = moments(), 0
-    for plan in plan_runs(*baseline(run), 12):
+    for plan in plan_runs(*baseline(run), 12)[: 12 - 12 // RUNS_PER_SEQUENCE]:
         kinds = [kind for _, kind in events_of(plan, run) if kind.name != "more partitions"]
         roles = [kind.role for kind in kinds if kind.role is not KindRole.MINOR]
         assert roles == sorted(roles, key=lambda role: role.value)
@@ -98,7 +117,7 @@ def test_events_that_repeat_records_never_follow_one_that_may_lose_a_record() ->
 def test_spare_runs_alternate_between_random_seeds_and_new_positions() -> None:
     plans = plan_runs(*baseline(moments(steps=["insert"])), 60)
     assert len({plan.seed for plan in plans}) == 60
-    assert {plan.only is None for plan in plans[-2:]} == {True, False}
+    assert {plan.only is None for plan in plans[-3:]} == {True, False}
 
 
 def test_random_seeds_never_combine_copies_in_the_input_with_a_loss() -> None:
@@ -122,9 +141,73 @@ def test_some_failed_requests_are_followed_by_a_fault_at_the_dead_letter_write()
     run = [*moments(), Moment(At.PRODUCE, "dead", 1, 1)]
     outcomes = {
         (
-            any(kind.name in ("cut dependency", "dependency outage") for _, kind in events),
+            any(isinstance(kind, FailedRequest) for _, kind in events),
             any(moment.subject == "dead" for moment, _ in events),
         )
         for events in (events_of(plan, run) for plan in plan_runs(classes, opportunities, 19))
     }
     assert outcomes == {(False, False), (True, False), (True, True)}
+
+
+def runs_of_consumer() -> list[list[tuple[Moment, Kind]]]:
+    run = consumer_moments()
+    return [events_of(plan, run) for plan in plan_runs(*baseline(run), 19)]
+
+
+def names(events: Sequence[tuple[Moment, Kind]]) -> set[str]:
+    return {f"{kind.name} {kind.aspect}".strip() for _, kind in events}
+
+
+def test_requests_fail_early_with_several_partitions_and_nothing_repeats_the_records() -> None:
+    positions = [
+        moment.first
+        for events in runs_of_consumer()
+        if "more partitions" in names(events)
+        and all(kind.role is not KindRole.REPEATS for _, kind in events)
+        and "paced input" not in names(events)
+        for moment, kind in events
+        if isinstance(kind, FailedRequest)
+    ]
+    assert {0, 1} <= {3 * (position - 1) // RECORD_COUNT for position in positions}
+
+
+def test_most_faults_meet_several_partitions_and_many_a_split_redelivery() -> None:
+    runs = [
+        names(events)
+        for events in runs_of_consumer()
+        if any(kind.role is KindRole.REPEATS for _, kind in events)
+    ]
+    assert len(runs) / 2 < sum("more partitions" in run for run in runs) < len(runs)
+    assert sum({"single records", "small batches on redelivery"} <= run for run in runs) >= 4
+
+
+def test_empty_rebalance_follows_a_revocation_and_precedes_late_input() -> None:
+    wanted = {"second member takes nothing", "more partitions", "late input"}
+    earlier = [names(events) - wanted for events in runs_of_consumer() if wanted <= names(events)]
+    assert {"second member holds request: True"} in earlier
+    assert {"returning partition"} in earlier
+
+
+def test_application_that_assigns_its_partitions_gets_no_more() -> None:
+    run = consumer_moments()
+    classes, opportunities = baseline(run)
+    plans = plan_runs(classes, avoid(opportunities, MorePartitions), 19)
+    assert not any("more partitions" in names(events_of(plan, run)) for plan in plans)
+
+
+def test_hung_connection_is_tried_at_one_step_only() -> None:
+    classes = MomentClasses((), KINDS)
+    for moment in moments():
+        classes.record(moment, lambda _: True)
+    counts = Counter(pair.kind.name for pair in pairs_of(list(classes.observed.values()), ()))
+    assert (counts["hung dependency"], counts["deadlock"]) == (1, 2)
+
+
+def test_random_seeds_keep_the_events_that_they_had_without_the_newer_kinds() -> None:
+    def events(kinds: Sequence[Kind]) -> list:
+        schedules = [Schedule(seed, kinds) for seed in range(1, 40)]
+        run = [*consumer_moments(), Moment(At.REGISTRY, "registry", 1, 1)]
+        return [s.draw(m, lambda kind: not kind.is_optional) for s in schedules for m in run]
+
+    newer = ("503", "429", "on redelivery", "takes nothing")
+    assert events(KINDS) == events([kind for kind in KINDS if kind.variant not in newer])

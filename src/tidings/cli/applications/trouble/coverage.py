@@ -13,8 +13,8 @@ from tidings.testing.trouble.kinds.rebalances import SecondMemberJoins
 from tidings.testing.trouble.kinds.restarts import KilledApplication, PausedInstance
 from tidings.testing.trouble.relays.addresses import MYSQL, POSTGRESQL
 from tidings.testing.trouble.runs.moment_classes import describe_step
+from tidings.testing.trouble.runs.pairs import Pair, pairs_of
 from tidings.testing.trouble.runs.search import Run
-from tidings.testing.trouble.runs.targeting import Pair, pairs_of
 from tidings.testing.trouble.supervision.commands import Task
 from tidings.testing.trouble.supervision.result import Result
 

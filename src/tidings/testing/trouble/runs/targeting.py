@@ -2,14 +2,18 @@
 
 Random seeds suit runs of a second. A service on the JVM takes ten, so its few runs must not be
 spent on its start, or on the same fault twice. The baseline shows the `moment_classes`, and each
-class with each kind that fits it is a *pair*. One *round* of runs covers every pair once, the most
-promising first. Further runs alternate between new rounds, at other positions, and random seeds,
-which combine events freely.
+class with each kind that fits it is one of the `pairs`. One *round* of runs covers every pair once,
+the most promising first. Further runs take turns: *sequences* of two faults in a fixed order,
+random seeds, which combine events freely, and new rounds at other positions.
 
 Events can hide each other: a restart delivers a record again that was about to be lost. So pairs
 that the application has to handle get a run of their own if there are enough runs. Otherwise those
 that repeat records come early in a run, and those that may lose records come late. Input with
 copies of records is never combined with a fault.
+
+Faults meet the input of production rather than that of the baseline: most runs have several
+partitions, and half of them split redeliveries. A few failed requests always come early, while the
+application still holds unprocessed records of other partitions.
 
 Error handling has steps that no baseline shows, such as the write to a dead-letter topic. Those
 that can be foreseen get a second fault in every other run in which a dependency fails.
@@ -17,22 +21,33 @@ that can be foreseen get a second fault in every other run in which a dependency
 
 import random
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from itertools import chain, count, cycle, filterfalse, islice
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import chain, count, cycle, filterfalse, islice, product
 from math import ceil
 from typing import NamedTuple
 
-from tidings.testing.trouble.injection.moments import At
+from tidings.testing.trouble.injection.moments import LAYOUT_MOMENTS, At
 from tidings.testing.trouble.injection.plan import Plan
 from tidings.testing.trouble.kinds import Kind
-from tidings.testing.trouble.kinds.dependencies import CutDependency, DependencyOutage
+from tidings.testing.trouble.kinds.dependencies import FailedRequest, HungDependency
+from tidings.testing.trouble.kinds.fetch import SmallBatches, SplitRedelivery
+from tidings.testing.trouble.kinds.inputs import (
+    LateInput,
+    MorePartitions,
+    ReturningPartition,
+    SingleRecords,
+)
 from tidings.testing.trouble.kinds.kind import KindRole
+from tidings.testing.trouble.kinds.produce import FailedDelivery
+from tidings.testing.trouble.kinds.rebalances import EmptyRebalance, SecondMemberJoins
 from tidings.testing.trouble.runs.moment_classes import (
     MomentClass,
     ObservedClass,
     Occurrence,
     target_name,
 )
+from tidings.testing.trouble.runs.pairs import Pair, pairs_of
 from tidings.testing.trouble.runs.seeds import Opportunity, choose_seeds
 
 MAJOR_EVENTS_MAX = 3
@@ -44,54 +59,52 @@ MINOR_EVENTS_MAX = 3
 LAYOUT_CHANCE = 0.25
 """The probability with which a run gets a layout of its input besides its own pairs."""
 
-STARTUP_CLASSES_MAX = 6
-"""How many of the last classes before a process's first record are tried. They may be the first
-steps of its work, such as the query of an outbox relay. Earlier ones are migrations."""
+RUNS_PER_EARLY_FAILURE = 6
+"""One in this many runs has an early failed request, and nothing that would repeat its records."""
 
-_LAYOUT_MOMENTS = (At.INPUT, At.LAST_INPUT, At.ARRIVAL, At.FIRST_FETCH)
+RUNS_PER_SEQUENCE = 6
+"""One in this many runs is kept for a sequence, if the others are enough for a round."""
 
+RUNS_PER_BASELINE_LAYOUT = 4
+"""One in this many runs of a round does not have to get more partitions."""
 
-class Pair(NamedTuple):
-    """A class of moments, and a kind of trouble that fits it."""
+_FAULT_ROLES = (KindRole.REPEATS, KindRole.MAY_LOSE)
 
-    observed: ObservedClass
-    variants: Sequence[Kind]
-    """The variants of the kind that are so alike that one stands for all."""
+_FIRST, _MIDDLE, _LAST = range(3)
+"""The thirds of a class's moments."""
 
-    @property
-    def kind(self) -> Kind:
-        """One of the variants."""
-        return self.variants[0]
-
-    @property
-    def key(self) -> tuple[MomentClass, str, str]:
-        """Identifies the pair, as `TroubleEvent.pair` does."""
-        return self.observed.identity, self.kind.name, self.kind.aspect
+Targets = frozenset[str]
 
 
-def pairs_of(classes: Sequence[ObservedClass], opportunities: Sequence[Opportunity]) -> list[Pair]:
-    """Return the pairs of a baseline run, the most promising first."""
-    avoided = {kind for entry in opportunities if entry.is_avoided for kind in entry.kinds}
-    classes = [observed for observed in classes if not observed.is_foreseen]
-    # Logins and the preparation of statements have no shape.
-    classes = [c for c in classes if c.identity.shape or c.identity.at is not At.DEPENDENCY]
-    startup = [observed for observed in classes if observed.identity.is_startup]
-    working = [observed for observed in classes if not observed.identity.is_startup]
-    # A step that is taken for many records comes before one that is taken once.
-    working.sort(key=lambda observed: observed.occurrences[-1].last == 1)
-    ranked: list[tuple[float, Pair]] = []
-    turns: Counter[tuple[str, str]] = Counter()
-    for observed in (*working, *reversed(startup[-STARTUP_CLASSES_MAX:])):
-        variants: dict[tuple[str, str], dict[Kind, None]] = {}
-        for kind in chain(*(occurrence.kinds for occurrence in observed.occurrences)):
-            if kind not in avoided:
-                variants.setdefault((kind.name, kind.aspect), {})[kind] = None
-        for key, kinds in variants.items():
-            # Kinds take turns, so that a few runs try many of them.
-            turns[key] += 1
-            pair = Pair(observed, list(kinds))
-            ranked.append((turns[key] / pair.kind.weight, pair))
-    return [pair for _, pair in sorted(ranked, key=lambda entry: entry[0])]
+class _EarlyFailure(NamedTuple):
+    third: int
+    has_small_fetches: bool = False
+    """They interleave the partitions, so that even small polls have records of several."""
+
+
+_EARLY_FAILURES = (
+    _EarlyFailure(_FIRST),
+    _EarlyFailure(_MIDDLE),
+    _EarlyFailure(_FIRST, has_small_fetches=True),
+)
+
+
+@dataclass(slots=True)
+class _Draft:
+    """A run whose variants and positions have yet to be chosen."""
+
+    pairs: list[Pair] = field(default_factory=list)
+    early_failure: _EarlyFailure | None = None
+    """Set if its first pair is a failed request that has to come early."""
+
+    def has(self, *kinds: type[Kind]) -> bool:
+        return any(isinstance(pair.kind, kinds) for pair in self.pairs)
+
+    def add(self, pairs: Iterable[Pair]) -> None:
+        """Add layouts, except those whose only moment is taken."""
+        for pair in pairs:
+            if all(other.observed.identity != pair.observed.identity for other in self.pairs):
+                self.pairs.append(pair)
 
 
 def plan_runs(
@@ -99,43 +112,89 @@ def plan_runs(
 ) -> list[Plan]:
     """Return the plans for `run_count` runs after a baseline; none if no trouble can happen."""
     pairs = pairs_of(classes, opportunities)
+    if not pairs or not run_count:
+        return [Plan(seed) for seed in choose_seeds(opportunities, run_count)]
+    sequences = list(islice(_sequences(pairs, random.Random(0)), run_count))
+    round_size = run_count - min(len(sequences), run_count // RUNS_PER_SEQUENCE)
+    if sum(len(draft.pairs) for draft in _distribute(pairs, round_size)) < len(pairs):
+        round_size = run_count
     second_faults = _second_faults(classes)
-    rounds = (_round(pairs, run_count, random.Random(n), second_faults) for n in count())
-    targeted = next(rounds) if pairs and run_count else []
-    later = chain.from_iterable(rounds)
-    left = run_count - len(targeted)
-    seeds = choose_seeds(opportunities, left - left // 2 if pairs else left)
-    repeats = list(islice(later, left - len(seeds))) if pairs else []
+    rounds = (_round(pairs, round_size, random.Random(n), second_faults) for n in count())
+    planned: list[Targets | int] = [*next(rounds), *sequences[: run_count - round_size]]
+    left = run_count - len(planned)
+    seeds = choose_seeds(opportunities, ceil(left / 2))
+    sources: list[Iterator[Targets | int]] = [
+        iter(seeds),
+        chain.from_iterable(rounds),
+        iter(sequences[run_count - round_size :]),
+    ]
+    planned += islice(filter(None, (next(source, None) for source in cycle(sources))), left)
     # A targeted plan draws nothing from its seed, which only has to be unique.
     numbers = filterfalse(frozenset(seeds).__contains__, count(1))
-    plans = [Plan(next(numbers), names) for names in targeted]
-    while seeds or repeats:
-        plans += [Plan(seeds.pop(0))] if seeds else []
-        plans += [Plan(next(numbers), repeats.pop(0))] if repeats else []
-    return plans
+    return [
+        Plan(entry) if isinstance(entry, int) else Plan(next(numbers), entry) for entry in planned
+    ]
+
+
+def _of_type(pairs: Sequence[Pair], *kinds: type[Kind]) -> list[Pair]:
+    return [pair for pair in pairs if type(pair.kind) in kinds]
+
+
+# Rounds -----------------------------------------------------------------------------------------
 
 
 def _round(
     pairs: Sequence[Pair], runs_max: int, rng: random.Random, second_faults: Iterator[list[str]]
-) -> list[frozenset[str]]:
+) -> list[Targets]:
     """Return the targets of each run of a round."""
+    drafts = _distribute(pairs, runs_max)
+    layouts = [pair for pair in pairs if pair.kind.at in LAYOUT_MOMENTS and pair.kind.combines]
+    for number, draft in enumerate(drafts, 1):
+        if draft.has(EmptyRebalance):
+            draft.add(_of_type(pairs, MorePartitions, LateInput))
+        if draft.early_failure is not None and draft.early_failure.has_small_fetches:
+            draft.add(_of_type(pairs, SingleRecords, SmallBatches))
+        if any(pair.kind.role in _FAULT_ROLES for pair in draft.pairs):
+            if number % RUNS_PER_BASELINE_LAYOUT or draft.early_failure is not None:
+                draft.add(_of_type(pairs, MorePartitions))
+            if number % 2 == 0:
+                draft.add(_of_type(pairs, SingleRecords, SplitRedelivery))
+        if draft.early_failure is None:  # Otherwise paced input could leave nothing to lose.
+            draft.add([pair for pair in layouts if rng.random() < LAYOUT_CHANCE])
+    return [
+        frozenset(
+            (*_targets(draft, rng), *(next(second_faults) if draft.has(FailedRequest) else ()))
+        )
+        for draft in drafts
+    ]
+
+
+def _distribute(pairs: Sequence[Pair], runs_max: int) -> list[_Draft]:
+    """Put each pair into one run, as far as they fit."""
     major = [pair for pair in pairs if pair.kind.role is not KindRole.MINOR]
     minor = [pair for pair in pairs if pair.kind.role is KindRole.MINOR]
-    has_lone_run = any(pair.kind.role is KindRole.ALONE for pair in major)
-    run_count = min(runs_max, max(len(major), has_lone_run + ceil(len(minor) / MINOR_EVENTS_MAX)))
-    runs: list[list[Pair]] = [[] for _ in range(run_count)]
+    lone = [pair for pair in major if pair.kind.role is KindRole.ALONE]
+    run_count = min(runs_max, max(len(major), bool(lone) + ceil(len(minor) / MINOR_EVENTS_MAX)))
+    drafts = [_Draft() for _ in range(run_count)]
+    if lone and run_count > len(lone) + 1:  # Otherwise other faults could take all runs first.
+        major = [pair for pair in major if pair.kind.role is not KindRole.ALONE]
+        drafts[-1].pairs += lone
+    early_failures = islice(cycle(_EARLY_FAILURES), runs_max // RUNS_PER_EARLY_FAILURE)
     for pair in (*major, *minor):
-        costs = [(cost, i) for i, run in enumerate(runs) if (cost := _cost(run, pair)) is not None]
+        costs = [
+            (cost, i) for i, run in enumerate(drafts) if (cost := _cost(run, pair)) is not None
+        ]
         if costs:
-            runs[min(costs)[1]].append(pair)
-    layouts = [pair for pair in pairs if pair.kind.at in _LAYOUT_MOMENTS and pair.kind.combines]
-    for run in runs:
-        run += [pair for pair in layouts if pair not in run and rng.random() < LAYOUT_CHANCE]
-    return [
-        frozenset(chain(_targets(run, rng), next(second_faults) if _fails_request(run) else ()))
-        for run in runs
-        if run
-    ]
+            draft = drafts[min(costs)[1]]
+            if not draft.pairs and _fails_at_once(pair):
+                draft.early_failure = next(early_failures, None)
+            draft.pairs.append(pair)
+    return [draft for draft in drafts if draft.pairs]
+
+
+def _fails_at_once(pair: Pair) -> bool:
+    is_failure = isinstance(pair.kind, FailedRequest | FailedDelivery)
+    return is_failure and not isinstance(pair.kind, HungDependency)
 
 
 def _second_faults(classes: Sequence[ObservedClass]) -> Iterator[list[str]]:
@@ -147,45 +206,95 @@ def _second_faults(classes: Sequence[ObservedClass]) -> Iterator[list[str]]:
     return cycle(turns or [[]])
 
 
-def _fails_request(run: Sequence[Pair]) -> bool:
-    return any(isinstance(pair.kind, CutDependency | DependencyOutage) for pair in run)
-
-
-def _cost(run: Sequence[Pair], pair: Pair) -> int | None:
+def _cost(draft: _Draft, pair: Pair) -> int | None:
     """Return how crowded a run would be for a pair; None if the pair must not join it."""
+    run = draft.pairs
     role, roles = pair.kind.role, Counter(other.kind.role for other in run)
     rivals = sum(other.observed.identity == pair.observed.identity for other in run)
     if rivals >= len(pair.observed.occurrences):
         return None  # A moment has at most one event.
     if role is KindRole.MINOR:
-        if pair.kind.at in _LAYOUT_MOMENTS:
+        if draft.early_failure is not None and pair.kind.at in (At.ARRIVAL, At.FIRST_FETCH):
+            return None  # It would change what a poll holds.
+        if pair.kind.at in LAYOUT_MOMENTS:
             return len(run)
+        if isinstance(pair.kind, EmptyRebalance) and draft.has(SecondMemberJoins):
+            return 0  # It matters most after a rebalance that has revoked something.
         has_room = roles[role] < MINOR_EVENTS_MAX and KindRole.ALONE not in roles
         return len(run) + rivals if has_room else None
     if KindRole.ALONE in (role, *roles):
         # Layouts that cannot hide a loss from each other may share one run.
         return 0 if roles.keys() <= {role} else None
-    return len(run) + roles[role] + rivals if len(run) < MAJOR_EVENTS_MAX else None
+    if len(run) >= MAJOR_EVENTS_MAX or (
+        role is KindRole.REPEATS and draft.early_failure is not None
+    ):
+        return None
+    return len(run) + roles[role] + rivals
 
 
-def _targets(run: Sequence[Pair], rng: random.Random) -> Iterator[str]:
+def _targets(draft: _Draft, rng: random.Random) -> Iterator[str]:
     """Choose a variant and a position for each pair of a run."""
-    is_mixed = {KindRole.REPEATS, KindRole.MAY_LOSE} <= {pair.kind.role for pair in run}
+    is_mixed = set(_FAULT_ROLES) <= {pair.kind.role for pair in draft.pairs}
     used: set[tuple[MomentClass, int]] = set()
-    for pair in run:
+    for pair in draft.pairs:
         kind, identity = rng.choice(pair.variants), pair.observed.identity
-        fitting = [entry for entry in pair.observed.occurrences if kind in entry.kinds]
-        if is_mixed:
-            fitting = _part(fitting, kind.role)
+        third = None
+        if pair is draft.pairs[0] and draft.early_failure is not None:
+            third = draft.early_failure.third
+        elif kind.role in _FAULT_ROLES and (is_mixed or draft.early_failure is not None):
+            # Repeated records shift later positions by a third.
+            third = _FIRST if kind.role is KindRole.REPEATS else _LAST
+        fitting = _third(_fitting(pair, kind), third)
         unused = [entry for entry in fitting if (identity, entry.first) not in used]
         occurrence = rng.choice(unused or fitting)
         used.add((identity, occurrence.first))
         yield target_name(identity, kind, rng.randint(occurrence.first, occurrence.last))
 
 
-def _part(occurrences: list[Occurrence], role: KindRole) -> list[Occurrence]:
-    """Return the first or the last third. Repeated records shift later positions by a third."""
+def _fitting(pair: Pair, kind: Kind) -> list[Occurrence]:
+    return [entry for entry in pair.observed.occurrences if kind in entry.kinds]
+
+
+def _third(occurrences: list[Occurrence], third: int | None) -> list[Occurrence]:
+    if third is None:
+        return occurrences
     size = max(1, len(occurrences) // 3)
-    return {KindRole.REPEATS: occurrences[:size], KindRole.MAY_LOSE: occurrences[-size:]}.get(
-        role, occurrences
-    )
+    return occurrences[third * (len(occurrences) - size) // 2 :][:size]
+
+
+# Sequences --------------------------------------------------------------------------------------
+
+
+def _sequences(pairs: Sequence[Pair], rng: random.Random) -> Iterator[Targets]:
+    """Yield runs with one fault early on, and another after the application has recovered.
+
+    The second fault hits the last records, which late input holds back until then, or the pause
+    before them. Partitions that leave and return come first, since they leave the most state.
+    """
+    faults = [pair for pair in pairs if pair.kind.role in _FAULT_ROLES]
+    faults = [pair for pair in faults if not pair.observed.identity.is_startup]
+    rebalances = _of_type(pairs, EmptyRebalance)
+    moves = [*_of_type(pairs, ReturningPartition), *_of_type(pairs, SecondMemberJoins)[:1]]
+    seconds = [pair for pair in faults if pair.kind.at not in LAYOUT_MOMENTS] + rebalances
+    others = list(product(_one_of_each_kind(faults, rng), _one_of_each_kind(seconds, rng)))
+    rng.shuffle(others)
+    layouts = _of_type(pairs, MorePartitions, LateInput)
+    for first, second in (*product(moves, rebalances), *others):
+        early, late = rng.choice(first.variants), rng.choice(second.variants)
+        start = rng.choice(_third(_fitting(first, early), _FIRST)).first
+        end = _fitting(second, late)[-1].last
+        if first.observed.identity != second.observed.identity or start < end:
+            yield frozenset(
+                (
+                    target_name(first.observed.identity, early, start),
+                    target_name(second.observed.identity, late, end),
+                    *_targets(_Draft(layouts), rng),
+                )
+            )
+
+
+def _one_of_each_kind(pairs: Sequence[Pair], rng: random.Random) -> list[Pair]:
+    by_kind: dict[type[Kind], list[Pair]] = {}
+    for pair in pairs:
+        by_kind.setdefault(type(pair.kind), []).append(pair)
+    return [rng.choice(choices) for choices in by_kind.values()]

@@ -1,0 +1,61 @@
+"""The pairs of a step and a fault that a baseline offers, which planned runs have to cover."""
+
+from collections import Counter
+from collections.abc import Sequence
+from itertools import chain
+from typing import NamedTuple
+
+from tidings.testing.trouble.injection.moments import At
+from tidings.testing.trouble.kinds import Kind
+from tidings.testing.trouble.runs.moment_classes import MomentClass, ObservedClass
+from tidings.testing.trouble.runs.seeds import Opportunity
+
+STARTUP_CLASSES_MAX = 6
+"""How many of the last classes before a process's first record are tried. They may be the first
+steps of its work, such as the query of an outbox relay. Earlier ones are migrations."""
+
+
+class Pair(NamedTuple):
+    """A class of moments, and a kind of trouble that fits it."""
+
+    observed: ObservedClass
+    variants: Sequence[Kind]
+    """The variants of the kind that are so alike that one stands for all."""
+
+    @property
+    def kind(self) -> Kind:
+        """One of the variants."""
+        return self.variants[0]
+
+    @property
+    def key(self) -> tuple[MomentClass, str, str]:
+        """Identifies the pair, as `TroubleEvent.pair` does."""
+        return self.observed.identity, self.kind.name, self.kind.aspect
+
+
+def pairs_of(classes: Sequence[ObservedClass], opportunities: Sequence[Opportunity]) -> list[Pair]:
+    """Return the pairs of a baseline run, the most promising first."""
+    avoided = {kind for entry in opportunities if entry.is_avoided for kind in entry.kinds}
+    classes = [observed for observed in classes if not observed.is_foreseen]
+    # Logins and the preparation of statements have no shape.
+    classes = [c for c in classes if c.identity.shape or c.identity.at is not At.DEPENDENCY]
+    startup = [observed for observed in classes if observed.identity.is_startup]
+    working = [observed for observed in classes if not observed.identity.is_startup]
+    # A step that is taken for many records comes before one that is taken once.
+    working.sort(key=lambda observed: observed.occurrences[-1].last == 1)
+    ranked: list[tuple[float, Pair]] = []
+    turns: Counter[tuple[str, str]] = Counter()
+    tried: set[tuple[str, Kind]] = set()
+    for observed in (*working, *reversed(startup[-STARTUP_CLASSES_MAX:])):
+        variants: dict[tuple[str, str], dict[Kind, None]] = {}
+        for kind in chain(*(occurrence.kinds for occurrence in observed.occurrences)):
+            if kind not in avoided and (observed.identity.subject, kind) not in tried:
+                variants.setdefault((kind.name, kind.aspect), {})[kind] = None
+        for key, kinds in variants.items():
+            # Kinds take turns, so that a few runs try many of them.
+            turns[key] += 1
+            pair = Pair(observed, list(kinds))
+            if pair.kind.is_tried_once:
+                tried.add((observed.identity.subject, pair.kind))
+            ranked.append((turns[key] / pair.kind.weight, pair))
+    return [pair for _, pair in sorted(ranked, key=lambda entry: entry[0])]

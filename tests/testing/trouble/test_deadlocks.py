@@ -1,0 +1,79 @@
+"""An injected deadlock is the error, and has the effect, that the database's own would have."""
+
+import asyncio
+from collections.abc import AsyncIterator, Iterator
+from contextlib import ExitStack, asynccontextmanager, closing
+
+import asyncpg
+import pytest
+
+from tests.support.servers import databases
+from tests.support.servers.dependencies import Missing
+from tests.support.trouble.forced_trouble import kind_named
+from tidings.testing.trouble.cluster.model import Cluster
+from tidings.testing.trouble.injection.scope import UNLIMITED
+from tidings.testing.trouble.relays.addresses import read_dependency
+from tidings.testing.trouble.relays.relay import Relay
+
+pytestmark = pytest.mark.real
+
+
+@pytest.fixture(scope="module")
+def postgres_url() -> Iterator[str]:
+    with ExitStack() as stack:
+        try:
+            server = stack.enter_context(databases.postgres("fsync=off"))
+        except Missing as error:
+            pytest.skip(str(error))
+        yield databases.postgres_url(server.address)
+
+
+@asynccontextmanager
+async def relayed(url: str, *, victim: int) -> AsyncIterator[str]:
+    """Yield the address of a relay that fails the write with this number."""
+    cluster, kind, writes = Cluster(UNLIMITED, print), kind_named("deadlock"), []
+
+    async def inject(call, moment) -> None:
+        if kind.fits(cluster, moment):
+            writes.append(moment)
+            if len(writes) == victim:
+                await kind.apply(call)
+
+    dependency = read_dependency("DATABASE", url)
+    with closing(Relay(cluster, dependency, inject, follows_delivery=False)) as relay:
+        yield dependency.value(await relay.listen(0), {})
+
+
+@pytest.mark.parametrize("is_prepared", [False, True], ids=["simple", "extended"])
+@pytest.mark.parametrize(
+    ("begin", "error", "stored"),
+    [
+        ("select 1", asyncpg.DeadlockDetectedError, [1, 3]),
+        ("begin", asyncpg.DeadlockDetectedError, [3]),
+        ("begin isolation level serializable", asyncpg.SerializationError, [3]),
+    ],
+)
+def test_postgres_aborts_the_transaction_and_keeps_the_connection(
+    postgres_url, is_prepared, begin, error, stored
+) -> None:
+    async def main() -> list[int]:
+        async with relayed(postgres_url, victim=2) as url:
+            database = await asyncpg.connect(url, ssl=False)
+
+            async def insert(value: int) -> None:
+                statement = f"/* a */ insert into t values ({'$1' if is_prepared else value})"
+                await database.execute(statement, *[value] * is_prepared)
+
+            await database.execute("create temporary table t (n int)")
+            await database.execute(begin)
+            await insert(1)
+            await database.fetch("select n from t")
+            with pytest.raises(error):
+                await insert(2)
+            await database.execute("commit")
+            await insert(3)
+            rows = await database.fetch("select n from t order by n")
+            await database.close()
+        return [row[0] for row in rows]
+
+    assert asyncio.run(main()) == stored
