@@ -9,7 +9,8 @@ from collections.abc import Callable
 
 import msgspec
 
-from tidings.errors import Corrupt, Indeterminate, Unavailable
+from tidings.deployment.cells import update_cell
+from tidings.errors import Corrupt
 from tidings.ports import OrderStore
 
 CELL = "generation"
@@ -22,9 +23,6 @@ ADDRESSES_MAX = 32
 
 REQUESTS_MAX = 64
 """The maximum number of proof requests. The oldest are dropped, and their senders repeat them."""
-
-SWAP_TRIES_MAX = 50
-"""The maximum number of attempts to change the cell while other processes change it."""
 
 
 class Response(msgspec.Struct, frozen=True):
@@ -104,22 +102,14 @@ async def read_generation(order: OrderStore) -> Generation:
 async def update_generation(
     order: OrderStore, change: Callable[[Generation], Generation]
 ) -> Generation:
-    """Change the cell atomically, and return its new contents. `change` may be called repeatedly.
+    """Change the cell as `update_cell` does, and return its new contents."""
 
-    Raises:
-        Unavailable: The store did not respond. The change may still take effect.
-        Corrupt: The cell's contents are invalid.
-    """
-    for _ in range(SWAP_TRIES_MAX):
-        cell = await order.read_cell(CELL)
+    def change_cell(cell: bytes | None) -> bytes | None:
         old = _decode(cell)
         new = change(old)
-        try:
-            if new == old or await order.swap_cell(CELL, cell, msgspec.json.encode(new)):
-                return new
-        except Indeterminate as error:
-            raise Unavailable(str(error)) from error
-    raise Unavailable(f"other processes keep changing the cell {CELL}")
+        return None if new == old else msgspec.json.encode(new)
+
+    return _decode(await update_cell(order, CELL, change_cell))
 
 
 def _decode(cell: bytes | None) -> Generation:

@@ -10,7 +10,8 @@ from random import Random
 
 import msgspec
 
-from tidings.errors import Corrupt, Indeterminate, Unavailable
+from tidings.deployment.cells import update_cell
+from tidings.errors import Corrupt, Unavailable
 from tidings.ports import OrderStore
 from tidings.stores.transfer import CELL, decode_cell, refuse_moved
 
@@ -38,20 +39,17 @@ async def read_or_make_identity(order: OrderStore, rng: Random) -> Identity:
         AccessDenied: The journal has moved to other stores.
         Corrupt: The cell's contents are invalid.
     """
-    while True:
-        cell = await order.read_cell(CELL)
-        refuse_moved(cell)
-        if (transfer := decode_cell(cell)) is not None:
-            raise Unavailable(str(transfer))
-        if cell is not None:
-            return decode_identity(cell)
+
+    def create(cell: bytes | None) -> bytes:
         cluster_id = base64.urlsafe_b64encode(rng.randbytes(CLUSTER_ID_BYTES)).decode().rstrip("=")
         identity = Identity(cluster_id, rng.randbytes(SECRET_BYTES))
-        try:
-            await order.swap_cell(CELL, None, msgspec.msgpack.encode(identity))
-        except Indeterminate:
-            # The next read finds the identity that was written, by whichever broker.
-            continue
+        return msgspec.msgpack.encode(identity) if cell is None else cell
+
+    cell = await update_cell(order, CELL, create) or b""
+    refuse_moved(cell)
+    if (transfer := decode_cell(cell)) is not None:
+        raise Unavailable(str(transfer))
+    return decode_identity(cell)
 
 
 def decode_identity(cell: bytes) -> Identity:

@@ -6,13 +6,15 @@ preserves the fields that it does not know. The earliest versions drop unknown f
 listener.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 import msgspec
 
 from tidings.core.levels import FIRST_LEVEL
+from tidings.deployment.cells import update_cell
 from tidings.deployment.location import Listener
 from tidings.errors import Corrupt, Unavailable
+from tidings.ports import OrderStore
 
 CELL = "brokers"
 """The name of the cell."""
@@ -123,6 +125,19 @@ def encode_brokers(brokers: Iterable[Registration], former: bytes | None = None)
             for registration in by_node_id
         ]
     )
+
+
+async def update_brokers(
+    order: OrderStore, change: Callable[[Sequence[Registration]], Sequence[Registration]]
+) -> list[Registration]:
+    """Change the registrations as `update_cell` does, and return them."""
+
+    def change_cell(cell: bytes | None) -> bytes | None:
+        old = decode_brokers(cell)
+        new = change(old)
+        return None if new == old else encode_brokers(new, cell)
+
+    return decode_brokers(await update_cell(order, CELL, change_cell))
 
 
 def _stored(cell: bytes | None) -> dict[Registration, msgspec.Raw]:

@@ -1,7 +1,5 @@
 """Opens a cluster's shared stores, given their URLs."""
 
-import asyncio
-import logging
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
@@ -9,18 +7,18 @@ from random import Random, SystemRandom
 from typing import Protocol
 from urllib.parse import urlsplit
 
+from tidings.core.pages import IN_SEGMENTS, PageFormat
 from tidings.deployment.admission import Admission
 from tidings.deployment.identity import Identity, read_or_make_identity
 from tidings.deployment.location import ClusterLocation
 from tidings.deployment.ownership import StorePair
+from tidings.deployment.waiting import PAUSE_S, wait_for_stores
 from tidings.engine.retries import Retries
 from tidings.engine.settings import KIB, MIB, Settings
-from tidings.errors import InvalidRequest, Unavailable
-from tidings.ports import AccessDenied, BlobStore, OrderStore
+from tidings.errors import InvalidRequest
+from tidings.ports import BlobStore, OrderStore
 from tidings.system import extras
 from tidings.types import Slot
-
-logger = logging.getLogger(__name__)
 
 ETCD = ("etcd", "etcds")
 POSTGRES = ("postgres", "postgresql")
@@ -50,12 +48,6 @@ PostgreSQL would write records twice. A blob of up to 8 MiB takes a single reque
 
 LINGER_ON_POSTGRES_S = 0.002
 """The linger time on PostgreSQL, which has a lower latency than etcd."""
-
-PAUSE_S = 1.0
-"""The pause between attempts to open unavailable stores."""
-
-LOG_INTERVAL_S = 60.0
-"""The interval between log messages about unavailable stores."""
 
 
 class OnEntry(Protocol):
@@ -112,29 +104,38 @@ async def open_shared(
     """
     check_urls(order_url, blobs_url)
     location = ClusterLocation(order=order_url, blobs=blobs_url)
-    loop = asyncio.get_running_loop()
-    say_at = loop.time()
-    while True:
+
+    async def attempt() -> tuple[SharedStorage, AsyncExitStack]:
         async with AsyncExitStack() as stack:
-            try:
-                order, blobs = await open_stores(stack, order_url, blobs_url)
-                identity = await read_or_make_identity(order, SystemRandom())
-                stores = StorePair.at(order, blobs, identity.cluster_id, location)
-                admission = Admission(stores, SystemRandom(), advertised=advertised)
-                await admission.start()
-            except AccessDenied:
-                raise
-            except Unavailable as error:
-                reason = str(error)
-            else:
-                yield SharedStorage(order, admission, identity, engine_on(order_url))
-                return
-        if on_wait is not None:
-            on_wait(reason)
-        if loop.time() >= say_at:
-            logger.warning("the broker is waiting for its stores: %s", reason)
-            say_at = loop.time() + LOG_INTERVAL_S
-        await asyncio.sleep(PAUSE_S)
+            order, blobs = await open_stores(stack, order_url, blobs_url)
+            storage = await admit(order, blobs, location, SystemRandom(), advertised=advertised)
+            return storage, stack.pop_all()
+
+    storage, open_stack = await wait_for_stores(attempt, on_wait)
+    async with open_stack:
+        yield storage
+
+
+async def admit(
+    order: FollowedOrderStore,
+    blobs: BlobStore,
+    location: ClusterLocation,
+    rng: Random,
+    *,
+    advertised: tuple[str, int] | None = None,
+    page_format: PageFormat = IN_SEGMENTS,
+) -> SharedStorage:
+    """Make one attempt to admit a broker to open stores. `rng` must be cryptographically secure.
+
+    Raises:
+        Unavailable: A store did not respond, or the broker must wait.
+        WrongBlobStore, AccessDenied, Corrupt: See `open_shared`.
+    """
+    identity = await read_or_make_identity(order, rng)
+    stores = StorePair.at(order, blobs, identity.cluster_id, location)
+    admission = Admission(stores, rng, advertised=advertised, page_format=page_format)
+    await admission.start()
+    return SharedStorage(order, admission, identity, engine_on(location.order))
 
 
 def engine_on(order_url: str) -> Settings:

@@ -199,7 +199,7 @@ async def _serve_place(
     advertised = first.advertised_host or first.host, first.advertised_port or first.port
     on_wait = None if startup is None else startup.note_waiting
     async with open_shared(place.order, place.blobs, advertised, on_wait) as stores:
-        await going(stores, settings, join_cluster=partial(join, stores, place))
+        await going(stores, settings, join_cluster=partial(join, stores, place, on_wait=on_wait))
 
 
 async def _stop_when_wanted(folder: Path, stop: "StopSignal") -> None:
@@ -323,7 +323,7 @@ async def serving(
     there is one.
 
     Raises:
-        InvalidRequest, Unavailable: The broker could not join the cluster.
+        InvalidRequest, AccessDenied: The broker could not join the cluster.
         Corrupt: Stored data is damaged (raised in an exception group).
     """
     runtime = runtime or Runtime()
@@ -386,6 +386,8 @@ async def working(
         order=storage.order,
         blobs=log.blobs,
     )
+    # Retention must not run on defaults that the cluster has overridden.
+    await broker.configs.load()
     async with asyncio.TaskGroup() as tasks:
         running = [
             tasks.create_task(log.run(), name="log"),
@@ -393,7 +395,6 @@ async def working(
             tasks.create_task(_log_recovery(log), name="recovery"),
         ]
         running += [tasks.create_task(coroutine) for coroutine in around.running(log, broker)]
-        await broker.configs.load()
         try:
             yield broker
         finally:

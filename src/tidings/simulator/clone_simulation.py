@@ -19,11 +19,10 @@ from itertools import count
 from random import Random
 from typing import Any, Final, cast
 
-from tidings.deployment.admission import Admission, is_admission_blob
-from tidings.deployment.identity import read_or_make_identity
+from tidings.deployment.admission import is_admission_blob
 from tidings.deployment.location import ClusterLocation
-from tidings.deployment.ownership import StorePair, WrongBlobStore
-from tidings.deployment.shared import ENGINE, OnEntry, SharedStorage
+from tidings.deployment.ownership import WrongBlobStore
+from tidings.deployment.shared import ENGINE, OnEntry, SharedStorage, admit
 from tidings.engine.log import Log
 from tidings.errors import UnknownTopicOrPartition
 from tidings.kafka.cluster.joining import join
@@ -209,11 +208,10 @@ class _Operator:
 
     async def _open(self, cluster: _Cluster, rng: Random) -> SharedStorage:
         """Open the stores; see `tidings.deployment.shared.open_shared`."""
-        identity = await read_or_make_identity(cluster.order, rng)
-        stores = StorePair.at(cluster.order, cluster.bucket, identity.cluster_id, cluster.location)
-        admission = Admission(stores, rng, page_format=self._plan.page_format)
-        await admission.start()
-        return SharedStorage(cluster.order, admission, identity, self._plan.settings)
+        storage = await admit(
+            cluster.order, cluster.bucket, cluster.location, rng, page_format=self._plan.page_format
+        )
+        return replace(storage, engine=self._plan.settings)
 
     async def _live(self, broker: _Broker, cluster: _Cluster) -> None:
         """Run a broker and its producer. A broker that exits by itself fails the run (A23)."""

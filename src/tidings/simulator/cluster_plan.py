@@ -76,7 +76,7 @@ CLUSTER_EXPECTED: Final = (
     "commit fenced",
     "save fenced",
     "ended in peace",
-    "start given up",
+    "start delayed",
     "accepted",
     "assigned",
     "commit",

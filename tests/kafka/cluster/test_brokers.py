@@ -4,6 +4,7 @@ import msgspec
 import pytest
 
 from tidings.core.levels import NEWEST_LEVEL
+from tidings.deployment.liveness import Life, Liveness
 from tidings.deployment.registrations import (
     BROKERS_MAX,
     Registration,
@@ -12,7 +13,6 @@ from tidings.deployment.registrations import (
     registered,
 )
 from tidings.errors import Corrupt, Unavailable
-from tidings.kafka.cluster.brokers import Moment, Sightings
 from tidings.kafka.known_brokers import Listener
 
 
@@ -69,38 +69,48 @@ def test_registration_fails_above_the_broker_limit() -> None:
         registered(full, broker(BROKERS_MAX))
 
 
+def lives(liveness: Liveness, timeout_s: float, *, needs_writes: bool = False) -> list[Life]:
+    return [liveness.judge(node_id, timeout_s, needs_writes=needs_writes) for node_id in (1, 2)]
+
+
 def test_silence_is_measured_from_the_last_heartbeat_change() -> None:
-    sightings = Sightings()
-    sightings.note([broker(1), broker(2)], Moment(0, 0), has_own=True)
-    sightings.note([broker(1), broker(2, beat=1)], Moment(10, 5), has_own=True)
-    now = Moment(11, 6)
-    assert [sightings.silence(node_id, now) for node_id in (1, 2)] == [(11, 6), (1, 1)]
-    sightings.note([broker(1, incarnation="b"), broker(2, beat=1)], now, has_own=True)
-    assert [sightings.silence(node_id, now) for node_id in (1, 2)] == [(0, 0), (1, 1)]
-    sightings.note_linked(2, Moment(20, 6))
-    assert sightings.silence(2, Moment(21, 6)) == (1, 1)
+    liveness = Liveness(0, gap_s_max=10)
+    liveness.note([broker(1), broker(2)], 0)
+    liveness.note([broker(1), broker(2, beat=1)], 5)
+    liveness.note([broker(1), broker(2, beat=1)], 7, can_write=False)
+    assert lives(liveness, 7) == [Life.UNKNOWN, Life.ALIVE]
+    assert lives(liveness, 6) == [Life.DEAD, Life.ALIVE]
+    assert lives(liveness, 1) == [Life.DEAD, Life.DEAD]
+    assert lives(liveness, 1, needs_writes=True) == [Life.DEAD, Life.ALIVE]
+    liveness.note_linked(2)
+    assert lives(liveness, 1) == [Life.DEAD, Life.ALIVE]
+    liveness.note([broker(1, incarnation="b")], 8)
+    assert lives(liveness, 1) == [Life.ALIVE, Life.DEAD]
+
+
+def test_outage_of_the_observer_is_not_silence() -> None:
+    liveness = Liveness(0, gap_s_max=2)
+    for now_s, beat in ((0, 0), (1, 1), (100, 1)):
+        liveness.note([broker(1, beat)], now_s)
+    assert liveness.judge(1, 3) is Life.ALIVE
 
 
 def test_silence_is_reset_when_a_broker_registers_again() -> None:
-    sightings = Sightings()
-    sightings.note([broker(1)], Moment(0, 0), has_own=True)
-    sightings.note([], Moment(1, 1), has_own=True)
-    sightings.note([broker(1)], Moment(2, 2), has_own=True)
-    assert sightings.silence(1, Moment(2, 2)) == (0, 0)
+    liveness = Liveness(0, gap_s_max=2)
+    for now_s, brokers in enumerate(([broker(1)], [], [broker(1)])):
+        liveness.note(brokers, now_s)
+    assert liveness.judge(1, 0) is Life.ALIVE
 
 
 def test_late_heartbeats_do_not_revive_a_dead_broker() -> None:
-    sightings = Sightings()
-    now = Moment(0, 0)
-    sightings.note([broker(1, beat=5), broker(2, beat=5)], now, has_own=True)
+    liveness = Liveness(0, gap_s_max=2)
+    liveness.note([broker(1, beat=5), broker(2, beat=5)], 0)
     for node_id in (1, 2):
-        sightings.note_ended(node_id)
+        liveness.note_ended(node_id)
     # The store applied the last heartbeats late, so they are read after the broker's exit.
     for beat in (7, 8, 8):
-        sightings.note([broker(1, beat=beat), broker(2, beat=beat)], now, has_own=True)
-        assert sightings.has_ended(1)
-        assert sightings.has_ended(2)
+        liveness.note([broker(1, beat=beat), broker(2, beat=beat)], 0)
+        assert lives(liveness, 1) == [Life.UNKNOWN, Life.UNKNOWN]
     # Broker 1 keeps sending heartbeats, so it is alive. Broker 2 has restarted.
-    sightings.note([broker(1, beat=10), broker(2, beat=0, incarnation="b")], now, has_own=True)
-    assert not sightings.has_ended(1)
-    assert not sightings.has_ended(2)
+    liveness.note([broker(1, beat=10), broker(2, beat=0, incarnation="b")], 0)
+    assert lives(liveness, 1) == [Life.ALIVE, Life.ALIVE]

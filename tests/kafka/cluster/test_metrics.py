@@ -1,7 +1,6 @@
 """Metrics about the other brokers of a cluster."""
 
 import asyncio
-import random
 
 import pytest
 
@@ -24,9 +23,8 @@ SETTINGS = PresenceSettings()
 
 
 async def presence_of(order: MemoryOrderStore, broker: Registration) -> Presence:
-    rng = random.Random(broker.port)
-    own = await register(order, broker, rng, node_id=None, settings=SETTINGS)
-    return Presence(order, own, rng, settings=SETTINGS, is_linked=lambda _: True)
+    own = await register(order, broker, node_id=None, settings=SETTINGS)
+    return Presence(order, own, settings=SETTINGS, is_linked=lambda _: True)
 
 
 def samples(by_name: dict[str, Family], name: str) -> list[Sample]:

@@ -63,7 +63,7 @@ def new_registration(port: int, incarnation: str = "") -> Registration:
 async def register_broker(
     store: Store, own: Registration, node_id: int | None = None
 ) -> Registration:
-    return await register(store, own, Random(own.port), node_id=node_id, settings=SETTINGS)
+    return await register(store, own, node_id=node_id, settings=SETTINGS)
 
 
 class Broker:
@@ -75,7 +75,6 @@ class Broker:
         self.presence = Presence(
             store,
             own,
-            Random(own.port),
             settings=SETTINGS,
             is_linked=lambda node_id: node_id in self.links,
         )
@@ -156,6 +155,33 @@ async def test_node_id_of_a_dead_broker_can_be_reused() -> None:
     await register_broker(store, new_registration(1), node_id=5)
     assert (await register_broker(store, new_registration(2), node_id=5)).node_id == 5
     assert asyncio.get_running_loop().time() >= SETTINGS.session_s
+
+
+@on_virtual_time
+async def test_node_id_is_reused_after_one_session_although_other_brokers_change_the_cell() -> None:
+    store, loop = Store(), asyncio.get_running_loop()
+    async with cluster(store, 3) as (_, killed, _):
+        killed.task.cancel()
+        start_s = loop.time()
+        assert (await register_broker(store, new_registration(7), node_id=2)).node_id == 2
+        assert SETTINGS.session_s < loop.time() - start_s <= SETTINGS.session_s + 1
+
+
+@on_virtual_time
+async def test_only_one_of_two_brokers_gets_the_node_id_of_a_dead_one() -> None:
+    store, outcomes = Store(), []
+    await register_broker(store, new_registration(1), node_id=5)
+
+    async def start(port: int) -> None:
+        try:
+            outcomes.append((await register_broker(store, new_registration(port), 5)).node_id)
+        except InvalidRequest:
+            outcomes.append("refused")
+
+    async with asyncio.TaskGroup() as tasks:
+        for port in (2, 3):
+            tasks.create_task(start(port))
+    assert outcomes == [5, "refused"]
 
 
 @on_virtual_time

@@ -10,7 +10,6 @@ import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from random import Random
 from typing import NamedTuple
 
 import pytest
@@ -123,7 +122,6 @@ def exported_in_a_cluster(exported: dict[str, Metric]) -> dict[str, Metric]:
         presence = Presence(
             order,
             brokers[0],
-            Random("metrics"),
             settings=PresenceSettings(),
             is_linked=lambda _: True,
         )

@@ -113,11 +113,10 @@ class Broker:
         own = Registration(0, f"life {self._number}", "host", self.port, "host", 9, None, 0)
         own = msgspec.structs.replace(own, generation=generation_id())
         settings, order = PresenceSettings(), self.stores.order
-        own = await register(order, own, self._rng, node_id=None, settings=settings)
+        own = await register(order, own, node_id=None, settings=settings)
         self.presence = Presence(
             order,
             own,
-            self._rng,
             settings=settings,
             is_linked=lambda _: False,
             generation_id=generation_id,

@@ -71,9 +71,9 @@ INTEGRITY_MUTANTS = [
     ),
     Mutant(
         "a copied registration counts without moving",
-        "kafka/cluster/brokers.py",
-        "self._has_looked and has_own, True",
-        "has_own, True",
+        "deployment/liveness.py",
+        "self._has_looked and is_current, True",
+        "is_current, True",
         test="tests/deployment/test_admission.py::test_clone_lists_none_of_the_copied_registrations",
     ),
     Mutant(

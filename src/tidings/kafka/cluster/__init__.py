@@ -1,7 +1,7 @@
 """Runs several brokers as a cluster on shared stores.
 
 `joining` adds a starting broker to the cluster, under one of the free `node_ids`. `presence` keeps
-the broker registered and tracks which other `brokers` are alive. `agreed_level` determines the
+the broker registered and tracks which other brokers are alive. `agreed_level` determines the
 format level during an upgrade. `membership` is the interface that `serve` uses.
 
 - `peers` connects the brokers over TCP.

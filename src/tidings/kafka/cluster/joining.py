@@ -12,6 +12,7 @@ from tidings.core.levels import NEWEST_LEVEL
 from tidings.deployment.location import ClusterLocation
 from tidings.deployment.registrations import Registration
 from tidings.deployment.shared import FollowedOrderStore, SharedStorage
+from tidings.deployment.waiting import wait_for_stores
 from tidings.engine.journal import Journal
 from tidings.engine.log import Log
 from tidings.engine.settings import Settings
@@ -60,12 +61,13 @@ async def join(
     runtime: Runtime | None = None,
     presence_settings: PresenceSettings | None = None,
     peer_settings: PeerSettings | None = None,
+    on_wait: Callable[[str], None] | None = None,
 ) -> "BrokerMembership":
-    """Register a broker that has at least one listener.
+    """Register a broker that has at least one listener. See `wait_for_stores` for `on_wait`.
 
     Raises:
         InvalidRequest: Its node id is taken, or an address is invalid.
-        Unavailable: The order store did not respond.
+        AccessDenied: The order store rejects this broker's credentials.
         Corrupt: The registrations in the order store cannot be read.
     """
     check_advertised(settings)
@@ -76,26 +78,24 @@ async def join(
     gossip_host, gossip_port = location.gossip_advertised or (host, gossip_port)
     rng = runtime.secret_rng
     presence_settings = presence_settings or PresenceSettings()
-    own = await register(
-        storage.order,
-        Registration(
-            0,
-            f"{rng.getrandbits(_INCARNATION_BITS):016x}",
-            host,
-            port,
-            gossip_host,
-            gossip_port,
-            location.rack,
-            0,
-            metrics_port=settings.metrics_port,
-            listeners=tuple(others),
-            newest_level=NEWEST_LEVEL,
-            listener=name,
-            generation=storage.admission.generation_id,
-        ),
-        rng,
-        node_id=location.node_id,
-        settings=presence_settings,
+    own = Registration(
+        0,
+        f"{rng.getrandbits(_INCARNATION_BITS):016x}",
+        host,
+        port,
+        gossip_host,
+        gossip_port,
+        location.rack,
+        0,
+        metrics_port=settings.metrics_port,
+        listeners=tuple(others),
+        newest_level=NEWEST_LEVEL,
+        listener=name,
+        generation=storage.admission.generation_id,
+    )
+    own = await wait_for_stores(
+        partial(register, storage.order, own, node_id=location.node_id, settings=presence_settings),
+        on_wait,
     )
     logger.info("registered as broker %d", own.node_id, extra={"fields": {"node_id": own.node_id}})
     peers = TcpPeers(
@@ -110,12 +110,11 @@ async def join(
     presence = Presence(
         storage.order,
         own,
-        rng,
         settings=presence_settings,
         is_linked=lambda node_id: _name(node_id) in peers.connected(),
         generation_id=lambda: storage.admission.generation_id,
     )
-    await presence.discover()
+    await wait_for_stores(presence.discover, on_wait)
     return BrokerMembership(
         storage, replace(settings, node_id=own.node_id), presence, peers, gossip
     )

@@ -11,28 +11,22 @@ import logging
 import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from random import Random
 
 import msgspec
 
+from tidings.deployment.liveness import Life, Liveness
 from tidings.deployment.registrations import (
     CELL,
     Registration,
     decode_brokers,
-    encode_brokers,
     registered,
+    update_brokers,
 )
 from tidings.engine.log import Log
-from tidings.errors import Fenced, Indeterminate, Unavailable
+from tidings.errors import Fenced, Unavailable
 from tidings.kafka.cluster.agreed_level import AgreedLevel
-from tidings.kafka.cluster.brokers import Moment, Sightings
 from tidings.kafka.cluster.preferences import Preferences
-from tidings.kafka.cluster.settings import (
-    DISCOVERY_BEATS,
-    SWAP_PAUSE_S_MAX,
-    SWAP_TRIES_MAX,
-    PresenceSettings,
-)
+from tidings.kafka.cluster.settings import DISCOVERY_BEATS, PresenceSettings
 from tidings.kafka.known_brokers import KnownBroker, KnownBrokers, Listener
 from tidings.ports import OrderStore
 from tidings.types import TopicPartition
@@ -47,7 +41,6 @@ class Presence:
         self,
         order: OrderStore,
         own: Registration,
-        rng: Random,
         *,
         settings: PresenceSettings,
         is_linked: Callable[[int], bool],
@@ -60,19 +53,14 @@ class Presence:
         """
         self._order = order
         self.own = own
-        self._rng = rng
         self._settings = settings
         self._is_linked = is_linked
         self._generation_id = generation_id
-        self._sightings = Sightings()
+        self._liveness = Liveness(asyncio.get_running_loop().time(), settings.gap_s_max)
         # The contents of the cell when it was last read or written.
         self._registered: Sequence[Registration] = ()
         self._hurry_until = -math.inf
         self._hurried = asyncio.Event()
-        # The clocks that measure the time since other brokers' heartbeats, and when they were last
-        # advanced.
-        self._now = Moment(0.0, 0.0)
-        self._noted_at = asyncio.get_running_loop().time()
         # Whether the store has accepted this broker's newest beat.
         self._can_beat = True
         # Live brokers by node id, this one included.
@@ -86,7 +74,7 @@ class Presence:
         self._unaware: dict[str, int] | None = None
         self._is_away = False
         self._is_leaving = False
-        self._beaten_at = self._noted_at
+        self._beaten_at = self._liveness.noted_at
         self.agreed_level = AgreedLevel(own.newest_level, settings.forget_s)
         # Called when another broker joins, moves or dies.
         self.observers: list[Callable[[], None]] = []
@@ -136,7 +124,7 @@ class Presence:
         if not all(self._is_linked(node_id) for node_id in others):
             return True
         # While the store rejects all writes, connected brokers ignore missed heartbeats.
-        seen_at = self._beaten_at if self._can_beat else self._noted_at
+        seen_at = self._beaten_at if self._can_beat else self._liveness.noted_at
         return bool(others) and now - seen_at > settings.session_s
 
     def live(self, listener: Listener) -> Sequence[KnownBroker]:
@@ -174,7 +162,7 @@ class Presence:
         while not self._is_leaving:
             try:
                 await self._beat()
-            except (Unavailable, Indeterminate) as error:
+            except Unavailable as error:
                 self._log_heartbeat_health(error)
             else:
                 self._log_heartbeat_health(None)
@@ -214,7 +202,7 @@ class Presence:
         await self.look()
         deadline = loop.time() + DISCOVERY_BEATS * settings.beat_interval_s
         while loop.time() < deadline and not all(
-            self._sightings.has_moved(broker.node_id)
+            self._liveness.has_moved(broker.node_id)
             for broker in self._registered
             if broker.is_serving
         ):
@@ -233,7 +221,7 @@ class Presence:
             return any(
                 broker.incarnation == incarnation
                 if broker.proves_stores or incarnation
-                else self._sightings.has_moved(node_id) and not broker.is_unregistered
+                else self._liveness.has_moved(node_id) and not broker.is_unregistered
                 for broker in self._registered
                 if broker.node_id == node_id
             )
@@ -265,43 +253,42 @@ class Presence:
             async with asyncio.timeout(self._settings.introduction_s):
                 while self._unaware is None or self._unaware:
                     await asyncio.sleep(self._settings.introduction_poll_s)
-                    await self.look()
-        except (TimeoutError, Unavailable) as error:
-            reason = str(error) or f"after {self._settings.introduction_s} s"
-            logger.info("some brokers may not list this one yet: %s", reason)
+                    with suppress(Unavailable):
+                        await self.look()
+        except TimeoutError:
+            timeout_s = self._settings.introduction_s
+            logger.info("some brokers may not list this one yet, after %s s", timeout_s)
 
     async def _beat(self) -> None:
-        for _ in range(SWAP_TRIES_MAX):
-            cell = await self._order.read_cell(CELL)
-            brokers = decode_brokers(cell)
+        could_beat, beaten_at = self._can_beat, self._beaten_at
+        own, previous = self.own, None
+
+        def with_beat(brokers: Sequence[Registration]) -> Sequence[Registration]:
+            nonlocal own, previous, beaten_at
             self._check_own(brokers)
+            if previous not in (None, brokers):
+                # Some swap has won, so the store does accept writes.
+                self._can_beat = could_beat
             self._note(brokers)
             if self._is_leaving:
-                return
+                return brokers
             own = msgspec.structs.replace(
                 self.own,
                 beat=self._next_beat(brokers),
                 is_serving=True,
                 generation=self._generation_id(),
             )
-            updated = registered(
-                [broker for broker in brokers if not self._is_forgotten(broker)], own
-            )
-            could_beat, self._can_beat = self._can_beat, False
-            beaten_at = self._noted_at
-            if await self._order.swap_cell(CELL, cell, encode_brokers(updated, cell)):
-                self._can_beat = True
-                self.own = own
-                if self._unaware is None or self._is_overdue():
-                    self._unaware = {
-                        broker.incarnation: broker.beat for broker in updated if broker != own
-                    }
-                self._note(updated)
-                self._beaten_at = beaten_at
-                return
-            # Another broker won the swap, so the store does accept writes.
-            self._can_beat = could_beat
-            await asyncio.sleep(self._rng.uniform(0, SWAP_PAUSE_S_MAX))
+            previous, beaten_at, self._can_beat = brokers, self._liveness.noted_at, False
+            return registered([broker for broker in brokers if not self._is_forgotten(broker)], own)
+
+        updated = await update_brokers(self._order, with_beat)
+        if self._is_leaving:
+            return
+        self.own, self._can_beat = own, True
+        if self._unaware is None or self._is_overdue():
+            self._unaware = {broker.incarnation: broker.beat for broker in updated if broker != own}
+        self._note(updated)
+        self._beaten_at = beaten_at
 
     def _next_beat(self, brokers: Sequence[Registration]) -> int:
         """Return the next heartbeat number, allowing for a last write with an unknown outcome."""
@@ -331,7 +318,7 @@ class Presence:
 
         The broker counts as dead until its next heartbeat.
         """
-        self._sightings.note_ended(node_id)
+        self._liveness.note_ended(node_id)
         live = [broker for broker in self._live if self._is_alive(broker)]
         self._replace(live or [self.own])
 
@@ -347,17 +334,14 @@ class Presence:
 
     def _note(self, brokers: Sequence[Registration]) -> None:
         now = asyncio.get_running_loop().time()
-        passed_s = min(now - self._noted_at, 2 * self._settings.beat_interval_s)
-        self._noted_at = now
-        readable_s, writable_s = self._now
-        self._now = Moment(readable_s + passed_s, writable_s + passed_s * self._can_beat)
         has_own = any(broker.incarnation == self.own.incarnation for broker in brokers)
-        self._sightings.note(brokers, self._now, has_own=has_own)
+        # If both registrations are in the cell, each broker has read a fresh write of the other.
+        self._liveness.note(brokers, now, is_current=has_own, can_write=self._can_beat)
         if any(not is_serving for _, is_serving in _stages(brokers) - _stages(self._registered)):
             self.hurry()
         self._registered = brokers
         for broker in brokers:
-            has_moved = self._sightings.has_moved(broker.node_id)
+            has_moved = self._liveness.has_moved(broker.node_id)
             self._listed[broker.node_id] = (broker if has_moved else None, now)
         absent_since = now - self._settings.absent_s
         departed = [
@@ -373,8 +357,8 @@ class Presence:
             for broker in filter(
                 lambda registration: self._is_linked(registration.node_id), brokers
             ):
-                self._sightings.note_linked(broker.node_id, self._now)
-        self.agreed_level.note([*brokers, self.own], self._now.readable_s)
+                self._liveness.note_linked(broker.node_id)
+        self.agreed_level.note([*brokers, self.own], self._liveness.now.readable_s)
         live = [broker for broker in brokers if broker.is_serving and self._is_alive(broker)]
         if self._unaware:
             # A broker whose heartbeat number has increased has read this one's registration.
@@ -387,18 +371,13 @@ class Presence:
         settings = self._settings
         if broker.node_id == self.own.node_id:
             return not self._is_leaving
-        if self._sightings.has_ended(broker.node_id) or not self._sightings.has_moved(
-            broker.node_id
-        ):
-            return False
-        silence = self._sightings.silence(broker.node_id, self._now)
-        if self._is_linked(broker.node_id):
-            return silence.writable_s <= settings.session_s
-        return silence.readable_s <= settings.unlinked_session_s
+        is_linked = self._is_linked(broker.node_id)
+        timeout_s = settings.session_s if is_linked else settings.unlinked_session_s
+        return self._liveness.judge(broker.node_id, timeout_s, needs_writes=is_linked) is Life.ALIVE
 
     def _is_forgotten(self, broker: Registration) -> bool:
-        silence = self._sightings.silence(broker.node_id, self._now)
-        return silence.writable_s > self._settings.forget_s
+        life = self._liveness.judge(broker.node_id, self._settings.forget_s, needs_writes=True)
+        return life is Life.DEAD
 
     def _replace(self, live: Sequence[Registration]) -> None:
         previous, self._live = self._live, tuple(live)
@@ -412,16 +391,8 @@ class Presence:
 
     async def unregister(self, node_id: int) -> None:
         """See `KnownBrokers`."""
-        for _ in range(SWAP_TRIES_MAX):
-            cell = await self._order.read_cell(CELL)
-            brokers = decode_brokers(cell)
-            placeholder = Registration.unregistered(node_id, self.own.newest_level)
-            updated = registered(brokers, placeholder)
-            if await self._order.swap_cell(CELL, cell, encode_brokers(updated, cell)):
-                self._note(updated)
-                return
-            await asyncio.sleep(self._rng.uniform(0, SWAP_PAUSE_S_MAX))
-        raise Unavailable("the registrations are being changed concurrently; try again")
+        placeholder = Registration.unregistered(node_id, self.own.newest_level)
+        self._note(await update_brokers(self._order, lambda old: registered(old, placeholder)))
 
     # Leaving ------------------------------------------------------------------------------------
 
@@ -430,20 +401,13 @@ class Presence:
         self._is_leaving = True
         try:
             async with asyncio.timeout(self._settings.leave_timeout_s):
-                await self._leave()
-        except (TimeoutError, Unavailable, Indeterminate) as error:
+                await update_brokers(self._order, self._without_own)
+        except (TimeoutError, Unavailable) as error:
             logger.warning("cannot remove the registration of this broker: %s", error)
 
-    async def _leave(self) -> None:
-        has_left = False
-        while not has_left:
-            cell = await self._order.read_cell(CELL)
-            brokers = decode_brokers(cell)
-            self._note(brokers)
-            others = [broker for broker in brokers if broker.incarnation != self.own.incarnation]
-            has_left = len(others) == len(brokers) or await self._order.swap_cell(
-                CELL, cell, encode_brokers(others, cell)
-            )
+    def _without_own(self, brokers: Sequence[Registration]) -> Sequence[Registration]:
+        self._note(brokers)
+        return [broker for broker in brokers if broker.incarnation != self.own.incarnation]
 
 
 def _lives(brokers: Sequence[Registration]) -> list[Registration]:

@@ -2,15 +2,8 @@
 
 from dataclasses import dataclass
 
-SWAP_TRIES_MAX = 20
-"""The maximum number of attempts to write a heartbeat while other brokers change the cell."""
-
-SWAP_PAUSE_S_MAX = 0.05
-"""The maximum pause between two attempts."""
-
 PREFERENCES_MAX = 100_000
 """The maximum number of partitions and groups whose preferred broker is cached."""
-
 
 DISCOVERY_BEATS = 1.5
 """For how many heartbeat intervals a starting broker waits for the other registrations to move."""
@@ -52,3 +45,8 @@ class PresenceSettings:
 
     leave_timeout_s: float = 2.0
     """How long a stopping broker tries to remove its registration."""
+
+    @property
+    def gap_s_max(self) -> float:
+        """The longest time between two reads of the registrations that counts as silence."""
+        return 2 * self.beat_interval_s

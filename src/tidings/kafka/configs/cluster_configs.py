@@ -15,8 +15,8 @@ in no scope come from each broker's settings.
 import asyncio
 import logging
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 
+from tidings.deployment.cells import update_cell
 from tidings.deployment.stored_configs import (
     ALL_BROKERS,
     CONFIGS_CELL,
@@ -26,7 +26,8 @@ from tidings.deployment.stored_configs import (
     encode_configs,
     topic_defaults_of,
 )
-from tidings.errors import Indeterminate, TidingsError, Unavailable
+from tidings.deployment.waiting import wait_for_stores
+from tidings.errors import TidingsError
 from tidings.inputs.config_type import InvalidConfig, Treatment
 from tidings.inputs.topic_configs import TOPIC_CONFIG_OF
 from tidings.kafka.configs.broker_configs import (
@@ -49,9 +50,6 @@ from tidings.ports import OrderStore
 
 REFRESH_S = 2.0
 """The interval for rereading the configs, which other brokers may have changed."""
-
-SWAP_TRIES_MAX = 20
-"""The maximum number of attempts when other brokers change the configs concurrently."""
 
 logger = logging.getLogger(__name__)
 
@@ -83,7 +81,6 @@ class ClusterConfigs:
         self._order = order
         self._settings = settings
         self._on_change = on_change
-        self._is_read = False
         self.changed: Mapping[str, str] = {}
         """The effective values, keyed by broker config name."""
         self.own: Mapping[str, str] = {}
@@ -174,19 +171,16 @@ class ClusterConfigs:
         self._take(decode_configs(await self._order.read_cell(CONFIGS_CELL)))
 
     async def load(self) -> None:
-        """Read the configs at startup. If the order store is down, `run` reads them later.
+        """Read the configs at startup, and wait for the order store if it is down.
 
         Raises:
-            Corrupt: The cell's contents are invalid.
+            AccessDenied, Corrupt: The cell cannot be read.
         """
-        try:
-            await self.refresh()
-        except Unavailable as error:
-            logger.warning("the cluster's configs are not known yet: %s", error)
+        await wait_for_stores(self.refresh)
 
     async def run(self) -> None:
-        """Poll for other brokers' changes until cancelled. A standalone broker reads only once."""
-        while not (self._is_read and self._order.is_exclusive):
+        """Poll for other brokers' changes until cancelled. A standalone broker returns at once."""
+        while not self._order.is_exclusive:
             await asyncio.sleep(REFRESH_S)
             try:
                 await self.refresh()
@@ -203,20 +197,14 @@ class ClusterConfigs:
             Unavailable: The order store did not respond, or every attempt lost to another broker.
             Corrupt: The cell's contents are invalid.
         """
-        for _ in range(SWAP_TRIES_MAX):
-            cell = await self._order.read_cell(CONFIGS_CELL)
+
+        def change_cell(cell: bytes | None) -> bytes | None:
             present = decode_configs(cell)
             configs = self._with_changes(present, scope, plan(present.of(scope)))
             self._check(configs.effective)
-            if validate_only or configs == present:
-                self._take(present)
-                return
-            # After a lost response, the next read shows whether the swap happened.
-            with suppress(Indeterminate):
-                if await self._order.swap_cell(CONFIGS_CELL, cell, encode_configs(configs)):
-                    self._take(configs)
-                    return
-        raise Unavailable("the cluster's configs are being changed concurrently; try again")
+            return None if validate_only or configs == present else encode_configs(configs)
+
+        self._take(decode_configs(await update_cell(self._order, CONFIGS_CELL, change_cell)))
 
     def _with_changes(
         self, present: StoredConfigs, scope: str, changes: Mapping[str, str | None]
@@ -233,7 +221,6 @@ class ClusterConfigs:
         return StoredConfigs({entry.name: entry.value for entry in shared}, tuple(scoped))
 
     def _take(self, configs: StoredConfigs) -> None:
-        self._is_read = True
         self.own = _supported(configs.of(str(self._settings.node_id)))
         self.defaults = _supported(configs.of(ALL_BROKERS))
         supported = _supported(configs.effective)

@@ -9,7 +9,8 @@ process's writes for their own.
 
 import msgspec
 
-from tidings.errors import Fenced, InvalidRequest, Unavailable
+from tidings.deployment.cells import update_cell
+from tidings.errors import Fenced, InvalidRequest
 from tidings.maintenance.copy.stores import with_retries
 from tidings.ports import OrderStore
 from tidings.stores.transfer import CELL, Transfer, decode_cell, encode_cell
@@ -89,13 +90,8 @@ class DestinationClaim:
             raise self._fenced()
 
     async def _swap(self, old: bytes | None, new: bytes) -> bool:
-        # An earlier attempt may have succeeded although its response was lost.
-        current = await self._order.read_cell(CELL)
-        if current != old:
-            return current == new
-        if not await self._order.swap_cell(CELL, old, new):
-            raise Unavailable(f"another process is changing the cell {CELL} of {self._place}")
-        return True
+        value = await update_cell(self._order, CELL, lambda cell: new if cell == old else None)
+        return value == new
 
     def _fenced(self) -> Fenced:
         return Fenced(

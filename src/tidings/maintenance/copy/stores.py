@@ -8,6 +8,7 @@ from functools import partial
 from random import Random
 from typing import NamedTuple, ParamSpec, Protocol, TypeVar, runtime_checkable
 
+from tidings.deployment.cells import update_cell
 from tidings.deployment.identity import Identity
 from tidings.engine.retries import Retries
 from tidings.engine.settings import Settings
@@ -157,10 +158,4 @@ async def set_cell(order: OrderStore, name: str, value: bytes) -> None:
     Raises:
         Unavailable: The store did not respond.
     """
-
-    async def swap() -> None:
-        current = await order.read_cell(name)
-        if current != value and not await order.swap_cell(name, current, value):
-            raise Unavailable(f"another process is changing the cell {name}")
-
-    await with_retries(swap)
+    await with_retries(update_cell, order, name, lambda _: value)

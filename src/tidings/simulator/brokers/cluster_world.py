@@ -7,17 +7,16 @@ are simulated.
 
 import asyncio
 import contextvars
-from collections.abc import Callable, Coroutine, Iterator, Sequence
+from collections.abc import Callable, Coroutine, Sequence
+from dataclasses import replace
+from functools import partial
 from random import Random
 from typing import Any, Final, cast
 
-from tidings.deployment.admission import Admission
-from tidings.deployment.identity import read_or_make_identity
 from tidings.deployment.location import ClusterLocation
-from tidings.deployment.ownership import StorePair
-from tidings.deployment.shared import SharedStorage
+from tidings.deployment.shared import SharedStorage, admit
+from tidings.deployment.waiting import wait_for_stores
 from tidings.engine.log import Log
-from tidings.errors import Indeterminate, Unavailable
 from tidings.kafka.broker import Broker
 from tidings.kafka.cluster.joining import join
 from tidings.kafka.cluster.membership import ClusterMembership, StandaloneMembership
@@ -58,8 +57,6 @@ class BrokerIncarnation(Incarnation):
         self._loop = world.loop
         # Set to request a graceful shutdown.
         self.shutdown_requested = asyncio.Event()
-        # Whether the broker has joined the cluster.
-        self.has_joined = False
         # Set once clients can connect.
         self.server: Serving | None = None
         # Whether the host goes down together with the broker.
@@ -175,11 +172,11 @@ class ClusterWorld(World[SimBroker]):
                 runtime=runtime,
                 presence_settings=plan.presence,
                 peer_settings=plan.peers,
+                on_wait=self._note_wait,
             )
             return cast("ClusterMembership", _WatchedMembership(member, watch))
 
         def watch(log: Log) -> None:
-            life.has_joined = True
             self.auditor.watch(broker.node_id, log)
             log.journal.jump_observers.append(lambda: self.storage.disown(life))
 
@@ -221,15 +218,19 @@ class ClusterWorld(World[SimBroker]):
             self.storage.order, life, self.trace, process=life.process, watches=self.watches
         )
         blobs = self.storage.blobs_of(life, self.trace)
-        identity = await read_or_make_identity(order, runtime.secret_rng)
-        admission = Admission(
-            StorePair.at(order, blobs, identity.cluster_id, location),
+        attempt = partial(
+            admit,
+            order,
+            blobs,
+            location,
             runtime.secret_rng,
             advertised=(life.node_id, CLIENT_PORT),
             page_format=self.plan.page_format,
         )
-        await admission.start()
-        return SharedStorage(order, admission, identity, self.plan.settings)
+        return replace(await wait_for_stores(attempt, self._note_wait), engine=self.plan.settings)
+
+    def _note_wait(self, _reason: str) -> None:
+        self.trace.count("start delayed")
 
     async def _watch(self, broker: SimBroker, life: BrokerIncarnation) -> None:
         """Wait until the process ends, and restart the broker if it exited by itself."""
@@ -243,17 +244,9 @@ class ClusterWorld(World[SimBroker]):
             return
         error = None if life.task.cancelled() else life.task.exception()
         if error is not None:
-            self._check_end(broker, life, error)
+            raise AssertionError(f"{broker.node_id} exited unexpectedly: {error!r}") from error
         self._end_life(broker, life)
         await self._restart(broker)
-
-    def _check_end(self, broker: SimBroker, life: BrokerIncarnation, error: BaseException) -> None:
-        """Fail unless the broker exited because it could not reach its stores at startup."""
-        is_known = all(isinstance(leaf, Unavailable | Indeterminate) for leaf in _leaves(error))
-        if not is_known or life.has_joined:
-            raise AssertionError(f"{broker.node_id} exited unexpectedly: {error!r}") from error
-        self.trace.count("start given up")
-        self.trace.add(broker.node_id, "gives up", repr(error))
 
     def vanish(self, broker: SimBroker) -> None:
         """Kill a broker together with its host, which leaves connections to it half open."""
@@ -291,12 +284,3 @@ class _WatchedMembership:
 
     def __getattr__(self, name: str) -> Any:  # noqa: ANN401 -- whatever it is there
         return getattr(self._membership, name)
-
-
-def _leaves(error: BaseException) -> Iterator[BaseException]:
-    """Yield the errors in nested exception groups."""
-    if isinstance(error, BaseExceptionGroup):
-        for member in error.exceptions:
-            yield from _leaves(member)
-    else:
-        yield error
