@@ -117,11 +117,16 @@ def run(
         Unavailable: The folder cannot be used; another process may have it open.
         Corrupt: Stored data is damaged. Once the broker runs, this is raised in an exception group.
     """
+    tune_process(settings)
+    with asyncio.Runner(loop_factory=loop_factory()) as runner:
+        runner.run(_open_and_serve(settings, place, parts, on_ready, between))
+
+
+def tune_process(settings: BrokerSettings) -> None:
+    """Adapt the process's limit of open files, thread switching and garbage collection."""
     allow_open_files(settings.connections_max + _OTHER_FILES)
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     tune_garbage_collection()
-    with asyncio.Runner(loop_factory=loop_factory()) as runner:
-        runner.run(_open_and_serve(settings, place, parts, on_ready, between))
 
 
 def _log_limitations(settings: BrokerSettings) -> None:
