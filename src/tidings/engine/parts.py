@@ -20,6 +20,7 @@ from tidings.engine.upkeep.compactor import Compactor
 from tidings.engine.upkeep.delete_delay import DeleteDelay
 from tidings.engine.upkeep.gatherer import Gatherer
 from tidings.engine.upkeep.orphans import Orphans
+from tidings.engine.upkeep.padding import Padding
 from tidings.engine.upkeep.producer_expiry import ProducerExpiry
 from tidings.engine.upkeep.retention import Retention
 from tidings.engine.upkeep.rewriter import Rewriter
@@ -162,7 +163,9 @@ class Parts:
             orphans,
             Rewriter(journal, reader, blobs, rewriting_lane, settings, delay=delay),
             delay=delay,
-            reserve=reserve,
+            padding=Padding(
+                journal, reserve, submitter, settings, self.trimming.request_checkpoint
+            ),
             submitter=submitter,
             preference=preference,
             settings=settings,

@@ -11,6 +11,7 @@ from tests.support.virtual_time import on_virtual_time
 from tidings.core.pages import PageFormat
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.settings import Settings
+from tidings.engine.upkeep.delete_delay import GarbageAges
 from tidings.ports import Room
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
@@ -119,3 +120,19 @@ async def test_space_is_freed_at_once(reason: str) -> None:
             log.set_delete_delay(0)
         await asyncio.sleep(5)
         assert sum(map(len, blobs._blobs.values())) < size_bytes / 2
+
+
+@on_virtual_time
+async def test_v6_delay_starts_again_after_a_jump_to_a_checkpoint() -> None:
+    """The node cannot know when the item became garbage in the checkpoint's history."""
+    order, blobs = MemoryOrderStore(), MemoryBlobStore()
+    lagging = new_log(order, blobs)
+    ages = GarbageAges[str](lagging._parts.delete_delay)
+    assert ages.due(["page"]) == []
+    async with running(log := new_log(order, blobs)):
+        await fill(log)
+    assert ages.due(["page"]) == ["page"]
+    await lagging.journal.catch_up()
+    assert ages.due(["page"]) == []
+    await asyncio.sleep(DELAY_S)
+    assert ages.due(["page"]) == ["page"]

@@ -9,5 +9,6 @@
 - `collector`, `rewriter` and `orphans` delete garbage, in `rounds`. `dead_sections` finds garbage
   even when pages are damaged. A `chore` continues after failures, and `deletion` deletes many
   blobs. `delete_delay` keeps garbage long enough for a failover.
+- `padding` completes a page whose garbage would otherwise wait for more records.
 - `schedule` decides when this node runs a round.
 """

@@ -30,20 +30,17 @@ from tidings.engine.upkeep.dead_sections import DeadSections
 from tidings.engine.upkeep.delete_delay import DeleteDelay, GarbageAges
 from tidings.engine.upkeep.deletion import Deleter
 from tidings.engine.upkeep.orphans import Orphans
+from tidings.engine.upkeep.padding import Padding
 from tidings.engine.upkeep.rewriter import Rewriter
 from tidings.engine.upkeep.rounds import Rounds
 from tidings.engine.upkeep.schedule import Schedule
 from tidings.engine.write.preference import Preference
-from tidings.engine.write.reserve import Reserve
 from tidings.engine.write.submitter import Submitter
 from tidings.errors import Corrupt, TidingsError
 from tidings.ports import BlobStore
 from tidings.types import TopicPartition
 
 logger = logging.getLogger(__name__)
-
-OPEN_BYTES_MIN = 1024 * 1024
-"""The minimum size that the open page must reach before it may be closed early."""
 
 WALK_SECTIONS_MAX = 16
 """The maximum number of sections released from one partition before the collector moves on to the
@@ -70,7 +67,7 @@ class Collector:
         rewriter: Rewriter,
         *,
         delay: DeleteDelay,
-        reserve: Reserve,
+        padding: Padding,
         submitter: Submitter,
         preference: Preference,
         settings: Settings,
@@ -79,7 +76,7 @@ class Collector:
         self._reader = reader
         self._blobs = blobs
         self._deleter = Deleter(blobs)
-        self._reserve = reserve
+        self._padding = padding
         self._submitter = submitter
         self._preference = preference
         self._settings = settings
@@ -142,25 +139,13 @@ class Collector:
         self._due_pages()
         await self._rewriter.rewrite()
         if not done:
-            await self._end_page_if_short()
+            await self._padding.pad_if_due()
             return False
         has_moved = any(
             isinstance(result, Done) and result.changed for result in results[: len(released)]
         )
         is_late = self._deleting.is_cut_short or self._orphans.is_cut_short
         return (self._is_cut_short and has_moved) or is_late
-
-    async def _end_page_if_short(self) -> None:
-        """Fill the open page with empty entries while the disk is nearly full.
-
-        Only complete pages can be deleted, and a small disk may fill up before the page does.
-        """
-        await self._reserve.look()
-        page = self._journal.state.open_page
-        if self._journal.state.open_stored_bytes < OPEN_BYTES_MIN:
-            return
-        while self._reserve.is_short and self._journal.state.open_page == page:
-            await self._submitter.submit([ForgetPages([])])
 
     async def _release(self, until_s: float) -> list[Operation]:
         """Return operations that release the next batch of dead sections."""

@@ -105,6 +105,7 @@ class Upkeep:
         self._prunable = asyncio.Event()
         # The newest checkpoint that is not written yet.
         self._checkpoint: tuple[CheckpointName, CheckpointInSteps] | None = None
+        self._is_checkpoint_requested = False
         # The checkpoint that was stored last. A failure in a later step does not store it again.
         self._put_slot: Slot | None = None
         # Checkpoints of this node that may be stored, ascending: the newest one, and those before
@@ -119,6 +120,10 @@ class Upkeep:
         journal.observers.append(self._observe)
         journal.jump_observers.append(self._observe_jump)
 
+    def request_checkpoint(self) -> None:
+        """Write the open page and a checkpoint as soon as the page ends, whoever ends it."""
+        self._is_checkpoint_requested = True
+
     def _observe(self, _slot: Slot, entry: Entry, _applied: list[Applied]) -> None:
         state = self._journal.state
         if state.durable_pages != self._durable_pages:
@@ -128,9 +133,11 @@ class Upkeep:
             self._drop_moved_entries(state)
         if not state.is_at_page_boundary:
             return
-        if entry.publisher != self._incarnation and self._loop.time() >= self._fallback_until_s:
+        is_requested, self._is_checkpoint_requested = self._is_checkpoint_requested, False
+        is_own = entry.publisher == self._incarnation or self._loop.time() < self._fallback_until_s
+        if not (is_own or is_requested):
             return
-        if state.open_page % self._settings.checkpoint_pages == 0:
+        if is_requested or state.open_page % self._settings.checkpoint_pages == 0:
             # It must be taken now, because the state will have changed when `_write` runs.
             self._checkpoint = (
                 CheckpointName(state.next_slot, state.history),
