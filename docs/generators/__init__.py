@@ -2,12 +2,13 @@
 
 from collections.abc import Callable
 
-from docs.generators import apis, configs, outline, settings, structures
+from docs.generators import apis, configs, outline, settings, store_checks, structures
 
 GENERATED_FILES: dict[str, Callable[[], str]] = {
     "docs/reference/kafka-support.md": apis.page,
     "docs/reference/configs.md": configs.page,
     "docs/reference/settings.md": settings.page,
+    "docs/reference/store-checks.md": store_checks.page,
     "docs/stored-structures.md": structures.page,
     "src/tidings/cli/outline.json": outline.outline_text,
 }

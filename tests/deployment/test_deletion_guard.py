@@ -16,6 +16,7 @@ from tests.support.cluster.admitted_brokers import (
 from tests.support.virtual_time import on_virtual_time
 from tidings.deployment.deletion_guard import LOOK_INTERVAL_S, OWNER_INTERVAL_S, QUIET_LOOKS
 from tidings.deployment.ownership import Owner, claim_store
+from tidings.deployment.proof import SILENCE_S
 from tidings.deployment.store_check import adopt
 from tidings.ports import AccessDenied
 
@@ -124,6 +125,59 @@ async def test_proof_extends_deletion_to_another_name_of_the_order_store() -> No
     async with machines() as hosts:
         await hosts.start(stores)
         assert await deletes(await hosts.start(reached_at(stores, order="postgres://pooler/log")))
+
+
+ORDER_NAMES = [f"postgres://{host}/production" for host in ("db", "pooler", "10.0.0.7")]
+
+
+@pytest.mark.parametrize("gap_s", [0, 0.004, 0.012, 0.03, 0.5, 3])
+@pytest.mark.parametrize("recorded", [None, *ORDER_NAMES], ids=["new", "first", "second", "third"])
+@on_virtual_time
+async def test_brokers_that_start_together_under_three_names_all_delete(gap_s, recorded) -> None:
+    stores = new_stores()
+    async with machines() as hosts:
+        if recorded is not None:
+            await (await hosts.start(reached_at(stores, order=recorded))).stop()
+        starting = []
+        async with asyncio.TaskGroup() as tasks:
+            for url in ORDER_NAMES:
+                starting.append(tasks.create_task(hosts.start(reached_at(stores, order=url))))
+                await asyncio.sleep(gap_s)
+        await asyncio.sleep(2 * SILENCE_S)
+        brokers = [task.result() for task in starting]
+        assert [await deletes(broker) for broker in brokers] == [True] * 3
+        for broker in brokers:
+            await broker.stop()
+        for url in ORDER_NAMES:
+            alone = await hosts.start(reached_at(stores, order=url))
+            assert await deletes(alone)
+            await alone.stop()
+
+
+@on_virtual_time
+async def test_brokers_of_a_clone_do_not_vouch_for_each_other() -> None:
+    stores = new_stores()
+    async with machines() as hosts:
+        await hosts.start(stores)
+        await asyncio.sleep(LOOK_INTERVAL_S)
+        clone = with_cloned_order(stores)
+        hosts.brokers[0].halt()
+        brokers = [
+            await hosts.start(reached_at(clone, order=f"postgres://{host}/clone")) for host in "ab"
+        ]
+        await asyncio.sleep(WATCH_S)
+        assert [await deletes(broker) for broker in brokers] == [False] * 2
+
+
+@on_virtual_time
+async def test_new_address_of_a_database_with_both_stores_is_not_called_a_clone(caplog) -> None:
+    stores = new_stores()
+    async with machines() as hosts:
+        for url in ORDER_NAMES:
+            broker = await hosts.start(reached_at(stores, order=url, blobs=url))
+            assert await deletes(broker)
+            await broker.stop()
+    assert "clone" not in caplog.text
 
 
 @pytest.mark.parametrize("is_clone", [False, True])

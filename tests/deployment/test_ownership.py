@@ -21,10 +21,10 @@ from tidings.deployment.ownership import (
     StorePair,
     WrongBlobStore,
     adopt_store,
-    check_adoptable,
     claim_store,
     read_owner,
 )
+from tidings.deployment.store_check import check_adoptable
 from tidings.engine.settings import Settings
 from tidings.errors import Corrupt, InvalidRequest
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
@@ -86,10 +86,10 @@ async def test_empty_blob_store_is_refused_until_adopted() -> None:
     stores = new_stores()
     await claim_store(stores)
     typo = StorePair(stores.order, MemoryBlobStore(), owner("first", "postgres://db", "s3://b/lgo"))
-    await assert_refused(typo, "in s3://bucket/log, but the blob store s3://b/lgo belongs to no")
+    await assert_refused(typo, "s3://bucket/log, but the blob store s3://b/lgo belongs to no")
     await adopt_store(typo)
     await claim_store(typo)
-    await assert_refused(stores, "holds another copy of its data")
+    await assert_refused(stores, "holds another copy of the data")
 
 
 @on_virtual_time

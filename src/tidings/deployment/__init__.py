@@ -2,12 +2,13 @@
 
 - `standalone` is the storage of a single broker or an embedded log.
 - `shared` opens the stores of a cluster, at the URLs in `location`.
+- `waiting` repeats a step of the start while a store fails, and `cells` changes a shared cell.
 - `identity` reads or creates the cluster's id and secret.
-- `registrations` is the stored list of the cluster's brokers.
-- `store_check` checks that a process has the cluster's blob store, and `admission` keeps a broker
-  checked. `proof` asks the running brokers, through the cell in `generation`. `ownership` and
-  `adoption` inspect what the stores hold. `retrying_stores` retries their calls.
-- `deletion_guard` keeps a clone of the order store from deleting blobs.
+- `registrations` is the stored list of the cluster's brokers, and `liveness` judges them.
+- `decision` says whether a process may use a blob store. The evidence comes from `ownership`,
+  `contents`, `proof` and `deletion_guard`, whose calls `retrying_stores` retries.
+- `admission` applies the decision to a broker and keeps it in its `generation`. `store_check`
+  applies it to `tidings copy` and `tidings adopt`.
 - `memory_budget` scales caches and buffers down to a memory limit.
 - `stored_configs` encodes the broker configs that clients have changed.
 """

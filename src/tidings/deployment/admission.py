@@ -14,23 +14,17 @@ from contextlib import suppress
 from random import Random
 
 from tidings.core.pages import IN_SEGMENTS, PageFormat
+from tidings.deployment.decision import Claim, Proof, Verdict, decide
 from tidings.deployment.deletion_guard import MARKER_BLOB, DeletionGuard
-from tidings.deployment.generation import (
-    PROOF_BLOBS,
-    Generation,
-    read_generation,
-    update_generation,
-)
+from tidings.deployment.generation import PROOF_BLOBS, Generation, read_generation
 from tidings.deployment.location import JOINT
 from tidings.deployment.ownership import (
     OWNER_BLOB,
     StorePair,
     WrongBlobStore,
-    check_store,
-    is_familiar,
-    read_claim,
+    enforce,
+    gather_evidence,
     read_owner,
-    read_ownership,
     write_claim,
 )
 from tidings.deployment.proof import (
@@ -43,9 +37,7 @@ from tidings.deployment.proof import (
     Inquiry,
     Responder,
 )
-from tidings.deployment.registrations import Registration
 from tidings.deployment.retrying_stores import retrying
-from tidings.deployment.store_check import check_unproven, inquire, new_generation_id
 from tidings.errors import Unavailable
 from tidings.ports import AccessDenied, BlobStore
 
@@ -77,20 +69,19 @@ class Admission:
         """`advertised` is the broker's address, whose former registration it will replace."""
         self._stores = retrying(stores, rng)
         self._rng = rng
-        self._advertised = advertised
         self._page_format = page_format
         self._lock = asyncio.Lock()
         # The id of the generation of which this broker was last known to be a member.
         self._id: str | None = None
         self._confirmed_at = -math.inf
-        self._inquiry: Inquiry | None = None
-        self._is_started = False
-        self._has_lost_race = False
+        self._inquiry = Inquiry(self._stores, rng, advertised)
+        # Whether this broker has found the stores unclaimed.
+        self._is_founder = False
         self._refusal: WrongBlobStore | None = None
         self._guard = DeletionGuard(self._stores, rng)
-        # A clone of a database that holds both stores has its own blobs.
         self._is_joint = stores.address == JOINT
-        self.blobs: BlobStore = stores.blobs if self._is_joint else _GuardedBlobStore(self, stores)
+        guarded = _GuardedBlobStore(stores.blobs, self, self._guard)
+        self.blobs: BlobStore = stores.blobs if self._is_joint else guarded
         """The blob store in the form that the broker must use."""
         self.observers: list[Callable[[], None]] = []
         """Called when the cell has changed, which suggests that a broker is about to register."""
@@ -111,20 +102,19 @@ class Admission:
             Corrupt, Unavailable: A store is damaged or did not respond.
         """
         stores = self._stores
-        await read_ownership(stores.order, stores.blobs, stores.user)
-        if not await is_familiar(stores):
+        evidence = await gather_evidence(stores, self._page_format, Proof.PENDING)
+        if enforce(evidence) is Verdict.WAIT:
             await self._confirm()
-        else:
-            await check_store(stores, self._page_format)
-            if await read_claim(stores.order) is None:
-                await write_claim(stores, stores.user.order)
-            for timeout_s in (STARTUP_WAIT_S, SILENCE_S):
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(timeout_s):
-                        await self._confirm()
-                if self._inquiry is None or not self._inquiry.has_seen_running_broker:
-                    break
-        self._is_started = True
+            return
+        self._is_founder = evidence.claim is Claim.NONE
+        if self._is_founder:
+            await write_claim(stores, stores.user.order)
+        for timeout_s in (STARTUP_WAIT_S, SILENCE_S):
+            with suppress(TimeoutError, Unavailable):
+                async with asyncio.timeout(timeout_s):
+                    await self._confirm()
+            if self._id or not self._inquiry.has_seen_running_broker:
+                break
 
     async def run(self) -> None:
         """Stay a member and respond to proof requests, until cancelled.
@@ -163,11 +153,7 @@ class Admission:
             await asyncio.sleep(POLL_INTERVAL_S)
 
     async def check(self) -> None:
-        """Return once this broker is known to be a member.
-
-        Raises:
-            Unavailable: That is not known, or it is not a member.
-        """
+        """Return once this broker is known to be a member. Raises `Unavailable` otherwise."""
         loop = asyncio.get_running_loop()
         if loop.time() - self._confirmed_at <= LEASE_S:
             return
@@ -179,12 +165,6 @@ class Admission:
             raise Unavailable("the other brokers have not confirmed this blob store yet") from None
         except WrongBlobStore as error:
             raise AccessDenied(str(error)) from error
-
-    async def check_deletion(self) -> None:
-        """Return once this broker may delete a blob. Raises `Unavailable` if it may not."""
-        await self.check()
-        await self._guard.wait()
-        await self.check()
 
     async def _confirm(self) -> Generation:
         """Read the generation, and become a member if this broker is none."""
@@ -203,67 +183,39 @@ class Admission:
 
     async def _join(self) -> None:
         """Join the current generation or begin the next, unless another broker is faster."""
-        stores = self._stores
-        self._inquiry = self._inquiry or await self._new_inquiry()
-        finding = await inquire(stores, self._inquiry)
-        self._inquiry = None
-        if not self._is_started:
-            await check_unproven(stores, finding)
-        members = [one for one in finding.running if one.generation == finding.generation.id]
-        if finding.error and members:
-            # As the only member, this broker could not respond to the others' requests.
-            raise Unavailable(finding.error)
-        if finding.proof is None and not await is_familiar(stores):
-            await check_store(stores, self._page_format)
-        addresses = await self._order_addresses(finding)
-        is_member = finding.proof is not None or (
-            self._is_joint and JOINT in finding.generation.blob_addresses
-        )
-        new_id = finding.generation.id if is_member else new_generation_id(self._rng)
-
-        def join(old: Generation) -> Generation:
-            if old.id != finding.generation.id:
-                return old
-            if is_member:
-                return old.with_addresses(stores.address, addresses)
-            return old.successor(new_id, stores.address, addresses)
-
-        generation = await update_generation(stores.order, join)
-        self._has_lost_race = generation.id != new_id
-        if not self._has_lost_race:
-            self._id = new_id
-            logger.info("%s store generation %s", "joined" if is_member else "began", new_id)
-            is_trusted = finding.proof.may_delete if finding.proof else finding.is_vacant
-            self._guard.begin(generation, is_trusted=is_trusted)
+        stores, finding = self._stores, await self._inquiry.run()
+        evidence = await gather_evidence(stores, self._page_format, finding.proof, finding.answer)
+        enforce(evidence)
+        if finding.proof is Proof.UNSENT:
+            raise Unavailable(decide(evidence).message(evidence.details))
+        if finding.proof is Proof.UNANSWERED:
+            # Once the leases have run out, the inquiry finds nobody, and the contents decide again.
+            logger.warning("fencing uploads: %s", decide(evidence).message(evidence.details))
+            await finding.fence(stores, self._rng)
+        elif generation := await finding.enter(
+            stores, self._rng, await self._order_addresses(finding)
+        ):
+            self._id = generation.id
+            logger.info(
+                "%s store generation %s",
+                "joined" if self._id == finding.generation.id else "began",
+                self._id,
+            )
+            self._guard.begin(generation, is_trusted=finding.is_original or finding.is_vacant)
             with suppress(Unavailable):
                 await self._guard.look_at_owner()
-
-    async def _new_inquiry(self) -> Inquiry:
-        stores = self._stores
-        is_known, owner = await is_familiar(stores), await read_owner(stores.blobs, stores.user)
-        is_listed = owner is not None and any(one in owner.order for one in stores.user.order)
-
-        def is_relevant(broker: Registration) -> bool:
-            if not is_known:
-                return True
-            # Older versions give no proof. That they run shows only that this is not a clone.
-            is_replaced = broker.address == self._advertised
-            return not is_replaced and (broker.proves_stores or not is_listed)
-
-        expects_member = self._has_lost_race or self._id is not None
-        return Inquiry(stores, self._rng, is_relevant=is_relevant, expects_member=expects_member)
 
     async def _order_addresses(self, finding: Finding) -> tuple[str, ...]:
         """Return the addresses of the order store that are now known to be the cluster's."""
         user = self._stores.user
-        if finding.proof is not None:
-            return user.order if finding.proof.may_delete else ()
+        if self._is_founder or finding.is_original:
+            return user.order
         if finding.generation.id:
             return ()
         owner = await read_owner(self._stores.blobs, user)
         # Versions without generations recorded addresses without the options that select a server.
         is_listed = owner is None or any(one.partition("?")[0] in owner.order for one in user.order)
-        may_be_clone = not finding.is_vacant and not finding.running
+        may_be_clone = not finding.is_vacant and not finding.has_running_broker
         listed = () if owner is None else owner.order
         return listed + user.order if is_listed and not may_be_clone else listed
 
@@ -271,25 +223,18 @@ class Admission:
 class _GuardedBlobStore:
     """A blob store whose puts and deletions succeed only for a member of the generation."""
 
-    def __init__(self, admission: Admission, stores: StorePair) -> None:
-        self._admission = admission
-        self._blobs = stores.blobs
-        self.can_delete = stores.blobs.can_delete
+    def __init__(self, blobs: BlobStore, admission: Admission, guard: DeletionGuard) -> None:
+        self._blobs, self._admission, self._guard = blobs, admission, guard
+        self.can_delete, self.get, self.get_range = blobs.can_delete, blobs.get, blobs.get_range
 
     async def put(self, name: str, data: bytes) -> None:
         """See `BlobStore`."""
         await self._blobs.put(name, data)
         await self._admission.check()
 
-    async def get(self, name: str) -> bytes | None:
-        """See `BlobStore`."""
-        return await self._blobs.get(name)
-
-    async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
-        """See `BlobStore`."""
-        return await self._blobs.get_range(name, position, size_bytes)
-
     async def delete(self, name: str) -> None:
         """See `BlobStore`. Raises `AccessDenied` if the blob may be another order store's."""
-        await self._admission.check_deletion()
+        await self._admission.check()
+        await self._guard.wait()
+        await self._admission.check()
         await self._blobs.delete(name)

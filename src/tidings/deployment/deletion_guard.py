@@ -1,7 +1,7 @@
 """Keeps a clone of the order store from deleting the blobs of its original, and the reverse.
 
-A broker deletes only if its order store's address is recorded as the cluster's. That protects an
-original that is stopped. But a clone may have the same address, for example in another namespace.
+Brokers delete only if one of their generation reaches the order store at a recorded address. That
+protects a stopped original. But a clone may have the same address, as in another namespace.
 So these brokers also keep their generation's id in the blob `in-use`. Two clusters on one store
 keep overwriting each other's id, and neither deletes until the blob has stopped changing.
 
@@ -14,7 +14,19 @@ import math
 from contextlib import suppress
 from random import Random
 
-from tidings.deployment.generation import Generation
+import msgspec
+
+from tidings.deployment.decision import (
+    WATCHING,
+    Address,
+    Claim,
+    Evidence,
+    Proof,
+    Rival,
+    Verdict,
+    decide,
+)
+from tidings.deployment.generation import Generation, update_generation
 from tidings.deployment.ownership import StorePair, WrongBlobStore, replace_blob, write_claim
 from tidings.errors import Corrupt, Unavailable
 from tidings.ports import AccessDenied
@@ -34,7 +46,7 @@ OWNER_INTERVAL_S = 60.0
 
 
 class DeletionGuard:
-    """Decides whether one broker may delete blobs."""
+    """Gathers the evidence on whether a member may delete blobs."""
 
     def __init__(self, stores: StorePair, rng: Random) -> None:
         self._stores = stores
@@ -44,6 +56,8 @@ class DeletionGuard:
         """The newest contents of the cell, while this broker is a member."""
         self._owner_addresses: tuple[str, ...] = ()
         self._owner_problem = ""
+        # The generation in which this broker has recorded its addresses.
+        self._recorded_in = ""
         self._owner_due_at = self._marker_due_at = -math.inf
         # The marker after the last look.
         self._marker: bytes | None = None
@@ -61,7 +75,7 @@ class DeletionGuard:
     @property
     def may_delete(self) -> bool:
         """Whether deletions were allowed at the last look."""
-        return not self._refusal() and self._quiet_looks >= QUIET_LOOKS
+        return decide(self._evidence()).verdict is Verdict.SERVE_AND_DELETE
 
     async def wait(self) -> None:
         """Return once a blob may be deleted, which takes up to a minute after a crash.
@@ -72,36 +86,27 @@ class DeletionGuard:
         """
         for _ in range(2 * QUIET_LOOKS):
             await self.look()
-            if refusal := self._refusal():
-                raise AccessDenied(refusal)
             if self.may_delete:
                 return
+            if decide(evidence := self._evidence()) is not WATCHING:
+                break
             await asyncio.sleep(self._marker_due_at - asyncio.get_running_loop().time())
-        raise AccessDenied(
-            f"this broker deletes no blobs until the blob {MARKER_BLOB} can be written and stays "
-            "unchanged. Does a clone of the order store use this blob store?"
-        )
+        raise AccessDenied(_refusal(evidence))
 
     async def look(self) -> None:
-        """Read the owner and the marker, if they are due.
-
-        Raises:
-            Unavailable: A store did not respond.
-        """
+        """Read the owner and the marker, if they are due. Raises `Unavailable` if a store fails."""
         async with self._lock:
             await self.look_at_owner()
             now = asyncio.get_running_loop().time()
-            if now >= self._marker_due_at and self._has_address() and not self._owner_problem:
-                await self._look_at_marker()
-                self._marker_due_at = now + LOOK_INTERVAL_S
+            if self._evidence().is_recorded and not self._owner_problem:
+                await self._record_addresses()
+                if now >= self._marker_due_at:
+                    await self._look_at_marker()
+                    self._marker_due_at = now + LOOK_INTERVAL_S
             self._log_refusal()
 
     async def look_at_owner(self) -> None:
-        """Read the owner if that is due, and write it again if it has expired.
-
-        Raises:
-            Unavailable: A store did not respond.
-        """
+        """Read the owner if that is due, and write it again if it has expired."""
         now = asyncio.get_running_loop().time()
         if now < self._owner_due_at:
             return
@@ -112,7 +117,19 @@ class DeletionGuard:
         else:
             self._owner_problem, self._owner_addresses = "", owner.order
         self._owner_due_at = now + OWNER_INTERVAL_S
-        self._log_refusal()
+
+    async def _record_addresses(self) -> None:
+        """Members share the order store, so all their addresses are as good as a recorded one."""
+        (order, _, user, _), current = self._stores, self.generation
+
+        def record(old: Generation) -> Generation:
+            return msgspec.structs.replace(old.with_addresses((), user.order), is_original=True)
+
+        if not current.is_original or self._recorded_in != current.id:
+            # A full store must still allow deletions.
+            with suppress(Unavailable):
+                await update_generation(order, record, if_id=current.id)
+                self._recorded_in = current.id
 
     async def _look_at_marker(self) -> None:
         blobs, generation = self._stores.blobs, self.generation
@@ -147,33 +164,32 @@ class DeletionGuard:
             await replace_blob(self._stores.blobs, MARKER_BLOB, marker)
             self._marker = marker
 
-    def _has_address(self) -> bool:
-        addresses = self.generation.order_addresses + self._owner_addresses
-        return any(address in addresses for address in self._stores.user.order)
-
-    def _refusal(self) -> str:
-        if self._owner_problem:
-            return f"this broker deletes no blobs: {self._owner_problem}"
-        remedy = "Give a clone its own blob store with `tidings copy --keep-source`"
-        if not self._has_address():
-            addresses = dict.fromkeys(self.generation.order_addresses + self._owner_addresses)
-            return (
-                "this broker deletes no blobs, because its order store at "
-                f"{', '.join(self._stores.user.order)} may be a clone of the one at "
-                f"{', '.join(addresses) or 'an unknown address'}. {remedy}. If the order store has "
-                "replaced the original or has a new address, run `tidings adopt`"
-            )
-        if self._is_contested:
-            return (
-                "this broker deletes no blobs, because brokers of another order store use the blob "
-                f"store {self._stores.address} too. One of the order stores is a clone. {remedy}"
-            )
-        return ""
+    def _evidence(self) -> Evidence:
+        own = self._stores.user.order
+        recorded = dict.fromkeys(self.generation.order_addresses + self._owner_addresses)
+        is_recorded = self.generation.is_original or any(address in recorded for address in own)
+        if self._owner_problem or self._is_contested:
+            rival = Rival.OWNER if self._owner_problem else Rival.CLONE
+        else:
+            rival = Rival.NONE if self._quiet_looks >= QUIET_LOOKS else Rival.UNKNOWN
+        details = {
+            "address": self._stores.address,
+            "order": ", ".join(own),
+            "recorded": ", ".join(recorded) or "an unknown address",
+            "change": self._owner_problem,
+        }
+        member = Evidence(Claim.OURS, Address.FAMILIAR, Proof.PASSED, details=details)
+        return member._replace(is_recorded=is_recorded, rival=rival)
 
     def _log_refusal(self) -> None:
-        refusal = self._refusal()
+        evidence = self._evidence()
+        refusal = "" if self.may_delete or decide(evidence) is WATCHING else _refusal(evidence)
         if refusal and refusal != self._logged:
             logger.warning("%s", refusal)
         elif self._logged and not refusal:
             logger.info("this broker deletes blobs again")
         self._logged = refusal
+
+
+def _refusal(evidence: Evidence) -> str:
+    return f"this broker deletes no blobs: {decide(evidence).message(evidence.details)}"

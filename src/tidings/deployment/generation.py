@@ -2,7 +2,7 @@
 
 A *generation* is a set of brokers that have proven to share one blob store. A broker joins the
 current generation with a proof from one of its members (`proof`). If no member is running, it
-begins a new one. Members of the former generation that were only paused then need a proof too.
+begins a new one. Members of the former generation that still run then need a proof too.
 """
 
 from collections.abc import Callable
@@ -60,6 +60,8 @@ class Generation(msgspec.Struct, frozen=True):
     order_addresses: tuple[str, ...] = ()
     """The addresses of the order store whose brokers may delete blobs."""
     requests: tuple[ProofRequest, ...] = ()
+    is_original: bool = False
+    """Whether a member reaches the order store at a recorded address. Older versions drop it."""
 
     def request(self, nonce: str) -> ProofRequest | None:
         """Return the request with this nonce, or None."""
@@ -75,38 +77,34 @@ class Generation(msgspec.Struct, frozen=True):
         requests = tuple(request for request in self.requests if request.nonce != nonce)
         return msgspec.structs.replace(self, requests=requests)
 
-    def with_addresses(self, blobs: str, order: tuple[str, ...]) -> "Generation":
-        """Add an address of the blob store, and addresses of the order store."""
+    def with_addresses(self, blobs: tuple[str, ...], order: tuple[str, ...]) -> "Generation":
+        """Add addresses of the blob store and of the order store."""
         return msgspec.structs.replace(
             self,
-            blob_addresses=tuple(dict.fromkeys((*self.blob_addresses, blobs)))[-ADDRESSES_MAX:],
+            blob_addresses=tuple(dict.fromkeys(self.blob_addresses + blobs))[-ADDRESSES_MAX:],
             order_addresses=tuple(dict.fromkeys(self.order_addresses + order))[-ADDRESSES_MAX:],
         )
 
-    def successor(self, new_id: str, blobs: str, order: tuple[str, ...]) -> "Generation":
-        """Return the next generation. A new address of the blob store may be another store."""
+    def continued_as(self, new_id: str, blobs: str = "") -> "Generation":
+        """Return this generation or its successor, which keeps addresses only of the same store."""
         kept = self.blob_addresses if blobs in self.blob_addresses else ()
-        successor = msgspec.structs.replace(self, id=new_id, former_id=self.id, blob_addresses=kept)
-        return successor.with_addresses(blobs, order)
+        successor = Generation(new_id, self.id, kept, self.order_addresses, self.requests)
+        return self if new_id == self.id else successor
 
 
 async def read_generation(order: OrderStore) -> Generation:
-    """Return the contents of the cell.
-
-    Raises:
-        Unavailable, Corrupt: The cell cannot be read.
-    """
+    """Return the contents of the cell. Raises `Unavailable` or `Corrupt` if it cannot be read."""
     return _decode(await order.read_cell(CELL))
 
 
 async def update_generation(
-    order: OrderStore, change: Callable[[Generation], Generation]
+    order: OrderStore, change: Callable[[Generation], Generation], *, if_id: str | None = None
 ) -> Generation:
-    """Change the cell as `update_cell` does, and return its new contents."""
+    """Change the cell as `update_cell` does, unless its id is not `if_id`. Return its contents."""
 
     def change_cell(cell: bytes | None) -> bytes | None:
         old = _decode(cell)
-        new = change(old)
+        new = change(old) if if_id in (None, old.id) else old
         return None if new == old else msgspec.json.encode(new)
 
     return _decode(await update_cell(order, CELL, change_cell))

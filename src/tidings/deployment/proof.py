@@ -5,19 +5,16 @@ copy has the same. So the requester writes a blob with a random name, and announ
 store. A broker looks for that blob, writes a second one, and responds in the order store. The
 requester then looks for the second blob. Both directions are needed, since one bucket may be
 replicated into another.
-
-A registration shows a running broker only once it has moved, because backups contain registrations
-too. Brokers of versions without proofs move, but never respond.
 """
 
 import asyncio
-from collections.abc import Callable
 from contextlib import suppress
 from random import Random
 from typing import NamedTuple
 
 import msgspec
 
+from tidings.deployment.decision import Address, Proof
 from tidings.deployment.generation import (
     Generation,
     ProofRequest,
@@ -25,9 +22,11 @@ from tidings.deployment.generation import (
     read_generation,
     update_generation,
 )
-from tidings.deployment.ownership import StorePair, WrongBlobStore
+from tidings.deployment.liveness import Life, Liveness
+from tidings.deployment.location import JOINT
+from tidings.deployment.ownership import StorePair, read_address, read_claim
 from tidings.deployment.registrations import CELL as BROKERS_CELL
-from tidings.deployment.registrations import Registration, decode_brokers
+from tidings.deployment.registrations import decode_brokers
 from tidings.errors import Corrupt, Unavailable
 from tidings.ports import BlobStore
 
@@ -44,7 +43,10 @@ SILENCE_S = LEASE_S + 1
 """A generation counts as ended once no registration of a member has moved for this long."""
 
 RESPONSE_TIMEOUT_S = 10.0
-"""How long a requester waits for brokers that are running."""
+"""How long either side tries to write its blob."""
+
+UNANSWERED_S = 2 * RESPONSE_TIMEOUT_S
+"""How long a requester waits for running members. One hanging request must not get them fenced."""
 
 CLEANUP_TIMEOUT_S = 1.0
 """How long the removal of a request and its blobs may take."""
@@ -63,104 +65,116 @@ class Finding(NamedTuple):
 
     generation: Generation
     """The contents of the cell at the end of the inquiry."""
-    proof: Response | None = None
-    """The response of a broker that has the same stores."""
-    running: tuple[Registration, ...] = ()
-    """The brokers whose registration has moved."""
+    proof: Proof = Proof.NOBODY
+    answer: str = ""
+    """Why the proof has not passed."""
+    has_running_broker: bool = False
+    is_original: bool = False
+    """Whether the member that gave the proof deletes blobs, so that this is not a clone."""
     is_vacant: bool = False
     """Whether no broker is registered, as after a graceful shutdown."""
-    error: str = ""
-    """Why the request could not be written, if so."""
+
+    async def enter(
+        self, stores: StorePair, rng: Random, order: tuple[str, ...]
+    ) -> Generation | None:
+        """Join the generation, or begin the next if no member has confirmed the blob store.
+
+        `order` are addresses to record. Returns None if another process was faster.
+        """
+        current = self.generation
+        is_joint = stores.address == JOINT and JOINT in current.blob_addresses
+        new_id = current.id if self.proof is Proof.PASSED or is_joint else _new_id(rng)
+
+        def change(old: Generation) -> Generation:
+            return old.continued_as(new_id, stores.address).with_addresses((stores.address,), order)
+
+        generation = await update_generation(stores.order, change, if_id=current.id)
+        return generation if generation.id == new_id else None
+
+    async def fence(self, stores: StorePair, rng: Random) -> None:
+        """Begin a generation without members, in which no address is familiar."""
+        await update_generation(
+            stores.order, lambda old: old.continued_as(_new_id(rng)), if_id=self.generation.id
+        )
+
+
+def _new_id(rng: Random) -> str:
+    return f"{rng.getrandbits(64):016x}"
 
 
 class Inquiry:
-    """One process's attempt to obtain a proof from the running brokers."""
+    """One process's attempts to obtain a proof from the running brokers."""
 
     def __init__(
-        self,
-        stores: StorePair,
-        rng: Random,
-        *,
-        is_relevant: Callable[[Registration], bool] = lambda _: True,
-        expects_member: bool = False,
+        self, stores: StorePair, rng: Random, advertised: tuple[str, int] | None = None
     ) -> None:
-        """Prepare the inquiry.
-
-        Args:
-            stores: The stores to prove.
-            rng: A cryptographically secure generator.
-            is_relevant: Whether a broker is worth waiting for.
-            expects_member: The generation has just begun, so its broker may not be registered yet.
-        """
+        """`advertised` is a broker's address, whose former run is not worth waiting for."""
         self._stores = stores
         self._rng = rng
-        self._is_relevant = is_relevant
-        self._expects_member = expects_member
+        self._advertised = advertised
         self._generation_id: str | None = None
+        # Whether the generation has just begun, so that its broker may not be registered yet.
+        self._expects_member = False
+        self._liveness = Liveness(asyncio.get_running_loop().time(), POLL_INTERVAL_S)
+        self._since_s = 0.0
         # The request whose blob is stored.
         self._request: ProofRequest | None = None
         self._failures = 0
-        # The last beat of each incarnation; None before the first read.
-        self._beats: dict[str, int] | None = None
-        self._moved: set[str] = set()
-        # Times in which the order store was readable.
-        self._waited_s = self._silent_s = 0.0
-        self._polled_at = asyncio.get_running_loop().time()
         self._error = ""
-
-    @property
-    def has_seen_running_broker(self) -> bool:
-        """Whether a registration has moved."""
-        return bool(self._moved)
+        self.has_seen_running_broker = False
 
     async def run(self) -> Finding:
-        """Wait for a proof, or until none can be expected.
-
-        After a cancellation or `Unavailable`, another call continues the inquiry.
-
-        Raises:
-            WrongBlobStore: The running brokers use another blob store.
-            Unavailable, Corrupt: A store cannot be read.
-        """
-        while (finding := await self._poll()) is None:  # noqa: ASYNC110 -- stores cannot notify
+        """Wait for a proof, or until none can be expected. Another call continues the inquiry."""
+        generation = await read_generation(self._stores.order)
+        address = await read_address(self._stores)
+        if address is Address.JOINT:
+            return Finding(generation)
+        ignored = None if address is Address.NEW else self._advertised
+        while (finding := await self._poll(ignored)) is None:  # noqa: ASYNC110 -- no notifications
             await asyncio.sleep(BUSY_POLL_INTERVAL_S)
         await self._withdraw()
+        self._since_s, self._failures = self._liveness.now.readable_s, 0
         return finding
 
-    async def _poll(self) -> Finding | None:
-        registered = decode_brokers(await self._stores.order.read_cell(BROKERS_CELL))
+    async def _poll(self, ignored: tuple[str, int] | None) -> Finding | None:
+        order, liveness = self._stores.order, self._liveness
+        registered = decode_brokers(await order.read_cell(BROKERS_CELL))
         registered = [broker for broker in registered if not broker.is_unregistered]
-        generation = await read_generation(self._stores.order)
-        brokers = list(filter(self._is_relevant, registered))
-        self._note(brokers, generation)
-        if proof := await self._check_response(generation):
-            return Finding(generation, proof)
-        running = tuple(broker for broker in brokers if broker.incarnation in self._moved)
-        may_respond = self._expects_member or any(broker.proves_stores for broker in brokers)
-        if (
-            (not may_respond and (running or not brokers))
-            or self._silent_s >= SILENCE_S
-            or self._waited_s >= RESPONSE_TIMEOUT_S
-        ):
-            return Finding(generation, None, running, is_vacant=not registered, error=self._error)
-        if may_respond and self._request is None:
-            await self._send()
-        return None
-
-    def _note(self, brokers: list[Registration], generation: Generation) -> None:
-        now = asyncio.get_running_loop().time()
-        passed_s, self._polled_at = min(now - self._polled_at, POLL_INTERVAL_S), now
-        self._waited_s += passed_s
-        self._silent_s += passed_s
+        generation = await read_generation(order)
+        liveness.note(registered, asyncio.get_running_loop().time())
         if self._generation_id not in (None, generation.id):
-            self._expects_member, self._waited_s, self._silent_s = True, 0.0, 0.0
+            self._expects_member, self._since_s = True, liveness.now.readable_s
         self._generation_id = generation.id
-        for broker in brokers:
-            if self._beats is not None and self._beats.get(broker.incarnation) != broker.beat:
-                self._moved.add(broker.incarnation)
-                if broker.generation == generation.id:
-                    self._silent_s = 0.0
-        self._beats = {broker.incarnation: broker.beat for broker in brokers}
+        if finding := await self._check_response(generation):
+            return finding
+        lives = {
+            broker: liveness.judge(broker.node_id, SILENCE_S)
+            for broker in registered
+            if broker.address != ignored
+        }
+        running = [broker for broker, life in lives.items() if life is Life.ALIVE]
+        self.has_seen_running_broker |= bool(running)
+        has_member = any(
+            life is not Life.DEAD and broker.generation == generation.id != ""
+            for broker, life in lives.items()
+        )
+        if self._expects_member or any(broker.proves_stores for broker in lives):
+            timeout_s = RESPONSE_TIMEOUT_S if self._error else UNANSWERED_S
+            if liveness.now.readable_s - self._since_s < (timeout_s if has_member else SILENCE_S):
+                if self._request is None:
+                    await self._send()
+                return None
+        elif not running and Life.UNKNOWN in lives.values():
+            return None
+        proof = Proof.NOBODY
+        if has_member:
+            proof = Proof.UNSENT if self._error else Proof.UNANSWERED
+        elif not all(broker.proves_stores for broker in running):
+            claimed = await read_claim(order)
+            if claimed is not None and not claimed.has_path_of(self._stores.user):
+                proof = Proof.OLDER_ELSEWHERE
+        answer = self._error or "they do not respond. Can they reach it?"
+        return Finding(generation, proof, answer, bool(running), is_vacant=not registered)
 
     async def _send(self) -> None:
         """Store a request. If that fails, the inquiry can still find that no broker is running."""
@@ -176,24 +190,22 @@ class Inquiry:
         else:
             self._error = ""
 
-    async def _check_response(self, generation: Generation) -> Response | None:
-        """Return the response if it is a proof. Withdraw a request that has failed or was lost."""
-        if self._request is None:
-            return None
-        request = generation.request(self._request.nonce)
-        if request is not None and request.response is None:
-            return None
+    async def _check_response(self, generation: Generation) -> Finding | None:
+        """Return the result of the proof, if any. Withdraw a request that failed or was lost."""
+        request = None if self._request is None else generation.request(self._request.nonce)
         response = None if request is None else request.response
+        if request is not None and response is None:
+            return None
         if request is not None and response is not None and response.generation == generation.id:
             if response.is_found and await _exists(self._stores.blobs, request.blobs[1]):
-                return response
+                return Finding(generation, Proof.PASSED, is_original=response.may_delete)
             # The blobs of an expired request are deleted, but only after it has left the cell.
             if (await read_generation(self._stores.order)).request(request.nonce) is not None:
                 self._failures += 1
-                self._waited_s = 0.0
+                self._since_s = self._liveness.now.readable_s
+            if self._failures >= FAILED_PROOFS_MAX:
+                return Finding(generation, Proof.FAILED, _difference(self._stores, response))
         await self._withdraw()
-        if response is not None and self._failures >= FAILED_PROOFS_MAX:
-            raise _stores_differ(self._stores.address, response)
         return None
 
     async def _withdraw(self) -> None:
@@ -210,17 +222,11 @@ async def _exists(blobs: BlobStore, name: str) -> bool:
         return True
 
 
-def _stores_differ(address: str, response: Response) -> WrongBlobStore:
-    theirs = "which has the same URL" if response.store == address else response.store
-    evidence = (
-        "a blob that they have just written is not here"
-        if response.is_found
-        else "they cannot find a blob that was just written here"
-    )
-    return WrongBlobStore(
-        f"the blob store {address} is not that of the running brokers, {theirs}: {evidence}. Use "
-        "their blob store. To move to a copy, stop all brokers first"
-    )
+def _difference(stores: StorePair, response: Response) -> str:
+    theirs = "which has the same URL" if response.store == stores.address else response.store
+    if response.is_found:
+        return f"{theirs}: a blob that they have just written is not here"
+    return f"{theirs}: they cannot find a blob that was just written here"
 
 
 async def _remove(stores: StorePair, request: ProofRequest) -> None:
@@ -241,11 +247,7 @@ class Responder:
         self._seen_at: dict[str, float] = {}
 
     async def respond(self, generation: Generation, *, may_delete: bool) -> None:
-        """Respond to the open requests of this broker's generation, and remove expired ones.
-
-        Raises:
-            Corrupt: A store is damaged.
-        """
+        """Respond to the open requests of this broker's generation, and remove expired ones."""
         now = asyncio.get_running_loop().time()
         nonces = [request.nonce for request in generation.requests]
         self._seen_at = {nonce: self._seen_at.get(nonce, now) for nonce in nonces}
@@ -259,18 +261,17 @@ class Responder:
 
     async def _respond(self, request: ProofRequest, response: Response) -> None:
         def add_response(old: Generation) -> Generation:
-            if old.id != response.generation or old.request(request.nonce) != request:
-                return old
-            return old.with_request(ProofRequest(request.nonce, response))
+            is_open = old.request(request.nonce) == request
+            return old.with_request(ProofRequest(request.nonce, response)) if is_open else old
 
-        blobs = self._stores.blobs
+        order, blobs = self._stores.order, self._stores.blobs
         # After a failure, the request is still open at the next poll.
         with suppress(TimeoutError, Unavailable):
             async with asyncio.timeout(RESPONSE_TIMEOUT_S):
                 if await _exists(blobs, request.blobs[0]):
                     await blobs.put(request.blobs[1], _CONTENT)
                     response = msgspec.structs.replace(response, is_found=True)
-                generation = await update_generation(self._stores.order, add_response)
+                generation = await update_generation(order, add_response, if_id=response.generation)
                 if response.is_found and generation.request(request.nonce) is None:
                     # Another broker was faster, and the requester has cleaned up already.
                     await blobs.delete(request.blobs[1])

@@ -64,6 +64,26 @@ class ReadOnlyView:
         raise Unavailable("access denied")
 
 
+class HostName:
+    """One name of a bucket. While it is dead, every call fails."""
+
+    can_delete = True
+
+    def __init__(self, bucket: Bucket) -> None:
+        self.is_dead = False
+
+        def guarded(call):
+            async def resolve_and_call(*arguments):
+                if self.is_dead:
+                    raise Unavailable("no such host")
+                return await call(*arguments)
+
+            return resolve_and_call
+
+        calls = bucket.put, bucket.get, bucket.get_range, bucket.delete
+        self.put, self.get, self.get_range, self.delete = map(guarded, calls)
+
+
 def new_stores(cluster_id: str = "first", order: str = ORDER_URL) -> StorePair:
     location = ClusterLocation(order=order, blobs=BUCKET_URL)
     return StorePair.at(MemoryOrderStore(inline_bytes_max=10), Bucket(), cluster_id, location)

@@ -43,16 +43,16 @@ INTEGRITY_MUTANTS = [
     ),
     Mutant(
         "a cluster that has claimed a blob store accepts an empty one",
-        "deployment/ownership.py",
-        "    if claimed is not None and owner is None:\n        is_own",
-        "    if False:\n        is_own",
+        "deployment/decision.py",
+        "if claim is Claim.EXPIRED and (",
+        "if False and (",
         test="tests/deployment/test_ownership.py::test_empty_blob_store_is_refused_until_adopted",
     ),
     Mutant(
         "a clone of the order store deletes blobs",
         "deployment/deletion_guard.py",
-        "        return any(address in addresses for address in self._stores.user.order)\n",
-        "        return True\n",
+        "is_recorded = self.generation.is_original or",
+        "is_recorded = True or",
         MISTAKES,
     ),
     Mutant(
@@ -61,6 +61,13 @@ INTEGRITY_MUTANTS = [
         "response.is_found and await _exists(self._stores.blobs, request.blobs[1])",
         "response.is_found",
         test="tests/deployment/test_admission.py::test_copy_of_the_bucket_is_refused_while_brokers_run",
+    ),
+    Mutant(
+        "a broker takes over from silent ones without waiting for their leases",
+        "deployment/admission.py",
+        "if finding.proof is Proof.UNANSWERED:",
+        "if False:",
+        test="tests/deployment/test_takeover.py::test_upload_at_any_moment_is_never_left_behind",
     ),
     Mutant(
         "a paused broker keeps its membership",
@@ -86,8 +93,8 @@ INTEGRITY_MUTANTS = [
     Mutant(
         "a clone at the same address trusts its first look",
         "deployment/admission.py",
-        "finding.proof else finding.is_vacant",
-        "finding.proof else True",
+        "is_trusted=finding.is_original or finding.is_vacant",
+        "is_trusted=True",
         test="tests/deployment/test_deletion_guard.py::test_nobody_deletes_while_a_clone_runs_at_the_same_address",
     ),
 ]

@@ -1,17 +1,19 @@
 """Compares a blob store with a journal, by the newest blobs that the journal refers to."""
 
+from contextlib import suppress
 from typing import NamedTuple
 
 from tidings.core.blob_names import named_checkpoint, page_blob
 from tidings.core.entry import Append, Entry, InBlob
-from tidings.core.pages import Page, PageFormat, decode_page
+from tidings.core.pages import PageFormat, decode_page
 from tidings.core.results import Placed, Reason, Refused
 from tidings.core.state import Applied, State
+from tidings.deployment.decision import Blobs
 from tidings.engine.journal import CHECKPOINT_CELL, Journal
 from tidings.engine.read.index_pages import IndexPages, blob_of
 from tidings.engine.settings import Settings
 from tidings.errors import Corrupt
-from tidings.ports import BlobStore, OrderStore, Trimmed
+from tidings.ports import AccessDenied, BlobStore, OrderStore, SearchableBlobStore, Trimmed
 from tidings.stores.transfer import decode_end
 from tidings.types import Slot
 
@@ -22,25 +24,27 @@ _UNKNOWN_TOPIC = Refused(Reason.UNKNOWN_TOPIC_OR_PARTITION)
 
 
 class Contents(NamedTuple):
-    """The evidence for and against a blob store. There is none if the journal needs no blob."""
+    """The evidence for and against a blob store."""
 
-    foreign: str = ""
-    """Describes a blob of another journal."""
-    missing: str = ""
-    """Describes a blob that the journal refers to and the store lacks."""
+    kind: Blobs = Blobs.NONE_NEEDED
+    problem: str = "it holds none of this cluster's newest blobs"
     has_own: bool = False
-    """Whether the store has a blob that the journal refers to."""
+    """Whether the store has any blob that the journal refers to."""
+
+
+async def holds_blobs(blobs: BlobStore) -> bool:
+    """Return whether a store is known to hold any blob."""
+    # Brokers need no permission to list blobs otherwise.
+    with suppress(AccessDenied):
+        return isinstance(blobs, SearchableBlobStore) and not await blobs.is_empty()
+    return False
 
 
 async def inspect_contents(order: OrderStore, blobs: BlobStore, pages: PageFormat) -> Contents:
-    """Look for evidence of whether a blob store is the one of a journal.
-
-    Raises:
-        Corrupt, Unavailable: The journal cannot be read.
-    """
+    """Look for evidence of whether a blob store is the one of a journal."""
     contents = await _inspect(order, blobs, pages)
     # A running broker may have deleted a blob since the journal was read.
-    return await _inspect(order, blobs, pages) if contents.missing else contents
+    return await _inspect(order, blobs, pages) if contents.kind is Blobs.MISSING else contents
 
 
 async def _inspect(order: OrderStore, blobs: BlobStore, pages: PageFormat) -> Contents:
@@ -57,19 +61,18 @@ async def _inspect(order: OrderStore, blobs: BlobStore, pages: PageFormat) -> Co
         if isinstance(slots, Trimmed) or not slots or decode_end(slots[0]) is None:
             raise
     if checkpoint.slot and appends.unknown_count and not appends.placed_count:
-        return Contents(foreign=f"blob {checkpoint.blob} has none of the journal's topics")
+        return Contents(Blobs.FOREIGN, f"blob {checkpoint.blob} has none of the journal's topics")
     state = journal.state
     contents = await _inspect_page(state, blobs)
-    if contents.foreign:
+    if contents.kind is Blobs.FOREIGN:
         return contents
-    is_stored = {
-        name: await blobs.get_range(name, 0, 1) is not None for name in _newest_data_blobs(state)
-    }
-    lacking = [_missing(name).missing for name in is_stored if not is_stored[name]]
-    return Contents(
-        missing=contents.missing or next(iter(lacking), ""),
-        has_own=contents.has_own or bool(checkpoint.history) or any(is_stored.values()),
-    )
+    names = _newest_data_blobs(state)
+    lacking = [name for name in names if await blobs.get_range(name, 0, 1) is None]
+    has_own = contents.has_own or bool(checkpoint.history) or lacking != names
+    if contents.kind is not Blobs.MISSING:
+        found = Contents(Blobs.FOUND) if has_own else contents
+        contents = _missing(lacking[0]) if lacking else found
+    return contents._replace(has_own=has_own)
 
 
 class _Appends:
@@ -100,11 +103,11 @@ async def _inspect_page(state: State, blobs: BlobStore) -> Contents:
     try:
         page = await IndexPages(blobs).page(document)
     except Corrupt as error:
-        return Contents(missing=str(error))
+        return Contents(Blobs.MISSING, str(error))
     if page is None:
         return _missing(blob_of(document))
     if any(part.partition == name and tree.refers_to(part.section) for part in page.sections):
-        return Contents(has_own=True)
+        return Contents(Blobs.FOUND, has_own=True)
     return _foreign(blob_of(document))
 
 
@@ -113,17 +116,16 @@ async def _inspect_first_page(state: State, blobs: BlobStore) -> Contents:
 
     The journal may be a restored backup, of which the page is a continuation.
     """
-    name = page_blob(0, "")
-    data = await blobs.get(name)
-    return Contents() if data is None or _continues(decode_page(data), state) else _foreign(name)
-
-
-def _continues(page: Page, state: State) -> bool:
-    starts = {part.partition: part.section.entries[0].appended_ms for part in page.sections}
+    if (data := await blobs.get(blob := page_blob(0, ""))) is None:
+        return Contents()
+    sections = decode_page(data).sections
+    starts = {part.partition: part.section.entries[0].appended_ms for part in sections}
     ours = {name: each.entries[0] for name, each in state.partitions.items() if each.entries}
     if ours:
-        return any(starts.get(name) == entry.appended_ms for name, entry in ours.items())
-    return any(map(state.has_partition, starts))
+        continues = any(starts.get(name) == entry.appended_ms for name, entry in ours.items())
+    else:
+        continues = any(map(state.has_partition, starts))
+    return Contents() if continues else _foreign(blob)
 
 
 def _newest_data_blobs(state: State) -> list[str]:
@@ -149,8 +151,8 @@ def _newest(blobs: list[tuple[int, str]]) -> list[str]:
 
 
 def _missing(name: str) -> Contents:
-    return Contents(missing=f"it lacks blob {name}, which the journal refers to")
+    return Contents(Blobs.MISSING, f"it lacks blob {name}, which the journal refers to")
 
 
 def _foreign(name: str) -> Contents:
-    return Contents(foreign=f"blob {name} was written by another cluster")
+    return Contents(Blobs.FOREIGN, f"blob {name} was written by another cluster")
