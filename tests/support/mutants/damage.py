@@ -34,8 +34,8 @@ DAMAGE_MUTANTS = [
     Mutant(
         "a node that writes another node's pages takes no checkpoint",
         "engine/upkeep/trimming.py",
-        "if entry.publisher != self._incarnation and self._loop.time() >= self._fallback_until_s:",
-        "if entry.publisher != self._incarnation:",
+        "self._incarnation or self._loop.time() < self._fallback_until_s",
+        "self._incarnation",
         UPKEEP,
     ),
     Mutant(
