@@ -71,8 +71,13 @@ TESTS_BY_GUARANTEE = {
             "test_append_during_the_partition_scan_is_not_missed",
         ],
         "A producer with one request in flight": [
-            "test_b7_batch_of_a_closed_connection_precedes_later_ones",
+            "test_b6_batch_waits_for_the_earlier_upload_of_its_producer",
+            "test_b6_wide_request_takes_all_its_places_on_arrival",
             "test_no_record_is_stored_after_a_newer_one",
+        ],
+        "A batch that was pending when its transaction ended": [
+            "test_t8_pending_batch_does_not_join_the_next_transaction",
+            "test_t9_batch_that_timed_out_while_it_was_published_hides_no_later_one",
         ],
         "A failover of the order store": [
             "test_failover_costs_only_the_lost_slots",

@@ -196,5 +196,10 @@ class Producers:
         cohort.producer_ids = []
 
 
+def is_later(sequence: int, other: int) -> bool:
+    """Whether `sequence` comes after `other`, allowing for wraparound to 0."""
+    return 0 < (sequence - other) % SEQUENCE_MODULUS < SEQUENCE_MODULUS // 2
+
+
 def _advance(sequence: int, count: int) -> int:
     return (sequence + count) % SEQUENCE_MODULUS

@@ -13,7 +13,7 @@ class Reason(Enum):
     UNKNOWN_TOPIC_OR_PARTITION = "the topic or partition does not exist: create it first"
     FENCED = "a newer producer epoch or group document exists"
     OUT_OF_ORDER_SEQUENCE = "the producer's sequence number is out of order"
-    CONNECTION_CLOSED = "the batch was still waiting when its connection was closed: send it again"
+    SEQUENCE_REUSED = "an earlier transaction stored a batch with this sequence number: abort"
     EARLIER_BATCH_REFUSED = "an earlier batch of this producer was refused: resend that one first"
     INVALID = "the operation is invalid"
     OFFSET_OUT_OF_RANGE = "the offset lies beyond the end of the partition"

@@ -12,6 +12,7 @@ import msgspec
 
 from tidings.core.membership.classic_group import GroupLimits
 from tidings.engine.log import Log
+from tidings.engine.write.request import Sender
 from tidings.errors import Unavailable
 from tidings.kafka.configs.cluster_configs import ClusterConfigs
 from tidings.kafka.configs.group_configs import GroupConfigs
@@ -285,18 +286,17 @@ class Broker:
             tasks.create_task(self.configs.run(), name="configs")
 
 
-class Turn:
+class Turn(Sender):
     """Preserves request order on a connection while a request takes effect in several steps."""
 
-    __slots__ = ("_next", "_wait", "is_hurried", "wants_responses")
+    __slots__ = ("_next", "_wait", "is_hurried")
 
     def __init__(self) -> None:
+        super().__init__()
         self._next: Callable[[], object] | None = None
         self._wait: asyncio.Timeout | None = None
         self.is_hurried = False
         """Whether the client no longer wants the running request to wait for records."""
-        self.wants_responses = True
-        """False once the client has sent batches with `acks=0`, which it never sends again."""
 
     @asynccontextmanager
     async def waiting(self, timeout_s: float) -> AsyncIterator[None]:

@@ -1,9 +1,10 @@
 """Once a batch is refused, later batches of its producer and partition are held back (R5)."""
 
 import asyncio
+from collections import defaultdict
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import pytest
 
@@ -26,7 +27,8 @@ from tidings.engine.log import Log, NewBatch
 from tidings.engine.settings import Settings
 from tidings.engine.write import refused_batches
 from tidings.engine.write.publisher import SLOW_APPEND_S
-from tidings.errors import Indeterminate, Unavailable
+from tidings.engine.write.request import Sender
+from tidings.errors import Unavailable
 from tidings.ports import Room
 from tidings.testing.clock import SimClock
 from tidings.types import TopicPartition
@@ -52,10 +54,11 @@ class Node:
     log: Log
     order: OrderOnDisk
     blobs: WatchedBlobs
+    senders: dict = field(default_factory=lambda: defaultdict(Sender))
 
     def send(self, sequence, data=None, *, name=A, producer_id=7, epoch=0, sender=None):
         batches = [batch(sequence, data, name, producer_id, epoch)]
-        return self.log.append_soon(batches, senders=[sender])
+        return self.log.append_soon(batches, senders=[self.senders[sender]])
 
     async def block_lane(self):
         """Keep the lane busy with an unrelated request until `order.is_open` is set."""
@@ -101,8 +104,9 @@ async def order_store_refuses(node):
 
 async def order_store_refuses_after_the_timeout(node):
     node.order.is_open.clear()
-    node.send(0).set_exception(Indeterminate("timeout"))
+    first = node.send(0)
     await asyncio.sleep(0.1)
+    first.cancel()
     second = node.send(1)
     node.order.script = ["refused"]
     node.order.is_open.set()

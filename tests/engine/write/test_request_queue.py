@@ -1,41 +1,35 @@
 """The request queue loses nothing, keeps related requests in order (B6), and counts its size."""
 
-from itertools import combinations
+from asyncio import Future
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 
 from tests.support.core.builders import A, B, batch
-from tidings.core.entry import (
-    AddToTransaction,
-    Append,
-    CommitOffsets,
-    EndTransaction,
-    Inline,
-    InTransaction,
-    Operation,
-    RegisterProducer,
-)
+from tidings.core.entry import CommitOffsets, Operation
 from tidings.engine.settings import Settings
 from tidings.engine.write.lane import StoredBlob
-from tidings.engine.write.request import Request
-from tidings.engine.write.request_queue import RequestQueue, Upload, Waiting
-from tidings.engine.write.sizes import sizes_of
+from tidings.engine.write.request import Request, Sender, batch_key
+from tidings.engine.write.request_queue import Places, RequestQueue, Waiting
+from tidings.engine.write.sizes import InlineLimits, sizes_of
+from tidings.engine.write.upload import Upload
+from tidings.types import TopicPartition
 
-INLINE_BYTES_MAX = 1000
+LIMITS = InlineLimits(batch_bytes_max=1000, entry_bytes_max=100_000)
 SUBMISSION_BYTES_MAX = 2000
 SETTINGS = Settings(submission_operations_max=6, spill_bytes_max=10_000)
-CLAIM = InTransaction("t", 0, 0)
+PARTITIONS = [TopicPartition("t", number) for number in range(4)]
+RESULTS = Mock(Future)
 
 
-def request_of(*operations: Operation, sender: str = "") -> Request:
-    sizes = sizes_of(list(operations), INLINE_BYTES_MAX)
-    senders = [sender] * len(operations)
-    return Request(list(operations), None, sizes, sizes.has_large_batch, 0, senders, 0.0)
-
-
-def requests_in(item: Waiting) -> list[Request]:
-    return item.requests if isinstance(item, Upload) else [item]
+def request_of(*operations: Operation, arrival: int = 0, may_split: bool = False) -> Request:
+    sizes = sizes_of(list(operations), LIMITS.batch_bytes_max)
+    arrivals = range(arrival, arrival + len(operations))
+    senders = [Sender()] * len(operations) if may_split else ()
+    return Request(
+        list(operations), RESULTS, sizes, sizes.has_large_batch, arrivals, senders, 0.0, LIMITS
+    )
 
 
 def total_bytes(requests: list[Request]) -> int:
@@ -47,46 +41,80 @@ def operation_count(requests: list[Request]) -> int:
 
 
 class QueueModel:
-    """Uses a queue as the submitter and the uploader do, and tracks where each request is."""
+    """Uses a queue as the submitter and the uploader do. Batches are named by their arrival."""
 
     def __init__(self, rng: Random) -> None:
         self.rng = rng
         self.queue = RequestQueue(SETTINGS, SUBMISSION_BYTES_MAX)
-        self.added: list[Request] = []
-        self.submitted: list[Request] = []
-        self.refused: list[Request] = []
+        self.batches: list[Operation] = []
+        self.submitted: list[int] = []
+        self.refused: list[int] = []
         self.uploads: list[Upload] = []
+        self.unvalidated: list[tuple[Places, Request]] = []
+        self.takeover_count = 0
 
     def add(self) -> None:
-        data = bytes(self.rng.choice([1, 1, 900, 900, 3000]))
-        operations = [batch(data=data)] * self.rng.randint(1, 2)
-        self.added.append(request_of(*operations, sender=self.rng.choice("abcd")))
-        self.queue.add(self.added[-1])
+        rng = self.rng
+        batches = [
+            batch(rng.choice(PARTITIONS), data=bytes(rng.choice([1, 1, 900, 900, 3000])))
+            for _ in range(rng.randint(1, 3))
+        ]
+        request = request_of(*batches, arrival=len(self.batches), may_split=rng.random() < 0.8)
+        self.batches += batches
+        if rng.random() < 0.9:
+            self.queue.add(request)
+            return
+        self.queue.add_places(places := Places())
+        places.hold(batch_key(one.partition, None) for one in batches)
+        self.unvalidated.append((places, request))
+
+    def validate(self) -> None:
+        if self.unvalidated:
+            places, request = self.unvalidated.pop(self.rng.randrange(len(self.unvalidated)))
+            self.queue.add(request, places)
+            self.queue.remove_places(places)
+
+    def refuse_some(self, request: Request) -> Request | None:
+        count = len(request.operations)
+        draws = [self.rng.random() < 0.1 for _ in range(count)]
+        refused, remaining = request.split(draws if request.senders else draws[:1] * count)
+        self.refused += refused.arrivals if refused else ()
+        return remaining
+
+    def drop(self) -> None:
+        self.queue.retain(self.refuse_some)
 
     def dismiss(self, request: Request, _is_next: bool) -> bool:
         is_dismissed = self.rng.random() < 0.1
         if is_dismissed:
-            self.refused.append(request)
+            self.refused += request.arrivals
         return is_dismissed
 
     def start_upload(self) -> None:
+        self.takeover_count += len(self.queue.take_over_uploads())
         room_bytes = self.rng.choice([4000, 50_000])
         if upload := self.queue.take_upload(None, room_bytes, self.dismiss, may_exceed=False):
             assert upload.size_bytes <= room_bytes
             assert operation_count(upload.requests[:-1]) < SETTINGS.submission_operations_max
+            upload.contents = upload.fix_contents()
             self.uploads.append(upload)
+
+    def hang_upload(self) -> None:
+        if unfinished := [upload for upload in self.uploads if upload.blob is None]:
+            self.rng.choice(unfinished).is_overdue = True
+            self.queue.isolate_overdue_uploads()
 
     def finish_upload(self) -> None:
         if not (unfinished := [upload for upload in self.uploads if upload.blob is None]):
             return
         upload = self.rng.choice(unfinished)
-        if self.rng.random() < 0.8:
-            upload.blob = StoredBlob("data/1", 1, [])
+        upload.is_overdue = False
+        if self.rng.random() < 0.9:
+            upload.blob = StoredBlob("data/1", 1, upload.contents)
             return
         self.uploads.remove(upload)
         self.queue.dissolve(upload, [one for one in upload.requests if not one.needs_blob])
-        self.refused += [one for one in upload.requests if one.needs_blob]
-        self.refused += self.queue.take_large_requests()
+        self.refused += [n for one in upload.requests if one.needs_blob for n in one.arrivals]
 
     def submit(self) -> None:
         items = self.queue.take_submission()
@@ -98,33 +126,44 @@ class QueueModel:
         if self.rng.random() < 0.2:
             self.queue.put_back(items)
             return
-        self.submitted += [request for item in items for request in requests_in(item)]
-        self.uploads = [upload for upload in self.uploads if upload not in items]
+        for item in items:
+            self.note_submitted(item)
+
+    def note_submitted(self, item: Waiting) -> None:
+        if isinstance(item, Request):
+            self.submitted += item.arrivals
+            return
+        self.uploads.remove(item)
+        for request in item.requests:
+            assert item.stored(request) == [self.batches[n] for n in request.arrivals]
+            self.submitted += request.arrivals
 
     def check_totals(self) -> None:
-        uploading = [request for upload in self.uploads for request in upload.requests]
-        elsewhere = {*self.submitted, *self.refused, *uploading}
-        queued = [request for request in self.added if request not in elsewhere]
-        large_bytes = total_bytes([request for request in queued if request.needs_blob])
-        assert self.queue.operation_count == operation_count(queued)
-        assert self.queue.large_bytes == large_bytes
-        assert self.queue.small_bytes == total_bytes(queued) - large_bytes
-        assert large_bytes <= self.queue.upload_bytes <= total_bytes(queued)
+        outside = [request for upload in self.uploads for request in upload.requests]
+        outside += [request for _, request in self.unvalidated]
+        elsewhere = {*self.submitted, *self.refused, *(n for one in outside for n in one.arrivals)}
+        queued = [batch for n, batch in enumerate(self.batches) if n not in elsewhere]
+        size_bytes = sizes_of(queued, LIMITS.batch_bytes_max).total
+        assert self.queue.operation_count == len(queued)
+        assert self.queue.small_bytes + self.queue.large_bytes == size_bytes
+        assert 0 <= self.queue.large_bytes <= self.queue.upload_bytes <= size_bytes
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_b6_every_request_leaves_once_and_in_the_order_of_its_sender(seed: int) -> None:
+def test_b6_every_batch_leaves_once_and_in_the_order_of_its_partition(seed: int) -> None:
     model = QueueModel(rng := Random(seed))
-    draining = [model.start_upload, model.finish_upload, model.submit]
-    for step in rng.choices([*draining, model.add, model.add, model.add], k=200) + draining * 60:
+    draining = [model.validate, model.start_upload, model.finish_upload, model.submit]
+    steps = [*draining, *draining, model.add, model.add, model.drop, model.hang_upload]
+    for step in rng.choices(steps, k=1200) + draining * 150:
         step()
         model.check_totals()
 
-    assert sorted(model.submitted + model.refused, key=model.added.index) == model.added
-    for sender in "abcd":
-        own = [request for request in model.submitted if request.senders[0] == sender]
+    assert sorted(model.submitted + model.refused) == list(range(len(model.batches)))
+    assert model.takeover_count > 0
+    for partition in PARTITIONS:
+        own = [n for n in model.submitted if model.batches[n].partition == partition]
         assert len(own) > 5
-        assert own == sorted(own, key=model.added.index)
+        assert own == sorted(own)
 
 
 def test_small_batches_spill_once_they_exceed_a_submission() -> None:
@@ -137,26 +176,13 @@ def test_small_batches_spill_once_they_exceed_a_submission() -> None:
     assert queue.take_submission() == []
 
 
-@pytest.mark.parametrize(("sender", "is_delayed"), [("a", True), ("b", False)])
-def test_large_request_delays_only_small_ones_of_its_sender(sender: str, is_delayed: bool) -> None:
+@pytest.mark.parametrize(("partition", "is_delayed"), [(A, True), (B, False)])
+def test_large_request_delays_only_small_ones_of_its_partition(partition, is_delayed) -> None:
     queue = RequestQueue(SETTINGS, SUBMISSION_BYTES_MAX)
-    queue.add(request_of(batch(data=bytes(3000)), sender="a"))
-    queue.add(request_of(batch(), sender="c"))
-    queue.add(request_of(batch(), sender=sender))
+    queue.add(request_of(batch(A, data=bytes(3000))))
+    queue.add(request_of(batch(B)))
+    queue.add(request_of(batch(partition)))
     assert queue.delays_small_requests() == is_delayed
-
-
-def test_b6_operations_of_a_transaction_are_ordered_across_connections() -> None:
-    operations = [
-        RegisterProducer("t", 1000),
-        AddToTransaction(CLAIM, [A]),
-        Append(A, 1, Inline(b"x"), transaction=CLAIM),
-        CommitOffsets("g", [], transaction=CLAIM),
-        EndTransaction("t", 0, 0, is_commit=True, marker=Inline(b"")),
-    ]
-    for first, second in combinations(operations, 2):
-        keys = request_of(first, sender="a").order_keys
-        assert set(keys) & set(request_of(second, sender="b").order_keys), (first, second)
 
 
 def test_b6_offset_commit_does_not_overtake_an_earlier_one_of_its_group() -> None:

@@ -5,9 +5,10 @@ All times are virtual.
 
 import asyncio
 import math
+from collections import defaultdict
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from random import Random
 from statistics import median
 
@@ -24,6 +25,8 @@ from tidings.deployment.shared import ENGINE
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.settings import KIB, MIB
 from tidings.engine.write.refused_batches import HELD_BACK
+from tidings.engine.write.request import Sender
+from tidings.engine.write.uploader import SPARE_S
 from tidings.errors import Unavailable
 from tidings.stores.memory import MemoryOrderStore
 from tidings.types import TopicPartition
@@ -44,10 +47,15 @@ class Node:
     log: Log
     order: WatchedOrder
     blobs: DistantBlobs
+    senders: dict = field(default_factory=lambda: defaultdict(Sender))
 
     def send(self, data, name=FIRST, *, sender=None, stamp=None, timeout_s=math.inf):
         batch = NewBatch(name, data, 1, stamp)
-        return self.log.append_soon([batch], senders=[sender], timeout_s=timeout_s)
+        return self.log.append_soon([batch], senders=[self.senders[sender]], timeout_s=timeout_s)
+
+    def close(self, sender):
+        self.senders[sender].has_left = True
+        self.log.note_departure()
 
     async def latency_s(self, data, name=FIRST, **options):
         start_s = now_s()
@@ -126,8 +134,8 @@ async def test_hung_puts_cause_only_a_short_delay_and_only_for_large_records():
 async def test_unrelated_requests_overtake_a_hung_upload():
     async with cluster_node() as node:
         hung = await node.hang(sender="a")
-        assert await node.latency_s(SMALL, sender="b") < PUT_S / 10
-        assert await node.latency_s(LARGE, sender="b") < 1.2 * PUT_S
+        assert await node.latency_s(SMALL, stamp=ProducerStamp(7, 0, 0)) < PUT_S / 10
+        assert await node.latency_s(LARGE, stamp=ProducerStamp(8, 0, 0)) < 1.2 * PUT_S
         assert await node.latency_s(LARGE, SECOND, sender="a") < 1.2 * PUT_S
         await node.log.allocate_producer_id()
         await node.log.commit_offsets("group", {FIRST: 1})
@@ -140,9 +148,8 @@ async def test_unrelated_requests_overtake_a_hung_upload():
 @pytest.mark.parametrize("is_idempotent", [False, True])
 @on_virtual_time
 async def test_b6_batch_waits_for_the_earlier_upload_of_its_producer(data, is_idempotent):
-    # An idempotent producer keeps its order on a new connection too.
     first = {"sender": "a", "stamp": ProducerStamp(7, 0, 0) if is_idempotent else None}
-    second = {"sender": "b", "stamp": ProducerStamp(7, 0, 1)} if is_idempotent else first
+    second = {"sender": "b", "stamp": ProducerStamp(7, 0, 1) if is_idempotent else None}
     async with cluster_node() as node:
         _ = await node.hang(**first)
         later = node.send(data, **second)
@@ -151,6 +158,50 @@ async def test_b6_batch_waits_for_the_earlier_upload_of_its_producer(data, is_id
         node.recover()
         assert await later == [Placed(1)]
         assert await read_all(node.log, FIRST) == [HUNG, data]
+
+
+@pytest.mark.parametrize("blocked", [SMALL, LARGE], ids=["small", "large"])
+@pytest.mark.parametrize("free", [SMALL, LARGE], ids=["small", "large"])
+@pytest.mark.parametrize("delay_s", [0, 1], ids=["at once", "when overdue"])
+@on_virtual_time
+async def test_b6_request_for_two_partitions_passes_no_delay_on(blocked, free, delay_s):
+    async with cluster_node() as node:
+        _ = await node.hang()
+        await asyncio.sleep(delay_s)
+        batches = [NewBatch(FIRST, blocked), NewBatch(SECOND, free)]
+        wide = node.log.append_soon(batches, senders=[Sender()] * 2)
+        assert await node.latency_s(b"next", SECOND) < (3 if free == LARGE else 0.1) * PUT_S
+        later = node.send(b"next")
+        await asyncio.sleep(1)
+        node.recover()
+        assert [await wide, await later] == [[Placed(1), Placed(0)], [Placed(2)]]
+        assert await read_all(node.log, FIRST) == [HUNG, blocked, b"next"]
+        assert await read_all(node.log, SECOND) == [free, b"next"]
+
+
+@on_virtual_time
+async def test_steady_load_behind_a_hung_upload_delays_no_other_partition():
+    async with cluster_node() as node, asyncio.TaskGroup() as tasks:
+        _ = await node.hang()
+        behind = tasks.create_task(latencies_s(node, LARGE, 0.02, 200))
+        assert max(await latencies_s(node, LARGE, 0.02, 200, SECOND)) < 4 * PUT_S
+        node.recover()
+        await behind
+        assert await read_all(node.log, FIRST) == [HUNG, *[LARGE] * 200]
+
+
+@on_virtual_time
+async def test_small_batch_is_stored_although_the_upload_of_its_request_fails():
+    async with cluster_node() as node:
+        node.blobs.is_refusing = True
+        progress = []
+        large, small = await node.log.append_soon(
+            [NewBatch(FIRST, LARGE), NewBatch(SECOND, SMALL)],
+            senders=[Sender()] * 2,
+            on_progress=lambda outcomes: progress.append([*outcomes]),
+        )
+        assert isinstance(large, Unavailable)
+        assert progress == [[None, small]] == [[None, Placed(0)]]
 
 
 @on_virtual_time
@@ -196,11 +247,14 @@ async def test_slow_deletion_of_an_unused_blob_delays_no_upload():
         await asyncio.sleep(PUT_S / 2)
         cancelled.cancel()
         async with asyncio.timeout(10 * PUT_S):
+            await node.send(LARGE + b"another")
+        await asyncio.sleep(SPARE_S)
+        async with asyncio.timeout(10 * PUT_S):
             await node.send(LARGE)
-        assert len(node.blobs.names()) == 2
+        assert len(node.blobs.names()) == 3
         may_delete.set()
         await asyncio.sleep(PUT_S)
-        assert len(node.blobs.names()) == 1
+        assert len(node.blobs.names()) == 2
 
 
 @on_virtual_time
@@ -261,13 +315,11 @@ async def test_retries_waste_little_bandwidth_on_a_slow_link(is_idempotent, was_
 
     async def produce(producer_id):
         stamp = ProducerStamp(producer_id, 0, 0) if is_idempotent else None
-        timeout_s = math.inf if is_idempotent else 30
         while producer_id not in acknowledged:
             with suppress(Unavailable, TimeoutError):
-                results = node.send(data, sender=producer_id, stamp=stamp, timeout_s=timeout_s)
+                results = node.send(data, sender=producer_id, stamp=stamp, timeout_s=30)
                 async with asyncio.timeout(30):
-                    # The broker keeps an idempotent batch after its timeout.
-                    await (asyncio.shield(results) if is_idempotent else results)
+                    await results
                 acknowledged.append(producer_id)
             await asyncio.sleep(1)
 

@@ -170,8 +170,9 @@ def test_timed_out_produce_does_not_make_later_batches_out_of_order() -> None:
             await first
             order.is_down = False
         assert first.result() == [(ErrorCode.request_timed_out, -1)]
-        # Offsets 0 to 2 hold sequence 0, the non-idempotent batch and the timed-out sequence 1.
-        assert second.result() == [(ErrorCode.none, 3)]
+        # The first batch is dropped, so the second gets a retriable error too (R6).
+        assert second.result() == [(ErrorCode.not_leader_or_follower, -1)]
         assert await produce(broker, idempotent_batch(1)) == [(ErrorCode.none, 2)]
+        assert await produce(broker, idempotent_batch(2)) == [(ErrorCode.none, 3)]
 
     with_log(scenario, order)

@@ -53,8 +53,8 @@ def request_body(*batches: bytes, acks: int = -1) -> dict[str, Any]:
     return {"acks": acks, "timeout": 5000, "topic_data": [topic]}
 
 
-def produce_frame(*batches: bytes) -> bytes:
-    data = request_frame("produce", 9, request_body(*batches))
+def produce_frame(*batches: bytes, acks: int = -1) -> bytes:
+    data = request_frame("produce", 9, request_body(*batches, acks=acks))
     return len(data).to_bytes(4, "big") + data
 
 
@@ -72,7 +72,7 @@ async def test_request_validated_on_a_thread_is_not_overtaken():
         connection.connection_made(MemoryTransport(connection))
         small = [batch_of([SampleRecord(value=b"%d" % number)]) for number in range(3)]
         sent = [small[0], LARGE, small[1], small[2]]
-        connection.data_received(b"".join(map(produce_frame, sent)))
+        connection.data_received(b"".join(produce_frame(data, acks=0) for data in sent))
         connection.connection_lost(None)
         await connections.drain(60)
         assert await stored_batches(broker) == sent

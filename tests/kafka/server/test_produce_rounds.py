@@ -179,7 +179,7 @@ async def test_blob_upload_does_not_delay_other_connections():
     async with connected_clients(single_broker(order=order, blobs=blobs)) as clients:
         uploading, other = (
             clients.send(produce_request(bytes(400)), produce_request()),
-            clients.send(produce_request()),
+            clients.send(produce_request(producer=(7, 0, 0))),
         )
         await asyncio.sleep(0.5)
         assert [len(responses(transport)) for transport in (uploading, other)] == [0, 1]
@@ -204,7 +204,7 @@ async def test_request_behind_an_upload_from_another_route_delays_no_other():
 
 
 @on_virtual_time
-async def test_only_idempotent_batches_are_appended_after_their_timeout():
+async def test_b7_batches_are_dropped_after_their_timeout():
     order = GatedStore()
     async with connected_clients(single_broker(order=order)) as clients:
         order.gate.clear()
@@ -217,7 +217,7 @@ async def test_only_idempotent_batches_are_appended_after_their_timeout():
         assert results(dropped) == results(idempotent) == [ErrorCode.request_timed_out]
         order.gate.set()
         await asyncio.sleep(1)
-        assert results(long_timeout) == [2]
+        assert results(long_timeout) == [1]
 
 
 @on_virtual_time

@@ -16,7 +16,7 @@ class FakeRequest:
     def recall(self) -> None:
         self.recalls += 1
 
-    def give_up(self) -> None:
+    def cancel(self) -> None:
         self.expired_s = asyncio.get_running_loop().time()
 
 

@@ -8,7 +8,8 @@ submits any number of queued batches, and the client reads a response. The first
 each batch may fail in any of these ways:
 
 - it is refused on arrival, as retriable, invalid or too large;
-- it is refused in the queue (its upload fails, the disk is full), or times out and stays queued;
+- it is refused in the queue (its upload fails, the disk is full, it is dropped), or times out
+  while it is being published;
 - the order store refuses its submission, or stores it although the outcome is reported as unknown.
 
 A limited number of further *faults* may occur at any point:
@@ -125,7 +126,7 @@ class _Broker:
     def arrive(self, sent: SentBatch, refusal: Code | None) -> SystemState:
         """Queue a batch, or refuse it."""
         world = self.world
-        response = refusal or self._refused.arrive(1)
+        response = refusal or self._refused.arrive(1)[0]
         if refusal:
             self._refused.note(*A, sent.stamp, sent.connection)
         else:
@@ -203,7 +204,7 @@ def _topic_id(topic: int) -> bytes:
 
 def _request_of(sent: SentBatch) -> Request:
     append = Append(A, sent.batch.count, Inline(b""), sent.stamp, -1, _topic_id(sent.topic))
-    return Request([append], None, None, False, sent.arrival, [sent.connection], 0.0)
+    return Request([append], None, None, False, [sent.arrival], [sent.connection], 0.0, None)
 
 
 def _with_response(world: SystemState, sent: SentBatch, code: Code) -> tuple[Code | int, ...]:

@@ -1,23 +1,26 @@
 """The config methods of `Log`, as a base class for fake logs."""
 
 from collections.abc import Mapping
+from contextlib import nullcontext
 from functools import cached_property
 from typing import Any
 
-from tidings.engine.settings import Settings
-from tidings.engine.write.request_queue import RequestQueue
-from tidings.engine.write.successors import Successors
+from tidings.engine.write.request_queue import Places
 from tidings.inputs.topic_configs import TopicConfig, TopicDefaults
 
 
 class ConfiguredLog:
+    is_exclusive = True
+
     @cached_property
     def _topic_defaults(self) -> TopicDefaults:
         return TopicDefaults()
 
-    @cached_property
-    def successors(self) -> Successors:
-        return Successors(RequestQueue(Settings(), 1), lambda: 0, is_shared=False)
+    def holding_places(self) -> nullcontext[Places]:
+        return nullcontext(Places())
+
+    def release_places(self, *_places: object) -> None:
+        """Do nothing: this log has no queue."""
 
     def set_topic_defaults(self, defaults: Mapping[str, str]) -> None:
         self._topic_defaults.update(defaults)

@@ -32,7 +32,6 @@ class TopicsLog(ConfiguredLog):
     """A fake log that can create topics. Topic ids count up from 1."""
 
     inline_bytes_max = 64 * 1024
-    upload_keys = frozenset()
 
     def __init__(self, **partition_counts: int) -> None:
         self.state = TopicsState()

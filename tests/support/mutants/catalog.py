@@ -188,8 +188,8 @@ MUTANTS = [
     Mutant(
         "results go to the wrong requests",
         SUBMITTER,
-        "set_result(results[start:end])",
-        "set_result(results[len(results) - end : len(results) - start])",
+        "complete(results[start:end])",
+        "complete(results[len(results) - end : len(results) - start])",
     ),
     Mutant(
         "entries are folded out of order",

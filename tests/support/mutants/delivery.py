@@ -18,10 +18,12 @@ _MUTANTS = [
         "[]",
     ),
     Mutant(
-        "a large Produce gives up its turn after the first part",
+        "the parts of a large Produce lose their places",
         "kafka/handlers/produce.py",
-        "        if len(part) < part_size:\n",
-        "        if True:\n",
+        "batches, list, places=places)",
+        "batches, list)",
+        test="tests/kafka/server/test_arrival_order.py::"
+        "test_b6_wide_request_takes_all_its_places_on_arrival",
     ),
     Mutant(
         "a small batch overtakes a large one for the same partition",
@@ -38,14 +40,14 @@ _MUTANTS = [
     Mutant(
         "the batches of a producer without idempotence overtake its uploads",
         "engine/write/request.py",
-        '            yield "sender", sender, partition\n',
-        "",
+        "None if producer is None else producer.producer_id)",
+        "object() if producer is None else producer.producer_id)",
     ),
     Mutant(
         "held-back results are reinserted in the wrong order",
         SUBMITTER,
-        "in omitted.items():",
-        "in reversed(omitted.items()):",
+        "for position in held_back:",
+        "for position in reversed(held_back):",
         test="tests/engine/write/test_refused_batches.py::"
         "test_r5_holdback_is_per_producer_epoch_and_partition",
     ),
@@ -102,8 +104,8 @@ _MUTANTS = [
     Mutant(
         "a fetch without a session is not woken by new records",
         "kafka/handlers/fetch.py",
-        "fetched = await _fetch_again(log, turn, fetched, await watch.wait())",
-        "await watch.wait()",
+        "fetched = await _fetch_again(log, turn, fetched, unread)",
+        "pass",
     ),
 ]
 

@@ -5,7 +5,6 @@ from tidings.simulator.failover_simulation import FAILOVER
 from tidings.simulator.resend_simulation import RESENDS
 
 PUBLISHER = "engine/write/publisher.py"
-SUCCESSORS = "engine/write/successors.py"
 ROLLBACK = "tests/engine/test_store_rollback.py::"
 
 HISTORY_MUTANTS = [
@@ -51,22 +50,26 @@ HISTORY_MUTANTS = [
     Mutant(
         "the log does not learn that a connection is closed",
         "kafka/server/connection.py",
-        "if self._waiting or (self._slots and self._has_produced):",
+        "if has_work and not log.is_exclusive:",
         "if False:",
         RESENDS,
+        "tests/kafka/server/test_arrival_order.py::"
+        "test_b7_waiting_requests_of_a_closed_connection_are_dropped_only_in_a_cluster",
     ),
     Mutant(
-        "a resend passes its first attempt, whose connection looks open",
-        SUCCESSORS,
-        "return sender in self._heirs and",
-        "return False and",
+        "a large request holds no places while it is validated",
+        "engine/write/submitter.py",
+        "        places.release(keys)\n",
+        "        places.order_keys.clear()\n",
         RESENDS,
+        "tests/kafka/server/test_arrival_order.py::"
+        "test_b6_wide_request_takes_all_its_places_on_arrival",
     ),
     Mutant(
         "batches with acks=0 are dropped when their connection is closed",
         "kafka/handlers/produce.py",
-        "context.turn.wants_responses = False",
-        "pass",
+        "sender, timeout_s = None, math.inf",
+        "timeout_s = math.inf",
         RESENDS,
     ),
     Mutant(

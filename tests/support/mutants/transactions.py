@@ -158,12 +158,6 @@ _MUTANTS = [
         test="tests/core/test_transactions.py::"
         "test_t6_end_transaction_retry_is_idempotent_but_cannot_change_the_outcome",
     ),
-    Mutant(
-        "an EndTxn overtakes large records",
-        "engine/write/request.py",
-        '            yield "transaction", name\n',
-        "            pass\n",
-    ),
 ]
 
 TRANSACTION_MUTANTS = [mutant._replace(design=RUNS) for mutant in _MUTANTS]

@@ -1,4 +1,10 @@
-"""Appends a batch to a partition, unless it is a duplicate or its producer may not."""
+"""Appends a batch to a partition, unless it is a duplicate or its producer may not.
+
+A producer may keep its epoch when it aborts. librdkafka then numbers its next batches like those
+that it gave up on, although one of them may have been stored.
+
+    T9  a batch is never reported as the duplicate of one from an earlier transaction.
+"""
 
 from tidings.core.entry import ANY_OFFSET, Append, InBlob, Inline, InTransaction, ProducerStamp
 from tidings.core.fold.contents import INVALID, UNKNOWN, Contents
@@ -13,8 +19,9 @@ from tidings.core.levels import (
 from tidings.core.limits import BYTES_MAX, OFFSET_MAX, is_append_within_limits
 from tidings.core.pages import InEntry
 from tidings.core.partition import START, Partition
-from tidings.core.producers import PlacedBatch, SequenceVerdict
+from tidings.core.producers import PlacedBatch, SequenceVerdict, is_later
 from tidings.core.results import Done, Placed, Reason, Refused, Result
+from tidings.core.transactions import Status
 from tidings.types import Slot
 
 _CHANGED = Refused(Reason.CHANGED)
@@ -61,6 +68,8 @@ def append(
         is_new = partition.end_offset == START and FENCED_LEVEL <= state.level < EXACT_LEVEL
         found = partition.producers.check(producer, count, is_new=is_new)
         if found is not None:
+            if reuses_sequence(state, operation, partition):
+                return Refused(Reason.SEQUENCE_REUSED)
             if isinstance(found, PlacedBatch):
                 return Placed(found.base_offset, duplicate=True)
             return _REFUSALS[found]
@@ -83,6 +92,31 @@ def append(
             partition.isolation.append(producer.producer_id, base)
     state.note_batch(name, where)
     return Placed(base)
+
+
+def reuses_sequence(state: Contents, batch: Append, partition: Partition) -> bool:
+    """Whether a transaction before the open one has used a batch's sequence number (T9).
+
+    Such a batch changes nothing at any format level. Only its result depends on this function.
+    """
+    stamp, claim = batch.producer, batch.transaction
+    if stamp is None or claim is None:
+        return False
+    holder = state.transactions.by_id.get(claim.transactional_id)
+    producer = partition.producers.known.get(stamp.producer_id)
+    if (
+        holder is None
+        or producer is None
+        or holder.status is not Status.OPEN
+        or holder.identity != (stamp.producer_id, stamp.epoch)
+        or producer.epoch != stamp.epoch
+    ):
+        return False
+    open_since = partition.isolation.open_since.get(stamp.producer_id, partition.end_offset)
+    return any(
+        placed.base_offset < open_since and not is_later(stamp.base_sequence, placed.last_sequence)
+        for placed in producer.recent
+    )
 
 
 def _is_too_early(

@@ -16,6 +16,7 @@ from tidings.core.results import (
     TransactionEnded,
 )
 from tidings.engine.write.refused_batches import EarlierBatchRefused
+from tidings.engine.write.request import Outcome
 from tidings.errors import (
     Conflict,
     Fenced,
@@ -31,6 +32,15 @@ from tidings.errors import (
 )
 from tidings.types import Offset
 
+
+class OtherTransaction(Unavailable):
+    """The operation was bound to a transaction that is not the producer's current one."""
+
+
+class SequenceReused(OutOfOrderSequence):
+    """An earlier transaction has used the batch's sequence number (T9)."""
+
+
 _ERRORS: dict[Reason, type[TidingsError]] = {
     Reason.UNKNOWN_TOPIC_OR_PARTITION: UnknownTopicOrPartition,
     Reason.FENCED: Fenced,
@@ -38,13 +48,13 @@ _ERRORS: dict[Reason, type[TidingsError]] = {
     Reason.UNKNOWN_PRODUCER: UnknownProducer,
     Reason.PRODUCER_FENCED: ProducerFenced,
     Reason.NO_TRANSACTION: NoTransaction,
-    Reason.OTHER_TRANSACTION: Unavailable,
+    Reason.OTHER_TRANSACTION: OtherTransaction,
     Reason.TRANSACTION_OPEN: Unavailable,
     Reason.CHANGED: Conflict,
     Reason.TOO_MANY_DOCUMENTS: InvalidRequest,
     Reason.INVALID: InvalidRequest,
     Reason.OFFSET_OUT_OF_RANGE: OffsetOutOfRange,
-    Reason.CONNECTION_CLOSED: Unavailable,
+    Reason.SEQUENCE_REUSED: SequenceReused,
     Reason.EARLIER_BATCH_REFUSED: EarlierBatchRefused,
     # The lanes handle these two reasons themselves.
     Reason.BLOB_DOOMED: Unavailable,
@@ -64,9 +74,11 @@ T = TypeVar(
 )
 
 
-def outcome(result: Result) -> Offset | TidingsError:
+def outcome(result: Outcome) -> Offset | TidingsError:
     """Return the offset of an appended batch, or the error if the batch was rejected."""
-    return result.base_offset if isinstance(result, Placed) else refusal(result)
+    if isinstance(result, Placed):
+        return result.base_offset
+    return result if isinstance(result, TidingsError) else refusal(result)
 
 
 def taken(result: Result, kind: type[T]) -> T:

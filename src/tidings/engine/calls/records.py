@@ -3,7 +3,7 @@
 import asyncio
 import math
 from collections.abc import Hashable, Sequence
-from collections.abc import Set as AbstractSet
+from contextlib import AbstractContextManager
 from operator import countOf
 from typing import Any
 
@@ -23,12 +23,12 @@ from tidings.core.entry import (
     ProducerStamp,
 )
 from tidings.core.levels import SHARED_LEVEL
-from tidings.core.results import Placed, RecordsDeleted, Result
+from tidings.core.results import Placed, RecordsDeleted
 from tidings.engine.calls.base import Calls
 from tidings.engine.calls.outcomes import outcome, taken
 from tidings.engine.write.refused_batches import TopicKey
-from tidings.engine.write.request import Sender, order_keys_of
-from tidings.engine.write.successors import Successors
+from tidings.engine.write.request import OnProgress, Outcome, Sender
+from tidings.engine.write.request_queue import Places
 from tidings.errors import TidingsError, UnknownTopicOrPartition
 from tidings.types import Offset, TopicPartition
 
@@ -119,20 +119,26 @@ class RecordCalls(Calls):
         batches: Sequence[NewBatch | Append],
         additions: Sequence[AddToTransaction] = (),
         *,
-        senders: Sequence[Sender] = (),
+        senders: Sequence[Sender | None] = (),
         timeout_s: float = math.inf,
-    ) -> asyncio.Future[list[Result]]:
-        """Start an `append_all`, and return a future for the results.
+        on_progress: OnProgress | None = None,
+        places: Places | None = None,
+    ) -> asyncio.Future[list[Outcome]]:
+        """Start an `append_all`, and return a future for the outcomes. This needs no task.
 
-        Pass each result to `outcome` to get its offset or error.
+        Pass each outcome to `outcome` to get its offset or error. If the caller cancels the future,
+        batches that are not yet being published are dropped.
 
-        `additions` to transactions take effect before the batches, and their results come first.
-
-        `senders` names the connection of each addition and batch. Batches from different senders
-        may overtake each other.
-
-        The caller does not need to create a task. `timeout_s` says when it will cancel the future.
-        If it does, the batches may or may not be appended.
+        Args:
+            batches: The batches to append.
+            additions: Additions to transactions. They take effect before the batches, and their
+                results come first.
+            senders: The connection of each batch, or None for a batch that must outlive it. With
+                senders, the batches are independent: each waits only for its own partition, and
+                may fail alone. There can be no additions then.
+            timeout_s: When the caller will cancel the future.
+            on_progress: Called if only some of the independent batches have their outcomes.
+            places: The position of the batches in the queue, from `holding_places`.
 
         Raises:
             InvalidRequest, Unavailable: See `append_all`, if the reason is known immediately.
@@ -142,38 +148,34 @@ class RecordCalls(Calls):
             operations[len(additions) :] = [
                 batch if isinstance(batch, Append) else self._append_of(batch) for batch in batches
             ]
-        return self._submitter.submit_soon(operations, senders, timeout_s)
+        return self._submitter.submit_soon(operations, senders, timeout_s, on_progress, places)
 
-    @property
-    def successors(self) -> Successors:
-        """Tell this when a sender begins and ends, if its client may continue as another one."""
-        return self._submitter.successors
+    def holding_places(self) -> AbstractContextManager[Places]:
+        """Take a position in the queue for batches that have arrived, but are not yet validated.
+
+        Later batches wait for the keys (`batch_key`) that are passed to `Places.hold`.
+        """
+        return self._submitter.holding_places()
+
+    def release_places(self, places: Places, keys: Sequence[Hashable]) -> None:
+        """Give up the places of batches that were passed to `append_soon`, or rejected."""
+        self._submitter.release_places(places, keys)
+
+    def note_departure(self) -> None:
+        """Call this after setting `Sender.has_left`, so that its batches delay no others."""
+        self._submitter.note_departure()
 
     @property
     def inline_bytes_max(self) -> int:
         """The maximum size of a batch that is stored inline in an entry instead of in a blob."""
         return self.journal.store.inline_bytes_max
 
-    @property
-    def upload_keys(self) -> AbstractSet[Hashable]:
-        """A live view that is empty unless `follows_upload` can be true."""
-        return self._submitter.upload_keys
-
-    def follows_upload(self, appends: Sequence[Append], sender: Sender) -> bool:
-        """Whether batches may wait for an earlier upload, as would all others in their call."""
-        keys, successors = self._submitter.upload_keys, self._submitter.successors
-        return any(
-            not keys.isdisjoint(order_keys_of(append, sender))
-            or successors.may_follow(append, sender)
-            for append in appends
-        )
-
     def note_refused(
         self,
         topic: TopicKey,
         partition: int,
         stamp: ProducerStamp,
-        sender: Sender = None,
+        sender: Sender | None = None,
         *,
         may_skip: bool = True,
     ) -> None:

@@ -1,15 +1,13 @@
 """The write path: from an append to a filled slot.
 
 `submitter` admits each `request` to the `request_queue`; `sizes` measures it, and `reserve` keeps
-disk space free for deletions. `uploader` stores large batches through `blob_writer`, as fast as the
-`link` allows. The submitter then gathers what is ready, and a `lane` numbers the submission.
-`preference` chooses the node that should publish it, and `gossip` sends it there. `publisher` fills
-a slot.
+disk space free for deletions. `uploader` stores each `upload` of large batches through
+`blob_writer`, as fast as the `link` allows. The submitter then gathers what is ready, and a `lane`
+numbers the submission. `preference` chooses the node that should publish it, and `gossip` sends it
+there. `publisher` fills a slot.
 
 - `early_entries` buffers entries that arrive out of order.
 - `lost_blobs` decides what to publish when a replica lacks a submission's blobs.
 - `refused_batches` keeps a producer's later batch from overtaking a rejected one.
-- `unconfirmed_batches` recognizes the resend of a batch that was stored after its timeout.
-- `successors` keeps a client's batches in order when it moves to another connection.
 - `reachability` tracks whether the order store is reachable, and `backoff` paces retries.
 """

@@ -3,15 +3,25 @@
 Gossip is only an optimization. A node reads any missed entries from the order store. The node that
 filled a slot sends its entry: immediately to the nodes whose submissions are in it or whose readers
 wait for records, and to the others at intervals, together with later entries. Each message contains
-all entries that the receiver may be missing.
+all entries that the receiver may be missing. An entry that extends or ends a transaction goes to
+all nodes at once, because they bind the producer's next batches to the one that they know (T8).
 """
 
 import asyncio
 import logging
+from itertools import chain
+from operator import attrgetter
 
 import msgspec
 
-from tidings.core.entry import Append, EndTransaction, Entry, Submission, decode_submission
+from tidings.core.entry import (
+    AddToTransaction,
+    Append,
+    EndTransaction,
+    Entry,
+    Submission,
+    decode_submission,
+)
 from tidings.core.state import Applied
 from tidings.engine.journal import Journal
 from tidings.engine.read.fresh_blobs import FreshBlobs
@@ -71,6 +81,7 @@ class Blob(msgspec.Struct, frozen=True, array_like=True, tag=4):
 
 GossipMessage = Forward | Entries | Ping | Pong | Blob
 
+_operations_of = attrgetter("operations")
 _encoder = msgspec.msgpack.Encoder()
 _decoder: msgspec.msgpack.Decoder[GossipMessage] = msgspec.msgpack.Decoder(GossipMessage)
 
@@ -148,7 +159,11 @@ class Gossip:
         self._filled_here = Slot(slot + 1)
         for submission in entry.submissions:
             self._send_entries(node_of(submission.origin))
-        if self._waiting_until_s and _has_records(entry):
+        kinds = {*map(type, chain.from_iterable(map(_operations_of, entry.submissions)))}
+        if AddToTransaction in kinds or EndTransaction in kinds:
+            for name in self._peers.node_ids:
+                self._send_entries(name)
+        elif Append in kinds:
             for name in self._waiting_until_s:
                 self._send_entries(name)
         self._filled.set()
@@ -242,12 +257,3 @@ class Gossip:
             batch.reverse()
             start = Slot(self._filled_here - len(batch))
             self._peers.send(name, _encoder.encode(Entries(start, batch)))
-
-
-def _has_records(entry: Entry) -> bool:
-    """Whether an entry may give a waiting reader something to read."""
-    return any(
-        type(operation) is Append or type(operation) is EndTransaction
-        for submission in entry.submissions
-        for operation in submission.operations
-    )

@@ -28,7 +28,7 @@ from typing import Final, NamedTuple
 
 from tidings.core.entry import ANY_TOPIC, Append, Entry, Operation, ProducerStamp
 from tidings.core.idle_producers import EARLY_EXPIRY_MS
-from tidings.core.producers import SEQUENCE_MODULUS
+from tidings.core.producers import is_later
 from tidings.core.results import Placed, Reason, Refused, Result
 from tidings.core.state import Applied
 from tidings.engine.journal import Journal
@@ -52,6 +52,10 @@ batch is folded.
 
 HELD_BACK: Final = Refused(Reason.EARLIER_BATCH_REFUSED)
 
+_ABANDONED: Final = Unavailable(
+    "the batch was still waiting when its connection was closed: send it again"
+)
+
 _GAP: Final = Refused(Reason.OUT_OF_ORDER_SEQUENCE)
 
 TopicKey = str | bytes
@@ -67,7 +71,7 @@ class EarlierBatchRefused(Unavailable):
 
 class _Batch(NamedTuple):
     arrival: int
-    sender: Sender
+    sender: Sender | None
     sequence: int
 
 
@@ -107,15 +111,18 @@ class RefusedBatches:
         self._refusal_count = 0
         journal.observers.append(self._observe)
 
-    def arrive(self, operation_count: int) -> int:
-        """Count operations that have arrived, and return the position of the first."""
-        self._arrivals += operation_count
-        return self._arrivals - operation_count
+    def arrive(self, operation_count: int) -> range:
+        """Count operations that have arrived, and return their positions."""
+        first = self._arrivals
+        self._arrivals = end = first + operation_count
+        return range(first, end)
 
-    def note(self, topic: TopicKey, partition: int, stamp: ProducerStamp, sender: Sender) -> None:
+    def note(
+        self, topic: TopicKey, partition: int, stamp: ProducerStamp, sender: Sender | None
+    ) -> None:
         """Record a batch that is refused on arrival, and never becomes an operation."""
         key = stamp.producer_id, stamp.epoch, topic, partition
-        self._add(key, _Batch(self.arrive(1), sender, stamp.base_sequence))
+        self._add(key, _Batch(self.arrive(1)[0], sender, stamp.base_sequence))
 
     def note_request(self, request: Request) -> None:
         """Record that a request's batches were not stored, or that their outcome is unknown."""
@@ -125,8 +132,16 @@ class RefusedBatches:
     def refuse(self, request: Request, error: TidingsError) -> None:
         """Fail a request with a copy of `error`, and record its batches."""
         self.note_request(request)
-        if not request.results.done():
-            request.results.set_exception(type(error)(str(error)))
+        request.fail(type(error)(str(error)))
+
+    def drop_abandoned(self, request: Request) -> Request | None:
+        """Refuse the operations that nobody waits for (B7), and return the remaining part."""
+        if not (is_abandoned := request.abandoned()):
+            return request
+        abandoned, remaining = request.split(is_abandoned)
+        assert abandoned is not None
+        self.refuse(abandoned, _ABANDONED)
+        return remaining
 
     def review(self, requests: Sequence[Request], results: list[Result]) -> list[Result]:
         """Record the batches that the fold rejected, and return the results for the callers (R6).
@@ -193,7 +208,7 @@ class RefusedBatches:
         earlier = [old for history in histories for old in history.batches if old < batch]
         on_same_connection = [old for old in earlier if old.sender == batch.sender]
         predecessor = max(on_same_connection or earlier, default=None)
-        return predecessor is not None and _is_later(batch.sequence, predecessor.sequence)
+        return predecessor is not None and is_later(batch.sequence, predecessor.sequence)
 
     def _add(self, key: _Key, batch: _Batch) -> None:
         history = self._remove(key) or _History()
@@ -228,7 +243,7 @@ class RefusedBatches:
 
     def _forget(self, key: _Key, stored_sequence: int) -> None:
         if history := self._histories.get(key):
-            kept = [old for old in history.batches if _is_later(old.sequence, stored_sequence)]
+            kept = [old for old in history.batches if is_later(old.sequence, stored_sequence)]
             self._refusal_count -= len(history.batches) - len(kept)
             history.batches = kept
             if not kept:
@@ -243,8 +258,8 @@ def _batches_of(
     for request in requests:
         for index, append in enumerate(request.operations):
             if type(append) is Append and (stamp := append.producer) is not None:
-                sender = request.sender_of(index)
-                batch = _Batch(request.arrival + index, sender, stamp.base_sequence)
+                sender = request.senders[index] if request.senders else None
+                batch = _Batch(request.arrivals[index], sender, stamp.base_sequence)
                 yield start + index, append, _keys_of(append, stamp), batch
         start += len(request.operations)
 
@@ -254,8 +269,3 @@ def _keys_of(append: Append, stamp: ProducerStamp) -> tuple[_Key, _Key]:
     topic, partition = append.partition
     producer_id, epoch = stamp.producer_id, stamp.epoch
     return (producer_id, epoch, topic, partition), (producer_id, epoch, append.topic_id, partition)
-
-
-def _is_later(sequence: int, other: int) -> bool:
-    """Whether `sequence` comes after `other`, allowing for wraparound to 0."""
-    return 0 < (sequence - other) % SEQUENCE_MODULUS < SEQUENCE_MODULUS // 2

@@ -1,26 +1,27 @@
 """The requests that wait for an upload or for a submission, and the order in which they may leave.
 
-Uploads finish in any order, and a request that needs no blob does not wait for them. But:
+    B6  a batch takes its place on arrival. It is submitted only after, or together with, every
+        earlier batch of its partition and producer. All non-idempotent producers count as one;
+    B7  a batch is dropped if its caller has stopped waiting, or if it has had to wait and its
+        sender has left. Only a batch that is already being published may still be stored.
 
-    B6  a request is submitted only after, or together with, every earlier request that shares an
-        order key with it.
+The queue is one sequence that respects B6. A request is split if only some of its batches must
+wait. An upload gathers requests from the tail, and takes the position of the last of them. It takes
+along the batches between them that must not overtake it.
 
-The queue is one sequence that respects B6. An upload gathers requests from its tail, and takes the
-position of the last of them. It takes along the requests between them that must not overtake it.
+Uploads finish in any order. A blob is submitted as a whole, so it would pass the delay of one of
+its batches on to the others. Batches that follow an overdue upload therefore wait in the tail.
 """
 
-import asyncio
 from collections import deque
-from collections.abc import Callable, Hashable, Iterator
-from enum import Enum
+from collections.abc import Callable, Hashable, Iterable
 from itertools import chain, islice
 from typing import Any, Final
 
-from tidings.core.entry import Operation
 from tidings.engine.settings import Settings
-from tidings.engine.write.lane import Lane, StoredBlob
+from tidings.engine.write.lane import Lane
 from tidings.engine.write.request import Request
-from tidings.types import TopicPartition
+from tidings.engine.write.upload import Upload
 
 BULK_SHARE: Final = 1 / 64
 """A request is not spilled if it is smaller than this share of a submission. It would save the
@@ -28,42 +29,23 @@ order store little, and wait for the blob store.
 """
 
 
-class Fate(Enum):
-    """What became of an upload's blob."""
+class Places:
+    """Holds the places of batches that have arrived, but are not yet validated."""
 
-    USED = "an entry may refer to it"
-    UNUSED = "no entry will refer to it"
-    DOOMED = "the fold refused it, so its bytes must be stored again"
+    def __init__(self) -> None:
+        self.order_keys: dict[Hashable, int] = {}
+        """The number of such batches for each key."""
 
+    def hold(self, keys: Iterable[Hashable]) -> None:
+        """Take a place for a batch with each key."""
+        for key in keys:
+            self.order_keys[key] = self.order_keys.get(key, 0) + 1
 
-class Upload:
-    """Requests whose record batches share a blob, and that are therefore submitted together."""
-
-    def __init__(self, requests: list[Request], lane: Lane, *, spills: bool) -> None:
-        self.requests = requests
-        self.lane = lane
-        """The lane that names the blob. Only its submissions may refer to it."""
-        self.spills = spills
-        """Whether small batches may go into the blob too."""
-        self.size_bytes = sum(request.sizes.total for request in requests)
-        self.order_keys = [key for request in requests for key in request.order_keys]
-        self.entry_bytes = 0
-        """The size of the operations in an entry, once the blob is stored."""
-        self.blob: StoredBlob | None = None
-        """The blob, from the time it is durable until its fate is known."""
-        self.fate: asyncio.Future[Fate]
-
-    def stored(self) -> Iterator[tuple[Request, list[Operation]]]:
-        """Yield each request, and its operations with references to the blob."""
-        assert self.blob is not None, "B1: the blob is not durable"
-        operations = iter(self.blob.operations)
-        for request in self.requests:
-            yield request, list(islice(operations, len(request.operations)))
-
-    def end(self, fate: Fate) -> None:
-        """Hand the blob back to the uploader."""
-        self.blob = None
-        self.fate.set_result(fate)
+    def release(self, keys: Iterable[Hashable]) -> None:
+        """Undo `hold`."""
+        for key in keys:
+            if count := self.order_keys.pop(key) - 1:
+                self.order_keys[key] = count
 
 
 Waiting = Request | Upload
@@ -79,17 +61,15 @@ class RequestQueue:
         self._bulk_bytes_min = BULK_SHARE * submission_bytes_max if spills else float("inf")
         # The queue up to its last upload, and the requests from which the next upload is taken.
         self._head: deque[Waiting] = deque()
-        self._tail: deque[Request] = deque()
-        # The latest submission, which may be put back.
-        self._taken: list[Waiting] = []
+        self._tail: deque[Request | Places] = deque()
         # The size of the requests in the tail that could be spilled.
         self._bulk_bytes = 0
+        self.spare_uploads: list[Upload] = []
+        """The uploads that all requests have left, oldest first. They have no place."""
         self.operation_count = 0
         self.small_bytes = 0
         self.large_bytes = 0
         """The totals of the requests outside of uploads. Large requests need a blob."""
-        self.upload_keys: set[Hashable] = set()
-        """The order keys of requests that need a blob, and of those behind them."""
         self.may_spill = True
         """Whether small batches may go into a blob, if the settings allow that."""
         self.is_accumulating = False
@@ -116,6 +96,8 @@ class RequestQueue:
         """Whether a request that needs no blob must wait for one."""
         blocked: set[Hashable] = set()
         for item in chain(self._head, self._tail):
+            if isinstance(item, Places):
+                continue
             if isinstance(item, Upload):
                 if not all(request.needs_blob for request in item.requests):
                     return True
@@ -126,55 +108,30 @@ class RequestQueue:
             blocked.update(item.order_keys)
         return False
 
-    def add(self, request: Request) -> None:
-        """Append a request."""
-        self._tail.append(request)
+    # Arrivals -----------------------------------------------------------------------------------
+
+    def add(self, request: Request, places: Places | None = None) -> None:
+        """Append a request, or put it into the places that were held for it."""
+        if places is None:
+            self._tail.append(request)
+        else:
+            self._tail.insert(self._tail.index(places), request)
         self._count(request, 1, is_in_tail=True)
-        if request.needs_blob or self.upload_keys:
-            self._note_keys(request)
 
-    def _note_keys(self, request: Request) -> None:
-        if request.needs_blob or not self.upload_keys.isdisjoint(request.order_keys):
-            self.upload_keys.update(request.order_keys)
+    def add_places(self, places: Places) -> None:
+        """Append places, which later requests with their keys do not pass."""
+        self._tail.append(places)
 
-    def _renew_keys(self) -> None:
-        self.upload_keys.clear()
-        for item in chain(self._head, self._tail):
-            for request in item.requests if isinstance(item, Upload) else (item,):
-                self._note_keys(request)
+    def remove_places(self, places: Places) -> None:
+        """Undo `add_places`."""
+        self._tail.remove(places)
 
-    def serialize(self, partitions_of: Callable[[Request], list[TopicPartition]]) -> None:
-        """Call `Request.serialize` for the pending requests, from the first to the last.
-
-        Do nothing if none of them can be overtaken, because none may wait for an upload.
-        """
-        is_uploading = self._head or any(type(item) is Upload for item in self._taken)
-        may_spill_later = self._bulk_bytes > 0
-        if not (is_uploading or self.large_bytes or may_spill_later):
-            return
-        for item in chain(self._taken, self._head, self._tail):
-            if isinstance(item, Upload):
-                for request in item.requests:
-                    item.order_keys += request.serialize(partitions_of(request))
-            else:
-                item.serialize(partitions_of(item))
-
-    def put_back(self, items: list[Waiting]) -> None:
-        """Undo `take_submission`."""
-        self._taken = []
-        self._head.extendleft(reversed(items))
-        for item in items:
-            if type(item) is Request:
-                item.has_waited = True
-                self._count(item, 1, is_in_tail=False)
-        self._renew_keys()
+    # Submissions --------------------------------------------------------------------------------
 
     def take_submission(self) -> list[Waiting]:
         """Remove what the next submission may contain: requests, and at most one stored upload."""
         taken: list[Waiting] = []
-        self._taken = taken
         if not (self._head or self._tail):
-            self.upload_keys.clear()
             return taken
         # The keys of everything that stays, which nothing may overtake.
         blocked: set[Hashable] = set()
@@ -182,32 +139,35 @@ class RequestQueue:
         operation_count = entry_bytes = 0
         has_upload = is_full = False
         withholds_bulk = self._bulk_bytes and (self.is_spilling or self.is_accumulating)
-        parts: tuple[deque[Any], ...] = self._head, self._tail
-        for part in parts:
-            if not part:
+        sections: tuple[deque[Any], ...] = self._head, self._tail
+        for section in sections:
+            if not section:
                 continue
-            staying: list[Waiting] = []
-            is_tail = part is self._tail
-            while part and not is_full:
-                item = part[0]
-                if type(item) is Upload:
-                    is_ready = item.blob is not None and not has_upload
-                    size_bytes, count = item.entry_bytes, len(item.requests)
-                else:
+            staying: list[Waiting | Places] = []
+            is_tail = section is self._tail
+            while section and not is_full:
+                item = section[0]
+                if type(item) is Request:
                     is_withheld = withholds_bulk and is_tail and self._is_bulk(item)
                     is_ready = not (item.needs_blob or is_withheld)
+                    if is_ready and blocked:
+                        item = self._split_first(section, blocked)
                     size_bytes, count = item.sizes.inline, len(item.operations)
+                elif is_ready := type(item) is Upload and item.blob is not None and not has_upload:
+                    size_bytes, count = item.entry_bytes, len(item.requests)
+                else:
+                    size_bytes = count = 0
                 if not is_ready or (blocked and not blocked.isdisjoint(item.order_keys)):
                     blocked.update(item.order_keys)
                     if type(item) is Request:
                         item.has_waited = True
-                    staying.append(part.popleft())
+                    staying.append(section.popleft())
                     continue
                 entry_bytes += size_bytes
                 if taken and entry_bytes > self._submission_bytes_max:
                     is_full = True
                     break
-                taken.append(part.popleft())
+                taken.append(section.popleft())
                 if type(item) is Upload:
                     has_upload = True
                 else:
@@ -215,10 +175,18 @@ class RequestQueue:
                 operation_count += count
                 is_full = operation_count >= operations_max
             if staying:
-                part.extendleft(reversed(staying))
-        if self.upload_keys:
-            self._renew_keys()
+                section.extendleft(reversed(staying))
         return taken
+
+    def put_back(self, items: list[Waiting]) -> None:
+        """Undo `take_submission`."""
+        self._head.extendleft(reversed(items))
+        for item in items:
+            if type(item) is Request:
+                item.has_waited = True
+                self._count(item, 1, is_in_tail=False)
+
+    # Uploads ------------------------------------------------------------------------------------
 
     def take_upload(
         self,
@@ -235,18 +203,29 @@ class RequestQueue:
         says whether the outcome of everything that the request must follow is known.
         """
         spills = self.is_spilling
-        settings = self._settings
+        settings, tail = self._settings, self._tail
         bytes_max = min(room_bytes, settings.submission_blob_bytes_max)
-        pending = {key for item in self._head for key in item.order_keys}
+        pending = _keys_of(self._head)
+        stalled = _keys_of(self._overdue_uploads())
+        staying: list[Request | Places] = []
         members: list[Request] = []
         member_keys: set[Hashable] = set()
         total = inline = bare = count = 0
-        while self._tail and count < settings.submission_operations_max:
-            request = self._tail[0]
-            keys, sizes = request.order_keys, request.sizes
+        while tail and count < settings.submission_operations_max:
+            request = tail[0]
+            if stalled and isinstance(request, Request):
+                request = self._split_first(tail, stalled)
+            if isinstance(request, Places) or not stalled.isdisjoint(request.order_keys):
+                stalled.update(request.order_keys)
+                staying.append(tail.popleft())
+                continue
             is_uploaded = request.needs_blob or (spills and self._is_bulk(request))
+            if not is_uploaded:
+                request = self._split_first(tail, member_keys)
+            keys, sizes = request.order_keys, request.sizes
             if is_uploaded and dismiss(request, pending.isdisjoint(keys)):
-                self._count(self._tail.popleft(), -1, is_in_tail=True)
+                tail.popleft()
+                self._count(request, -1, is_in_tail=True)
                 continue
             if is_uploaded or not member_keys.isdisjoint(keys):
                 total, inline, bare = total + sizes.total, inline + sizes.inline, bare + sizes.bare
@@ -260,29 +239,155 @@ class RequestQueue:
             else:
                 self._head.append(request)
                 self._count(request, 1, is_in_tail=False)
-            self._count(self._tail.popleft(), -1, is_in_tail=True)
+            tail.popleft()
+            self._count(request, -1, is_in_tail=True)
             pending.update(keys)
+        tail.extendleft(reversed(staying))
         if not members:
             return None
         upload = Upload(members, lane, spills=spills)
         self._head.append(upload)
         return upload
 
+    def take_over_uploads(self) -> list[Request]:
+        """Move resends into the uploads of their first attempts. Return those that moved."""
+        uploads = [*self._uploads(), *self.spare_uploads]
+        if not (uploads := [upload for upload in uploads if upload.vacancies]):
+            return []
+        spills = self.is_spilling
+        moved: list[Request] = []
+        earlier: set[Hashable] = set()
+
+        def remaining_part(request: Request) -> Request | None:
+            is_uploaded = request.needs_blob or (spills and self._is_bulk(request))
+            rest: Request | None = request
+            for upload in uploads if is_uploaded else ():
+                if rest is None or earlier.issuperset(rest.order_keys):
+                    break
+                if upload.has_vacancy_for(rest.operations[0]):
+                    count = len(upload.requests)
+                    rest = self._take_over(upload, rest, earlier)
+                    moved.extend(upload.requests[count:])
+            return rest
+
+        tail, self._tail = self._tail, deque()
+        for item in tail:
+            rest = item if isinstance(item, Places) else self._reduce(item, remaining_part)
+            if rest is not None:
+                self._tail.append(rest)
+                earlier.update(rest.order_keys)
+        return moved
+
+    def _take_over(
+        self, upload: Upload, request: Request, earlier: set[Hashable]
+    ) -> Request | None:
+        """Call `Upload.take_over`. `earlier` has the keys of the tail before the request."""
+        is_spare = not upload.requests
+        passed = [] if is_spare else list(islice(self._head, self._head.index(upload) + 1, None))
+        overdue = [other for other in self._overdue_uploads() if other is not upload]
+        rest = upload.take_over(request, earlier | _keys_of([*passed, *overdue]))
+        if is_spare and upload.requests:
+            self.spare_uploads.remove(upload)
+            self._head.append(upload)
+        return rest
+
+    def isolate_overdue_uploads(self) -> None:
+        """Move the batches that follow an overdue upload out of the blobs that others share."""
+        stalled: set[Hashable] = set()
+        # Everything that follows a moved batch must move too, to stay behind it.
+        moved_keys: set[Hashable] = set()
+        moved: list[Request] = []
+
+        def free_part(request: Request) -> Request | None:
+            following, free = request.split_by(stalled)
+            if following is not None:
+                moved.append(following)
+                moved_keys.update(following.order_keys)
+                stalled.update(following.order_keys)
+            return free
+
+        head, self._head = self._head, deque()
+        for item in head:
+            keys = item.order_keys
+            if moved_keys.isdisjoint(keys) and stalled.issuperset(keys):
+                self._head.append(item)
+            else:
+                self._keep_in_head(item, free_part)
+            if isinstance(item, Upload) and item.is_overdue:
+                stalled.update(item.order_keys)
+        self._tail.extendleft(reversed(moved))
+        for request in moved:
+            self._count(request, 1, is_in_tail=True)
+
     def dissolve(self, upload: Upload, staying: list[Request]) -> None:
         """Replace an upload by those of its requests that can do without a blob."""
+        if upload in self.spare_uploads:
+            self.spare_uploads.remove(upload)
+            return
         position = self._head.index(upload)
         del self._head[position]
         for request in reversed(staying):
             self._head.insert(position, request)
             self._count(request, 1, is_in_tail=False)
 
-    def take_large_requests(self) -> list[Request]:
-        """Remove the requests that need a blob and are in no upload."""
-        large = [request for request in self._tail if request.needs_blob]
-        self._tail = deque(request for request in self._tail if not request.needs_blob)
-        for request in large:
-            self._count(request, -1, is_in_tail=True)
-        return large
+    def _uploads(self) -> list[Upload]:
+        return [item for item in self._head if type(item) is Upload]
+
+    def _overdue_uploads(self) -> list[Upload]:
+        return [upload for upload in self._uploads() if upload.is_overdue]
+
+    # Departures ---------------------------------------------------------------------------------
+
+    def retain(self, part_of: Callable[[Request], Request | None]) -> None:
+        """Replace each request by the part that stays, if any."""
+        head, self._head = self._head, deque()
+        for item in head:
+            self._keep_in_head(item, part_of)
+        self.retain_in_tail(part_of)
+
+    def retain_in_tail(self, part_of: Callable[[Request], Request | None]) -> None:
+        """Like `retain`, for the requests that have not been considered for an upload."""
+        parts = [
+            item if isinstance(item, Places) else self._reduce(item, part_of) for item in self._tail
+        ]
+        self._tail = deque(part for part in parts if part is not None)
+
+    def _keep_in_head(self, item: Waiting, part_of: Callable[[Request], Request | None]) -> None:
+        if isinstance(item, Upload):
+            item.retain(part_of)
+            (self._head if item.requests else self.spare_uploads).append(item)
+        elif (part := self._reduce(item, part_of, is_in_tail=False)) is not None:
+            self._head.append(part)
+
+    # Sizes --------------------------------------------------------------------------------------
+
+    def _reduce(
+        self,
+        request: Request,
+        part_of: Callable[[Request], Request | None],
+        *,
+        is_in_tail: bool = True,
+    ) -> Request | None:
+        """Return the part of a queued request that stays, and count it instead."""
+        part = part_of(request)
+        if part is not request:
+            self._count(request, -1, is_in_tail=is_in_tail)
+            if part is not None:
+                self._count(part, 1, is_in_tail=is_in_tail)
+        return part
+
+    def _split_first(self, section: deque[Any], keys: set[Hashable]) -> Request:
+        """Split a section's first request if only a part has these keys. Return the new first."""
+        request: Request = section[0]
+        following, free = request.split_by(keys)
+        if following is None or free is None:
+            return request
+        is_in_tail = section is self._tail
+        self._count(section.popleft(), -1, is_in_tail=is_in_tail)
+        for part in free, following:
+            section.appendleft(part)
+            self._count(part, 1, is_in_tail=is_in_tail)
+        return following
 
     def _fits(self, inline_bytes: int, bare_bytes: int, *, spills: bool) -> bool:
         """Whether an upload with these sizes fits in one submission."""
@@ -312,3 +417,10 @@ class RequestQueue:
             self.small_bytes += size_bytes
             if is_in_tail and total >= self._bulk_bytes_min and self._is_bulk(request):
                 self._bulk_bytes += size_bytes
+
+
+def _keys_of(items: Iterable[Waiting]) -> set[Hashable]:
+    keys: set[Hashable] = set()
+    for item in items:
+        keys.update(item.order_keys)
+    return keys

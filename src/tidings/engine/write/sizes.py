@@ -15,6 +15,14 @@ ALL_IN_BLOB = -1
 """A value for the inline size limit that moves every batch into a blob."""
 
 
+class InlineLimits(msgspec.Struct, frozen=True, gc=False):
+    """The sizes above which record batches go into a blob."""
+
+    batch_bytes_max: int
+    entry_bytes_max: int
+    """The limit for all operations of a submission."""
+
+
 class Sizes(msgspec.Struct, frozen=True, gc=False):
     """Upper bounds on the size of a list of operations, in bytes."""
 

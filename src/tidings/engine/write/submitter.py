@@ -1,6 +1,6 @@
 """Batches a node's own operations into submissions, and passes each to a free lane.
 
-While all lanes are busy, the next submission accumulates. With one lane, a sender's appends to a
+While all lanes are busy, the next submission accumulates. With one lane, a producer's appends to a
 partition are applied in the order of their calls (B6). With more lanes that order is not
 guaranteed, but latency is lower when publishing is slow.
 
@@ -13,14 +13,15 @@ consulted just before each submission (R5).
 
 import asyncio
 import math
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Hashable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from functools import partial
+from typing import cast
 
-from tidings.core.entry import Append, InBlob, Operation, check_operation, operation_size
+from tidings.core.entry import Append, InBlob, Inline, Operation, check_operation, operation_size
 from tidings.core.levels import NEWEST_LEVEL
 from tidings.core.needed_levels import needed_level
-from tidings.core.results import Refused, Result
+from tidings.core.results import Result
 from tidings.engine.journal import Journal
 from tidings.engine.settings import Settings
 from tidings.engine.wakeup import Wakeup
@@ -28,12 +29,11 @@ from tidings.engine.write.blob_writer import BlobWriter
 from tidings.engine.write.lane import Abandoned, BlobDoomed, Lane
 from tidings.engine.write.link import UPLOAD_S
 from tidings.engine.write.refused_batches import HELD_BACK, RefusedBatches
-from tidings.engine.write.request import Request, Sender
-from tidings.engine.write.request_queue import Fate, RequestQueue, Waiting
+from tidings.engine.write.request import OnProgress, Outcome, Request, Sender
+from tidings.engine.write.request_queue import Places, RequestQueue, Waiting
 from tidings.engine.write.reserve import Reserve
-from tidings.engine.write.sizes import ENVELOPE_BYTES, sizes_of
-from tidings.engine.write.successors import DROPPED, Successors
-from tidings.engine.write.unconfirmed_batches import UnconfirmedBatches
+from tidings.engine.write.sizes import ENVELOPE_BYTES, InlineLimits, sizes_of
+from tidings.engine.write.upload import Fate, Upload
 from tidings.engine.write.uploader import Uploader
 from tidings.errors import Indeterminate, InvalidRequest, TidingsError, Unavailable
 
@@ -61,21 +61,14 @@ class Submitter:
         self._lanes = lanes
         self._reserve = reserve
         self._refused_batches = refused_batches
-        self._unconfirmed = UnconfirmedBatches(journal)
         self._settings = settings
         self._entry_bytes_max = journal.store.entry_bytes_max - ENVELOPE_BYTES
+        self._limits = InlineLimits(journal.store.inline_bytes_max, self._entry_bytes_max)
         # Cached, because Python 3.11 makes a `getpid` system call on every lookup.
         self._loop = asyncio.get_running_loop()
         self._queue = RequestQueue(
             settings, min(settings.submission_bytes_max, self._entry_bytes_max)
         )
-        self.successors = Successors(
-            self._queue,
-            partial(refused_batches.arrive, 0),
-            is_shared=not journal.store.is_exclusive,
-        )
-        self.upload_keys = self._queue.upload_keys
-        """See `RequestQueue`. The set is updated in place."""
         self._wakeup = Wakeup()
         self._uploader = Uploader(
             journal,
@@ -102,60 +95,110 @@ class Submitter:
         """
         for operation in operations:
             check_operation(operation)
-        request = self._request_of(list(operations), (), math.inf)
+        request = self._request_of(list(operations), (), math.inf, None)
         if request.sizes.total > self._settings.queued_bytes_max:
             self._refused_batches.note_request(request)
             raise InvalidRequest(
                 f"the request is too large: send at most {self._settings.queued_bytes_max} bytes "
                 "at once"
             )
-        return await self._enqueue(request)
+        # Only a request that is split can have errors among its outcomes.
+        return cast("list[Result]", await self._enqueue(request, None))
 
     def submit_soon(
         self,
         operations: list[Operation],
-        senders: Sequence[Sender] = (),
+        senders: Sequence[Sender | None] = (),
         timeout_s: float = math.inf,
-    ) -> asyncio.Future[list[Result]]:
-        """Like `submit`, but return a future for the results or the error.
+        on_progress: OnProgress | None = None,
+        places: Places | None = None,
+    ) -> asyncio.Future[list[Outcome]]:
+        """Like `submit`, but return a future for the outcomes or the error.
 
         The values of operations must have the right types: this is not checked. An empty queue
-        accepts any amount of record bytes, so the caller must bound them.
-
-        `senders` has the sender of each operation. `timeout_s` says when the caller will
-        cancel the future. The operations may or may not take effect then.
+        accepts any amount of record bytes, so the caller must bound them. `Log.append_soon`
+        describes the arguments.
 
         Raises:
             InvalidRequest, Unavailable: See `submit`. Raised only if the failure is known
                 immediately.
         """
-        return self._enqueue(self._request_of(operations, senders, timeout_s))
+        return self._enqueue(self._request_of(operations, senders, timeout_s, on_progress), places)
 
-    def _enqueue(self, request: Request) -> asyncio.Future[list[Result]]:
+    @contextmanager
+    def holding_places(self) -> Iterator[Places]:
+        """Take a position in the queue for batches that will be submitted later (B6)."""
+        self._queue.add_places(places := Places())
+        try:
+            yield places
+        finally:
+            self._queue.remove_places(places)
+            self._uploader.notify()
+
+    def release_places(self, places: Places, keys: Sequence[Hashable]) -> None:
+        """Give up the places of batches that have been submitted or rejected."""
+        places.release(keys)
+        self._uploader.notify()
+
+    def note_departure(self) -> None:
+        """Drop the waiting batches of senders that have left (B7)."""
+        self._uploader.drop_abandoned_soon()
+
+    def _enqueue(self, request: Request, places: Places | None) -> asyncio.Future[list[Outcome]]:
         try:
             self._check(request)
         except TidingsError:
             self._refused_batches.note_request(request)
             raise
-        if self.successors.is_active:
-            self.successors.order(request)
-        self._queue.add(request)
+        if request.needs_blob:
+            for part in self._small_and_large(request):
+                self._queue.add(part, places)
+        else:
+            self._queue.add(request, places)
         self._wakeup.set()
         if self._queue.upload_bytes or not self._queue.may_spill:
             self._uploader.wake()
         return request.results
 
+    def _small_and_large(self, request: Request) -> list[Request]:
+        """Split off the batches of the partitions that have no large one."""
+        if not request.senders:
+            return [request]
+        large_keys = {
+            key
+            for key, batch in zip(request.order_keys, request.operations, strict=True)
+            if type(batch) is Append
+            and type(batch.payload) is Inline
+            and len(batch.payload.data) > self._limits.batch_bytes_max
+        }
+        return [part for part in reversed(request.split_by(large_keys)) if part is not None]
+
     def _request_of(
-        self, operations: list[Operation], senders: Sequence[Sender], timeout_s: float
+        self,
+        operations: list[Operation],
+        senders: Sequence[Sender | None],
+        timeout_s: float,
+        on_progress: OnProgress | None,
     ) -> Request:
-        sizes = sizes_of(operations, self._journal.store.inline_bytes_max)
+        limits = self._limits
+        sizes = sizes_of(operations, limits.batch_bytes_max)
         needs_blob = sizes.has_large_batch or sizes.inline > self._entry_bytes_max
         deadline_s = math.inf
         if needs_blob:
             deadline_s = self._loop.time() + max(timeout_s / 2, timeout_s - UPLOAD_MARGIN_S)
-        arrival = self._refused_batches.arrive(len(operations))
+        arrivals = self._refused_batches.arrive(len(operations))
         results = self._loop.create_future()
-        return Request(operations, results, sizes, needs_blob, arrival, senders, deadline_s)
+        return Request(
+            operations,
+            results,
+            sizes,
+            needs_blob,
+            arrivals,
+            senders,
+            deadline_s,
+            limits,
+            on_progress,
+        )
 
     def _check(self, request: Request) -> None:
         """Raise InvalidRequest or Unavailable if a request cannot be queued."""
@@ -226,26 +269,24 @@ class Submitter:
 
     async def _submit(self, lane: Lane, items: list[Waiting]) -> None:
         """Submit requests and at most one upload, or return them to the queue for another try."""
-        upload, size_bytes = None, 0
+        size_bytes = 0
         for item in items:
             if isinstance(item, Request):
                 size_bytes += item.sizes.total
             else:
-                upload = item
                 self._uploader.wake()
         if not self._reserve.has_room_for(size_bytes):
-            inline = [item for item in items if type(item) is Request]
-            kept = {*await self._admit(inline), upload}
-            items = [item for item in items if item in kept]
-        requests, operations = self._wanted(items)
+            admitted = {*await self._admit([item for item in items if type(item) is Request])}
+            items = [item for item in items if type(item) is Upload or item in admitted]
+        items, upload, requests, operations = self._wanted(items)
         held_back = self._refused_batches.hold_back(requests, operations)
-        dropped = self.successors.dropped(requests)
-        omitted = _omit(operations, held_back, dropped) if held_back or dropped else {}
+        for position in reversed(held_back):
+            del operations[position]
         blob = None
         if upload is not None and any(map(_is_in_blob, operations)):
             lane, blob = upload.lane, upload.blob
-        is_wanted = partial(self._is_wanted, requests, omitted)
-        hand_over = partial(self._hand_over, requests, omitted)
+        is_wanted = partial(_is_wanted, requests)
+        hand_over = partial(self._hand_over, requests, held_back)
         try:
             if operations:
                 await lane.settle(operations, blob, is_wanted, hand_over)
@@ -265,45 +306,46 @@ class Submitter:
         if upload is not None:
             upload.end(Fate.UNUSED if blob is None else Fate.USED)
 
-    def _wanted(self, items: list[Waiting]) -> tuple[list[Request], list[Operation]]:
-        """Return the requests whose callers still wait, and their operations for the journal."""
+    def _wanted(
+        self, items: list[Waiting]
+    ) -> tuple[list[Waiting], Upload | None, list[Request], list[Operation]]:
+        """Drop what is abandoned (B7). Return the items, upload, requests and operations left."""
+        drop_abandoned = self._refused_batches.drop_abandoned
+        wanted: list[Waiting] = []
+        upload = None
         requests: list[Request] = []
         operations: list[Operation] = []
         for item in items:
-            members = ((item, item.operations),) if isinstance(item, Request) else item.stored()
-            for request, stored_operations in members:
-                if request.results.cancelled():
-                    self._refused_batches.note_request(request)
-                else:
+            if isinstance(item, Request):
+                is_suspect = item.has_waited or item.results.done()
+                if (request := drop_abandoned(item) if is_suspect else item) is not None:
+                    wanted.append(request)
                     requests.append(request)
-                    operations += stored_operations
-        return requests, operations
-
-    def _is_wanted(self, requests: list[Request], omitted: dict[int, Refused]) -> bool:
-        """Whether a submission that is late should still be published as it is."""
-        if any(request.results.cancelled() for request in requests):
-            return False
-        return all(drop in omitted for drop in self.successors.dropped(requests, is_late=True))
+                    operations += request.operations
+                continue
+            item.retain(drop_abandoned)
+            if not item.requests:
+                self._queue.spare_uploads.append(item)
+                continue
+            wanted.append(upload := item)
+            requests += upload.requests
+            for request in upload.requests:
+                operations += upload.stored(request)
+        return wanted, upload, requests, operations
 
     def _hand_over(
-        self, requests: list[Request], omitted: dict[int, Refused], results: list[Result]
+        self, requests: list[Request], held_back: list[int], results: list[Result]
     ) -> None:
-        """Give each caller the results of its operations, including those that were omitted."""
-        if omitted:
+        """Give each caller the results of its operations, including those that were held back."""
+        if held_back:
             results = list(results)
-            for position, refusal in omitted.items():
-                results.insert(position, refusal)
-        if self._unconfirmed.offsets:
-            results = self._unconfirmed.review(requests, results)
+            for position in held_back:
+                results.insert(position, HELD_BACK)
         results = self._refused_batches.review(requests, results)
         start = 0
         for request in requests:
             end = start + len(request.operations)
-            is_late = request.results.done()
-            if is_late or (self.successors.is_active and self.successors.has_closed(request)):
-                self._unconfirmed.note(request, results[start:end])
-            if not is_late:
-                request.results.set_result(results[start:end])
+            request.complete(results[start:end])
             start = end
 
     async def _with_room(self, requests: list[Request], size_bytes: int) -> list[Request]:
@@ -326,15 +368,9 @@ class Submitter:
         return admitted
 
 
-def _omit(
-    operations: list[Operation], held_back: list[int], dropped: list[int]
-) -> dict[int, Refused]:
-    """Remove the operations at these positions; return their results, by ascending position."""
-    refusals = dict.fromkeys(held_back, HELD_BACK) | dict.fromkeys(dropped, DROPPED)
-    omitted = dict(sorted(refusals.items()))
-    for position in reversed(omitted):
-        del operations[position]
-    return omitted
+def _is_wanted(requests: list[Request]) -> bool:
+    """Whether a submission that is late should still be published as it is."""
+    return not any(request.abandoned(is_late=True) for request in requests)
 
 
 def _is_in_blob(operation: Operation) -> bool:

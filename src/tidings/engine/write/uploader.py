@@ -6,6 +6,8 @@ are bounded by the window of the link.
 
 A lane's blobs must be named in the order of their numbers (X1), but uploads finish in any order. So
 each pending upload has a lane of its own.
+
+An upload that all requests have left is *spare*. It is kept for a while, for their resends.
 """
 
 import asyncio
@@ -14,20 +16,25 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from tidings.core.entry import Append, Operation
+from tidings.core.fold.appends import reuses_sequence
 from tidings.core.producers import PlacedBatch
 from tidings.core.results import Placed, Result
 from tidings.engine.journal import Journal
 from tidings.engine.settings import Settings
 from tidings.engine.write.blob_writer import BlobWriter, NotStored
-from tidings.engine.write.lane import Lane
+from tidings.engine.write.lane import Lane, StoredBlob
 from tidings.engine.write.refused_batches import HELD_BACK, RefusedBatches
-from tidings.engine.write.request import Request
-from tidings.engine.write.request_queue import Fate, RequestQueue, Upload
+from tidings.engine.write.request import Outcome, Request
+from tidings.engine.write.request_queue import RequestQueue
 from tidings.engine.write.sizes import ALL_IN_BLOB, ENVELOPE_BYTES
+from tidings.engine.write.upload import Fate, Upload
 from tidings.errors import Unavailable
 
 SPILL_PAUSE_S = 30.0
 """How long small batches stay inline after an upload has failed, unless another one succeeds."""
+
+SPARE_S = 10.0
+"""How long a stored blob waits for the resends of its batches. Clients retry within a second."""
 
 DELETIONS_MAX = 1000
 """The number of unused blobs that may wait for their deletion before uploads wait too."""
@@ -79,13 +86,41 @@ class Uploader:
         self._flying_bytes = 0
         self._begun_s = -math.inf
         self._failed_s = -math.inf
+        self._overdue_count = 0
+        self._is_drop_due = False
         self._wakeup = asyncio.Event()
         self._unused: asyncio.Queue[str] = asyncio.Queue(DELETIONS_MAX)
 
     def wake(self) -> None:
         """Check whether an upload can begin."""
-        self._queue.may_spill = self._loop.time() > self._failed_s + SPILL_PAUSE_S
+        has_failed = self._loop.time() <= self._failed_s + SPILL_PAUSE_S
+        self._queue.may_spill = not (has_failed or self._overdue_count)
         self._wakeup.set()
+
+    def notify(self) -> None:
+        """Check whether an upload or a submission can begin."""
+        self.wake()
+        self._wake_submitter()
+
+    def drop_abandoned_soon(self) -> None:
+        """Drop the batches that nobody waits for (B7), so that they delay no others."""
+        if not self._is_drop_due:
+            self._is_drop_due = True
+            self._loop.call_soon(self._drop_abandoned)
+
+    def _drop_abandoned(self) -> None:
+        self._is_drop_due = False
+        self._queue.retain(self._refused_batches.drop_abandoned)
+        self.notify()
+
+    def _watch(self, requests: list[Request]) -> None:
+        """Let requests leave their upload as soon as they time out."""
+        for request in requests:
+            request.results.add_done_callback(self._note_done)
+
+    def _note_done(self, results: asyncio.Future[list[Outcome]]) -> None:
+        if results.cancelled():
+            self.drop_abandoned_soon()
 
     async def run(self) -> None:
         """Begin uploads until cancelled."""
@@ -93,12 +128,15 @@ class Uploader:
             tasks.create_task(self._delete_unused())
             while True:
                 await self._until_due()
+                self._watch(self._queue.take_over_uploads())
                 upload = self._next_upload() if self._has_room() else None
                 self._queue.is_accumulating = upload is not None and upload.spills
                 self._wake_submitter()
                 if upload is None:
                     await self._until_woken()
                 else:
+                    self._limit_spares()
+                    self._watch(upload.requests)
                     self._pending[upload.lane] = upload
                     self._flying_bytes += upload.size_bytes
                     self._begun_s = self._loop.time()
@@ -126,7 +164,8 @@ class Uploader:
 
     def _has_room(self) -> bool:
         """Whether requests are waiting, and the number and size of uploads allow another."""
-        settings, pending = self._settings, self._pending.values()
+        settings, spares = self._settings, self._stored_spares()
+        pending = [upload for upload in self._pending.values() if upload not in spares]
         return (
             self._queue.upload_bytes > 0
             and len(pending) < settings.uploads_max
@@ -134,6 +173,21 @@ class Uploader:
             # Each upload needs its own submission, so the order store must keep up too.
             and not self._queue.is_upload_ready
         )
+
+    def _stored_spares(self) -> list[Upload]:
+        return [upload for upload in self._queue.spare_uploads if upload.blob is not None]
+
+    def _limit_spares(self) -> None:
+        """Discard the oldest stored spares, until they are within the limits for other uploads."""
+        settings, spares = self._settings, self._stored_spares()
+        while len(spares) > settings.uploads_max or (
+            sum(upload.size_bytes for upload in spares) > settings.uploading_bytes_max
+        ):
+            self._discard(spares.pop(0))
+
+    def _discard(self, spare: Upload) -> None:
+        self._queue.spare_uploads.remove(spare)
+        spare.end(Fate.UNUSED)
 
     def _next_upload(self) -> Upload | None:
         """Form an upload. Return None if the window has no room for the next request."""
@@ -162,8 +216,8 @@ class Uploader:
             results = [HELD_BACK] * len(request.operations)
         elif all(originals := [self._original_of(batch) for batch in request.operations]):
             results = [original for original in originals if original]
-        if results is not None and not request.results.done():
-            request.results.set_result(results)
+        if results is not None:
+            request.complete(results)
         return results is not None
 
     def _original_of(self, batch: Operation) -> Placed | None:
@@ -172,7 +226,9 @@ class Uploader:
         if type(batch) is not Append or not batch.producer or batch.topic_id not in state.topic_ids:
             return None
         partition = state.partitions.get(batch.partition)
-        found = partition.producers.check(batch.producer, batch.record_count) if partition else None
+        if partition is None or reuses_sequence(state, batch, partition):
+            return None
+        found = partition.producers.check(batch.producer, batch.record_count)
         return Placed(found.base_offset, duplicate=True) if isinstance(found, PlacedBatch) else None
 
     async def _carry_out(self, upload: Upload) -> None:
@@ -181,8 +237,8 @@ class Uploader:
             assert upload.blob is not None
             name = upload.blob.name
             upload.fate = self._loop.create_future()
-            self._notify()
-            fate = await upload.fate
+            self.notify()
+            fate = await self._fate_of(upload)
             if fate is not Fate.USED:
                 # A doomed blob may have been stored after the collector had deleted it.
                 await self._unused.put(name)
@@ -190,7 +246,16 @@ class Uploader:
                 break
             self._flying_bytes += upload.size_bytes
         del self._pending[upload.lane]
-        self._notify()
+        self.notify()
+
+    async def _fate_of(self, upload: Upload) -> Fate:
+        """Wait until a stored upload has been submitted, or has been spare for too long."""
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(SPARE_S):
+                    return await asyncio.shield(upload.fate)
+            if upload in self._queue.spare_uploads:
+                self._discard(upload)
 
     async def _store(self, upload: Upload) -> bool:
         """Store an upload's blob. Return False if the upload was dissolved instead."""
@@ -200,10 +265,7 @@ class Uploader:
             if inline_bytes_max is None:
                 self._queue.dissolve(upload, requests)
                 return False
-            operations = [operation for request in requests for operation in request.operations]
-            upload.blob = await upload.lane.store(
-                operations, inline_bytes_max, self._queue.delays_small_requests
-            )
+            upload.blob = await self._put(upload, inline_bytes_max)
         except Unavailable as error:
             self._fail(upload, error)
             return False
@@ -211,6 +273,23 @@ class Uploader:
             self._flying_bytes -= upload.size_bytes
         self._failed_s = -math.inf
         return True
+
+    async def _put(self, upload: Upload, inline_bytes_max: int) -> StoredBlob:
+        timer = self._loop.call_later(self._writer.link.hedge_s, self._note_overdue, upload)
+        try:
+            return await upload.lane.store(
+                upload.fix_contents(), inline_bytes_max, self._queue.delays_small_requests
+            )
+        finally:
+            timer.cancel()
+            self._overdue_count -= upload.is_overdue
+            upload.is_overdue = False
+
+    def _note_overdue(self, upload: Upload) -> None:
+        upload.is_overdue = True
+        self._overdue_count += 1
+        self._queue.isolate_overdue_uploads()
+        self.notify()
 
     def _plan(self, upload: Upload, requests: list[Request]) -> int | None:
         """Limit an upload to `requests`, and return the largest batch size that stays inline.
@@ -234,13 +313,15 @@ class Uploader:
         self._queue.dissolve(
             upload, [request for request in upload.requests if not request.needs_blob]
         )
-        if isinstance(error, NotStored):
-            self._failed_s = self._loop.time()
-            # Each of them would wait for its own timeout, one after the other.
-            refused += self._queue.take_large_requests()
         for request in refused:
             self._refused_batches.refuse(request, error)
 
-    def _notify(self) -> None:
-        self.wake()
-        self._wake_submitter()
+        def unless_large(request: Request) -> Request | None:
+            if request.needs_blob:
+                self._refused_batches.refuse(request, error)
+            return None if request.needs_blob else request
+
+        if isinstance(error, NotStored):
+            self._failed_s = self._loop.time()
+            # Each of them would wait for its own timeout, one after the other.
+            self._queue.retain_in_tail(unless_large)

@@ -1,16 +1,15 @@
 """Tracks the pending append of a Produce request or produce round, without an asyncio task."""
 
 import asyncio
-import math
 from collections.abc import Callable, Sequence
 from operator import attrgetter
 from typing import Generic, TypeVar
 
 from tidings.core.entry import Append
-from tidings.core.results import Placed, Result
-from tidings.engine.calls.outcomes import refusal
+from tidings.engine.calls.outcomes import outcome
 from tidings.engine.log import NewBatch
-from tidings.engine.write.request import Sender
+from tidings.engine.write.request import OnProgress, Outcome, Sender
+from tidings.engine.write.request_queue import Places
 from tidings.errors import Indeterminate, TidingsError
 from tidings.kafka.broker import Broker
 from tidings.kafka.state.deadlines import TimeoutBucket
@@ -38,6 +37,8 @@ class PendingAppend(Generic[T]):
         "_bucket",
         "_build_response",
         "_failure",
+        "_on_progress",
+        "_so_far",
         "_timeout_s",
         "results",
     )
@@ -46,13 +47,16 @@ class PendingAppend(Generic[T]):
         self,
         broker: Broker,
         batches: Sequence[NewBatch | Append],
-        senders: Sequence[Sender],
+        senders: Sequence[Sender | None],
         timeout_s: float,
         build_response: Callable[[Sequence[BatchOutcome]], T],
+        *,
+        on_progress: OnProgress | None = None,
+        places: Places | None = None,
     ) -> None:
         """Start the append immediately, so that batches get their offsets in call order.
 
-        `senders` has the `Turn` of each batch's connection.
+        `Log.append_soon` describes the arguments.
         """
         self._build_response = build_response
         self._batches = batches
@@ -60,19 +64,31 @@ class PendingAppend(Generic[T]):
         # The requests that time out together with this one.
         self._bucket: TimeoutBucket = {}
         self._failure: TidingsError | None = None
+        self._on_progress = on_progress
+        # The outcomes so far, if some batches have completed before the others.
+        self._so_far: Sequence[Outcome | None] = ()
         # Done when the outcomes are known or on timeout. Cancelled if no response is wanted.
-        self.results: asyncio.Future[list[Result]]
+        self.results: asyncio.Future[list[Outcome]]
         try:
             if batches:
-                # See `give_up`.
-                cancel_s = math.inf if any(map(_producer_of, batches)) else timeout_s
-                self.results = broker.log.append_soon(batches, senders=senders, timeout_s=cancel_s)
+                self.results = broker.log.append_soon(
+                    batches,
+                    senders=senders,
+                    timeout_s=timeout_s,
+                    on_progress=self._note_progress,
+                    places=places,
+                )
                 self._bucket = broker.deadlines.join(self, timeout_s)
                 return
         except TidingsError as error:
             self._failure = error
         self.results = asyncio.get_running_loop().create_future()
         self.results.set_result([])
+
+    def _note_progress(self, outcomes: Sequence[Outcome | None]) -> None:
+        self._so_far = outcomes
+        if self._on_progress is not None:
+            self._on_progress(outcomes)
 
     async def wait(self) -> T:
         """Wait for the response.
@@ -93,24 +109,12 @@ class PendingAppend(Generic[T]):
         return self.answer()
 
     def cancel(self) -> None:
-        """Stop waiting; the append may still happen."""
+        """Stop waiting. Batches that are not yet being published are dropped (B7)."""
         self._bucket.pop(self, None)
         self.results.cancel()
 
-    def give_up(self) -> None:
-        """See `Expirable`. Batches that have not been published yet are dropped.
-
-        Batches of an idempotent producer are kept: otherwise its later batches, which have not
-        timed out, would be out of order. Some clients then begin a new epoch and send stored
-        records again.
-        """
-        if self.results.done() or not any(map(_producer_of, self._batches)):
-            self.results.cancel()
-        else:
-            self.results.set_exception(self._late())
-
     def recall(self) -> None:
-        """See `Expirable`. Batches that have not been published yet are dropped.
+        """See `Expirable`. Batches that are not yet being published are dropped.
 
         Otherwise a client's retry would store them twice. Batches from idempotent producers are
         kept, because their duplicates are detected.
@@ -118,11 +122,6 @@ class PendingAppend(Generic[T]):
         if not self.results.done() and not any(map(_producer_of, self._batches)):
             self._failure = Indeterminate(f"{TAKEN_OVER}; the batch may still be appended")
             self.results.cancel()
-
-    def _late(self) -> Indeterminate:
-        return Indeterminate(
-            f"timed out after {self._timeout_s} s; the batch may still be appended"
-        )
 
     def answer(self) -> T:
         """Return the response. `results` must be done.
@@ -136,17 +135,17 @@ class PendingAppend(Generic[T]):
     def _outcomes(self) -> Sequence[BatchOutcome]:
         failure = self._failure
         if self.results.cancelled():
-            failure = failure or self._late()
+            failure = failure or Indeterminate(
+                f"timed out after {self._timeout_s} s; the batch may still be appended"
+            )
         elif isinstance(error := self.results.exception(), TidingsError):
             failure = error
         if failure is not None:
-            return [failure] * len(self._batches)
+            so_far = self._so_far or [None] * len(self._batches)
+            return [failure if result is None else outcome(result) for result in so_far]
         results = self.results.result()
         try:
             return [*map(_base_offset_of, results)]
         except AttributeError:
             # A batch was refused.
-            return [
-                result.base_offset if type(result) is Placed else refusal(result)
-                for result in results
-            ]
+            return [*map(outcome, results)]

@@ -1,15 +1,17 @@
 """Produce (versions 3 to 13): checks the batches of a request and appends them together.
 
-Each batch can be refused individually. `begin` does all checks before the first await, so requests
-are appended in arrival order. Idempotent producers with several requests in flight rely on this.
-A request that would block the event loop too long is checked on other threads and appended in
-parts, while its connection starts no other request. Most requests bypass this module: see
+Each batch can be refused individually. Batches take their places in the log's queue before the
+first await, so they are appended in arrival order (B6). Idempotent producers with several requests
+in flight rely on this. A request that would block the event loop too long is checked in parts on
+other threads, while its connection starts no other request. Most requests bypass this module: see
 `tidings.kafka.server.produce_rounds`.
 
 v5: log start offset. v8: the refused records and an error message. v13: topic ids.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+import math
+from collections import deque
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import islice
 from typing import NamedTuple, TypeVar
@@ -18,8 +20,11 @@ import msgspec
 from kio.schema.errors import ErrorCode
 
 from tidings.core.entry import Append, InTransaction, ProducerStamp
+from tidings.engine.calls.outcomes import OtherTransaction, SequenceReused
 from tidings.engine.log import NewBatch
 from tidings.engine.write.refused_batches import EarlierBatchRefused
+from tidings.engine.write.request import batch_key
+from tidings.engine.write.request_queue import Places
 from tidings.errors import InvalidRequest, NoTransaction, ProducerFenced, TidingsError
 from tidings.kafka.broker import Broker, Context, Turn
 from tidings.kafka.errors import code_of
@@ -36,7 +41,7 @@ from tidings.protocol.batches.record_batch import (
     read_header,
 )
 from tidings.protocol.wire.codec import Encoded
-from tidings.protocol.wire.pacing import Pace
+from tidings.protocol.wire.pacing import slices
 from tidings.protocol.wire.produce_response import (
     NO_TIME_MS,
     ProducedPartition,
@@ -75,6 +80,10 @@ PARTITIONS_ON_LOOP_MAX = 200
 BATCHES_PER_PART = 50
 """The maximum number of batches of a large request that are validated and appended together."""
 
+PENDING_PARTS_MAX = 160
+PENDING_BYTES_MAX = 32 * 1024 * 1024
+"""The limits for the parts of a request that are in the log's queue: half of what that can hold."""
+
 DECOMPRESSED_RATIO_MAX = 100
 """The decompressed size of a request is limited to this multiple of its size, or to
 `DECOMPRESSED_BYTES_MAX` if that is larger.
@@ -100,7 +109,11 @@ _MAY_NOT_USE_ID = Refusal(WRITE_TRANSACTIONAL_ID.refusal, f"you need {WRITE_TRAN
 
 _MAY_NOT_WRITE = Refusal(WRITE_TOPIC.refusal, f"you need {WRITE_TOPIC}")
 
-_PRODUCER_ERRORS = (ErrorCode.out_of_order_sequence_number, ErrorCode.invalid_producer_epoch)
+_PRODUCER_ERRORS = (
+    ErrorCode.out_of_order_sequence_number,
+    ErrorCode.invalid_producer_epoch,
+    ErrorCode.unknown_producer_id,
+)
 
 _NO_RULES = AppendRules()
 
@@ -109,6 +122,14 @@ _INTERNAL_TOPIC = Refusal(
 )
 
 _TAKEN_OVER = Refusal(ErrorCode.not_leader_or_follower, TAKEN_OVER)
+
+_SENDER_LEFT = Refusal(
+    ErrorCode.not_leader_or_follower,
+    "the request was still waiting when its connection was closed: send it again",
+)
+
+Bind = Callable[[InTransaction], InTransaction]
+"""Binds a batch to its transaction (T8)."""
 
 
 class PartitionRecords(msgspec.Struct, frozen=True):
@@ -129,6 +150,14 @@ class Item(NamedTuple):
     outcome: Accepted | Refusal
 
 
+class _Part(NamedTuple):
+    """Some batches of a large request, which have been passed to the log."""
+
+    items: list[Item]
+    pending: PendingAppend[list[BatchOutcome]]
+    size_bytes: int
+
+
 async def produce(broker: Broker, context: Context, request: Entity) -> Encoded | None:
     """Append record batches, and return the body of the response. See `begin` for the errors."""
     try:
@@ -145,55 +174,149 @@ def begin(
     """Start appending record batches; `respond` builds the response from the body.
 
     Raises:
-        TooSlowForLoop: Nothing was appended; use `produce` instead.
+        TooSlowForLoop: Nothing was appended; use `produce` instead. The request is large, or this
+            broker must first learn of its transaction.
 
     Retrieving the response raises:
         InvalidRequest: A batch was not appended and acks=0, so closing the connection is the only
             way to notify the producer.
     """
-    items = _check(broker, context, request)
+    _check_size(request)
+    budget = DecompressionBudget(BYTES_ON_LOOP_MAX, is_on_loop=True)
+    requested = _wanted(broker, context, request)
+    checked = _accept_all(requested, context.api_version, broker.clock.now_ms(), budget)
+    if _must_catch_up(broker, context, request, checked):
+        raise TooSlowForLoop
+    # Nothing is judged before `TooSlowForLoop` is ruled out, or a refusal would be noted twice.
+    items = _judge_all(broker, context, request, checked)
 
     def build_response(outcomes: Sequence[BatchOutcome]) -> T:
-        results = _results(broker, context, request, items, outcomes)
+        results = list(_produced(broker, context, request, items, outcomes))
         return respond(_body(context, request, [item.topic for item in items], results))
 
-    return _append(broker, context, request, items, build_response)
+    batches = _new_batches(context, request, items, _binder(broker, request))
+    return _append(broker, context, request, batches, build_response)
 
 
 async def _produce_in_parts(broker: Broker, context: Context, request: Entity) -> Encoded | None:
-    sent_bytes = 0
-    async for topic in Pace().over(request.topic_data):
-        sent_bytes += sum([len(data.records or b"") for data in topic.partition_data])
-    budget = DecompressionBudget(max(DECOMPRESSED_BYTES_MAX, DECOMPRESSED_RATIO_MAX * sent_bytes))
-    remaining = _wanted(broker, context, request)
+    parts: list[_Part] = []
     topics: list[NamedTopic] = []
     results: list[ProducedPartition] = []
-    part_size = min(BATCHES_PER_PART, _batches_per_entry(request))
-    while part := list(islice(remaining, part_size)):
-        check = partial(_accept_all, part, context.api_version, broker.clock.now_ms(), budget)
-        items = _judge_all(broker, context, request, await broker.workers.run(check))
-        pending = _append(broker, context, request, items, list)
-        if len(part) < part_size:
-            # This is the last part, so later requests can no longer overtake this one.
-            context.turn.end()
-        results += _results(broker, context, request, items, await pending.wait())
-        topics += [item.topic for item in items]
+    try:
+        with broker.log.holding_places() as places:
+            await _append_parts(broker, context, request, places, parts)
+        context.turn.end()
+        for items, pending, _ in parts:
+            results += _produced(broker, context, request, items, await pending.wait())
+            topics += [item.topic for item in items]
+    finally:
+        for part in parts:
+            part.pending.cancel()
     body = partial(_body, context, request, topics, results)
     return body() if len(results) <= BATCHES_PER_PART else await broker.workers.run(body)
+
+
+async def _append_parts(
+    broker: Broker, context: Context, request: Entity, places: Places, parts: list[_Part]
+) -> None:
+    """Hold a place for each batch, then validate the batches and put them into their places."""
+    bind = _binder(broker, request)
+    keys: list[Hashable] = []
+    sent_bytes = 0
+    async for chunk in slices(_sent_batches(broker, request)):
+        chunk_keys = [batch_key(name, _producer_id_of(data)) for name, data in chunk]
+        places.hold(chunk_keys)
+        keys += chunk_keys
+        sent_bytes += sum([len(data) for _, data in chunk])
+    budget = DecompressionBudget(max(DECOMPRESSED_BYTES_MAX, DECOMPRESSED_RATIO_MAX * sent_bytes))
+    remaining = _wanted(broker, context, request)
+    part_size = min(BATCHES_PER_PART, _batches_per_entry(request))
+    unfinished: deque[_Part] = deque()
+    has_caught_up = False
+    for start in range(0, len(keys), part_size):
+        wanted = list(islice(remaining, part_size))
+        check = partial(_accept_all, wanted, context.api_version, broker.clock.now_ms(), budget)
+        checked = await broker.workers.run(check)
+        if not has_caught_up and _must_catch_up(broker, context, request, checked):
+            has_caught_up = True
+            await broker.catch_up()
+        await _until_room(unfinished)
+        items = _judge_all(broker, context, request, checked)
+        batches = _new_batches(context, request, items, bind)
+        pending = _append(broker, context, request, batches, list, places=places)
+        broker.log.release_places(places, keys[start : start + part_size])
+        parts.append(_Part(items, pending, sum([len(batch.data) for batch in batches])))
+        unfinished.append(parts[-1])
+
+
+async def _until_room(parts: deque[_Part]) -> None:
+    """Remove the parts that are done, and wait until the others are within the limits."""
+    while True:
+        unfinished = [part for part in parts if not part.pending.results.done()]
+        parts.clear()
+        parts.extend(unfinished)
+        size_bytes = sum([part.size_bytes for part in parts])
+        if len(parts) < PENDING_PARTS_MAX and size_bytes < PENDING_BYTES_MAX:
+            return
+        await parts[0].pending.wait()
+
+
+def _sent_batches(broker: Broker, request: Entity) -> Iterator[tuple[TopicPartition, bytes]]:
+    """Yield the partition and the unvalidated data of each batch in a request."""
+    for topic_data in request.topic_data:
+        topic = named_topic(broker.log.state, topic_data, "name")
+        for data in topic_data.partition_data:
+            yield TopicPartition(topic.name, data.index), data.records or b""
+
+
+def _idempotent_header(data: bytes) -> BatchHeader | None:
+    """Return the header of an unvalidated batch, if it names an idempotent producer."""
+    header = read_header(data) if len(data) >= HEADER_BYTES else None
+    return header if header and header.magic == MAGIC and header.is_idempotent else None
+
+
+def _producer_id_of(data: bytes) -> int | None:
+    header = _idempotent_header(data)
+    return header.producer_id if header else None
+
+
+def _binder(broker: Broker, request: Entity) -> Bind:
+    """Return the function that binds the batches of a request that has just arrived."""
+    name = request.transactional_id
+    on_arrival = None if name is None else broker.log.state.transactions.by_id.get(name)
+    return lambda claim: broker.transactions.bind_late(claim, on_arrival)
+
+
+def _must_catch_up(
+    broker: Broker,
+    context: Context,
+    request: Entity,
+    checked: Iterable[tuple[PartitionRecords, Accepted | Refusal]],
+) -> bool:
+    """Whether a batch's transaction may have begun without this broker knowing."""
+    return request.transactional_id is not None and any(
+        broker.transactions.bind(claim) is None
+        for _, outcome in checked
+        if isinstance(outcome, Accepted) and (claim := _claim_of(context, request, outcome.header))
+    )
 
 
 def _append(
     broker: Broker,
     context: Context,
     request: Entity,
-    items: Iterable[Item],
+    batches: Sequence[NewBatch],
     build_response: Callable[[Sequence[BatchOutcome]], T],
+    *,
+    places: Places | None = None,
 ) -> PendingAppend[T]:
-    batches = _new_batches(context, request, items)
+    sender: Turn | None = context.turn
     timeout_s = max(request.timeout.total_seconds(), TIMEOUT_S_MIN)
     if request.acks == 0:
-        context.turn.wants_responses = False
-    return PendingAppend(broker, batches, [context.turn] * len(batches), timeout_s, build_response)
+        # These batches are never sent again, so they outlive their timeout and their connection.
+        sender, timeout_s = None, math.inf
+    senders = [sender] * len(batches)
+    return PendingAppend(broker, batches, senders, timeout_s, build_response, places=places)
 
 
 def _accept_all(
@@ -204,16 +327,6 @@ def _accept_all(
         (records, records.refusal or accept_one(records.data.records, records.rules))
         for records in part
     ]
-
-
-def _check(broker: Broker, context: Context, request: Entity) -> list[Item]:
-    """Check the records of each partition."""
-    _check_size(request)
-    budget = DecompressionBudget(BYTES_ON_LOOP_MAX, is_on_loop=True)
-    # Nothing is judged before `TooSlowForLoop` is ruled out, or a refusal would be noted twice.
-    requested = _wanted(broker, context, request)
-    checked = _accept_all(requested, context.api_version, broker.clock.now_ms(), budget)
-    return _judge_all(broker, context, request, checked)
 
 
 def _batches_per_entry(request: Entity) -> int:
@@ -264,13 +377,10 @@ def refuse_topic(
 
 def note_refused(broker: Broker, topic: NamedTopic, data: Entity, turn: Turn) -> None:
     """Report a connection's rejected batch to the log, so that no later one overtakes it (R5)."""
-    records = data.records or b""
-    if len(records) >= HEADER_BYTES:
-        header = read_header(records)
-        if header.magic == MAGIC and header.is_idempotent:
-            # Truncate the name, so that overlong topic names cannot fill memory.
-            key = topic.name[: NAME_CHARACTERS_MAX + 1] or topic.topic_id
-            broker.log.note_refused(key, data.index, _stamp_of(header), turn)
+    if header := _idempotent_header(data.records or b""):
+        # Truncate the name, so that overlong topic names cannot fill memory.
+        key = topic.name[: NAME_CHARACTERS_MAX + 1] or topic.topic_id
+        broker.log.note_refused(key, data.index, _stamp_of(header), turn)
 
 
 def _judge_all(
@@ -291,11 +401,7 @@ def _judged(
     outcome: Accepted | Refusal,
 ) -> Item:
     if isinstance(outcome, Accepted):
-        if outcome.header.is_transactional:
-            outcome = _refuse_transaction(context, request) or outcome
-        elif broker.brokers.may_count_as_dead and not outcome.header.is_idempotent:
-            # If the client also sent it to another broker, it would be stored twice.
-            outcome = _TAKEN_OVER
+        outcome = _refuse_batch(broker, context, request, outcome.header) or outcome
     if isinstance(outcome, Refusal):
         note_refused(broker, records.topic, records.data, context.turn)
     return Item(records.topic, records.data.index, outcome)
@@ -303,6 +409,22 @@ def _judged(
 
 def _stamp_of(header: BatchHeader) -> ProducerStamp:
     return ProducerStamp(header.producer_id, header.producer_epoch, header.base_sequence)
+
+
+def _refuse_batch(
+    broker: Broker, context: Context, request: Entity, header: BatchHeader
+) -> Refusal | None:
+    """Return why a valid batch must not be queued, or None."""
+    if header.is_transactional and (refusal := _refuse_transaction(context, request)):
+        return refusal
+    if context.turn.has_left and request.acks != 0:
+        return _SENDER_LEFT
+    # The request may have lain in its socket while its client went on with other brokers. Only a
+    # sequence number, or the epoch of a transaction, would then show that it is outdated.
+    keeps_epoch = header.is_transactional and context.api_version < JOINS_FROM
+    if broker.brokers.may_count_as_dead and (keeps_epoch or not header.is_idempotent):
+        return _TAKEN_OVER
+    return None
 
 
 def _refuse_transaction(context: Context, request: Entity) -> Refusal | None:
@@ -320,25 +442,28 @@ def _refuse_all(request: Entity) -> Refusal | None:
     return None
 
 
-def _new_batches(context: Context, request: Entity, items: Iterable[Item]) -> list[NewBatch]:
-    """Convert the accepted items to batches for the log."""
+def _claim_of(context: Context, request: Entity, header: BatchHeader) -> InTransaction | None:
+    """Return the transaction that a batch names, if any."""
+    if not header.is_transactional or request.transactional_id is None:
+        return None
     joins = context.api_version >= JOINS_FROM
-    return [
-        _new_batch(item, item.outcome, request.transactional_id, joins=joins)
-        for item in items
-        if isinstance(item.outcome, Accepted)
-    ]
+    return InTransaction(request.transactional_id, header.producer_id, header.producer_epoch, joins)
 
 
-def _new_batch(
-    item: Item, accepted: Accepted, transactional_id: str | None, *, joins: bool
-) -> NewBatch:
+def _new_batches(
+    context: Context, request: Entity, items: Iterable[Item], bind: Bind
+) -> list[NewBatch]:
+    """Convert the accepted items to batches for the log."""
+    batches: list[NewBatch] = []
+    for item in items:
+        if isinstance(item.outcome, Accepted):
+            claim = _claim_of(context, request, item.outcome.header)
+            batches.append(_new_batch(item, item.outcome, None if claim is None else bind(claim)))
+    return batches
+
+
+def _new_batch(item: Item, accepted: Accepted, transaction: InTransaction | None) -> NewBatch:
     header = accepted.header
-    transaction = None
-    if header.is_transactional and transactional_id is not None:
-        transaction = InTransaction(
-            transactional_id, header.producer_id, header.producer_epoch, joins
-        )
     return NewBatch(
         TopicPartition(item.topic.name, item.partition),
         accepted.data,
@@ -360,7 +485,7 @@ def _produced(
     left = iter(outcomes)
     for item in items:
         if isinstance(item.outcome, Accepted):
-            batch = _new_batch(item, item.outcome, request.transactional_id, joins=False)
+            batch = _new_batch(item, item.outcome, _claim_of(context, request, item.outcome.header))
             time_ms = item.outcome.log_append_time_ms
             yield result_of(broker, context.api_version, batch, next(left), time_ms)
         else:
@@ -380,6 +505,12 @@ def _refusal_code(error: TidingsError, version: int) -> ErrorCode:
         return ErrorCode.invalid_producer_epoch
     if isinstance(error, NoTransaction) and version >= ABORTABLE_FROM:
         return ErrorCode.transaction_abortable
+    if isinstance(error, SequenceReused):
+        # Clients abort and raise their epoch. A sequence error would be fatal for librdkafka.
+        return ErrorCode.unknown_producer_id
+    if isinstance(error, OtherTransaction):
+        # Clients retry. Kafka uses this code when it cannot verify a batch's transaction yet.
+        return ErrorCode.not_enough_replicas
     if isinstance(error, EarlierBatchRefused):
         # Every client retries after this code, and none ends its transaction.
         return ErrorCode.not_leader_or_follower
@@ -419,30 +550,21 @@ def _note_error(broker: Broker, topic: str, refused: ProducedPartition) -> Produ
     return broker.produce_errors.note(topic, refused)
 
 
-def _results(
-    broker: Broker,
-    context: Context,
-    request: Entity,
-    items: Iterable[Item],
-    outcomes: Iterable[BatchOutcome],
-) -> list[ProducedPartition]:
-    """Return each item's result. With acks=0, raise InvalidRequest if one was not appended."""
-    results = list(_produced(broker, context, request, items, outcomes))
-    if request.acks == 0:
-        for result in results:
-            if result.error_code != ErrorCode.none:
-                raise InvalidRequest(f"a batch with acks=0 was not appended: {result.error_text}")
-    return results
-
-
 def _body(
     context: Context,
     request: Entity,
     topics: Iterable[NamedTopic],
     results: Sequence[ProducedPartition],
 ) -> Encoded | None:
-    """Encode the results, grouped by topic as in the request. `topics` has each result's topic."""
+    """Encode the results, grouped by topic as in the request. `topics` has each result's topic.
+
+    Raises:
+        InvalidRequest: A batch was not appended and acks=0.
+    """
     if request.acks == 0:
+        for result in results:
+            if result.error_code != ErrorCode.none:
+                raise InvalidRequest(f"a batch with acks=0 was not appended: {result.error_text}")
         return None
     grouped = by_topic(topics, results)
     produced_topics = [ProducedTopic(topic.name, topic.topic_id, parts) for topic, parts in grouped]

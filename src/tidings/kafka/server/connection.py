@@ -7,9 +7,9 @@ after all earlier responses are sent. OffsetCommit requests that have queued up 
 together, as a burst. No request starts while the client is not reading responses.
 
 The broker executes every fully received request, even if the client disconnects immediately: a
-producer with `acks=0` may send, flush and exit. After a disconnect, only read-only requests are
-dropped. The others have `DISCONNECTED_TIMEOUT_S` to finish. The log learns when a connection begins
-to produce and when it is closed, so that no batch lands after its successor on another connection.
+producer with `acks=0` may send, flush and exit. After a disconnect, read-only requests are dropped.
+In a cluster, so are waiting batches that the client may resend to another broker (B7). All other
+requests have `DISCONNECTED_TIMEOUT_S` to finish.
 
 A connection holds a bounded number of bytes: waiting requests, requests in progress, the part of
 the next one that has arrived, and responses that the transport has not sent.
@@ -131,8 +131,6 @@ class Connection(asyncio.Protocol):
         self._slots: deque[PendingResponse] = deque()
         # Held by the last in-flight request until its position in the order is fixed.
         self._turn = Turn()
-        self._opened = broker.log.successors.next_arrival()
-        self._has_produced = False
         # The bytes of all requests without a response, in the three queues above.
         self._received_bytes = 0
         # The bytes that the client has yet to read; 0 if the transport can accept more.
@@ -250,8 +248,12 @@ class Connection(asyncio.Protocol):
         return True
 
     def _note_closed(self) -> None:
-        if self._waiting or (self._slots and self._has_produced):
-            self._broker.log.successors.note_closed(self._turn, lambda: self._turn.wants_responses)
+        log = self._broker.log
+        has_work = self._waiting or (self._slots and self._slots[0].api is _PRODUCE)
+        # A single broker receives every resend itself, and queues it behind the first attempt.
+        if has_work and not log.is_exclusive:
+            self._turn.has_left = True
+            log.note_departure()
 
     def pause_writing(self) -> None:
         """See `asyncio.Protocol`."""
@@ -387,13 +389,11 @@ class Connection(asyncio.Protocol):
     def _join_round(self, frame: bytes | memoryview) -> bool:
         """Add a Produce request to the current round. Return False if it cannot join now."""
         broker, peer = self._broker, self._peer
-        if not self._has_produced:
-            self._has_produced = True
-            self._broker.log.successors.note_first(self._turn, self._opened)
         slot = PendingResponse(_PRODUCE, SIZE_BYTES + len(frame))
         try:
             if (
                 self._connections.is_ready
+                and not self._turn.has_left
                 and (not self._slots or self._may_follow(_PRODUCE))
                 and self._request_handler.allows_rounds(broker, peer)
                 and self._rounds.join(broker, peer, frame, self, slot)
@@ -565,7 +565,6 @@ class Connection(asyncio.Protocol):
         if self._state is _LOST:
             left_bytes, self._received_bytes = self._received_bytes, 0
             self._connections.remove(self, left_bytes)
-            self._broker.log.successors.forget(self._turn)
             self._broker.sharing.note_departure(self._peer.client)
         else:
             self._transport.close()

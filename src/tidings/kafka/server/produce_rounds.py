@@ -1,20 +1,22 @@
 """Batches the typical Produce requests of one event loop iteration (*turn*) into a *round*.
 
-A round is one request to the log, with one timeout and one completion. A client's rights and a
-topic's configs are looked up once per turn. `tidings.kafka.handlers.produce` handles all other
-requests one by one, and would give the same responses to typical (*usual*) requests.
+A round is one request to the log, with one timeout and usually one completion. If some of its
+batches wait for an upload, the other requests are answered first. A client's rights and a topic's
+configs are looked up once per turn. `tidings.kafka.handlers.produce` handles all other requests one
+by one, and would give the same responses to typical (*usual*) requests.
 `tidings.kafka.state.fast_paths` lists the configs that rounds handle.
 """
 
-from collections.abc import Callable, Hashable, Sequence
-from collections.abc import Set as AbstractSet
+from collections.abc import Callable, Sequence
 from functools import partial
-from itertools import starmap
+from itertools import accumulate, starmap
 from typing import Any, Final, Protocol
 
 import msgspec
 
 from tidings.core.entry import Append, Inline
+from tidings.engine.calls.outcomes import outcome
+from tidings.engine.write.request import Outcome
 from tidings.kafka.apis import API_OF_KEY
 from tidings.kafka.broker import Broker, Turn
 from tidings.kafka.handlers import produce_codec
@@ -65,7 +67,7 @@ ObserveRound = Callable[[int, int, int, float], None]
 class Requester(Protocol):
     """The connection that sent a request.
 
-    Exactly one of its methods is called for each request, in request order.
+    Exactly one of its methods is called for each request.
     """
 
     def respond(self, ticket: Any, buffers: Buffers, /) -> None:  # noqa: ANN401 -- its own
@@ -114,10 +116,11 @@ class _Acceptor(msgspec.Struct, frozen=True):
         )
         if batch is None:
             return None
+        claim = batch.transaction
+        if claim is not None and (claim := self.broker.transactions.bind(claim)) is None:
+            return None
         count, time_ms = batch.record_count, batch.max_timestamp_ms
-        return Append(
-            name, count, Inline(data), batch.producer, time_ms, topic_id, batch.transaction
-        )
+        return Append(name, count, Inline(data), batch.producer, time_ms, topic_id, claim)
 
 
 class _Plans(dict[str | bytes, TopicPlan | None]):
@@ -158,12 +161,33 @@ class _Round(msgspec.Struct):
 
     timeout_ms: int
     has_producer: bool
-    """Batches of idempotent producers are kept after a timeout; all others are dropped."""
+    """Batches of idempotent producers are kept when all others are recalled."""
     begun_s: float
     members: list[_Member] = []
     appends: list[Append] = []
     senders: list[Turn] = []
     size_bytes: int = 0
+    """The size of the requests, until it is reported to the metrics."""
+    waiting: list[tuple[_Member, int]] | None = None
+    """The unanswered members with the position of their first batch, once some batches are done."""
+    is_check_due: bool = False
+
+    def take_finished(self, outcomes: Sequence[object]) -> tuple[list[_Member], list[int]]:
+        """Remove the members that have all their outcomes; return them and those positions."""
+        if self.waiting is None:
+            starts = accumulate((len(request.appends) for request, *_ in self.members), initial=0)
+            self.waiting = list(zip(self.members, starts, strict=False))
+        waiting, self.waiting = self.waiting, []
+        finished: list[_Member] = []
+        positions: list[int] = []
+        for member, start in waiting:
+            end = start + len(member[0].appends)
+            if None in outcomes[start:end]:
+                self.waiting.append((member, start))
+            else:
+                finished.append(member)
+                positions += range(start, end)
+        return finished, positions
 
 
 class ProduceRounds:
@@ -177,7 +201,6 @@ class ProduceRounds:
         self._plans: dict[Client, _Plans] = {}
         self._room = DecompressionBudget(is_on_loop=True)
         self._inline_bytes_max = 0
-        self._upload_keys: AbstractSet[Hashable] = frozenset()
         self._round: _Round | None = None
 
     def join(
@@ -212,15 +235,10 @@ class ProduceRounds:
             return False
         if request is None:
             return False
-        # A request that may need a blob, or must follow one that does, is submitted alone, so that
-        # others do not wait for that blob.
-        is_alone = is_large or (
-            self._upload_keys and broker.log.follows_upload(request.appends, peer.turn)
-        )
         current = self._round
         if (
             current is None
-            or is_alone
+            or is_large
             or request.timeout_ms != current.timeout_ms
             or request.has_producer is not current.has_producer
         ):
@@ -238,7 +256,7 @@ class ProduceRounds:
         if is_large:
             broker.holds.note(_PRODUCE.module, broker.holds.now_s() - begun_s)
         if (
-            is_alone
+            is_large
             or current.size_bytes > ROUND_BYTES_MAX
             or len(current.appends) >= ROUND_BATCHES_MAX
         ):
@@ -252,7 +270,6 @@ class ProduceRounds:
         self._broker = broker
         self._room.bytes_left = BYTES_ON_LOOP_MAX
         self._inline_bytes_max = broker.log.inline_bytes_max
-        self._upload_keys = broker.log.upload_keys
         broker.deadlines.loop.call_soon(self._end_turn)
         return True
 
@@ -271,7 +288,14 @@ class ProduceRounds:
         if timeout_s < TIMEOUT_S_MIN:  # noqa: PLR1730 -- `max` is a slow call
             timeout_s = TIMEOUT_S_MIN
         try:
-            pending = PendingAppend(broker, current.appends, current.senders, timeout_s, list)
+            pending = PendingAppend(
+                broker,
+                current.appends,
+                current.senders,
+                timeout_s,
+                list,
+                on_progress=partial(self._note_progress, broker, current),
+            )
         except Exception as error:  # noqa: BLE001 -- a bug; it ends only these connections
             broker.deadlines.loop.call_soon(_fail, current.members, error)
         else:
@@ -280,6 +304,23 @@ class ProduceRounds:
                 pending.recall()
             pending.results.add_done_callback(partial(self._complete, broker, current, pending))
 
+    def _note_progress(
+        self, broker: Broker, current: _Round, outcomes: Sequence[Outcome | None]
+    ) -> None:
+        if not current.is_check_due:
+            current.is_check_due = True
+            broker.deadlines.loop.call_soon(self._answer_finished, broker, current, outcomes)
+
+    def _answer_finished(
+        self, broker: Broker, current: _Round, outcomes: Sequence[Outcome | None]
+    ) -> None:
+        current.is_check_due = False
+        members, positions = current.take_finished(outcomes)
+        finished = [outcomes[position] for position in positions]
+        self._answer(
+            broker, current, members, [outcome(one) for one in finished if one is not None]
+        )
+
     def _complete(
         self,
         broker: Broker,
@@ -287,12 +328,28 @@ class ProduceRounds:
         pending: PendingAppend[list[BatchOutcome]],
         _results: object,
     ) -> None:
+        members = done.members
+        try:
+            outcomes = pending.answer()
+        except Exception as error:  # noqa: BLE001 -- a bug; it ends only these connections
+            _fail(done.take_finished(done.appends)[0], error)
+            return
+        if done.waiting is not None or done.is_check_due:
+            members, positions = done.take_finished(outcomes)
+            outcomes = [outcomes[position] for position in positions]
+        self._answer(broker, done, members, outcomes)
+
+    def _answer(
+        self, broker: Broker, done: _Round, members: list[_Member], outcomes: list[BatchOutcome]
+    ) -> None:
+        if not members:
+            return
         holds = broker.holds
         begun_s = holds.now_s()
         try:
-            responses, sent_bytes = _responses(broker, done.members, pending.answer())
+            responses, sent_bytes = _responses(broker, members, outcomes)
         except Exception as error:  # noqa: BLE001 -- a bug; it ends only these connections
-            _fail(done.members, error)
+            _fail(members, error)
             return
         ended_s = holds.now_s()
         holds.note(_PRODUCE.module, ended_s - begun_s)
@@ -301,7 +358,8 @@ class ProduceRounds:
             self.observe(
                 count, done.size_bytes + count * SIZE_BYTES, sent_bytes, ended_s - done.begun_s
             )
-        for (_, requester, ticket, _), buffers in zip(done.members, responses, strict=True):
+            done.size_bytes = 0
+        for (_, requester, ticket, _), buffers in zip(members, responses, strict=True):
             requester.respond(ticket, buffers)
 
 

@@ -3,6 +3,7 @@
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any, Protocol
 
@@ -26,6 +27,7 @@ from tidings.protocol.wire.codec import (
     CORRELATION_ID,
     FETCH_KEY,
     Buffers,
+    DecodedRequest,
     Encoded,
     Prefix,
     decode,
@@ -53,6 +55,9 @@ ITEMS_ON_LOOP_MAX = 1000
 
 Larger requests are decoded on another thread.
 """
+
+RECORDS_ON_LOOP_BYTES_MAX = 16 * 1024 * 1024
+"""The same limit for the size of a Produce request. Decoding copies its records."""
 
 BURST_REQUESTS_MAX = 1000
 BURST_BYTES_MAX = 128 * 1024
@@ -197,9 +202,7 @@ async def answer(broker: Broker, peer: Peer, pending: Pending, answer_bytes_max:
         arrivals = broker.coordinator.arrivals
         if not arrivals.try_enter():
             await arrivals.enter()
-    if len(frame) <= DECODED_ON_LOOP_BYTES_MAX:
-        request = decode(api.module, prefix.api_version, frame)
-    else:
+    if (request := _decode_on_loop(pending)) is None:
         request = await broker.workers.run(partial(decode, api.module, prefix.api_version, frame))
     context = context_of(
         broker, peer, prefix, request.client_id, answer_bytes_max, has_waited=pending.has_waited
@@ -223,6 +226,18 @@ async def answer(broker: Broker, peer: Peer, pending: Pending, answer_bytes_max:
         return response(api, prefix, body, later)
     respond = partial(response, api, prefix, later=later)
     return Charging(broker, context, api, len(frame), respond, work.busy_s)(body)
+
+
+def _decode_on_loop(pending: Pending) -> DecodedRequest | None:
+    """Decode a request, or return None if that might block the event loop for long."""
+    module, version, frame = pending.api.module, pending.prefix.api_version, pending.frame
+    if len(frame) <= DECODED_ON_LOOP_BYTES_MAX:
+        return decode(module, version, frame)
+    if pending.api.begin is not None and len(frame) <= RECORDS_ON_LOOP_BYTES_MAX:
+        # Its batches could not take their places while it waits for a thread (B6).
+        with suppress(TooManyItems):
+            return decode(module, version, frame, ITEMS_ON_LOOP_MAX)
+    return None
 
 
 async def _handle(

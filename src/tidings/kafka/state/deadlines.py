@@ -18,7 +18,7 @@ TIMEOUT_S_MAX = 3600.0
 class Expirable(Protocol):
     """A request that can time out."""
 
-    def give_up(self) -> None:
+    def cancel(self) -> None:
         """Called once, when the timeout expires."""
 
     def recall(self) -> None:
@@ -64,8 +64,8 @@ class Deadlines:
         for bucket in list(self._due.values()):
             for expirable in list(bucket):
                 del bucket[expirable]
-                expirable.give_up()
+                expirable.cancel()
 
     def _expire(self, step: int) -> None:
         for expirable in list(self._due.pop(step)):
-            expirable.give_up()
+            expirable.cancel()

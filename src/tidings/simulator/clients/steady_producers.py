@@ -27,7 +27,6 @@ from tidings.errors import (
     UnknownProducer,
     UnknownTopicOrPartition,
 )
-from tidings.simulator.clients.eager_producer import commit_eagerly
 from tidings.simulator.nodes.incarnation import Incarnation
 from tidings.simulator.nodes.node_world import EngineNode, NodeWorld
 from tidings.topics.transactions.transaction_coordinator import TransactionCoordinator
@@ -84,7 +83,6 @@ def produce_steadily(world: NodeWorld, tasks: asyncio.TaskGroup) -> list[asyncio
     acts: list[Coroutine[Any, Any, None]] = [
         *(keep_producing(world, number) for number in range(world.plan.steady_producers)),
         *(abort_overdue(world, node) for node in world.nodes),
-        commit_eagerly(world),
         recreate_topic(world),
         cause_outages(world),
     ]

@@ -3,6 +3,13 @@
 The fold of the journal knows every transaction and decides about every request, so any broker can
 serve any producer. The preferred broker of a transactional id also aborts its transactions after
 their timeout.
+
+Older clients keep their epoch when they abort, and a batch does not say to which transaction it
+belongs. It may still be pending on one broker when another one begins the next transaction.
+
+    T8  a batch is bound to the transaction that was open when it arrived, so the fold refuses it
+        once that has ended (T7). A broker that lags may bind a batch to an earlier transaction, but
+        never to a later one than the first that it had not seen end. The client then resends it.
 """
 
 import asyncio
@@ -77,6 +84,16 @@ _ENDED = (Fenced, NoTransaction, ProducerFenced)
 T = TypeVar("T")
 
 logger = logging.getLogger(__name__)
+
+
+def _is_open(known: TransactionalProducer | None, claim: InTransaction) -> bool:
+    """Whether the producer that a request names has an open transaction."""
+    return (
+        known is not None
+        and known.status is Status.OPEN
+        and known.epoch == claim.epoch
+        and known.producer_id == claim.producer_id
+    )
 
 
 class TransactionCoordinator:
@@ -171,6 +188,40 @@ class TransactionCoordinator:
             # If the producer is still unknown, the journal rejects the operation.
             return transaction if self._number_for(transaction) == ANY_TRANSACTION else None
         return replace(transaction, number=number)
+
+    def bind(self, claim: InTransaction) -> InTransaction | None:
+        """Bind a batch that has just arrived to its transaction (T8).
+
+        Returns None if the transaction may have begun without this node knowing. Catch up then, and
+        call `bind_late`.
+        """
+        known = self._known(claim.transactional_id)
+        if not _is_open(known, claim) and self.may_lag(claim):
+            return None
+        return self.bind_late(claim, known)
+
+    def may_lag(self, claim: InTransaction) -> bool:
+        """Whether another node may have begun a batch's transaction just before the batch."""
+        return not (claim.joins or self._log.is_exclusive)
+
+    def bind_late(
+        self, claim: InTransaction, on_arrival: TransactionalProducer | None
+    ) -> InTransaction:
+        """Like `bind`, for a batch that arrived while its transactional id had this state."""
+        if self._log.state.level < EXACT_LEVEL:
+            return claim
+        if claim.joins:
+            # These clients have a new epoch for each transaction.
+            is_holder = on_arrival is not None and on_arrival.epoch == claim.epoch
+            number = on_arrival.number_for(claim) if on_arrival and is_holder else ANY_TRANSACTION
+        else:
+            number = on_arrival.number if on_arrival else 0
+            if self.may_lag(claim) and not _is_open(on_arrival, claim):
+                now = self._known(claim.transactional_id)
+                number = min(number + 1, now.number if now else 0)
+        return InTransaction(
+            claim.transactional_id, claim.producer_id, claim.epoch, claim.joins, number
+        )
 
     def _number_for(self, transaction: InTransaction) -> int:
         """Return the number of the transaction that a request refers to.

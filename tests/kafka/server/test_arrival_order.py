@@ -1,0 +1,137 @@
+"""Produce requests take their places on arrival (B6), and are dropped if their client leaves (B7).
+
+All times are virtual.
+"""
+
+import asyncio
+from contextlib import asynccontextmanager
+
+import pytest
+from kio.schema.errors import ErrorCode
+
+from tests.kafka.handlers.test_produce_large import SlowWorkers
+from tests.kafka.server.test_produce_rounds import connected_clients, responses, results
+from tests.support.batch_builders import SampleRecord, batch_of
+from tests.support.engine.distant_blobs import DistantBlobs
+from tests.support.engine.single_node import read_all
+from tests.support.kafka.produce_requests import produce_frame
+from tests.support.kafka.single_broker import single_broker
+from tests.support.virtual_time import on_virtual_time
+from tidings.engine.settings import Settings
+from tidings.kafka.handlers import produce
+from tidings.stores.memory import MemoryOrderStore
+from tidings.types import TopicPartition
+
+PUT_S = 20
+WIDE = 250
+OLD, NEW, LARGE = (batch_of([SampleRecord(value=value)]) for value in (b"old", b"new", bytes(400)))
+
+
+@asynccontextmanager
+async def slow_uploads(*, is_exclusive=False, **settings):
+    order = MemoryOrderStore(inline_bytes_max=300, is_exclusive=is_exclusive)
+    broker = single_broker(order=order, blobs=DistantBlobs(PUT_S), **settings)
+    async with connected_clients(broker) as clients:
+        await clients.broker.log.create_topic("wide", WIDE)
+        yield clients
+
+
+def request(batches, timeout=60_000, **values):
+    """Return a request with these batches, by partition."""
+    return produce_frame(9, [("wide", [*batches.items()])], timeout=timeout, **values)
+
+
+async def stored(clients, partition):
+    return await read_all(clients.broker.log, TopicPartition("wide", partition))
+
+
+def codes(transport):
+    (response,) = responses(transport)
+    return [partition.error_code for partition in response.responses[0].partition_responses]
+
+
+@pytest.mark.parametrize("delay_s", [0.5, 10], ids=["during validation", "during the upload"])
+@pytest.mark.parametrize("is_closed", [False, True], ids=["half open", "closed"])
+@pytest.mark.parametrize("is_exclusive", [False, True], ids=["cluster", "single"])
+@on_virtual_time
+async def test_b6_wide_request_takes_all_its_places_on_arrival(delay_s, is_closed, is_exclusive):
+    async with slow_uploads(is_exclusive=is_exclusive) as clients:
+        clients.broker.workers = SlowWorkers()
+        first = clients.send(request(dict.fromkeys(range(WIDE), OLD) | {WIDE // 2: LARGE}))
+        await asyncio.sleep(delay_s)
+        if is_closed:
+            first.abort()
+        for partition in range(WIDE):
+            clients.send(request({partition: NEW}))
+        await asyncio.sleep(2 * PUT_S)
+        assert [(await stored(clients, index))[-1] for index in range(WIDE)] == [NEW] * WIDE
+
+
+@on_virtual_time
+async def test_b6_parts_of_a_wide_request_do_not_wait_for_each_other():
+    async with slow_uploads() as clients:
+        wide = clients.send(request(dict.fromkeys(range(WIDE), OLD) | {0: LARGE}))
+        await asyncio.sleep(1)
+        assert [await stored(clients, index) for index in range(1, WIDE)] == [[OLD]] * (WIDE - 1)
+        await asyncio.sleep(PUT_S)
+        assert codes(wide) == [ErrorCode.none] * WIDE
+
+
+@on_virtual_time
+async def test_request_that_is_wider_than_the_queue_is_stored(monkeypatch):
+    monkeypatch.setattr(produce, "PENDING_PARTS_MAX", 2)
+    settings = Settings(queued_operations_max=2 * produce.BATCHES_PER_PART)
+    async with slow_uploads(log_settings=settings) as clients:
+        wide = clients.send(request(dict.fromkeys(range(WIDE), LARGE)))
+        await asyncio.sleep(5 * PUT_S)
+        assert codes(wide) == [ErrorCode.none] * WIDE
+
+
+@on_virtual_time
+async def test_round_answers_the_requests_that_follow_no_upload():
+    async with slow_uploads() as clients:
+        clients.send(request({0: LARGE}))
+        await asyncio.sleep(1)
+        sent = [
+            clients.send(request(batches)) for batches in ({1: OLD}, {0: OLD, 1: OLD}, {1: NEW})
+        ]
+        await asyncio.sleep(1)
+        assert [results(transport) for transport in sent] == [[0], [], [2]]
+        await asyncio.sleep(PUT_S)
+        assert [results(transport) for transport in sent] == [[0], [1], [2]]
+
+
+@pytest.mark.parametrize("width", [2, WIDE])
+@on_virtual_time
+async def test_timeout_fails_only_the_batches_that_were_waiting(width):
+    async with slow_uploads() as clients:
+        sent = clients.send(request(dict.fromkeys(range(width), OLD) | {0: LARGE}, timeout=2000))
+        await asyncio.sleep(2 * PUT_S)
+        assert codes(sent) == [ErrorCode.request_timed_out, *[ErrorCode.none] * (width - 1)]
+        assert await stored(clients, 0) == []
+
+
+@pytest.mark.parametrize("is_exclusive", [False, True], ids=["cluster", "single"])
+@on_virtual_time
+async def test_b7_waiting_requests_of_a_closed_connection_are_dropped_only_in_a_cluster(
+    is_exclusive,
+):
+    async with slow_uploads(is_exclusive=is_exclusive, pipelined_requests_max=2) as clients:
+        # The connection has not begun the last request when it is closed.
+        sent = clients.send(request({0: LARGE}), request({0: OLD}), request({1: OLD}))
+        await asyncio.sleep(1)
+        sent.abort()
+        await asyncio.sleep(2 * PUT_S)
+        expected = [[LARGE, OLD], [OLD]] if is_exclusive else [[], []]
+        assert [await stored(clients, 0), await stored(clients, 1)] == expected
+
+
+@on_virtual_time
+async def test_b7_batches_with_acks_0_outlive_their_timeout_and_their_connection():
+    async with slow_uploads(pipelined_requests_max=2) as clients:
+        sent = clients.send(*[request({0: data}, 1000, acks=0) for data in (LARGE, OLD, NEW)])
+        await asyncio.sleep(1)
+        sent.abort()
+        clients.send(request({1: NEW}))
+        await asyncio.sleep(2 * PUT_S)
+        assert await stored(clients, 0) == [LARGE, OLD, NEW]
