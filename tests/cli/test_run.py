@@ -14,7 +14,7 @@ import pytest
 from click.testing import CliRunner
 
 from tidings.cli import main
-from tidings.cli.applications import run as run_module
+from tidings.cli.applications.temporary_broker import DEFAULTS
 from tidings.cli.broker.serve import serve
 from tidings.kafka import serve as broker
 
@@ -197,9 +197,9 @@ def start(monkeypatch):
 
 
 def test_broker_is_in_memory_and_every_port_is_free(start):
-    settings, location, parts = start("--rest-proxy", "true")
+    settings, location, parts = start("--rest-proxy", "--metrics-port=0", "true")
     assert (location, settings.port, [part.port for part in parts]) == (None, 0, [0] * 4)
-    assert run_module._DEFAULTS.keys() <= {setting.name for setting in serve.params}
+    assert DEFAULTS.keys() <= {setting.name for setting in serve.params}
 
 
 def test_stored_data_is_used_only_if_the_command_line_names_it(start, tmp_path):

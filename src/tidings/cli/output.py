@@ -29,9 +29,9 @@ def warn(message: str) -> None:
     say(f"Warning: {message}", err=True)
 
 
-def say_text(text: str, *, keep: str = "\n") -> None:
+def say_text(text: str, *, keep: str = "\n", err: bool = False) -> None:
     """Print several lines. The control characters in `keep` are not escaped."""
-    _echo(visible(text, keep=keep))
+    _echo(visible(text, keep=keep), err=err)
 
 
 def say_bytes(data: bytes, *, ends_line: bool = True) -> None:

@@ -45,7 +45,8 @@ class _PortableJob:
         """
         self._loop = asyncio.get_running_loop()
         self._process = Process(self._resolved(command), variables, None)
-        self._status = 1
+        self.status = 1
+        """The exit status, once the command has exited; negative for a signal."""
         self._begin()
         self._thread = threading.Thread(target=self._supervise, args=[on_exit], daemon=True)
         self._thread.start()
@@ -58,10 +59,10 @@ class _PortableJob:
 
     def exit(self) -> NoReturn:
         """End this process as the command ended."""
-        sys.exit(_SIGNALED - self._status if self._status < 0 else self._status)
+        sys.exit(_SIGNALED - self.status if self.status < 0 else self.status)
 
     def _supervise(self, on_exit: Callable[[], None]) -> None:
-        self._status = self._wait()
+        self.status = self._wait()
         self._process.stop(LEFTOVER_TIMEOUT_S)
         with suppress(RuntimeError):  # The loop is closed if the broker has failed.
             self._loop.call_soon_threadsafe(on_exit)
@@ -93,7 +94,7 @@ else:
 
         def exit(self) -> NoReturn:
             """End this process as the command ended."""
-            if self._status == -signal.SIGINT:
+            if self.status == -signal.SIGINT:
                 # A shell leaves a loop only if Ctrl-C reached it, and killed its child too.
                 signal.signal(signal.SIGINT, signal.SIG_DFL)
                 os.kill(0 if self._had_terminal else os.getpid(), signal.SIGINT)

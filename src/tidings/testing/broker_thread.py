@@ -8,35 +8,41 @@ import logging
 import shutil
 import socket
 import threading
-from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import (
     AbstractAsyncContextManager,
     AsyncExitStack,
+    ExitStack,
     asynccontextmanager,
     suppress,
 )
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from tidings.deployment.standalone import Storage, in_folder, new_memory
 from tidings.embedded import EmbeddedLog
 from tidings.embedded.lifetime import Lifetime
-from tidings.errors import Unavailable
+from tidings.errors import InvalidRequest, Unavailable
 from tidings.kafka.broker import Broker
 from tidings.kafka.cluster.membership import StandaloneMembership
+from tidings.kafka.declared_topics import create_declared_topics
 from tidings.kafka.serve import loop_factory, working
-from tidings.kafka.server.listeners import Listening, listen_or_explain
+from tidings.kafka.server.listeners import Listening, open_listeners
 from tidings.kafka.server.runtime import Runtime
 from tidings.kafka.server.server import Server
 from tidings.kafka.server.socket_shutdown import shut_down
 from tidings.kafka.settings import BrokerSettings
+from tidings.kafka.web.guard import WebAddress
+from tidings.kafka.web.parts import ListeningPart, WebPart, listen_for, serving_parts
 from tidings.stores.folder import BLOBS_FOLDER, IDENTITY_FILE, JOURNAL_FILE
+from tidings.testing.environment import reachable_host
 from tidings.testing.faults import Faults
 from tidings.testing.full_disk import Disk, on_disk
 from tidings.testing.quarantine import Quarantine
-from tidings.testing.schema_registry import SchemaRegistry
+from tidings.testing.reset_endpoint import ResetEndpoint
+from tidings.testing.schema_registry import RegistryAddress, SchemaRegistry
 from tidings.testing.trouble.history import Event, Recorder, stored_events
 from tidings.testing.trouble.injection.injector import Trouble
 
@@ -51,15 +57,36 @@ T = TypeVar("T")
 logger = logging.getLogger(__name__)
 
 
+class Hosting(NamedTuple):
+    """What a command configures besides the broker's settings."""
+
+    parts: Callable[[], Sequence[WebPart]] = tuple
+    """Returns the HTTP services for an incarnation. They keep the addresses of the first."""
+    registry: RegistryAddress | None = None
+    """Where `registry_port` listens. Default: a free port of the broker's host."""
+    port_option: str = "port="
+    """How the user sets the port, for error messages."""
+
+
 class BrokerThread:
     """Runs a broker. Its methods may be called from any other thread."""
 
-    def __init__(self, settings: BrokerSettings, data: Path | None) -> None:
+    def __init__(
+        self, settings: BrokerSettings, data: Path | None, hosting: Hosting | None = None
+    ) -> None:
         """Configure a broker. `data` is its data folder; with None, data is kept in memory."""
         self._settings = settings
+        self._hosting = hosting or Hosting()
         self._data = data
         self._memory = new_memory()
         self.port = 0
+        self.host = reachable_host(settings.every_listener[0].host)
+        """The address at which this machine reaches `port`."""
+        self.listening: Sequence[Listening] = ()
+        self.parts: Mapping[str, WebAddress] = {}
+        """The addresses of the HTTP services, by name."""
+        self.ended: Future[None] = Future()
+        """Completes when the broker has stopped or crashed."""
         self.disk = Disk()
         self.faults = Faults()
         self.trouble = Trouble(self._disconnect_node)
@@ -74,6 +101,8 @@ class BrokerThread:
         # Completes when clients can connect.
         self._started: Future[None] = Future()
         self._clears_data = False
+        # Whether the next restart is a client's reset, and whether any client came before that.
+        self._continues_run = self._had_clients = False
         # Whether the current clients are quarantined at the next restart.
         self._quarantines_clients = False
         self._quarantine = Quarantine(self.faults.request_handler)
@@ -82,6 +111,7 @@ class BrokerThread:
         # The current server, and earlier ones that still have connections.
         self._servers: list[Server] = []
         self._registry: SchemaRegistry | None = None
+        self._reset_endpoint: ResetEndpoint | None = None
         # Set before `_started` is done.
         self._loop: asyncio.AbstractEventLoop
         self._shutdown: asyncio.Event
@@ -152,8 +182,8 @@ class BrokerThread:
         return connections.count > 0 if ports is None else any(map(connections.count_at, ports))
 
     def has_had_clients(self) -> bool:
-        """Whether any client has connected since the last start."""
-        return self._servers[-1].connections.arrivals > 0
+        """Whether any client has connected since the last start, or before a client's reset."""
+        return self._had_clients or self._servers[-1].connections.arrivals > 0
 
     def _disconnect_node(self, port: int) -> None:
         self._servers[-1].connections.end_at(port)
@@ -181,10 +211,35 @@ class BrokerThread:
             if self._registry is None:
                 host, advertised = self._settings.host, self._settings.advertised_host
                 names = [] if advertised is None else [advertised]
-                self._registry = SchemaRegistry(host, names, lambda: self._broker, self._requests)
+                address = self._hosting.registry or RegistryAddress(host, 0, names)
+                self._registry = SchemaRegistry(
+                    address,
+                    lambda: self._broker,
+                    self._requests,
+                    self.trouble.rejects_registry_request,
+                )
             return self._registry.port
 
         return self.with_log(start)
+
+    def reset_url(self) -> str:
+        """Return the URL at which a test suite resets the broker. The first call starts serving."""
+        assert self._data is None, "no request may delete a data folder"
+
+        async def start(_log: EmbeddedLog) -> str:
+            if self._reset_endpoint is None:
+                self._reset_endpoint = ResetEndpoint(self._reset_within_run, self._requests)
+            return self._reset_endpoint.url
+
+        return self.with_log(start)
+
+    def _reset_within_run(self, *, keep_clients: bool) -> None:
+        if self.recorder is not None or self.trouble.cluster.instances.count > 1:
+            raise InvalidRequest(
+                "trouble cannot reset a broker while it judges records or supervises services"
+            )
+        self._continues_run = True
+        self.restart(clear_data=True, quarantine_clients=not keep_clients)
 
     def _raise_if_crashed(self) -> None:
         if self._failure is not None:
@@ -200,41 +255,53 @@ class BrokerThread:
             self._failure = error
             if not self._started.done():
                 self._started.set_exception(error)
+        finally:
+            self.ended.set_result(None)
 
     async def _serve(self) -> None:
         self._loop = asyncio.get_running_loop()
         failure: Exception | None = None
-        # The socket stays open across restarts, so that no other process gets the port.
-        with listen_or_explain(self._settings.host, self._settings.port, "port=") as listening:
-            self.port = listening.getsockname()[1]
+        # The sockets stay open across restarts, so that no other process gets the ports.
+        with ExitStack() as sockets:
+            self.listening = open_listeners(self._settings, self._hosting.port_option)
+            for listener in self.listening:
+                sockets.enter_context(listener.socket)
+                # A forked worker process has a copy of the socket, on which clients would wait.
+                sockets.callback(shut_down, listener.socket.fileno())
+            self.port = self.listening[0].address.port
+            named = [listener.settings for listener in self.listening if listener.settings.name]
+            self._settings = replace(self._settings, listeners=tuple(named))
+            web = [sockets.enter_context(part.socket) for part in listen_for(self._hosting.parts())]
             async with asyncio.TaskGroup() as requests, AsyncExitStack() as stack:
                 self._requests = requests
                 try:
                     while not self._is_stopping:
-                        await self._serve_incarnation(listening, requests, stack)
+                        await self._serve_incarnation(web, requests, stack)
                 except Exception as error:  # noqa: BLE001 -- raised below, outside the task group
                     failure = error
                 for server in self._servers:
                     await server.stop()
-                if self._registry is not None:
-                    self._registry.stop()
-            # A forked worker process has a copy of the socket, on which clients would wait.
-            shut_down(listening.fileno())
+                for service in filter(None, (self._registry, self._reset_endpoint)):
+                    service.stop()
         if failure is not None:
             raise failure
 
     async def _serve_incarnation(
-        self, listening: socket.socket, requests: asyncio.TaskGroup, stack: AsyncExitStack
+        self, web: Sequence[socket.socket], requests: asyncio.TaskGroup, stack: AsyncExitStack
     ) -> None:
         """Serve until a restart or stop. `stack` holds the resources that outlast a restart."""
         self._shutdown = asyncio.Event()
+        self._had_clients = self._continues_run and self.has_had_clients()
+        parts = map(ListeningPart, self._hosting.parts(), [original.dup() for original in web])
         async with (
             self._storage() as storage,
             self._working(on_disk(storage, self.disk), self._settings) as broker,
+            serving_parts(list(parts), broker, self.listening) as self.parts,
         ):
             await broker.log.barrier()
-            first = Listening(self._settings.every_listener[0], listening.dup())
-            listeners = self.trouble.attach(broker, first)
+            await create_declared_topics(broker)
+            first, *others = [item._replace(socket=item.socket.dup()) for item in self.listening]
+            listeners = [*self.trouble.attach(broker, first), *others]
             if self.trouble.setup.is_recorded and self.recorder is None:
                 self.recorder = Recorder(self._loop.time)
                 self.trouble.record(self.recorder)
@@ -304,7 +371,11 @@ class BrokerThread:
         self._clears_data = False
         self.disk.is_full = False
         self.faults.clear()
-        self.trouble.reset()
+        if self._continues_run:
+            self.trouble.forget_data()
+        else:
+            self.trouble.reset()
+        self._continues_run = False
         self.recorder = None
         self.promises.clear()
         self.idle_timeout_s = None

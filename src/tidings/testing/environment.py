@@ -9,9 +9,15 @@ BROKER_VARIABLES = (
     "KAFKA_BROKERS",
     "KAFKA_BROKER",
     "BOOTSTRAP_SERVERS",
+    "SPRING_KAFKA_CONSUMER_BOOTSTRAP_SERVERS",
+    "SPRING_KAFKA_PRODUCER_BOOTSTRAP_SERVERS",
+    "SPRING_KAFKA_STREAMS_BOOTSTRAP_SERVERS",
+    "SPRING_KAFKA_PROPERTIES_BOOTSTRAP_SERVERS",
+    "SPRING_EMBEDDED_KAFKA_BROKERS",
 )
 """The variables for the broker's address. Quarkus, Micronaut and many others read the first, and
-Spring the next two. The rest are common in examples."""
+Spring the next two. Five more are common in examples. Spring's properties for one kind of client
+override its general one, and suites that were written for an embedded broker refer to the last."""
 
 REGISTRY_VARIABLES = (
     "SCHEMA_REGISTRY_URL",
@@ -22,6 +28,9 @@ REGISTRY_VARIABLES = (
 )
 """The variables for the schema registry's URL: the customary one, then Micronaut's, two of Spring,
 and that of Quarkus."""
+
+RESET_VARIABLE = "TIDINGS_RESET_URL"
+"""The variable for the URL at which a test suite empties the broker."""
 
 
 def reachable_host(host: str) -> str:

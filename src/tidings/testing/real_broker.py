@@ -42,6 +42,19 @@ INITIAL_REBALANCE_DELAY_MS = 50
 The broker waits longer for a kafka-python client that it recognizes by its client id.
 """
 
+TEST_SETTINGS: dict[str, Any] = {
+    "retention_ms": -1,
+    "compaction_interval_ms": 200,
+    "group_session_timeout_min_ms": 1,
+    "group_initial_rebalance_delay_ms": INITIAL_REBALANCE_DELAY_MS,
+    "group_consumer_heartbeat_interval_ms": 200,
+}
+"""Tests write old records, use short session timeouts, and wait for assignments and for compaction.
+
+A group's first rebalance waits briefly, because kafka-python joins before it has metadata, assigns
+no partitions, and may not check again for minutes.
+"""
+
 
 @contextmanager
 def running_broker(
@@ -66,14 +79,7 @@ def running_broker(
         advertised_host=advertised_host,
         num_partitions=partitions,
         auto_create_topics=auto_create_topics,
-        # Tests write old records, use short session timeouts, and wait for assignments and for
-        # compaction. A group's first rebalance waits briefly, because kafka-python joins before it
-        # has metadata, assigns no partitions, and may not check again for minutes.
-        retention_ms=-1,
-        compaction_interval_ms=200,
-        group_session_timeout_min_ms=1,
-        group_initial_rebalance_delay_ms=INITIAL_REBALANCE_DELAY_MS,
-        group_consumer_heartbeat_interval_ms=200,
+        **TEST_SETTINGS,
         shutdown_patience_s=0,
     )
     reachable = advertised_host or reachable_host(host)

@@ -2,18 +2,28 @@
 
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
+from http import HTTPStatus
+from typing import TYPE_CHECKING, NamedTuple
 
 from tidings.kafka.broker import Broker
-from tidings.kafka.server.listeners import listen
+from tidings.kafka.server.listeners import listen_or_explain
 from tidings.services.registry.web_part import BODY_BYTES_MAX
 from tidings.system import extras
 from tidings.web.lazy_server import serving
 
 if TYPE_CHECKING:
-    from starlette.types import ASGIApp
+    from starlette.types import ASGIApp, Receive, Scope, Send
 
     from tidings.services.registry.service import RegistryService
+
+
+class RegistryAddress(NamedTuple):
+    """Where a registry listens."""
+
+    host: str
+    port: int = 0
+    names: Sequence[str] = ()
+    """The host names that clients may use, besides localhost."""
 
 
 class SchemaRegistry:
@@ -21,22 +31,25 @@ class SchemaRegistry:
 
     def __init__(
         self,
-        host: str,
-        names: Sequence[str],
+        address: RegistryAddress,
         current_broker: Callable[[], Broker],
         tasks: asyncio.TaskGroup,
+        is_rejected: Callable[[str, str], bool],
     ) -> None:
-        """Listen on a free port of `host`. `names` are its other host names.
+        """Begin to listen.
+
+        `is_rejected` gets the method and path of each request, and says whether it gets a 503.
 
         Raises:
-            InvalidRequest: The `registry` extra is not installed.
+            InvalidRequest: The `registry` extra is not installed, or the port is in use.
         """
         extras.REGISTRY.require("The schema registry")
-        self._names = names
+        self._names = address.names
+        self._is_rejected = is_rejected
         self._current_broker = current_broker
         # The current broker and its registry service.
         self._service: tuple[Broker, RegistryService] | None = None
-        self._socket = listen(host, 0)
+        self._socket = listen_or_explain(address.host, address.port, "--schema-registry-port")
         self.port: int = self._socket.getsockname()[1]
         self._task = tasks.create_task(self._serve(), name="schema registry")
 
@@ -53,9 +66,19 @@ class SchemaRegistry:
             await asyncio.get_running_loop().create_future()
 
     def _application(self) -> "ASGIApp":
-        from tidings.services.registry.application import registry_application  # noqa: PLC0415 -- on the first request
+        from starlette.responses import PlainTextResponse  # noqa: PLC0415 -- on the first request
 
-        return registry_application(self._current_service)
+        from tidings.services.registry.application import registry_application  # noqa: PLC0415
+
+        registry = registry_application(self._current_service)
+        status = HTTPStatus.SERVICE_UNAVAILABLE
+        unavailable = PlainTextResponse(status.phrase, status)
+
+        async def with_trouble(scope: "Scope", receive: "Receive", send: "Send") -> None:
+            is_down = scope["type"] == "http" and self._is_rejected(scope["method"], scope["path"])
+            await (unavailable if is_down else registry)(scope, receive, send)
+
+        return with_trouble
 
     def _current_service(self) -> "RegistryService":
         from tidings.services.registry.service import RegistryService  # noqa: PLC0415 -- see above

@@ -1,43 +1,50 @@
 """`tidings run`: a temporary broker around a command."""
 
-import copy
-from collections.abc import Sequence
-from typing import cast
+import asyncio
+import signal
+import tempfile
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import NoReturn
 
 import click
-from click.core import ParameterSource
 
 from tidings.cli.applications.command_options import TopicCounts, topic_option, variable_option
-from tidings.cli.broker.serve import run_broker, serve
+from tidings.cli.applications.launcher import (
+    System,
+    broker_logs,
+    chosen_system,
+    launched,
+    system_options,
+)
+from tidings.cli.applications.missing_client import describe_missing_client
+from tidings.cli.applications.temporary_broker import (
+    DEFAULTS,
+    TemporaryBroker,
+    broker_options,
+    default_to_memory,
+    lasting_option,
+    registry_stand_ins,
+    variables_for,
+)
+from tidings.cli.broker.serve import run_broker
+from tidings.cli.output import say_text
 from tidings.cli.settings.listener_overrides import Serving
-from tidings.cli.settings.resolution import PREFIX, is_given, variable_of
-from tidings.inputs.addresses import write_address
-from tidings.kafka.serve import Ready
+from tidings.cli.settings.resolution import PREFIX
+from tidings.errors import InvalidRequest, TidingsError
+from tidings.kafka.broker import Broker
+from tidings.kafka.serve import Interceptor, Ready, tune_process
+from tidings.kafka.server.connections import Connections
+from tidings.kafka.server.listeners import Listening
+from tidings.kafka.server.request_handler import RequestHandler
 from tidings.kafka.settings import DeclaredTopic
-from tidings.services.registry import web_part as registry
-from tidings.system import extras
 from tidings.system.foreground import Job
 from tidings.system.process import CannotStart
-from tidings.testing.environment import BROKER_VARIABLES, REGISTRY_VARIABLES, reachable_host
+from tidings.testing.broker_thread import BrokerThread
+from tidings.testing.environment import RESET_VARIABLE
 
-_DEFAULTS = {
-    "port": 0,
-    "console_port": 0,
-    "rest_proxy_port": 0,
-    "schema_registry_port": 0,
-    "tables_port": 0,
-    "log_level": "error",
-    "shutdown_timeout": 0,
-    # Tests write records with old timestamps, and wait for consumers to fail.
-    "retention_ms": -1,
-    "group_session_timeout_min_ms": 1,
-}
-"""The defaults that differ from those of `serve`."""
-
-_SHOWN = ("config", "partitions", "log_level")
-"""The settings that the help lists."""
-
-_STORAGE = ("data", "store", "order", "blobs")
+_ARGUMENTS = f"{__name__}.arguments"
 
 
 class _NotExecutable(click.ClickException):
@@ -48,8 +55,14 @@ class _NotFound(click.ClickException):
     exit_code = 127
 
 
+class _Run(Serving):
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        ctx.meta[_ARGUMENTS] = list(args)
+        return super().parse_args(ctx, args)
+
+
 @click.command(
-    cls=Serving,
+    cls=_Run,
     # Options after the command belong to it, even without `--`.
     context_settings={
         "auto_envvar_prefix": PREFIX,
@@ -59,6 +72,7 @@ class _NotFound(click.ClickException):
 )
 @topic_option
 @variable_option
+@system_options
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
 @click.pass_context
 def run(
@@ -74,7 +88,8 @@ def run(
 
     The broker keeps its data in memory, and listens on free ports. COMMAND finds it in
     KAFKA_BOOTSTRAP_SERVERS, and the schema registry in SCHEMA_REGISTRY_URL. The variables of Spring
-    and other frameworks are set too. Processes that COMMAND leaves behind are stopped.
+    and other frameworks are set too. A POST to TIDINGS_RESET_URL empties the broker. Processes that
+    COMMAND leaves behind are stopped.
 
     All settings of `tidings serve` can go before the command. To search for bugs, replace `run`
     with `trouble`.
@@ -84,73 +99,160 @@ def run(
             "Missing COMMAND, as in `tidings run -- npm test`. For a broker that keeps running, "
             "use `tidings serve`."
         )
-    _default_to_memory(context, values)
-    job: Job | None = None
-    failure: CannotStart | None = None
+    default_to_memory(context, values)
+    suite = _Suite(command, variables)
+    if not (lasting := lasting_option(context, values)):
+        _with_temporary_broker(context, values, topics, suite)
+    elif system := chosen_system(context).option:
+        raise click.UsageError(f"{system} needs a temporary broker: omit {lasting}.")
+    else:
+        _with_lasting_broker(context, values, topics, suite)
+    suite.exit(context.meta[_ARGUMENTS])
+
+
+class _Suite:
+    """The command, from its start to its exit status."""
+
+    def __init__(self, command: Sequence[str], variable_names: Sequence[str]) -> None:
+        self.variable_names = variable_names
+        self.had_clients = False
+        self._command = command
+        self._job: Job | None = None
+        self._failure: CannotStart | None = None
+        self._variables: Mapping[str, str] = {}
+        self._port = 0
+
+    def start(self, variables: Mapping[str, str], port: int, on_exit: Callable[[], None]) -> None:
+        self._variables, self._port = variables, port
+        try:
+            self._job = Job(self._command, variables, on_exit)
+        except CannotStart as error:
+            self._failure = error
+            on_exit()
+
+    def stop(self) -> None:
+        if self._job is not None:
+            self._job.stop()
+
+    @property
+    def has_failed(self) -> bool:
+        # A command that was interrupted has not failed.
+        statuses = (0, -signal.SIGINT, -signal.SIGTERM)
+        return self._job is not None and self._job.status not in statuses
+
+    def exit(self, arguments: Sequence[str]) -> NoReturn:
+        if self._failure is not None:
+            is_missing = isinstance(self._failure.__cause__, FileNotFoundError)
+            raise (_NotFound if is_missing else _NotExecutable)(str(self._failure))
+        if self._job is None:
+            raise click.ClickException(
+                "A signal stopped the broker before the command had started."
+            )
+        if not self.had_clients and (
+            advice := describe_missing_client(
+                arguments, self._variables, self._port, has_failed=self.has_failed
+            )
+        ):
+            say_text(advice, err=True)
+        self._job.exit()
+
+
+def _with_temporary_broker(
+    context: click.Context, values: dict[str, object], topics: TopicCounts, suite: _Suite
+) -> None:
+    try:
+        with broker_logs(values):
+            broker = TemporaryBroker(context, values)
+            broker.declare(topics)
+            tune_process(broker.settings)
+            with launched(broker, chosen_system(context)) as ((thread,), system):
+                variables = variables_for(thread.listening, thread.parts, suite.variable_names)
+                variables[RESET_VARIABLE] = thread.reset_url()
+                with _services(system, thread, variables, suite) as more_variables:
+                    try:
+                        asyncio.run(_until_exit(suite, thread, {**variables, **more_variables}))
+                    finally:
+                        suite.stop()
+                suite.had_clients = thread.has_had_clients()
+    except KeyboardInterrupt:
+        return
+    except InvalidRequest as error:
+        raise click.UsageError(str(error)) from error
+    except TidingsError as error:
+        raise click.ClickException(str(error)) from error
+
+
+@contextmanager
+def _services(
+    system: System | None, thread: BrokerThread, variables: Mapping[str, str], suite: _Suite
+) -> Iterator[Mapping[str, str]]:
+    """Run the services, if there are any. Their output is kept only after a failure."""
+    if system is None:
+        yield {}
+        return
+    log = Path(tempfile.mkdtemp(prefix="tidings-run-"), "services.log")
+    with system.around_command(thread, variables, log) as more_variables:
+        yield more_variables
+    if suite.has_failed:
+        say_text(f"The output of the services is in {log}.", err=True)
+    else:
+        log.unlink()
+        log.parent.rmdir()
+
+
+async def _until_exit(suite: _Suite, thread: BrokerThread, variables: Mapping[str, str]) -> None:
+    """Start the command, and wait until it has exited or the broker has crashed."""
+    is_over, loop = asyncio.Event(), asyncio.get_running_loop()
+
+    def note_end(_: object) -> None:
+        with suppress(RuntimeError):  # Usually, the loop has ended first.
+            loop.call_soon_threadsafe(is_over.set)
+
+    thread.ended.add_done_callback(note_end)
+    suite.start(variables, thread.port, is_over.set)
+    await is_over.wait()
+
+
+class _ClientCounter:
+    """An `Interceptor` that only notes a broker's connections."""
+
+    connections: Connections | None = None
+    _inner: Interceptor | None = None
+
+    def wrap(self, inner: Interceptor | None) -> Interceptor:
+        self._inner = inner
+        return self
+
+    def surround(self, handler: RequestHandler) -> RequestHandler:
+        return self._inner.surround(handler) if self._inner else handler
+
+    def begin(
+        self, broker: Broker, connections: Connections, listening: Sequence[Listening]
+    ) -> Sequence[Listening]:
+        self.connections = connections
+        return self._inner.begin(broker, connections, listening) if self._inner else listening
+
+
+def _with_lasting_broker(
+    context: click.Context, values: dict[str, object], topics: TopicCounts, suite: _Suite
+) -> None:
+    """Run the broker as `serve` does, on stored data or with metrics. It cannot be reset."""
 
     def start(ready: Ready) -> None:
-        nonlocal job, failure
-        try:
-            job = Job(command, _environment(ready, variables), ready.stop)
-        except CannotStart as error:
-            failure = error
-            ready.stop()
+        variables = variables_for(ready.listening, ready.parts, suite.variable_names)
+        # The variable of an enclosing `tidings run` would reset the wrong broker.
+        variables[RESET_VARIABLE] = ""
+        suite.start(variables, ready.listening[0].address.port, ready.stop)
 
     declared = [DeclaredTopic(name, count, 1, ()) for name, count in topics.items()]
-    # Without a stand-in, the command would use whichever registry its variables named before.
-    lacks_registry = values["schema_registry"] and not extras.REGISTRY.is_installed()
-    host = str(values["schema_registry_host"])
-    stand_ins = [registry.missing_registry_part(host)] if lacks_registry else []
+    counter = _ClientCounter()
     try:
-        run_broker(context, values, start, declared, stand_ins)
+        run_broker(
+            context, values, start, declared, registry_stand_ins(values), intercept=counter.wrap
+        )
     finally:
-        if job is not None:
-            job.stop()
-    if job is not None:
-        job.exit()
-    raise _not_started(failure)
+        suite.stop()
+    suite.had_clients = bool(counter.connections and counter.connections.arrivals)
 
 
-def _default_to_memory(context: click.Context, values: dict[str, object]) -> None:
-    """Select memory, unless the command line or its config file names other storage.
-
-    Raises:
-        UsageError: A variable that was meant for `serve` would expose real data to tests.
-    """
-    for key in _STORAGE:
-        if context.get_parameter_source(key) is ParameterSource.ENVIRONMENT:
-            raise click.UsageError(
-                f"{variable_of(key)} in the environment would let the command change stored data. "
-                f"Unset it, or confirm it with --{key}."
-                + (" For a temporary broker, add --data memory:" if key == "data" else "")
-            )
-    if not any(is_given(context, key) for key in (*_STORAGE, "memory")):
-        values["memory"] = True
-
-
-def _environment(ready: Ready, more_variables: Sequence[str]) -> dict[str, str]:
-    listener = ready.listening[0].advertised
-    address = write_address(listener.host, listener.port)
-    variables = dict.fromkeys((*BROKER_VARIABLES, "TIDINGS_BROKER", *more_variables), address)
-    if web := ready.parts.get(registry.NAME):
-        scheme = "https" if web.is_encrypted else "http"
-        url = f"{scheme}://{write_address(reachable_host(web.host), web.port)}"
-        variables |= dict.fromkeys((*REGISTRY_VARIABLES, "TIDINGS_SCHEMA_REGISTRY"), url)
-    return variables
-
-
-def _not_started(failure: CannotStart | None) -> click.ClickException:
-    if failure is None:
-        return click.ClickException("A signal stopped the broker before the command had started.")
-    is_missing = isinstance(failure.__cause__, FileNotFoundError)
-    return (_NotFound if is_missing else _NotExecutable)(str(failure))
-
-
-def _for_run(setting: click.Parameter) -> click.Parameter:
-    option = copy.copy(cast("click.Option", setting))
-    option.default = _DEFAULTS.get(str(option.name), option.default)
-    option.hidden = option.name not in _SHOWN
-    return option
-
-
-run.params += map(_for_run, serve.params)
+run.params += broker_options(DEFAULTS)

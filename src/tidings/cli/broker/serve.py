@@ -70,8 +70,12 @@ def run_broker(
     on_ready: Callable[[broker.Ready], None],
     more_topics: Sequence[DeclaredTopic] = (),
     more_parts: Sequence[WebPart] = (),
+    *,
+    intercept: Callable[[broker.Interceptor | None], broker.Interceptor] | None = None,
 ) -> None:
     """Run the broker that the values of `serve`'s settings describe, until it is stopped.
+
+    `intercept` wraps the interceptor that the settings select, if any.
 
     Raises:
         ClickException: A setting is invalid, or the broker failed.
@@ -86,19 +90,13 @@ def run_broker(
     try:
         with logs(str(values["log_format"]), str(values["log_level"])):
             location = location or _data(context, values)
-            settings = _settings(context, values, location)
+            settings = validated_settings(context, values, location)
             settings = replace(settings, declared_topics=(*more_topics, *settings.declared_topics))
-            values = values | http_defaults(context, values, settings)
-            registry = chosen_registry(context, values)
-            parts = [
-                *console_part(context, values, settings, registry),
-                *registry_parts(context, values, registry),
-                *rest_proxy_parts(values, registry),
-                *tables_parts(context, values),
-                *more_parts,
-            ]
+            parts = [*web_parts(context, values, settings), *more_parts]
             warn_of_readable(secret_files(values, settings))
             between = _trouble(values, location)
+            if intercept is not None:
+                between = intercept(between)
             broker.run(settings, location, on_ready=prepare, parts=parts, between=between)
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
@@ -111,6 +109,24 @@ def run_broker(
         raise click.ClickException(
             f"The broker had to stop: {_reasons(expected, location)}"
         ) from group
+
+
+def web_parts(
+    context: click.Context, values: dict[str, object], settings: BrokerSettings
+) -> list[WebPart]:
+    """Return the HTTP services of a broker.
+
+    Raises:
+        InvalidRequest: A requested service is not available.
+    """
+    values = values | http_defaults(context, values, settings)
+    registry = chosen_registry(context, values)
+    return [
+        *console_part(context, values, settings, registry),
+        *registry_parts(context, values, registry),
+        *rest_proxy_parts(values, registry),
+        *tables_parts(context, values),
+    ]
 
 
 def _trouble(values: dict[str, object], location: object) -> broker.Interceptor | None:
@@ -139,7 +155,7 @@ def _check_passwords(values: dict[str, object]) -> None:
             raise click.UsageError(str(error)) from error
 
 
-def _settings(
+def validated_settings(
     context: click.Context, values: dict[str, object], location: object
 ) -> BrokerSettings:
     """Return the validated settings of the broker."""

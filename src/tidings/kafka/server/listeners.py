@@ -68,8 +68,8 @@ def plain_address(address: Sequence[Any]) -> Address:
     return Address(host, port)
 
 
-def open_listeners(settings: BrokerSettings) -> Sequence[Listening]:
-    """Open all listeners, in the order of `every_listener`.
+def open_listeners(settings: BrokerSettings, port_option: str = "--port") -> Sequence[Listening]:
+    """Open all listeners, in the order of `every_listener`. Errors name `port_option`.
 
     Raises:
         InvalidRequest: An address cannot be bound. The message says what to do.
@@ -77,7 +77,7 @@ def open_listeners(settings: BrokerSettings) -> Sequence[Listening]:
     with ExitStack() as stack:
         opened = []
         for listener in settings.every_listener:
-            option = NAMED if listener.name else "--port"
+            option = NAMED if listener.name else port_option
             bound = stack.enter_context(listen_or_explain(listener.host, listener.port, option))
             port = int(bound.getsockname()[1])
             opened.append(Listening(replace(listener, port=port), bound))

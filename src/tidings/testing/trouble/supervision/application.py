@@ -8,6 +8,7 @@ from tidings.testing.environment import BROKER_VARIABLES
 from tidings.testing.trouble.injection.input_writer import Input
 from tidings.testing.trouble.relays.relay import Dependency
 from tidings.testing.trouble.supervision.result import Timing
+from tidings.testing.trouble.supervision.services import Service, Stack
 
 RUN_VARIABLE = "TROUBLE_RUN"
 FOLDER_VARIABLE = "TROUBLE_FOLDER"
@@ -41,6 +42,9 @@ class Application(NamedTuple):
     """As an earlier run has shown it."""
     work_timeout_s: float | None = None
     """Replaces the default idle timeout while records are unprocessed."""
+    services: Sequence[Service] = ()
+    """What each instance runs, if that is not `command`."""
+    stack: Stack | None = None
 
     def shell_variables(self, broker_address: str) -> dict[str, str]:
         """Return the variables of a command that reaches the dependencies without their relays."""

@@ -3,13 +3,16 @@
 import time
 from collections import deque
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import IO
 
+from tidings.errors import InvalidRequest
 from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.trouble.cluster.model import Interruption
 from tidings.testing.trouble.history import Event, What
 from tidings.testing.trouble.supervision.application import Application
+from tidings.testing.trouble.supervision.services import Running, Service
 
 PAUSE_MAX_S = 6.0
 """The longest pause. Other instances learn of a rebalance within 3 s, but may wait for a lock."""
@@ -21,13 +24,27 @@ besides twice the duration of a start. An instance without partitions never fetc
 DISCONNECT_TIMEOUT_S = 5.0
 """How long the broker may take to finish the requests of a process that has ended."""
 
+BUSY_DISCONNECT_TIMEOUT_S = 30.0
+"""The same while trouble delays requests."""
+
+FIRST_FETCH_WAIT_S = 15.0
+"""How long the first run waits to see whether one of several services is a consumer."""
+
 _POLL_S = 0.02
+
+_SURVIVED = (
+    "{name} was killed, but its connections to the broker stayed open, so no verdict would be "
+    "true. The command has handed the service to another process, which may still be running: "
+    "stop it. For a container, describe the service in a compose file, and use --compose. "
+    "Otherwise start the service directly, without sudo or a daemon, or add --no-restart to test "
+    "it without kills."
+)
 
 
 class Instance:
     """One instance, and its current process."""
 
-    def __init__(self, number: int, process: Process) -> None:
+    def __init__(self, number: int, process: Running, *, is_starting: bool) -> None:
         self.number = number
         self.process = process
         self.started_s = time.perf_counter()
@@ -35,6 +52,8 @@ class Instance:
         """Whether trouble has ended the process."""
         self.paused_s: float | None = None
         self.is_expired = False
+        self.is_starting = is_starting
+        """Whether it is one of several services, and its first fetch is still expected."""
 
 
 class Deployment:
@@ -58,11 +77,32 @@ class Deployment:
         self._output = output
         # The instances that a rolling restart has yet to stop.
         self._rolling: deque[int] = deque()
+        only = Service("", partial(Process, application.command), is_consumer=False)
+        self._services = application.services or [only] * application.instance_count
+        # The instances that wait for the services which they depend on.
+        self._waiting: list[int] = []
+        self._has_unfinished_jobs = application.stack is not None
+        # The instances that trouble has killed in this run.
+        self._killed: set[int] = set()
+        if application.services:
+            thread.call(self._introduce_services)
+
+    def _introduce_services(self) -> None:
+        for number, service in enumerate(self._services):
+            self._cluster.nodes.hosts[number] = service.broker_host
+            if not service.is_consumer:
+                self._cluster.instances.expect_no_join(number)
 
     def start(self, number: int) -> None:
-        """Start an instance's process."""
-        process = Process(self._application.command, self._variables_of(number), self._output)
-        self.instances[number] = Instance(number, process)
+        """Start an instance's process, as soon as the services that it depends on are ready."""
+        service = self._services[number]
+        if not service.may_start():
+            self._waiting.append(number)
+            return
+        process = service.start(self._variables_of(number), self._output)
+        self.instances[number] = Instance(
+            number, process, is_starting=service.is_consumer is not False
+        )
 
     def interrupt(self, how: Interruption, number: int) -> None:
         """Signal an instance on behalf of trouble."""
@@ -78,20 +118,22 @@ class Deployment:
             self._rolling += [other for other in list(self.instances) if other != number]
         instance.is_interrupted = True
         if how is Interruption.KILL:
+            self._killed.add(number)
             instance.process.kill()
         else:
             instance.process.terminate()
 
     @property
     def is_busy(self) -> bool:
-        """Whether an instance is paused or about to be restarted."""
-        return bool(self._rolling) or any(
-            instance.is_interrupted or instance.paused_s is not None
+        """Whether an instance is paused, about to be restarted, or behind the other services."""
+        return bool(self._rolling or self._waiting or self._has_unfinished_jobs) or any(
+            instance.is_interrupted or instance.paused_s is not None or instance.is_starting
             for instance in self.instances.values()
         )
 
     def continue_interruptions(self, is_work_done: Callable[[], bool]) -> None:
-        """Take the next step of a pause or of a rolling restart."""
+        """Take the next step of a start, a pause or a rolling restart."""
+        self._continue_starts()
         now_s = time.perf_counter()
         for instance in self.instances.values():
             if instance.paused_s is None:
@@ -103,6 +145,26 @@ class Deployment:
                 self._resume(instance)
         if self._rolling and all(map(self._is_ready, self.instances.values())):
             self.interrupt(Interruption.STOP, self._rolling.popleft())
+
+    def _continue_starts(self) -> None:
+        if self._application.stack is not None:
+            self._has_unfinished_jobs = self._application.stack.advance()
+        waiting, self._waiting = self._waiting, []
+        for number in waiting:
+            self.start(number)
+        for instance in self.instances.values():
+            if instance.is_starting:
+                self._watch_start(instance, self._services[instance.number])
+
+    def _watch_start(self, instance: Instance, service: Service) -> None:
+        """Wait for a consumer, although the one that reads the input may have finished already."""
+        elapsed_s = time.perf_counter() - instance.started_s
+        wait_s = ROLL_WAIT_S if service.is_consumer else FIRST_FETCH_WAIT_S
+        if self._cluster.instances.has_fetched(instance.number):
+            instance.is_starting, service.is_consumer = False, True
+            service.start_s = max(service.start_s, elapsed_s)
+        elif elapsed_s > wait_s + 2 * service.start_s:
+            instance.is_starting, service.is_consumer = False, bool(service.is_consumer)
 
     def _is_ready(self, instance: Instance) -> bool:
         wait_s = ROLL_WAIT_S + 2 * self._application.timing.start_s
@@ -117,23 +179,39 @@ class Deployment:
         self._note(What.RESUMED, instance.number, "was paused")
 
     def stop(self, instance: Instance) -> None:
-        """Stop an instance's process, and wait until the broker has finished its requests."""
+        """Stop an instance's process, and wait until the broker has finished its requests.
+
+        Raises:
+            InvalidRequest: Trouble has killed the process, but the service is still connected.
+        """
         for other in self.instances.values():
             if other.paused_s is not None:
                 self._resume(other)  # It may hold a lock that the stopping process needs.
         self.was_killed |= not instance.process.stop(self._application.stop_timeout_s)
         del self.instances[instance.number]
-        ports = self._cluster.nodes.ports_of(instance.number)
-        deadline_s = time.perf_counter() + DISCONNECT_TIMEOUT_S
-        while self._thread.has_clients(ports) and time.perf_counter() < deadline_s:
+        if not self._await_disconnect(instance.number) and instance.number in self._killed:
+            name = self._name(instance.number) or "The application"
+            raise InvalidRequest(_SURVIVED.format(name=name))
+        if self._services[instance.number].is_suite and not instance.is_interrupted:
+            self.stop_all()
+
+    def _await_disconnect(self, number: int) -> bool:
+        ports, started_s = self._cluster.nodes.ports_of(number), time.perf_counter()
+        while self._thread.has_clients(ports):
+            is_delayed = number in self._killed and self._cluster.is_busy
+            timeout_s = BUSY_DISCONNECT_TIMEOUT_S if is_delayed else DISCONNECT_TIMEOUT_S
+            if time.perf_counter() > started_s + timeout_s:
+                return False
             time.sleep(_POLL_S)
+        return True
 
     def stop_all(self) -> None:
         """Stop all instances gracefully."""
+        self._waiting.clear()
         for instance in self.instances.values():
             instance.process.terminate()
-        for instance in list(self.instances.values()):
-            self.stop(instance)
+        while self.instances:
+            self.stop(next(iter(self.instances.values())))
 
     def kill_all(self) -> None:
         """Kill all remaining processes."""
@@ -164,6 +242,8 @@ class Deployment:
         self._thread.with_broker(lambda _: self._cluster.expire(number))
 
     def _name(self, number: int) -> str:
+        if name := self._services[number].name:
+            return name
         return f"instance {number + 1}" if self._application.instance_count > 1 else ""
 
     def _log(self, number: int, words: str) -> None:

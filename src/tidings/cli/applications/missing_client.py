@@ -1,0 +1,117 @@
+"""Explains why no client has connected, and suggests the options that the project needs.
+
+The project's files show where a suite looks for its broker: in a variable of its own, or at a fixed
+port of localhost.
+"""
+
+import errno
+import os
+import re
+import shlex
+import socket
+from collections import Counter
+from collections.abc import Collection, Iterator, Sequence
+from itertools import islice
+from pathlib import Path
+
+from tidings.testing.environment import BROKER_VARIABLES
+
+KAFKA_PORT = 9092
+
+FILES_MAX = 3000
+FILE_BYTES_MAX = 128 * 1024
+"""How many of the project's files are searched, and how much of each."""
+
+FOLDERS_MAX = 3000
+
+_SUFFIXES = (
+    *(".py", ".js", ".mjs", ".cjs", ".ts", ".go", ".java", ".kt", ".scala", ".groovy", ".rs"),
+    *(".rb", ".cs", ".php", ".ex", ".exs", ".properties", ".conf", ".yml", ".yaml", ".sh"),
+)
+
+_SKIPPED_FOLDERS = ("node_modules", "target", "build", "dist", "vendor", "venv", "docs", "examples")
+
+_VARIABLE = re.compile(
+    r"""(?:(?i:env)\w{0,24}(?:::var|\.get|\.fetch)?[.(\[]\s?["']?|\$\{\??)"""
+    r"([A-Z0-9_]{0,40}(?:KAFKA|BROKER|BOOTSTRAP|SEEDS)[A-Z0-9_]{0,40})\b"
+)
+_HOLDS_ADDRESS = re.compile(r"(?:KAFKA|BROKERS?|SERVERS?|SEEDS|ADDR(?:ESS)?|HOSTS|URL|LIST)$")
+_BROKER_PORT = re.compile(r"(?:localhost|127\.0\.0\.1):([1-5]?909[2-4])\b")
+_REGISTRY_PORT = re.compile(
+    r"(?i:schema|registry)[^\n]{0,80}?http://(?:localhost|127\.0\.0\.1):([1-5]?808[0-9])\b"
+)
+
+
+def is_taken(port: int) -> bool:
+    """Whether a server listens on a port of localhost. The server notices nothing."""
+    for host in ("127.0.0.1", "0.0.0.0", "::1"):  # noqa: S104 -- nothing listens
+        try:
+            with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
+                if os.name != "nt":  # Connections that have just been closed do not count.
+                    probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                probe.bind((host, port))
+        except OSError as error:
+            if error.errno == errno.EADDRINUSE:
+                return True
+    return False
+
+
+def describe_missing_client(
+    arguments: Sequence[str], variables: Collection[str], port: int, *, has_failed: bool
+) -> str:
+    """Return advice for a command without a client, or an empty string if none is needed.
+
+    Args:
+        arguments: The words after `tidings run`.
+        variables: The variables that the command was given.
+        port: The port of our broker.
+        has_failed: Whether the command has failed.
+    """
+    has_other = port != KAFKA_PORT and is_taken(KAFKA_PORT)
+    if not (has_failed or has_other):
+        return ""
+    names, ports, registry_ports = _search(Path())
+    fixed = next((int(text) for text, _ in ports.most_common()), KAFKA_PORT)
+    name = next((name for name, _ in names.most_common() if name not in variables), "NAME")
+    registry = []
+    if registry_ports and not any(word.startswith("--schema-registry-port") for word in arguments):
+        registry = ["--schema-registry-port", registry_ports.most_common(1)[0][0]]
+
+    def line(*options: str) -> str:
+        return "  " + shlex.join(["tidings", "run", *options, *registry, *arguments])
+
+    lines = [f"No client connected to the broker, whose address was in {BROKER_VARIABLES[0]}."]
+    if has_other:
+        lines.append(
+            f"Another program listens on port {KAFKA_PORT}. The command may have used that broker, "
+            "and changed its data. Stop it before you use its port."
+        )
+    by_port = ["If the command has a fixed address, use its port:", line("--port", str(fixed))]
+    by_name = ["If the command reads another variable, name it:", line("--variable", name)]
+    if port == fixed or any(word.partition("=")[0] == "--port" for word in arguments):
+        by_port = []
+    return "\n".join(lines + (by_port + by_name if name == "NAME" else by_name + by_port))
+
+
+def _search(project: Path) -> tuple[Counter[str], Counter[str], Counter[str]]:
+    """Count the broker variables, the broker ports and the registry ports in a project's files."""
+    names, ports, registry_ports = Counter[str](), Counter[str](), Counter[str]()
+    for path in islice(_source_files(project), FILES_MAX):
+        try:
+            with path.open("rb") as file:
+                text = file.read(FILE_BYTES_MAX).decode(errors="replace")
+        except OSError:
+            continue
+        names.update(set(filter(_HOLDS_ADDRESS.search, _VARIABLE.findall(text))))
+        ports.update(_BROKER_PORT.findall(text))
+        registry_ports.update(_REGISTRY_PORT.findall(text))
+    return names, ports, registry_ports
+
+
+def _source_files(project: Path) -> Iterator[Path]:
+    for folder, folders, names in islice(os.walk(project), FOLDERS_MAX):
+        folders[:] = sorted(n for n in folders if n[0] != "." and n not in _SKIPPED_FOLDERS)
+        for path in (Path(folder, name) for name in sorted(names)):
+            # A compose file has the broker's own listeners, which are not what the suite uses.
+            if path.suffix in _SUFFIXES and "compose" not in path.name and path.is_file():
+                yield path

@@ -1,0 +1,167 @@
+"""Lets `tidings trouble` take a command line of `tidings run`, and launches what it describes.
+
+The broker's settings are parsed apart from trouble's own options, which keep their meaning where
+the names are equal. Trouble does not read the variables of `serve`.
+"""
+
+import os
+import threading
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
+from itertools import islice
+
+import click
+
+from tidings.cli.applications.launcher import System, broker_logs, chosen_system, launched
+from tidings.cli.applications.procfile import Procfile
+from tidings.cli.applications.temporary_broker import (
+    DEFAULTS,
+    TemporaryBroker,
+    broker_options,
+    default_to_memory,
+    lasting_option,
+)
+from tidings.cli.applications.wrappers import advice_on
+from tidings.cli.output import say
+from tidings.cli.settings.listener_overrides import Serving
+from tidings.cli.settings.resolution import PREFIX, key_of
+from tidings.system.process import Process
+from tidings.testing.broker_thread import BrokerThread
+from tidings.testing.environment import BROKER_VARIABLES
+from tidings.testing.real_broker import TEST_SETTINGS, RunningBroker
+from tidings.testing.trouble.supervision.commands import Task
+from tidings.testing.trouble.supervision.services import Service
+
+SILENCE_NOTICE_S = 20.0
+"""After this time without any client, the user is told. A slow start may still succeed."""
+
+_BROKER_WORDS = f"{__name__}.broker_words"
+
+_SETTINGS = Serving("trouble", params=list(broker_options(DEFAULTS | TEST_SETTINGS)))
+
+
+class TakesBrokerSettings(click.Command):
+    """A command that accepts the options of `serve` besides its own."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """See `click.Command`."""
+        own, settings = _value_counts(self.get_params(ctx)), _value_counts(_SETTINGS.params)
+        own_words: list[str] = []
+        broker_words = ctx.meta[_BROKER_WORDS] = []
+        left = iter(args)
+        for word in left:
+            name, equals, _ = word.partition("=")
+            if word == "--" or not word.startswith("-"):
+                own_words += (word, *left)
+            elif name not in own and (name in settings or "__listener_name_" in key_of(name)):
+                broker_words += (word, *islice(left, 0 if equals else settings.get(name, 1)))
+            else:
+                own_words += (word, *islice(left, 0 if equals else own.get(name, 0)))
+        rest = super().parse_args(ctx, own_words)
+        if not (ctx.resilient_parsing or ctx.params["command"] or chosen_system(ctx).option):
+            raise click.UsageError(
+                "Missing COMMAND, as in `tidings trouble -- npm test`. For several services, use "
+                "--compose or --procfile.",
+                ctx,
+            )
+        return rest
+
+
+def _value_counts(parameters: Sequence[click.Parameter]) -> dict[str, int]:
+    return {
+        name: 0 if option.is_flag else option.nargs
+        for option in parameters
+        if isinstance(option, click.Option)
+        for name in (*option.opts, *option.secondary_opts)
+    }
+
+
+@contextmanager
+def launched_search(
+    task: Task, *, broker_count: int, port: int, partitions: int | None
+) -> Iterator[tuple[Task, list[RunningBroker]]]:
+    """Run the brokers of a search until the block ends; yield them, and the task with its services.
+
+    Raises:
+        UsageError, InvalidRequest: The options are invalid, or a service has failed to start.
+    """
+    context = click.get_current_context()
+    options, command = chosen_system(context), task.application.command
+    if options.option and (port or broker_count > 1):
+        raise click.UsageError(f"{options.option} cannot be combined with --port or --jobs.")
+    words = [f"--port={port}"] * bool(port) + [f"--partitions={partitions}"] * bool(partitions)
+    broker = _described_broker([*words, *context.meta[_BROKER_WORDS]])
+    if task.promise is None:
+        broker.declare(task.topics)  # A suite may reset the broker.
+    if not broker.values["schema_registry"]:
+        task = task._replace(registry_variables=())
+    is_local = broker.settings.every_listener[0].host == "127.0.0.1"
+    if command and (advice := advice_on(command, is_broker_local=is_local)):
+        say(advice, err=True)
+    with (
+        broker_logs(broker.values),
+        launched(broker, options, count=broker_count, has_trouble=True) as (threads, system),
+    ):
+        if system is not None:
+            task = _with_services(task, system, threads[0])
+        with _notice_of_silence(threads):
+            yield task, [RunningBroker(thread, thread.host) for thread in threads]
+
+
+def _described_broker(words: list[str]) -> TemporaryBroker:
+    hidden = {name: os.environ.pop(name) for name in list(os.environ) if name.startswith(PREFIX)}
+    try:
+        context = _SETTINGS.make_context("tidings trouble", words)
+        values = dict(context.params)
+        default_to_memory(context, values)
+        if option := lasting_option(context, values):
+            raise click.UsageError(
+                f"Each run needs a new, empty broker in memory, so trouble cannot take {option}."
+            )
+        return TemporaryBroker(context, values)
+    finally:
+        os.environ.update(hidden)
+
+
+def _with_services(task: Task, system: System, thread: BrokerThread) -> Task:
+    application = system.under_trouble(thread, task.application, task.folder)
+    services = list(application.services)
+    if application.command:
+        start = partial(Process, application.command)
+
+        def may_start() -> bool:
+            return application.stack is None or application.stack.is_ready()
+
+        services.append(Service("the command", start, may_start, is_suite=True, is_consumer=False))
+    application = application._replace(
+        services=services,
+        instance_count=len(services),
+        # Scaling out would start the services one after the other.
+        inputs=[source._replace(may_scale=False) for source in application.inputs],
+    )
+    if isinstance(system, Procfile) and system.release:
+        setup = " && ".join(f"({line}\n)" for line in (system.release, task.setup) if line)
+        task = task._replace(setup=setup)
+    return task._replace(application=application)
+
+
+@contextmanager
+def _notice_of_silence(threads: Sequence[BrokerThread]) -> Iterator[None]:
+    is_over = threading.Event()
+
+    def watch() -> None:
+        for _ in range(round(SILENCE_NOTICE_S * 10)):
+            if is_over.wait(0.1) or any(thread.has_had_clients() for thread in threads):
+                return
+        say(
+            f"No client has connected in {SILENCE_NOTICE_S:g} s; still waiting. The broker's "
+            f"address is in {BROKER_VARIABLES[0]}: see --variable, --port and --compose.",
+            err=True,
+        )
+
+    threading.Thread(target=watch, name="silence notice", daemon=True).start()
+    try:
+        yield
+    finally:
+        is_over.set()
