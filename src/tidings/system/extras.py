@@ -67,6 +67,7 @@ def _install_command(packages: list[str]) -> str:
 ARROW = Extra("tables", ("pyarrow",))
 """The extra for Arrow tables and Parquet files. The `sql` extra also provides them."""
 AWS = Extra("aws", ("botocore",))
+DATABASES = Extra("databases", ("asyncpg", "pymysql"))
 ETCD = Extra("etcd", ("grpc",))
 KEYSTORES = Extra("oauth", ("cryptography",))
 OAUTH = Extra("oauth", ("joserfc",))
