@@ -14,8 +14,10 @@ import pytest
 from click.testing import CliRunner
 
 from tidings.cli import main
-from tidings.cli.applications.temporary_broker import DEFAULTS
+from tidings.cli.applications import run as run_module
+from tidings.cli.applications import temporary_broker
 from tidings.cli.broker.serve import serve
+from tidings.errors import Unavailable
 from tidings.kafka import serve as broker
 
 WAIT_TIMEOUT_S = 120.0
@@ -189,6 +191,13 @@ def start(monkeypatch):
     started = []
     monkeypatch.setattr(broker, "run", lambda *args, parts, **_: started.append((*args, parts)))
 
+    def thread(settings, data, hosting):
+        started.append((settings, data, hosting.parts()))
+        raise Unavailable("not started")
+
+    monkeypatch.setattr(temporary_broker, "BrokerThread", thread)
+    monkeypatch.setattr(run_module, "tune_process", lambda _: None)
+
     def invoke(*arguments, **variables):
         result = CliRunner().invoke(main, ["run", *arguments], env=variables)
         return started.pop() if started else result.stderr
@@ -197,9 +206,9 @@ def start(monkeypatch):
 
 
 def test_broker_is_in_memory_and_every_port_is_free(start):
-    settings, location, parts = start("--rest-proxy", "--metrics-port=0", "true")
+    settings, location, parts = start("--rest-proxy", "true")
     assert (location, settings.port, [part.port for part in parts]) == (None, 0, [0] * 4)
-    assert DEFAULTS.keys() <= {setting.name for setting in serve.params}
+    assert temporary_broker.DEFAULTS.keys() <= {setting.name for setting in serve.params}
 
 
 def test_stored_data_is_used_only_if_the_command_line_names_it(start, tmp_path):
