@@ -23,6 +23,9 @@ CONNECT_TIMEOUT_S = 2.0
 
 IDLE_OPTION = "expect(idle_timeout_s=…)"
 
+WHOLE_ROW = "row"
+"""The column of a listed line that is no JSON object, if no key says what the line means."""
+
 _POLL_S = 0.1
 
 _BLOCKED_LOOP = (
@@ -95,8 +98,9 @@ def record_promise(
     recorder = thread.record()
     recorder.note_expected(msgspec.to_builtins(promise))
     for name, rows in functions.items():
-        is_sink = name in promise.sinks
-        listing = Listing(name, rows, promise.keys_of_sink if is_sink else promise.key)
+        is_sink = name in promise.sinks or name not in promise.sources
+        key_names = promise.keys_of_sink if is_sink else promise.key
+        listing = Listing(name, rows, (WHOLE_ROW,) if is_sink and promise.is_learned else key_names)
         recorder.add_listing(listing, is_sink=is_sink, is_unused=is_unused)
 
 

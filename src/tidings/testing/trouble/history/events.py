@@ -19,6 +19,9 @@ from tidings.types import Json
 
 NO_OFFSET = -1
 
+BAD_RECORD_HEADER = "tidings-bad-record"
+"""Marks a malformed or null record that trouble has added to the input. It needs no output."""
+
 SESSION_TIMED_OUT = "its session timed out"
 """The `words` of a member that did not leave its group by itself."""
 

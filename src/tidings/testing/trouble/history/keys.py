@@ -21,6 +21,9 @@ FIELD = "field:"
 SHOWN_CHARS_MAX = 80
 """Reports truncate each part of a key to this length."""
 
+WRAPPERS_MAX = 3
+"""How deep a dead letter may wrap its input."""
+
 Key = tuple[str | None, ...]
 """The parts of a key. A part that is null or missing is None."""
 
@@ -57,6 +60,24 @@ def fields_of(content: Content) -> dict[str, Any]:
     return fields if isinstance(fields, dict) else {}
 
 
+def wrapped_in(content: Content, depth: int = WRAPPERS_MAX) -> dict[str, Content]:
+    """Return the JSON objects in a record's fields, also those in strings, as records by path."""
+    wrapped: dict[str, Content] = {}
+    for name, value in fields_of(content).items() if depth else ():
+        if isinstance(value, dict | str) and fields_of(inner := Content(value=text_of(value))):
+            wrapped[name] = inner
+            wrapped |= {f"{name}.{path}": c for path, c in wrapped_in(inner, depth - 1).items()}
+    return wrapped
+
+
+def wrapped_keys(content: Content, names: tuple[str, ...]) -> list[str]:
+    """Return the paths under which a record wraps the fields of a key; empty if it does not."""
+    for path, inner in wrapped_in(content).items():
+        if None not in key_of(inner, names):
+            return [f"{path}.{name.removeprefix(FIELD)}" for name in names]
+    return []
+
+
 def describe_key(names: tuple[str, ...], key: Key) -> str:
     """Format a key for a report, as in `order_id 7`."""
     parts = []
@@ -81,6 +102,8 @@ def _field(fields: dict[str, Any], name: str) -> str | None:
         return text_of(fields[name])
     value: Any = fields
     for step in name.split("."):
+        if isinstance(value, str):  # An envelope may hold its payload as a string.
+            value = fields_of(Content(value=value))
         if not isinstance(value, dict):
             return None
         value = value.get(step)

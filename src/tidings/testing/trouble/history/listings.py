@@ -7,6 +7,7 @@ The judge then treats a listing like a topic with one partition.
 import threading
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -14,6 +15,7 @@ import msgspec
 from tidings.errors import InvalidRequest
 from tidings.testing.trouble.history.events import Content, Event, What
 from tidings.testing.trouble.history.keys import FIELD, HEADER, RECORD_KEY, text_of
+from tidings.testing.trouble.history.outputs import DATABASES, TABLE_PREFIX
 
 ROWS_MAX = 100_000
 """The maximum number of records in a listing."""
@@ -36,10 +38,7 @@ class Listing:
         self._rows = rows
         self._key_names = key_names
         self._lock = threading.Lock()
-        # The offsets of equal records, including those that have disappeared.
-        self._offsets: dict[Content, list[int]] = defaultdict(list)
-        self._offset_count = 0
-        self._present: Counter[Content] = Counter()
+        self._trackers: dict[str, _Tracker] = defaultdict(_Tracker)
 
     def read(self, note: Callable[..., None], now: Callable[[], float], words: str = "") -> None:
         """Pass the changes since the previous reading to `note`.
@@ -49,32 +48,53 @@ class Listing:
         """
         with self._lock:
             try:
-                rows = self._rows()
-                if isinstance(rows, str | bytes):
-                    raise InvalidRequest("it must return a list of keys, not a string")  # noqa: TRY301
-                contents = [_content_of(row, self._key_names) for row in rows]
+                contents = self._contents()
             except Exception as error:  # The function is the user's, and may raise anything.
                 reason = str(error) if isinstance(error, InvalidRequest) else repr(error)
                 raise UnreadableListing(f"cannot read {self.name}: {reason}") from error
-            if len(contents) > ROWS_MAX:
+            if any(len(records) > ROWS_MAX for records in contents.values()):
                 raise UnreadableListing(f"{self.name} lists too many records (limit: {ROWS_MAX:,})")
-            at = now()
+            event = partial(Event, at=now(), words=words)
             note(
                 *(
-                    Event(
-                        at=at,
-                        what=what,
-                        topic=self.name,
-                        first=offset,
-                        last=offset,
-                        records=(content,),
-                        words=words,
+                    event(what=what, topic=name, first=offset, last=offset, records=(content,))
+                    for name in dict.fromkeys((*self._trackers, *contents))
+                    for what, offset, content in self._trackers[name].changes(
+                        contents.get(name, ())
                     )
-                    for what, offset, content in self._changes(contents)
                 )
             )
 
-    def _changes(self, contents: Sequence[Content]) -> Iterator[tuple[What, int, Content]]:
+    def _contents(self) -> Mapping[str, Sequence[Content]]:
+        """Return the current records, by the name that they have in the history."""
+        rows = self._rows()
+        if isinstance(rows, str | bytes):
+            raise InvalidRequest("it must return a list of keys, not a string")
+        return {self.name: [_content_of(row, self._key_names) for row in rows]}
+
+
+class TableListing(Listing):
+    """The tables of the application's databases, which are read together."""
+
+    def __init__(self, tables: Callable[[], Mapping[str, Sequence[Content]]]) -> None:
+        """`tables` returns the rows that the application has written, by table."""
+        super().__init__(DATABASES, tuple, ())
+        self._tables = tables
+
+    def _contents(self) -> Mapping[str, Sequence[Content]]:
+        return {TABLE_PREFIX + name: rows for name, rows in self._tables().items()}
+
+
+class _Tracker:
+    """Numbers the records of one listing, and compares each reading with the previous one."""
+
+    def __init__(self) -> None:
+        # The offsets of equal records, including those that have disappeared.
+        self._offsets: dict[Content, list[int]] = defaultdict(list)
+        self._offset_count = 0
+        self._present: Counter[Content] = Counter()
+
+    def changes(self, contents: Sequence[Content]) -> Iterator[tuple[What, int, Content]]:
         counts: Counter[Content] = Counter()
         for content in contents:
             offsets = self._offsets[content]

@@ -66,6 +66,8 @@ class Recorder:
         self._decoder: EventDecoder | None = None
         self._decoded_count = 0
         self.listings: list[Listing] = []
+        self.shows_progress: Callable[[Event], bool] = lambda e: e.what is not What.REQUESTED
+        """Rules out events as steps, such as those of an output that never stops changing."""
         self.commit_checks = CommitChecks(self.note, self.now)
 
     @property
@@ -111,6 +113,8 @@ class Recorder:
 
     def _is_step(self, event: Event) -> bool:
         if event.what in (What.REFUSED, What.DEDUPLICATED, What.CHECKED) or is_empty_fetch(event):
+            return False
+        if not self.shows_progress(event):
             return False
         if event.what is What.RESTARTED:
             self._latest.clear()  # A new process that receives the same records makes progress.

@@ -43,8 +43,10 @@ def judge_commits(
     """Add a group's early and late commits for the records of one partition."""
     topic, partition, _ = processed[0].record.location
     if commits := flow.positions[topic].commits[group].get(partition):
-        _judge_early(flow.promise, flow.events, processed, commits, verdict)
-        _judge_late(flow, processed, commits, verdict)
+        if flow.promise.forbids_early_commits:
+            _judge_early(flow.promise, flow.events, processed, commits, verdict)
+        if flow.promise.forbids_late_commits:
+            _judge_late(flow, processed, commits, verdict)
 
 
 def judge_removals(flow: Flow, source: str, verdict: Verdict) -> None:

@@ -2,13 +2,15 @@
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from functools import cached_property
 
-from tidings.testing.trouble.history.events import Event
+from tidings.testing.trouble.history.events import BAD_RECORD_HEADER, Event
 from tidings.testing.trouble.history.keys import Key
 from tidings.testing.trouble.promises.matching import Matched, key_of_output, match
 from tidings.testing.trouble.promises.positions import GroupPositions
 from tidings.testing.trouble.promises.promise import Promise
 from tidings.testing.trouble.promises.records import LoggedRecord, Topics
+from tidings.testing.trouble.promises.traces import Traces
 from tidings.testing.trouble.promises.transit import Transit
 
 
@@ -19,7 +21,10 @@ class Flow:
         self.promise = promise
         self.events = events
         self.topics = topics = Topics(events)
-        self.inputs = [record for name in promise.origins for record in topics.records_of(name)]
+        records = [record for name in promise.origins for record in topics.records_of(name)]
+        self.inputs = [r for r in records if BAD_RECORD_HEADER not in dict(r.content.headers)]
+        self.has_bad_records = len(self.inputs) < len(records)
+        """Whether trouble has added records to the input that need no output."""
         self.outputs = [
             record
             for name in promise.destinations
@@ -27,6 +32,11 @@ class Flow:
             if record.removed is None
         ]
         self.matches = match(promise, self.inputs, self.outputs)
+        self._traces = Traces(promise, topics)
+        for matched in self.matches if self._traces.outputs else ():
+            # Their key is unique, but aborted and repeated copies share it.
+            first = next((i for i, r in enumerate(matched.inputs) if not r.is_withdrawn), 0)
+            matched.outputs[first] = self._traces.outputs.get(matched.key, [])
         self.transit = Transit(promise, events, topics, {matched.key for matched in self.matches})
         self.parallel_outputs: dict[Key, list[LoggedRecord]] = defaultdict(list)
         """The outputs in the promise's parallel sinks, by key."""
@@ -46,7 +56,8 @@ class Flow:
         These are its copies in transit, and its outputs in parallel sinks, as with an outbox. The
         input may be committed as soon as one of them exists.
         """
-        return [*self.transit.candidates(key), *self.parallel_outputs.get(key, ())]
+        parallel = self.parallel_outputs.get(key, ())
+        return [*self.transit.candidates(key), *parallel, *self._traces.handovers(key)]
 
     def missing(self) -> Iterator[tuple[Matched, LoggedRecord]]:
         """Yield the inputs that need an output and have none, or without sinks, are unconsumed."""
@@ -61,6 +72,22 @@ class Flow:
         """Whether the application will get neither an input nor its copies in transit again."""
         return all(map(self.has_passed, (record, *self.transit.candidates(matched.key))))
 
+    def is_settled(self, record: LoggedRecord) -> bool:
+        """Whether the application is done with an input, and with all records in transit."""
+        baseline = self.promise.baseline
+        if baseline is not None and not baseline.commits_all and not record.is_listed:
+            return self.positions[record.topic].has_received(record)
+        return record.is_withdrawn or (self.has_passed(record) and self._is_transit_empty)
+
+    @cached_property
+    def _is_transit_empty(self) -> bool:
+        return all(
+            record.is_withdrawn or self.has_passed(record)
+            for name in self.transit.topics
+            if self.positions[name].has_groups
+            for record in self.topics.records_of(name)
+        )
+
     def has_passed(self, record: LoggedRecord) -> bool:
         """Whether the application has committed past a record, or removed it from its listing."""
         if record.is_listed:
@@ -74,7 +101,7 @@ class Flow:
         if record.is_listed:
             return self.has_passed(record)
         positions = self.positions[record.topic]
-        if positions.has_groups:
+        if positions.has_groups and not self.promise.is_learned:
             return positions.has_tried_to_pass(record)
         return positions.has_received(record)
 

@@ -5,13 +5,22 @@ from collections.abc import Callable, Sequence
 from tidings.data.schemas.topic_records import TOPIC as SCHEMAS_TOPIC
 from tidings.errors import InvalidRequest
 from tidings.testing.trouble.history.events import Content, Event, What
-from tidings.testing.trouble.history.keys import RECORD_KEY, Key, fields_of, is_missing, key_of
+from tidings.testing.trouble.history.keys import (
+    RECORD_KEY,
+    Key,
+    fields_of,
+    is_missing,
+    key_of,
+    wrapped_keys,
+)
 from tidings.testing.trouble.history.listings import PREEXISTING
+from tidings.testing.trouble.promises.baseline import Baseline
 from tidings.testing.trouble.promises.commits import (
     judge_commits,
     judge_removals,
     processed_by_partition,
 )
+from tidings.testing.trouble.promises.differences import judge_results, output_rows
 from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.promises.losses import judge_duplicates, judge_missing, name_of
 from tidings.testing.trouble.promises.matching import key_of_output
@@ -33,8 +42,10 @@ def judge(promise: Promise, events: Sequence[Event]) -> Verdict:
     assert not promise.required_sinks, "each part has a verdict of its own"
     flow = Flow(promise, events)
     if promise.sinks and flow.inputs:
-        _check_keys(flow.inputs, promise.key, lambda content: key_of(content, promise.key))
-        _check_keys(flow.outputs, promise.keys_of_sink, lambda c: key_of_output(promise, c))
+        _check_keys(flow.inputs, promise.key, lambda content: key_of(content, promise.key), "--key")
+        _check_keys(
+            flow.outputs, promise.keys_of_sink, lambda c: key_of_output(promise, c), "--sink-key"
+        )
     _check_outputs_are_new(flow)
     verdict = verdict_of(flow)
     if verdict.has_missing_outputs:
@@ -53,21 +64,52 @@ def verdict_of(flow: Flow) -> Verdict:
         inputs=sum(not record.is_withdrawn for record in flow.inputs),
         outputs=sum(not record.is_withdrawn for record in flow.outputs),
     )
-    judge_missing(flow, verdict)
-    if not promise.sinks:
+    verdict.may_catch_up = not promise.forbids_early_commits
+    if promise.sinks:
+        _judge_sinks(flow, verdict)
+    elif promise.baseline is not None and promise.baseline.outputs:
+        _judge_learned_outputs(flow, promise.baseline, verdict)
+    else:
+        judge_missing(flow, verdict)
         verdict.notes.append("outputs, because there is no sink")
         if not verdict.violations and not any(map(flow.has_passed, flow.inputs)):
             verdict.notes.append("processing, because the records were fetched but never committed")
-        return verdict
+    return verdict
+
+
+def _judge_sinks(flow: Flow, verdict: Verdict) -> None:
+    promise = flow.promise
+    judge_missing(flow, verdict)
     judge_duplicates(promise, flow.matches, verdict)
+    if promise.baseline is not None:
+        judge_results(flow, verdict)
     if promise.ordered:
         judge_order(flow, verdict)
-    for source in promise.origins if promise.offsets else ():
+    _judge_sources(flow, verdict)
+
+
+def _judge_learned_outputs(flow: Flow, baseline: Baseline, verdict: Verdict) -> None:
+    names = [output.name for output in baseline.outputs]
+    more = f" and {len(names) - _NAMES_SHOWN_MAX} more" * (len(names) > _NAMES_SHOWN_MAX)
+    verdict.sink = ", ".join(names[:_NAMES_SHOWN_MAX]) + more
+    verdict.outputs = sum(len(output_rows(flow, name)) for name in names)
+    verdict.may_catch_up = not baseline.commits_after_output and baseline.has_stages
+    judge_results(flow, verdict)
+    if not verdict.has_missing_outputs:
+        judge_missing(flow, verdict)
+    for output in baseline.outputs:
+        if output.is_ordered:
+            judge_order(flow, verdict, output.name)
+    if baseline.commits_after_output or baseline.commits_promptly:
+        _judge_sources(flow, verdict)
+
+
+def _judge_sources(flow: Flow, verdict: Verdict) -> None:
+    for source in flow.promise.origins if flow.promise.offsets else ():
         if any(record.is_listed for record in flow.inputs if record.topic == source):
             judge_removals(flow, source, verdict)
         else:
             _judge_offsets(flow, source, verdict)
-    return verdict
 
 
 def _judge_offsets(flow: Flow, source: str, verdict: Verdict) -> None:
@@ -78,7 +120,8 @@ def _judge_offsets(flow: Flow, source: str, verdict: Verdict) -> None:
         group = group or next(iter(groups))
         for processed in processed_by_partition(flow, source):
             judge_commits(flow, processed, group, verdict)
-            judge_uncommitted(flow, processed, group, verdict)
+            if flow.promise.forbids_late_commits:
+                judge_uncommitted(flow, processed, group, verdict)
     elif groups:
         verdict.notes.append(
             f"offsets, because {len(groups)} groups read {source}: name the application's "
@@ -125,7 +168,10 @@ def _check_outputs_are_new(flow: Flow) -> None:
 
 
 def _check_keys(
-    records: Sequence[LoggedRecord], names: tuple[str, ...], key_of: Callable[[Content], Key]
+    records: Sequence[LoggedRecord],
+    names: tuple[str, ...],
+    key_of: Callable[[Content], Key],
+    option: str,
 ) -> None:
     if not records or any(not is_missing(key_of(record.content)) for record in records):
         return
@@ -137,7 +183,9 @@ def _check_keys(
     fields = sorted({name for record in records for name in fields_of(record.content)})
     headers = sorted({name for record in records for name, _ in record.content.headers})
     available = [*fields, *(f"header:{name}" for name in headers)][:_NAMES_SHOWN_MAX]
+    paths = wrapped_keys(records[0].content, names)
     raise InvalidRequest(
         f"no record of {topic} has {' or '.join(names)}: there are "
         + (", ".join(available) or "no JSON objects or headers")
+        + (f". Name {' and '.join(paths)} with {option}" if paths else "")
     )

@@ -10,6 +10,8 @@ from tidings.testing.trouble.promises.promise import Promise
 from tidings.testing.trouble.promises.records import LoggedRecord
 from tidings.testing.trouble.promises.verdict import Breach, Verdict, Violation
 
+SHARED_ROWS = "records with equal keys, because they may share one listed output"
+
 
 def judge_missing(flow: Flow, verdict: Verdict) -> None:
     """Add the inputs without an output: lost if the group has passed them, else unprocessed."""
@@ -43,8 +45,9 @@ def judge_missing(flow: Flow, verdict: Verdict) -> None:
                 events=tuple(evidence),
             )
         )
-    if any(matched.may_be_merged and not all(matched.outputs) for matched in flow.matches):
-        verdict.notes.append("records with equal keys, because they may share one listed output")
+    is_merged = any(matched.may_be_merged and not all(matched.outputs) for matched in flow.matches)
+    if is_merged and not (promise.baseline and promise.baseline.has_listed_values):
+        verdict.notes.append(SHARED_ROWS)
 
 
 def judge_duplicates(promise: Promise, matches: Sequence[Matched], verdict: Verdict) -> None:

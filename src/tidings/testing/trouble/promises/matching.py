@@ -1,17 +1,25 @@
 """Pairs each input with its outputs.
 
 An output belongs to an input with the same key. If several inputs share a key, the other fields
-that inputs and outputs have in common may tell them apart. Otherwise only their numbers count.
+that inputs and outputs have in common may tell them apart. Otherwise only their numbers count,
+or in a table with one row for each key, not even that: a baseline then says how the row ends.
 """
 
-from collections import defaultdict
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Hashable, Iterator, Sequence
 from typing import Any
 
 import msgspec
 
 from tidings.testing.trouble.history.events import Content
-from tidings.testing.trouble.history.keys import Key, fields_of, is_missing, key_of, text_of
+from tidings.testing.trouble.history.keys import (
+    Key,
+    fields_of,
+    is_missing,
+    key_of,
+    text_of,
+    wrapped_in,
+)
 from tidings.testing.trouble.promises.promise import Promise
 from tidings.testing.trouble.promises.records import LoggedRecord
 
@@ -61,16 +69,27 @@ def match(
         inputs_by_key[key_of(record.content, promise.key)].append(record)
     if promise.duplicate_inputs:
         inputs_by_key = {key: _distinct(records) for key, records in inputs_by_key.items()}
+    rows = Counter(
+        (key, output.topic)
+        for key, records in outputs_by_key.items()
+        for output in records
+        if output.is_listed
+    )
+    appended = {topic for (_, topic), count in rows.items() if count > 1}
+    updated = {topic for _, topic in rows} - appended
     return [
-        _match(key, records, outputs_by_key.get(key, [])) for key, records in inputs_by_key.items()
+        _match(key, records, outputs_by_key.get(key, []), updated)
+        for key, records in inputs_by_key.items()
     ]
 
 
 def key_of_output(promise: Promise, content: Content) -> Key:
-    """Return an output's key. Dead letters are copies of inputs, so they have the input's names."""
+    """Return an output's key. A dead letter is a copy of its input, which may be wrapped."""
     key = key_of(content, promise.keys_of_sink)
-    has_several = promise.other_sinks or promise.parallel_sinks
-    return key_of(content, promise.key) if has_several and is_missing(key) else key
+    if not is_missing(key) or not (promise.other_sinks or promise.parallel_sinks):
+        return key
+    candidates = (key_of(copy, promise.key) for copy in (content, *wrapped_in(content).values()))
+    return next((key for key in candidates if not is_missing(key)), key)
 
 
 def _distinct(records: Sequence[LoggedRecord]) -> list[LoggedRecord]:
@@ -79,7 +98,10 @@ def _distinct(records: Sequence[LoggedRecord]) -> list[LoggedRecord]:
     return [record for record in records if record.is_withdrawn or first[record.content] is record]
 
 
-def _match(key: Key, records: list[LoggedRecord], outputs: list[LoggedRecord]) -> Matched:
+def _match(
+    key: Key, records: list[LoggedRecord], outputs: list[LoggedRecord], updated: Collection[str]
+) -> Matched:
+    """`updated` are the listings in which a later record of a key may replace an earlier one."""
     committed = {record.content for record in records if not record.is_withdrawn}
     inputs: list[LoggedRecord] = []
     copies: list[LoggedRecord] = []
@@ -89,7 +111,8 @@ def _match(key: Key, records: list[LoggedRecord], outputs: list[LoggedRecord]) -
     if len(inputs) == 1:
         matched.outputs[0] = outputs
         return matched
-    fingerprint = _find_fingerprint(inputs, outputs) if outputs else None
+    is_traceable = outputs and not any(output.topic in updated for output in outputs)
+    fingerprint = _find_fingerprint(inputs, outputs) if is_traceable else None
     if fingerprint is not None:
         indexes = {fingerprint(record.content): index for index, record in enumerate(inputs)}
         for output in outputs:

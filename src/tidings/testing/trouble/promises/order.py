@@ -28,8 +28,11 @@ class _Pair(NamedTuple):
     output: LoggedRecord
 
 
-def judge_order(flow: Flow, verdict: Verdict) -> None:
-    """Add the outputs that overtook others, or a note if no two outputs have an order."""
+def judge_order(flow: Flow, verdict: Verdict, sink: str = "") -> None:
+    """Add the outputs that overtook others, or a note if no two outputs have an order.
+
+    With `sink`, only the outputs in that topic count.
+    """
     promise = flow.promise
     if len({record.location[:2] for record in flow.transit.opaque}) > 1:
         name = flow.transit.opaque[0].topic
@@ -41,7 +44,8 @@ def judge_order(flow: Flow, verdict: Verdict) -> None:
         # A topic that was passed twice is a loop of retries, in which records overtake each other.
         if not matched.is_exact or len({topic for topic, _ in path}) < len(path):
             continue
-        for record, outputs in matched.pairs():
+        for record, all_outputs in matched.pairs():
+            outputs = [output for output in all_outputs if sink in ("", output.topic)]
             has_key = record.content.key is not None or not is_missing(matched.key)
             if has_key and outputs and not record.is_withdrawn:
                 key = matched.key if record.content.key is None else record.content.key

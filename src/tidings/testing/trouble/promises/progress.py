@@ -6,6 +6,8 @@ from itertools import chain
 
 from tidings.testing.trouble.history.events import Event, What
 from tidings.testing.trouble.history.keys import Key
+from tidings.testing.trouble.promises.dead_letters import new_dead_letters
+from tidings.testing.trouble.promises.differences import find_differences
 from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.promises.judge import verdict_of
 from tidings.testing.trouble.promises.promise import Promise
@@ -49,11 +51,15 @@ def progress_of(
 def _progress(flow: Flow, *, is_running: bool, allows_duplicates: bool) -> Progress:
     promise, events = flow.promise, flow.events
     pairs = [pair for matched in flow.matches for pair in matched.pairs()]
-    if promise.once and any(len(outputs) > 1 for _, outputs in pairs):
+    if promise.once and promise.sinks and any(len(outputs) > 1 for _, outputs in pairs):
         return Progress.DONE
     missing = list(flow.missing())
     if missing and is_running and _is_broken(flow):
         return Progress.BROKEN
+    if not (missing and promise.sinks):
+        progress = _progress_of_results(flow, is_running=is_running)
+        if progress is not None:
+            return progress
     if missing and not promise.sinks:
         is_received = all(flow.positions[r.topic].has_received(r) for _, r in missing)
         return Progress.SETTLING if is_received else Progress.WORKING
@@ -67,6 +73,10 @@ def _progress(flow: Flow, *, is_running: bool, allows_duplicates: bool) -> Progr
     if not flow.inputs:
         # A running command may have yet to write its own input.
         return Progress.WORKING if is_running else Progress.DONE
+    if promise.is_learned and promise.baseline is None and _has_uncommitted_work(flow):
+        return Progress.WORKING  # Kafka Streams writes its results when it commits, every 30 s.
+    if promise.is_learned and promise.baseline and not promise.baseline.commits_all:
+        return Progress.DONE
     if not promise.offsets or (not is_running and _all_left(events)):
         return Progress.DONE
     is_removed = [record.removed is not None for record in flow.inputs if record.is_listed]
@@ -84,6 +94,28 @@ def _progress(flow: Flow, *, is_running: bool, allows_duplicates: bool) -> Progr
     return Progress.DONE
 
 
+def _progress_of_results(flow: Flow, *, is_running: bool) -> Progress | None:
+    """Return the progress of an application whose outputs differ from the baseline; else None."""
+    baseline = flow.promise.baseline
+    if baseline is None or baseline.ends_at_stop:
+        return None
+    kinds = {difference.kind for difference in find_differences(flow)} - {Breach.REPEATED}
+    # After a single baseline, other values are most likely timestamps or generated ids.
+    if not kinds or not (baseline.is_confirmed or Breach.LOST in kinds):
+        return None
+    if is_running and verdict_of(flow).counts.keys() & {Breach.EARLY, Breach.DISORDERED}:
+        return Progress.BROKEN
+    # A baseline without the dead letters may explain the difference, once this run has ended.
+    may_follow = baseline.has_stages and not new_dead_letters(flow)
+    is_settled = all(map(flow.is_settled, flow.inputs))
+    return Progress.SETTLING if is_settled and not may_follow else Progress.WORKING
+
+
+def _has_uncommitted_work(flow: Flow) -> bool:
+    has_group = any(event.what is What.JOINED for event in flow.events)
+    return has_group and flow.promise.offsets and not all(map(flow.is_settled, flow.inputs))
+
+
 def _may_be_held(flow: Flow, key: Key) -> bool:
     """Whether a record may wait for a listener that starts late, or for an outbox relay."""
     return key in flow.transit.unread or key in flow.parallel_outputs
@@ -94,7 +126,7 @@ def _is_broken(flow: Flow) -> bool:
     if verdict.counts.keys() & {Breach.EARLY, Breach.DISORDERED} and not flow.transit.unread:
         return True
     # If its output came now, a record that the group has passed would have been committed early.
-    return flow.promise.offsets and any(
+    return flow.promise.forbids_early_commits and any(
         matched.is_exact
         and not flow.handovers(matched.key)
         and not _may_be_held(flow, matched.key)

@@ -6,6 +6,7 @@ import msgspec
 
 from tidings.errors import InvalidRequest
 from tidings.testing.trouble.history.keys import RECORD_KEY
+from tidings.testing.trouble.promises.baseline import Baseline
 from tidings.types import Json
 
 
@@ -39,6 +40,10 @@ class Promise(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """In one of the `parts` of a promise: the required sinks that the other parts judge."""
     duplicate_inputs: bool = False
     """Whether equal source records are one input, which its producer has sent more than once."""
+    baseline: Baseline | None = None
+    """The results of runs without trouble, which other runs must match."""
+    is_learned: bool = False
+    """Whether the baseline alone says what a record needs, instead of sinks or a commit."""
 
     def requiring(self, sinks: tuple[str, ...]) -> "Promise":
         """Return the promise with these `required_sinks`."""
@@ -48,16 +53,36 @@ class Promise(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def parts(self) -> "list[Promise]":
         """One promise for each required sink; without any, the promise itself. Judge them all."""
         alternatives = tuple(name for name in self.sinks if name not in self.required_sinks)
-        return [
-            msgspec.structs.replace(
-                self,
-                sink=name,
-                other_sinks=alternatives,
-                required_sinks=(),
-                parallel_sinks=tuple(other for other in self.required_sinks if other != name),
+        parts = []
+        for name in self.required_sinks:
+            parallel = tuple(other for other in self.required_sinks if other != name)
+            baseline = self.baseline
+            if baseline is not None:  # The first part also has the outputs that are in no other.
+                others = [output.name for output in baseline.outputs if output.name not in parallel]
+                baseline = baseline.only([name] if parts else others)
+            parts.append(
+                msgspec.structs.replace(
+                    self,
+                    sink=name,
+                    other_sinks=alternatives,
+                    required_sinks=(),
+                    parallel_sinks=parallel,
+                    baseline=baseline,
+                )
             )
-            for name in self.required_sinks
-        ] or [self]
+        return parts or [self]
+
+    @property
+    def forbids_early_commits(self) -> bool:
+        """Whether an input may be committed only after it has an output."""
+        is_shown = self.baseline is not None and self.baseline.commits_after_output
+        return self.offsets and (is_shown or not self.is_learned)
+
+    @property
+    def forbids_late_commits(self) -> bool:
+        """Whether an input must be committed once it has its outputs."""
+        is_shown = self.baseline is not None and self.baseline.commits_promptly
+        return self.offsets and (is_shown or not self.is_learned)
 
     @property
     def sources(self) -> tuple[str, ...]:

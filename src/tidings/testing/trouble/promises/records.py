@@ -7,6 +7,7 @@ from collections.abc import Sequence
 import msgspec
 
 from tidings.testing.trouble.history.events import Content, Event, What
+from tidings.testing.trouble.history.outputs import DATABASES, TABLE_PREFIX, route_of
 
 Location = tuple[str, int, int]
 """Topic, partition and offset."""
@@ -50,11 +51,17 @@ class Topics:
         """The topics in which a record may disappear once its key has a newer one."""
         self._listed: dict[str, dict[int, LoggedRecord]] = defaultdict(dict)
         checked: dict[str, int] = {}
+        written: dict[str, None] = {}
         for index, event in enumerate(events):
             if event.what is What.CHECKED:
                 checked[event.topic] = index
             elif event.what in (What.APPEARED, What.DISAPPEARED):
-                self._add_listed(index, event, absent=checked.get(event.topic, -1))
+                listing = DATABASES if event.topic.startswith(TABLE_PREFIX) else event.topic
+                self._add_listed(index, event, absent=checked.get(listing, -1))
+            elif event.what is What.REQUESTED:
+                self._add_request(index, event)
+            elif event.what is What.PRODUCED:
+                written[event.topic] = None
             elif event.what in {What.ENDED, What.ABORTED}:
                 self._ends[event.transaction].append(index)
             elif event.what is What.COMPACTED:
@@ -62,6 +69,22 @@ class Topics:
             elif event.what is What.WITHDRAWN:
                 key = event.topic, event.partition, event.producer
                 self._withdrawn[key].append((event.first, event.last))
+        self.names = [*written, *self._listed]
+        """The topics, listings, tables and routes of requests that have records."""
+
+    def _add_request(self, index: int, event: Event) -> None:
+        route = route_of(event)
+        records = self._listed[route]
+        records[len(records)] = LoggedRecord(
+            topic=route,
+            partition=0,
+            offset=len(records),
+            content=event.records[0],
+            event=index,
+            visible=index,
+            absent=index - 1,
+            is_listed=True,
+        )
 
     def _add_listed(self, index: int, event: Event, absent: int) -> None:
         records = self._listed[event.topic]

@@ -20,6 +20,8 @@ class Breach(Enum):
     """An input has no output, and the group has moved past it."""
     UNPROCESSED = "unprocessed"
     """An input has no output, but a restarted application would receive it again."""
+    DIFFERENT = "different"
+    """A row or record has other values than without trouble, or exists only with trouble."""
     REPEATED = "repeated"
     """An input has several outputs, although exactly one was promised."""
     DISORDERED = "out of order"
@@ -59,6 +61,12 @@ class Verdict(msgspec.Struct, kw_only=True):
     """What could not be judged, and why."""
     remarks: list[str] = []
     """Circumstances that may explain the violations."""
+    warnings: dict[str, str] = {}
+    """Differences from the baseline that break no promise, by subject."""
+    difference_count: int = 0
+    """The number of violations that only the comparison with a baseline has found."""
+    may_catch_up: bool = True
+    """Whether an output may still follow after the commit of its input."""
 
     @property
     def is_kept(self) -> bool:
@@ -70,16 +78,18 @@ class Verdict(msgspec.Struct, kw_only=True):
         """Whether any input is lost or unprocessed."""
         return bool(self.counts.keys() & {Breach.LOST, Breach.UNPROCESSED})
 
-    def add(self, violation: Violation) -> None:
+    def add(self, violation: Violation, *, is_difference: bool = False) -> None:
         """Add a violation."""
         count = self.counts.get(violation.kind, 0) + 1
         self.counts[violation.kind] = count
+        self.difference_count += is_difference
         if count <= VIOLATIONS_MAX:
             self.violations.append(violation)
 
     def note_timeout(self, timeout_s: float, option: str) -> None:
         """Remark that the judge gave up waiting, if more time could have changed the verdict."""
-        if self.has_missing_outputs or Breach.LATE in self.counts:
+        is_pending = self.counts.keys() & {Breach.UNPROCESSED, Breach.LATE}
+        if is_pending or (self.may_catch_up and Breach.LOST in self.counts):
             self.remarks.append(
                 f"The judge gave up waiting after {timeout_s:g} s without progress. If the "
                 f"application needs longer, use {option}."
