@@ -1,17 +1,17 @@
 """`tidings trouble`: runs a command repeatedly, with different broker trouble each time."""
 
 import os
-import signal
 import sys
 import tempfile
-from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 import click
 
 from tidings.cli.applications.command_options import TopicCounts, topic_option, variable_option
+from tidings.cli.applications.launcher import system_options
+from tidings.cli.applications.search_launcher import TakesBrokerSettings, launched_search
 from tidings.cli.applications.trouble.fault_options import FaultOptions, fault_options, repeatable
 from tidings.cli.applications.trouble.input_files import InputOptions, input_options
 from tidings.cli.applications.trouble.session import Session
@@ -23,7 +23,6 @@ from tidings.cli.settings.values import FilePath, ParsedValue
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.system import extras
 from tidings.system.process import STOP_TIMEOUT_S
-from tidings.testing import broker
 from tidings.testing.environment import BROKER_VARIABLES, REGISTRY_VARIABLES
 from tidings.testing.trouble.injection.input_writer import Input
 from tidings.testing.trouble.injection.plan import Plan, read_plan
@@ -36,8 +35,6 @@ from tidings.testing.trouble.supervision.application import (
 )
 from tidings.testing.trouble.supervision.commands import CommandRunner, Task
 
-_EXIT_SIGNALS = [getattr(signal, name) for name in ("SIGTERM", "SIGHUP") if hasattr(signal, name)]
-
 _ARGUMENTS = "tidings.trouble.arguments"
 
 _NOT_REPLAYED = ("--runs", "--seed", "--jobs", "--junit")
@@ -46,7 +43,7 @@ _NOT_REPLAYED = ("--runs", "--seed", "--jobs", "--junit")
 JOBS_MAX = 64
 
 
-class _Replayable(click.Command):
+class _Replayable(TakesBrokerSettings):
     """A command that saves its raw arguments, so that it can print a replay command line."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
@@ -157,6 +154,7 @@ class _Replayable(click.Command):
     help="Partition count of new topics. Default: 1, but seeds vary it for the input.",
 )
 @variable_option
+@system_options
 @click.option(
     "--port", type=click.IntRange(0, 65535), default=0, help="Broker port; 0 picks a free one."
 )
@@ -165,7 +163,7 @@ class _Replayable(click.Command):
     type=FilePath(file_okay=False),
     help="Directory for each run's log and the HTML report. Default: a new temporary directory.",
 )
-@click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
+@click.argument("command", nargs=-1, type=click.UNPROCESSED)
 def trouble(
     *,
     runs: int,
@@ -181,6 +179,9 @@ def trouble(
 
     Options go before the command: tidings trouble --runs 20 -- npm test
 
+    The settings of `tidings serve` apply too, except those of stored data. With --compose or
+    --procfile, COMMAND is optional.
+
     Each run gets a new, empty broker, whose address is in KAFKA_BOOTSTRAP_SERVERS,
     SPRING_KAFKA_BOOTSTRAP_SERVERS, KAFKA_BROKERS and other variables. SCHEMA_REGISTRY_URL has its
     schema registry, TROUBLE_RUN the run's number, and TROUBLE_FOLDER a new folder for its state.
@@ -195,14 +196,11 @@ def trouble(
         raise click.UsageError("--jobs and --instances need free ports: omit --port.")
     try:
         task = task_of(**options)
-        replayed = _replay_options(
-            click.get_current_context().meta[_ARGUMENTS][: -len(task.application.command)]
-        )
-        with _signals_as_ctrl_c(), ExitStack() as stack:
-            brokers = [
-                stack.enter_context(broker(port=port, partitions=options["partitions"] or 1))
-                for _ in range(1 if plan else jobs)
-            ]
+        arguments = click.get_current_context().meta[_ARGUMENTS]
+        replayed = _replay_options(arguments[: len(arguments) - len(task.application.command)])
+        with launched_search(
+            task, broker_count=1 if plan else jobs, port=port, partitions=options["partitions"]
+        ) as (task, brokers):
             session = Session(CommandRunner(task, *brokers), replayed, junit, shrinks=not no_shrink)
             status = session.replay(plan) if plan else session.explore(runs, keep_going=keep_going)
         sys.exit(status)
@@ -360,16 +358,3 @@ def _replay_options(arguments: Sequence[str]) -> list[str]:
         elif argument.partition("=")[0] not in (*_NOT_REPLAYED, "--keep-going", "--"):
             options.append(argument)
     return options
-
-
-@contextmanager
-def _signals_as_ctrl_c() -> Iterator[None]:
-    """Treat SIGTERM and SIGHUP like Ctrl-C, so that the command is stopped too."""
-    defaults = [number for number in _EXIT_SIGNALS if signal.getsignal(number) is signal.SIG_DFL]
-    for number in defaults:
-        signal.signal(number, signal.default_int_handler)
-    try:
-        yield
-    finally:
-        for number in defaults:
-            signal.signal(number, signal.SIG_DFL)

@@ -4,7 +4,7 @@ import tempfile
 import threading
 from collections.abc import Generator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial, reduce
 from itertools import count
 from math import inf
@@ -15,6 +15,7 @@ from typing import NamedTuple
 from tidings.data.schemas.topic_records import TOPIC as SCHEMAS_TOPIC
 from tidings.embedded import NewRecord
 from tidings.errors import InvalidRequest
+from tidings.testing.environment import RESET_VARIABLE
 from tidings.testing.judging import record_promise
 from tidings.testing.real_broker import RunningBroker
 from tidings.testing.trouble.history import What
@@ -31,7 +32,6 @@ from tidings.testing.trouble.kinds.inputs import (
 from tidings.testing.trouble.kinds.produce import FailedDelivery
 from tidings.testing.trouble.kinds.restarts import KilledApplication
 from tidings.testing.trouble.promises import Promise
-from tidings.testing.trouble.relays.addresses import HOST
 from tidings.testing.trouble.runs.idle_detection import COMMIT_TIMEOUT_S
 from tidings.testing.trouble.runs.moment_classes import ObservedClass, foreseen_write
 from tidings.testing.trouble.runs.search import Run
@@ -147,8 +147,18 @@ class CommandRunner:
             application.instance_count, has_input_command=bool(application.input_command)
         )
         broker.reset()
+        log = task.folder / f"run-{number}-dependencies.log"
+        with application.stack.running(broker.thread, log) if application.stack else nullcontext():
+            return self._supervise(broker, plan, number, cancelled)
+
+    def _supervise(
+        self, broker: RunningBroker, plan: Plan, number: int, cancelled: threading.Event | None
+    ) -> Run[Result]:
+        task, application = self.task, self.task.application
         folder = tempfile.mkdtemp(prefix=f"run-{number}-", dir=task.folder.absolute())
         environment = {RUN_VARIABLE: str(number), FOLDER_VARIABLE: folder}
+        environment |= application.environment
+        environment[RESET_VARIABLE] = broker.thread.reset_url()
         if task.registry_variables:
             environment |= dict.fromkeys(task.registry_variables, broker.schema_registry_url)
         application = application._replace(environment=environment)
@@ -173,7 +183,7 @@ class CommandRunner:
             application,
             broker.thread,
             [task.promise] if task.promise else [],
-            host=HOST,
+            host=broker.thread.host,
             idle_option="--idle-timeout",
             watches_start=self._is_first_run and not self.starts_at_end,
             learns_sinks=task.learns_sinks,
