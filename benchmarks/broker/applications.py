@@ -57,14 +57,19 @@ def produce_with_java(address: str, topic: str, count: int) -> float:
     return float(run_java("DefaultProducer", address, topic, str(count)).splitlines()[-1])
 
 
-def run_java(program: str, *arguments: str) -> str:
-    """Run a Java program from this folder with the Kafka client jars, and return its output."""
+def java_command(program: str, *arguments: str) -> list[str]:
+    """Return the command for a Java program from this folder, with the Kafka client jars."""
     if clients.CA_VARIABLE in os.environ:
         raise dependencies.Missing("the Java clients of this benchmark do not use TLS")
     jars = dependencies.kafka_jars()
     classes = dependencies.java_classes(Path(__file__).with_name(f"{program}.java"), jars)
     command = dependencies.java("-cp", f"{classes}{os.pathsep}{jars}/*", is_measured=True)
-    command += [program, *arguments]
+    return [*command, program, *arguments]
+
+
+def run_java(program: str, *arguments: str) -> str:
+    """Run a Java program from this folder, and return its output."""
+    command = java_command(program, *arguments)
     result = subprocess.run(
         command, capture_output=True, text=True, timeout=WAIT_TIMEOUT_S, check=False
     )

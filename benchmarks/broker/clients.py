@@ -12,7 +12,7 @@ from multiprocessing.synchronize import Barrier
 from threading import Thread
 from typing import Any
 
-from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 from confluent_kafka.admin import (
     AclBinding,
     AclOperation,
@@ -99,9 +99,22 @@ def warm_up_partitions(address: str, topic: str, partitions: int) -> None:
     """Produce one record to each partition, since new Kafka partitions take a moment to start."""
     producer = new_producer(address)
     for partition in range(partitions):
-        producer.produce(topic, b"first", partition=partition)
+        producer.produce(topic, b"first", b"first", partition=partition)
     if producer.flush(WAIT_TIMEOUT_S):
         raise MeasurementError(f"not every partition of {topic} acknowledged a record")
+
+
+def await_partitions(address: str, topic: str, partitions: int) -> None:
+    """Wait until a broker that has just started serves all partitions of a topic."""
+    deadline = time.perf_counter() + WAIT_TIMEOUT_S
+    with assigned_consumer(address, topic, 0, FIRST_OFFSET) as consumer:
+        while time.perf_counter() < deadline:
+            with contextlib.suppress(KafkaException):
+                for number in range(partitions):
+                    consumer.get_watermark_offsets(TopicPartition(topic, number), WAIT_TIMEOUT_S)
+                return
+            time.sleep(0.1)
+    raise MeasurementError(f"the partitions of {topic} did not become available")
 
 
 def produce(

@@ -1,8 +1,9 @@
 """Benchmarks Tidings against other brokers: `.venv/bin/python benchmarks/broker --quick`.
 
-Each scenario runs on each broker in turn, for several rounds, and the table shows the medians. All
-brokers stay up with their default settings, and are idle while another is measured. The first
-run needs Java, Maven and Go, and caches its downloads; see `tests/support/servers/dependencies.py`.
+Each scenario runs on each broker in turn, for several rounds, and the table shows the median and
+the worst round. `--grid` measures tuned clients instead. All brokers stay up with their default
+settings, and are idle while another is measured. The first run needs Java, Maven and Go, and caches
+its downloads; see `tests/support/servers/dependencies.py`.
 """
 
 import argparse
@@ -12,15 +13,19 @@ import subprocess
 import sys
 import sysconfig
 from collections.abc import Iterator, Sequence
+from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import grid
+import grid_clients
 import instructions
 import lifetime
 import old_versions
 import processes
 from clients import MeasurementError
 from confluent_kafka import KafkaException
+from grid_run import GridBroker
 from measures import LIMITS, QUICK, SCENARIOS, Figures, Load, RunningBroker, warm_up
 from servers import OPTIONAL_PEERS, PEERS, SECURED, TIDINGS, Peer, at_commit
 from table import Table, format_figure
@@ -58,6 +63,8 @@ class Benchmark:
         self._rounds: int = options.rounds
         self._folder: Path | None = options.folder
         self._markdown: Path | None = options.markdown
+        self._grid: Sequence[grid.Row] = options.grid or ()
+        self._grid_clients: Sequence[str] = options.clients
         # The generator's upper bound is measured only without TLS.
         self._limits = {} if options.secured else LIMITS
 
@@ -95,6 +102,30 @@ class Benchmark:
             for peer_name, broker in running.items():
                 self._add(peer_name, memory_figures(broker.process_id))
 
+    def measure_grid(self) -> None:
+        """Run rows of the grid. Of the two Kafkas, only a row's reference takes part."""
+        scale = self._load.small / Load().small
+        with contextlib.ExitStack() as stack:
+            libraries: dict[str, grid_clients.Client] = {
+                name: stack.enter_context(grid_clients.java())
+                if name == "java"
+                else grid_clients.Librdkafka()
+                for name in self._grid_clients
+            }
+            running: dict[str, GridBroker] = {}
+            for peer in self._peers:
+                if any(_takes_part(peer, row) for row in self._grid):
+                    with self._recording_failure(peer.name, "start"):
+                        folder = Path(stack.enter_context(TemporaryDirectory(dir=self._folder)))
+                        broker = running[peer.name] = GridBroker(peer, folder, scale)
+                        stack.callback(broker.close)
+                        broker.warm_up(libraries.values())
+            for row, (name, library) in product(self._grid, libraries.items()):
+                for peer in self._peers_by_round(row.name):
+                    if peer.name in running and _takes_part(peer, row):
+                        with self._recording_failure(peer.name, row.name):
+                            self._add(peer.name, running[peer.name].measure(row, name, library))
+
     def _run(self, name: str, running: dict[str, RunningBroker]) -> None:
         for peer in self._peers_by_round(name):
             if peer.name in running:
@@ -126,7 +157,11 @@ class Benchmark:
         conditions = (
             f"{self._rounds} rounds, {self._load}, load average {load_range}. {_describe_python()}."
         )
-        return f"{conditions}\n\n{self.table.markdown()}"
+        page = f"{conditions} Medians, with the worst round in brackets.\n\n{self.table.markdown()}"
+        if self._grid:
+            summary = grid.summary(self.table, TIDINGS, self._grid, self._grid_clients)
+            page += f"\nThousands of records per second:\n\n{summary}"
+        return page
 
     @contextlib.contextmanager
     def _recording_failure(self, column: str, scenario: str) -> Iterator[None]:
@@ -135,6 +170,10 @@ class Benchmark:
         except FAILURES as error:
             print(f"{column}, {scenario}: {error}", flush=True)
             self.table.add_failure(column, scenario, str(error))
+
+
+def _takes_part(peer: Peer, row: grid.Row) -> bool:
+    return peer.name == row.reference or peer.name not in (grid.KAFKA, grid.KAFKA_WITH_FLUSH)
 
 
 def _describe_python() -> str:
@@ -168,7 +207,7 @@ def _measure(peers: Sequence[Peer], options: argparse.Namespace) -> None:
     benchmark = Benchmark(peers, QUICK if options.quick else Load(), options)
     if INSTRUCTIONS in options.scenarios:
         benchmark.count_instructions()
-    if options.scenarios != [INSTRUCTIONS]:
+    if set(options.scenarios) - {INSTRUCTIONS}:
         # Build the load generator now, so that the build does not count as broker startup time.
         dependencies.load_generator()
     if LIFETIME in options.scenarios:
@@ -176,6 +215,8 @@ def _measure(peers: Sequence[Peer], options: argparse.Namespace) -> None:
     names = [name for name in SCENARIOS if name in options.scenarios]
     if names:
         benchmark.measure_under_load(names)
+    if options.grid:
+        benchmark.measure_grid()
     print(f"\n{benchmark.page()}")
     if options.markdown:
         options.markdown.write_text(benchmark.page())
@@ -195,10 +236,21 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("--quick", action="store_true", help="use a small load, for a trial run")
     parser.add_argument("--rounds", type=int, default=3)
     choices = [*names, *(peer.name for peer in OPTIONAL_PEERS)]
-    parser.add_argument("--peers", nargs="+", choices=choices, default=names)
+    parser.add_argument("--peers", nargs="+", choices=choices)
     parser.add_argument("--commits", nargs="+", default=[], help="also measure these commits")
+    parser.add_argument("--scenarios", nargs="+", choices=[*scenarios, INSTRUCTIONS])
     parser.add_argument(
-        "--scenarios", nargs="+", choices=[*scenarios, INSTRUCTIONS], default=scenarios
+        "--grid",
+        nargs="*",
+        metavar="ROW",
+        help="measure these rows of grid.py, such as 'consume-*', or all",
+    )
+    parser.add_argument(
+        "--clients",
+        nargs="+",
+        choices=grid.CLIENTS,
+        default=grid.CLIENTS,
+        help="the clients of the grid",
     )
     parser.add_argument("--secured", choices=SECURED, help="enable TLS or ACLs")
     parser.add_argument("--folder", type=Path, help="parent folder for the brokers' data")
@@ -210,6 +262,13 @@ def _parse_arguments() -> argparse.Namespace:
         help="fail if a count of instructions exceeds that of a commit by more than this",
     )
     options = parser.parse_args()
+    if options.grid is not None:
+        try:
+            options.grid = grid.select(options.grid)
+        except ValueError as error:
+            parser.error(str(error))
+        names, scenarios = [TIDINGS, grid.KAFKA, grid.KAFKA_WITH_FLUSH], []
+    options.peers, options.scenarios = options.peers or names, options.scenarios or scenarios
     if options.growth_max is not None and not (
         options.commits and TIDINGS in options.peers and options.scenarios == [INSTRUCTIONS]
     ):

@@ -74,8 +74,11 @@ def at_commit(current: Peer, commit: str) -> Peer:
 PEERS = (
     Peer(TIDINGS, tidings_on),
     Peer("Tidings --memory", lambda _: brokers.tidings()),
-    Peer("Kafka", lambda _: brokers.kafka()),
-    Peer("Kafka, flush", lambda _: brokers.kafka(settings=[FLUSH_EVERY_RECORD])),
+    Peer("Kafka", lambda folder: brokers.kafka(data_folder=folder)),
+    Peer(
+        "Kafka, flush",
+        lambda folder: brokers.kafka(settings=[FLUSH_EVERY_RECORD], data_folder=folder),
+    ),
     Peer("kfake", lambda _: brokers.kfake()),
     Peer("kfake -sync", lambda folder: brokers.kfake(str(folder))),
     Peer("Tansu", lambda _: brokers.tansu()),
@@ -111,7 +114,7 @@ def with_tls(folder: Path) -> Sequence[Peer]:
             yield brokers.Broker(f"{HOST}:{port}", broker.process, broker.started_s)
 
     @contextmanager
-    def kafka(*settings: str) -> Iterator[brokers.Broker]:
+    def kafka(data: Path, *settings: str) -> Iterator[brokers.Broker]:
         port = brokers.free_port()
         protocols = "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT"
         lines = [
@@ -120,13 +123,15 @@ def with_tls(folder: Path) -> Sequence[Peer]:
             f"ssl.keystore.location={keystore}",
             *settings,
         ]
-        with brokers.kafka(settings=lines, more_listeners=[f"SSL://{HOST}:{port}"]) as broker:
+        with brokers.kafka(
+            settings=lines, more_listeners=[f"SSL://{HOST}:{port}"], data_folder=data
+        ) as broker:
             yield brokers.Broker(f"{HOST}:{port}", broker.process, broker.started_s)
 
     return (
         Peer(TIDINGS, tidings),
-        Peer("Kafka", lambda _: kafka()),
-        Peer("Kafka, flush", lambda _: kafka(FLUSH_EVERY_RECORD)),
+        Peer("Kafka", kafka),
+        Peer("Kafka, flush", lambda data: kafka(data, FLUSH_EVERY_RECORD)),
         Peer("kfake", lambda _: brokers.kfake(certificate=keystore)),
         Peer("kfake -sync", lambda data: brokers.kfake(str(data), certificate=keystore)),
     )
@@ -151,11 +156,16 @@ def with_acls(_folder: Path) -> Sequence[Peer]:
     ]
     return (
         Peer(TIDINGS, lambda data: with_created_acls(tidings_on(data, tidings_option))),
-        Peer("Kafka", lambda _: with_created_acls(brokers.kafka(settings=kafka_settings))),
+        Peer(
+            "Kafka",
+            lambda data: with_created_acls(
+                brokers.kafka(settings=kafka_settings, data_folder=data)
+            ),
+        ),
         Peer(
             "Kafka, flush",
-            lambda _: with_created_acls(
-                brokers.kafka(settings=[*kafka_settings, FLUSH_EVERY_RECORD])
+            lambda data: with_created_acls(
+                brokers.kafka(settings=[*kafka_settings, FLUSH_EVERY_RECORD], data_folder=data)
             ),
         ),
     )

@@ -1,4 +1,4 @@
-"""Collects the results of all rounds, and renders medians and ratios as Markdown."""
+"""Collects the results of all rounds, and renders medians, worst rounds and ratios as Markdown."""
 
 from collections.abc import Sequence
 from statistics import median
@@ -32,7 +32,8 @@ class Table:
 
     def median(self, name: str, column: str) -> float | None:
         """Return the median of a metric over all rounds, or None if it was not measured."""
-        return self.medians(column).get(name)
+        figures = self._figures.get(name, {}).get(column)
+        return median(figures) if figures else None
 
     def medians(self, column: str) -> dict[str, float]:
         """Return the median of each metric in a column."""
@@ -60,35 +61,40 @@ class Table:
         """Whether the table has any results."""
         return bool(self._figures or self._failures)
 
+    def cell(self, name: str, column: str) -> str:
+        """Render the median of a metric. After several rounds, the worst follows in brackets."""
+        figures = self._figures.get(name, {}).get(column)
+        if not figures:
+            return "-"
+        text = format_figure(median(figures))
+        worst = min(figures) if name.endswith("/s") else max(figures)
+        return f"{text} [{format_figure(worst)}]" if len(figures) > 1 else text
+
     def markdown(self) -> str:
         """Render the table. The ratio to the reference follows each value in parentheses."""
         lines = [
             f"| | {' | '.join(self._columns)} |",
             f"|---|{'---|' * len(self._columns)}",
-            *(self._line(name, by_column) for name, by_column in self._figures.items()),
+            *map(self._line, self._figures),
         ]
         if self._failures:
             lines += ["", "Failures:", "", *(f"- {failure}" for failure in self._failures)]
         return "\n".join(lines) + "\n"
 
-    def _line(self, name: str, values_by_column: dict[str, list[float]]) -> str:
-        reference = values_by_column.get(self._reference)
-        divisor = median(reference) if reference else None
-        cells = [
-            _cell(values_by_column.get(column), None if column == self._reference else divisor)
-            for column in self._columns
-        ]
+    def _line(self, name: str) -> str:
+        divisor = self.median(name, self._reference)
+        cells = []
+        for column in self._columns:
+            text, value = self.cell(name, column), self.median(name, column)
+            has_ratio = column != self._reference
+            cells.append(
+                f"{text} ({value / divisor:.2g}x)"
+                if has_ratio and divisor and value is not None
+                else text
+            )
         return f"| {name} | {' | '.join(cells)} |"
 
 
 def format_figure(value: float) -> str:
     """Format a figure with at least three significant digits."""
     return f"{value:,.0f}" if value >= 100 else f"{value:.3g}"
-
-
-def _cell(figures: list[float] | None, divisor: float | None) -> str:
-    if not figures:
-        return "-"
-    value = median(figures)
-    text = format_figure(value)
-    return f"{text} ({value / divisor:.2g}x)" if divisor else text

@@ -15,14 +15,14 @@ from tests.support.servers.skipping import start_or_skip
 WAIT_TIMEOUT_S = 300
 
 
-def test_table_shows_medians_and_ratios_to_reference_column() -> None:
+def test_table_shows_medians_worst_rounds_and_ratios_to_reference_column() -> None:
     table = Table(["a", "floor"], "floor")
     for figure in (1.0, 30.0, 3.0):
         table.add("a", {"latency": figure})
     table.add("floor", {"latency": 1.5})
     table.add("a", {"only here": 2.0})
     assert table.markdown().splitlines()[2:] == [
-        "| latency | 3 (2x) | 1.5 |",
+        "| latency | 3 [30] (2x) | 1.5 |",
         "| only here | 2 | - |",
     ]
     assert table.median("latency", "a") == 3
