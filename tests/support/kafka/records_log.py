@@ -13,6 +13,7 @@ from tidings.core.isolation import AbortedTransaction
 from tidings.core.partition import Partition
 from tidings.core.results import Placed, Result
 from tidings.core.shared_documents import SharedDocuments
+from tidings.core.transactions import Transactions
 from tidings.engine.log import NewBatch
 from tidings.engine.read.background_reads import BackgroundReads
 from tidings.engine.read.reader import RecordBatch
@@ -38,6 +39,7 @@ class RecordsState(dict):
 
     def __init__(self) -> None:
         self.shared = SharedDocuments()
+        self.transactions = Transactions(new_producer_id=lambda: 0)
         self.topics: dict[str, Topic] = {}
         self.topic_ids: dict[bytes, str] = {}
         self.batches: dict[TopicPartition, list[RecordBatch]] = {}
@@ -83,7 +85,6 @@ class RecordsLog(ConfiguredLog):
         self.watchers = Watchers()
         self.background_reads = BackgroundReads(None, self.watchers.stir, 0)
         self.inline_bytes_max = 64 * 1024
-        self.upload_keys: frozenset[object] = frozenset()
         self.appended: list[Sequence[NewBatch]] = []
         # The error that reads and appends raise, if any.
         self.error: TidingsError | None = None
