@@ -252,6 +252,10 @@ IMAGE ?= tidings
 image: setup  ## Build IMAGE, and test it with Compose and Testcontainers (needs Docker, or root on Debian).
 	$(BIN)/python -m tests.programs.image.run $(IMAGE) $(OPTIONS)
 
+kubernetes: setup  ## Roll out the example manifests under Java clients, on a private Kubernetes node (needs root on Debian).
+	tests/support/servers/install_from_debian
+	$(BIN)/python -m tests.programs.kubernetes.run $(OPTIONS)
+
 EXTRAS := etcd oauth postgres registry s3 # the extras in the image without tables
 
 lock:  ## Update requirements/*.lock (needs uv).
