@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from functools import partial
 
 import asyncpg
@@ -29,20 +29,14 @@ pytestmark = pytest.mark.real
 Pair = tuple[databases.Server, databases.Server]
 
 
-@contextmanager
-def replicated() -> Iterator[Pair]:
-    """Run a primary and a caught-up replica."""
+@pytest.fixture
+def pair() -> Iterator[Pair]:
+    """A primary and a caught-up replica."""
     with (
         start_or_skip(databases.postgres) as primary,
         start_or_skip(lambda: databases.postgres_replica(primary)) as replica,
     ):
         yield primary, replica
-
-
-@pytest.fixture
-def pair() -> Iterator[Pair]:
-    with replicated() as servers:
-        yield servers
 
 
 def host_list(servers: Pair) -> str:
@@ -152,7 +146,9 @@ def test_lost_synchronous_replica_bounds_connections_and_hides_unreplicated_writ
             assert await with_retries(lambda: clients[1].blobs.get("0 0")) is None
 
             replica.start()
-            assert await append_with_retries(clients[0].order, 1) in (Appended(), Occupied(b"1"))
+            # An append that waited for the row does not learn what filled the slot.
+            outcome = await append_with_retries(clients[0].order, 1)
+            assert outcome in (Appended(), Occupied(b"1"), Occupied())
             assert await read(clients[1].order) == [b"0", b"1"]
 
     run_real(main())

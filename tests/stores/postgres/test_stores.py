@@ -415,7 +415,31 @@ def test_prepared_statement_survives_pgbouncer_backend_switch(
 # Opening ------------------------------------------------------------------------------------------
 
 
-def test_concurrent_opens_create_the_tables_once() -> None:
+@pytest.fixture
+def empty_server(restartable_server: databases.Server) -> Iterator[databases.Server]:
+    """A server without tables, whose settings a test may change."""
+    drop = "DROP SCHEMA IF EXISTS tidings CASCADE"
+    run_real(execute(restartable_server, drop))
+    yield restartable_server
+    run_real(execute(restartable_server, drop, "ALTER SYSTEM RESET ALL"))
+    run_real(configure(restartable_server))
+
+
+async def execute(server: databases.Server, *statements: str) -> None:
+    for statement in statements:
+        await fetch_column(server, statement)
+
+
+async def configure(server: databases.Server, *settings: str) -> None:
+    """Apply settings of the form NAME=VALUE, and wait until new connections get them."""
+    await execute(server, *(f"ALTER SYSTEM SET {setting}" for setting in settings))
+    loaded_at = await fetch_column(server, "SELECT pg_conf_load_time()")
+    await execute(server, "SELECT pg_reload_conf()")
+    while await fetch_column(server, "SELECT pg_conf_load_time()") == loaded_at:
+        pass
+
+
+def test_concurrent_opens_create_the_tables_once(empty_server: databases.Server) -> None:
     async def main(address: str) -> None:
         url = databases.postgres_url(address)
 
@@ -427,11 +451,10 @@ def test_concurrent_opens_create_the_tables_once() -> None:
             for number in range(8):
                 tasks.create_task(open_once(number))
 
-    with start_or_skip(databases.postgres) as server:
-        run_real(main(server.address))
+    run_real(main(empty_server.address))
 
 
-def test_newer_schema_version_is_refused() -> None:
+def test_newer_schema_version_is_refused(empty_server: databases.Server) -> None:
     async def main(server: databases.Server) -> None:
         async with postgres_stores(server.address, 1):
             pass
@@ -441,8 +464,7 @@ def test_newer_schema_version_is_refused() -> None:
             async with postgres_stores(server.address, 1):
                 pass
 
-    with start_or_skip(databases.postgres) as server:
-        run_real(main(server))
+    run_real(main(empty_server))
 
 
 @pytest.mark.parametrize(
@@ -454,7 +476,7 @@ def test_newer_schema_version_is_refused() -> None:
         "default_transaction_isolation=serializable",
     ],
 )
-def test_unsafe_server_settings_are_rejected(setting: str) -> None:
+def test_unsafe_server_settings_are_rejected(setting: str, empty_server: databases.Server) -> None:
     async def main(address: str) -> None:
         # The server is also rejected as one of several hosts.
         for hosts in (address, f"127.0.0.1:1,{address}"):
@@ -462,23 +484,25 @@ def test_unsafe_server_settings_are_rejected(setting: str) -> None:
                 async with postgres_stores(hosts, 1):
                     pass
 
-    with start_or_skip(lambda: databases.postgres(setting)) as server:
-        run_real(main(server.address))
+    run_real(configure(empty_server, setting))
+    run_real(main(empty_server.address))
 
 
-def test_trust_storage_option_allows_fsync_off() -> None:
+def test_trust_storage_option_allows_fsync_off(empty_server: databases.Server) -> None:
     async def main(address: str) -> None:
         url = f"{databases.postgres_url(address)}&trust_storage=true"
         async with open_postgres(url, Random(1)) as stores:
             assert await stores.order.append(Slot(0), b"a") == Appended()
             await stores.blobs.put("x", b"data")
 
-    with start_or_skip(lambda: databases.postgres("fsync=off", "full_page_writes=off")) as server:
-        run_real(main(server.address))
+    run_real(configure(empty_server, "fsync=off", "full_page_writes=off"))
+    run_real(main(empty_server.address))
 
 
 @pytest.mark.parametrize("setting", ["synchronous_commit", "fsync"])
-def test_writes_are_refused_after_settings_become_unsafe(setting: str) -> None:
+def test_writes_are_refused_after_settings_become_unsafe(
+    setting: str, empty_server: databases.Server
+) -> None:
     async def main(server: databases.Server) -> None:
         async with postgres_stores(server.address, 1) as (stores,):
             assert await stores.order.append(Slot(0), b"a") == Appended()
@@ -515,8 +539,7 @@ def test_writes_are_refused_after_settings_become_unsafe(setting: str) -> None:
             await fetch_column(server, "SELECT pg_reload_conf()")
             assert await append_with_retries(stores.order, end) == Appended()
 
-    with start_or_skip(databases.postgres) as server:
-        run_real(main(server))
+    run_real(main(empty_server))
 
 
 @pytest.mark.parametrize(

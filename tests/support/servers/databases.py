@@ -297,8 +297,10 @@ def _initdb(programs: Path, data: Path, user: str | None) -> None:
 
 
 @contextlib.contextmanager
-def pgbouncer(address: str, *, size: int = 2) -> Iterator[Server]:
-    """Run PgBouncer in transaction mode, with `size` connections to a PostgreSQL server.
+def pgbouncer(
+    address: str, *, size: int = 2, mode: str = "transaction", role: str = "tidings"
+) -> Iterator[Server]:
+    """Run PgBouncer, with `size` connections to each database of a PostgreSQL server.
 
     Raises:
         Missing: It is not installed.
@@ -312,13 +314,13 @@ def pgbouncer(address: str, *, size: int = 2) -> Iterator[Server]:
         settings.write_text(
             f"""
 [databases]
-postgres = host={host} port={server_port} user=tidings
+* = host={host} port={server_port} user={role}
 [pgbouncer]
 listen_addr = 127.0.0.1
 listen_port = {port}
 unix_socket_dir =
 auth_type = any
-pool_mode = transaction
+pool_mode = {mode}
 default_pool_size = {size}
 """
         )
@@ -330,6 +332,10 @@ default_pool_size = {size}
 
 
 # etcd ---------------------------------------------------------------------------------------------
+
+
+QUICK_ELECTIONS = ("--heartbeat-interval=30", "--election-timeout=300")
+"""Options for tests that wait for many elections. The default timeout is one second."""
 
 
 @contextlib.contextmanager

@@ -11,6 +11,7 @@ from tidings.errors import Corrupt, Unavailable
 from tidings.ports import SearchableBlobStore
 from tidings.stores.postgres.connections import Connections
 from tidings.stores.postgres.schema import IS_SAFE, UNSAFE
+from tidings.stores.postgres.session import MARKED
 
 T = TypeVar("T")
 
@@ -20,7 +21,7 @@ RANGE_BYTES_MAX = 2**30
 _PUT = f"""
 WITH stored AS (
   INSERT INTO tidings.blob SELECT $1::text, $2::text, $3::bytea, $4::bigint
-  WHERE {IS_SAFE.format(trusted="$5::boolean")}
+  WHERE {MARKED} AND {IS_SAFE.format(trusted="$5::boolean")}
   ON CONFLICT DO NOTHING
 )
 SELECT {IS_SAFE.format(trusted="$5::boolean")}
@@ -30,7 +31,7 @@ _GET_RANGE = """
 SELECT substring(data FROM $3 FOR $4) FROM tidings.blob WHERE journal = $1 AND name = $2
 """
 _HAS_ANY = "SELECT EXISTS (SELECT FROM tidings.blob WHERE journal = $1)"
-_DELETE = "DELETE FROM tidings.blob WHERE journal = $1 AND name = $2"
+_DELETE = f"DELETE FROM tidings.blob WHERE {MARKED} AND journal = $1 AND name = $2"  # noqa: S608
 
 
 class PostgresBlobStore:

@@ -10,6 +10,7 @@ from tidings.errors import InvalidRequest, Unavailable
 from tidings.stores.postgres.address import PostgresAddress
 from tidings.stores.postgres.blobs import PostgresBlobStore
 from tidings.stores.postgres.connections import Connections
+from tidings.stores.postgres.limits import LOCK_SHARE
 from tidings.stores.postgres.order import PostgresOrderStore
 from tidings.stores.postgres.schema import migrate
 from tidings.stores.postgres.servers import (
@@ -34,6 +35,8 @@ BLOB_TIMEOUT_S = 15.0
 
 OPENING_TIMEOUT_S = 60.0
 """The timeout for migrations, including those of another starting broker."""
+
+_OPENING_LOCK_TIMEOUT = f"SET LOCAL lock_timeout = '{OPENING_TIMEOUT_S * LOCK_SHARE}s'"
 
 POOLER_PROBES = 10
 """How many times to check whether a proxy switches the server process of a connection."""
@@ -106,10 +109,13 @@ async def _prepare(servers: Servers, journal: str) -> bool:
     connection = opened.connection
     try:
         async with asyncio.timeout(OPENING_TIMEOUT_S):
-            await connection.execute("BEGIN")
+            # Another broker may hold the lock for a migration, which takes longer than a call.
+            await connection.execute(f"BEGIN; {opened.limits} {_OPENING_LOCK_TIMEOUT}")
             await migrate(connection, journal)
             await connection.execute("COMMIT")
-            return opened.process is None and await _is_pooled(connection, servers)
+            is_pooled = opened.is_proxied and await _is_pooled(connection, servers)
+            servers.keeps_sessions = opened.is_proxied and not is_pooled
+            return is_pooled
     except TimeoutError as error:
         raise Unavailable("PostgreSQL did not respond in time") from error
     except FAILURES as error:

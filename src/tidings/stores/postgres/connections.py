@@ -3,14 +3,15 @@
 A call is sent once. If it times out, or the connection ends first, its outcome is unknown. Idle
 connections are then closed, because another server may have become the primary.
 
-While a synchronous replica is down, commits block, and the server does not notice that a client has
-left. So a write without a response keeps its connection, and counts against `count_max`, until the
-server responds or its process exits. It is never cancelled, because PostgreSQL would then expose a
-commit that no replica has.
+Closing a connection does not end a server process that is waiting. So a call keeps its connection,
+and counts against `count_max`, even after its caller has left. `limits` makes the server respond in
+time to a statement that waits for a lock. That leaves two reasons for a missing response:
 
-A firewall may also drop a connection without telling either end. So a connection that was idle is
-tested before use, and another connection asks the server whether it is working on an overdue write.
-If the write's process is waiting for its client, the connection is lost, and is closed.
+- The connection was lost, perhaps by a firewall that told neither end. It is closed.
+- A commit is slow, or waits for a synchronous replica that is down. It is never cancelled, because
+  PostgreSQL would then expose a commit that no replica has.
+
+The mark of a write (see `session`) tells them apart.
 """
 
 import asyncio
@@ -18,19 +19,14 @@ import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from random import Random
-from typing import Any, TypeAlias, TypeVar
+from typing import TypeAlias, TypeVar
 
 import asyncpg
 
 from tidings.errors import Indeterminate, InvalidRequest, Unavailable
-from tidings.stores.postgres.servers import (
-    FAILURES,
-    Backend,
-    Opened,
-    Servers,
-    error_text,
-    in_transaction,
-)
+from tidings.stores.postgres.limits import IDLE_S, OVERDUE_S
+from tidings.stores.postgres.servers import FAILURES, Servers, error_text
+from tidings.stores.postgres.session import Session
 
 logger = logging.getLogger(__name__)
 
@@ -48,87 +44,11 @@ UNSETTLED_CODES = ("40003",)
 STALE_CLASSES = ("25", "26", "0A", "42")
 """SQLSTATE classes raised by a former primary, or after tables or statements have changed."""
 
-IDLE_S = 10.0
-"""A connection that was idle for longer must respond to a ping before it is used."""
-
-PING_TIMEOUT_S = 1.0
-
-OVERDUE_S = 5.0
-"""A small write is overdue after this long, or after its timeout if that is shorter."""
-
 SLOW_LINK_BYTES_PER_S = 100_000
 """A large write is overdue only once a link of this speed would have carried it."""
 
 CHECK_INTERVAL_S = 2.0
 """How often the server is asked about an overdue write."""
-
-_PROGRESS = """
-SELECT
-  coalesce(bool_or(wait_event = 'SyncRep'), false) AS waits_for_replica,
-  coalesce(bool_or(
-    pid = $1 AND extract(epoch FROM backend_start)::text = $2
-    AND wait_event_type IS DISTINCT FROM 'Client'
-  ), false) AS is_working
-FROM pg_stat_activity WHERE usename = current_user
-"""
-
-
-class Session:
-    """One connection with its prepared statements."""
-
-    def __init__(self, opened: Opened, servers: Servers, name: str) -> None:
-        """Wrap a connection.
-
-        `name` is part of the names of prepared statements and must be unique. Otherwise a pooler
-        could execute another client's statement.
-        """
-        self.connection = opened.connection
-        self.place = opened.place
-        self.process = opened.process
-        self.used_at = 0.0
-        """Loop time at which the last call ended."""
-        self.doubt_count = servers.doubt_count
-        """The value of `Servers.doubt_count` when the last call ended."""
-        self._servers = servers
-        self._name = name
-        self._statements: dict[str, asyncpg.prepared_stmt.PreparedStatement[Any]] = {}
-
-    def close(self) -> None:
-        """Close the connection immediately, whether or not the server can be told."""
-        self.connection.terminate()
-        self._servers.abandon(self.process)
-
-    async def responds(self) -> bool:
-        """Return whether the server responds to a ping. If not, the connection is closed."""
-        try:
-            async with asyncio.timeout(PING_TIMEOUT_S):
-                await self.connection.execute("SELECT")
-        except BaseException as error:
-            self.close()
-            if not isinstance(error, FAILURES):
-                raise
-            return False
-        return True
-
-    async def fetch(self, query: str, *arguments: object) -> list[Any]:
-        """Run one statement in a separate transaction; return its rows."""
-        rows: list[Any]
-        if self._servers.keeps_statements:
-            try:
-                statement = self._statements.get(query)
-                if statement is None:
-                    name = f"{self._name}_{len(self._statements)}"
-                    statement = await self.connection.prepare(query, name=name)
-                    self._statements[query] = statement
-                rows = await statement.fetch(*arguments)
-            except asyncpg.InvalidSQLStatementNameError:
-                # A pooler sent this call to another server process, which does not know the
-                # statement and did nothing. This will keep happening.
-                self._servers.keeps_statements = False
-            else:
-                return rows
-        return await in_transaction(self.connection, query, *arguments)
-
 
 SessionCall: TypeAlias = Callable[[Session], Awaitable[T]]
 
@@ -149,8 +69,8 @@ class Connections:
 
         Args:
             servers: Finds the primary.
-            rng: Generates unique names for prepared statements.
-            tasks: Runs writes, even after their caller is cancelled; `close` ends them.
+            rng: Generates the keys of sessions.
+            tasks: Runs calls, even after their caller is cancelled; `close` ends them.
             count_max: The maximum number of connections; further calls wait for one.
             timeout_s: How long a call may take, including the time to get a connection.
         """
@@ -163,9 +83,12 @@ class Connections:
         self._permits = asyncio.Semaphore(count_max)
         # One connection is reserved for reads, which also notice a new primary.
         self._write_permits = asyncio.Semaphore(max(count_max - 1, 1))
+        # The most recently used connection is last, and is taken first, so that spare ones expire.
         self._idle: list[Session] = []
+        self._expiry: asyncio.TimerHandle | None = None
+        self._reading: list[Session] = []
         self._writing: list[Session] = []
-        # Whether a commit was waiting for a replica at the last check of an overdue write.
+        # Whether a commit seemed to wait for a replica at the last check of an overdue write.
         self._waits_for_replica = False
         self._is_closed = False
 
@@ -181,11 +104,11 @@ class Connections:
             InvalidRequest, Unavailable: See `Servers.connect`.
         """
         opened = await self._servers.connect(self._timeout_s)
-        for writer in self._writing:
-            if writer.place != opened.place:
+        for session in (*self._reading, *self._writing):
+            if session.place != opened.place:
                 # That server is no longer the primary.
-                writer.close()
-        return Session(opened, self._servers, f"tidings_{self._rng.getrandbits(64):016x}")
+                session.close()
+        return Session(opened, self._servers, self._rng.getrandbits(63))
 
     async def read(self, call: SessionCall[T]) -> T:
         """Run a read-only call.
@@ -193,38 +116,30 @@ class Connections:
         Raises:
             Unavailable: The call timed out or was rejected.
         """
-        session: Session | None = None
         try:
-            async with asyncio.timeout(self._timeout_s), self._permits:
-                session = await self._take() or await self.connect()
-                result = await call(session)
+            async with asyncio.timeout(self._timeout_s):
+                return await self._start(await self._acquire(), call, self._reading, 0)
+        except TimeoutError as error:
+            self._close_idle()
+            raise Unavailable("PostgreSQL did not respond in time") from error
         except FAILURES as error:
-            self._keep_or_close(error, session)
             raise _failure(error, Unavailable) from error
-        except BaseException:
-            # The caller was cancelled, and the next call would receive this one's response.
-            if session is not None:
-                session.close()
-            raise
-        self._keep(session)
-        return result
 
     async def write(self, call: SessionCall[T], size_bytes: int = 0) -> T:
         """Run a write, exactly once. `size_bytes` is the size of its arguments, if large.
+
+        Its statement must contain `MARKED`.
 
         Raises:
             Unavailable: The server refused it, or it was never sent.
             Indeterminate: Its outcome is unknown.
         """
-        outcome: asyncio.Future[T] = self._loop.create_future()
         is_sent = False
         try:
             async with asyncio.timeout(self._timeout_s):
-                session = await self._session_for_write()
+                session = await self._acquire_for_write()
                 is_sent = True
-                self._writing.append(session)
-                self._tasks.create_task(self._carry_out(session, call, outcome, size_bytes))
-                return await outcome
+                return await self._start(session, call, self._writing, size_bytes)
         except TimeoutError as error:
             self._close_idle()
             if is_sent:
@@ -249,29 +164,54 @@ class Connections:
         except Indeterminate as error:
             raise Unavailable(str(error)) from error
 
-    async def _session_for_write(self) -> Session:
-        """Return a connection, with the permits that `_carry_out` releases."""
+    async def _acquire(self) -> Session:
+        """Return a connection, with the permit that `_carry_out` releases."""
+        await self._permits.acquire()
+        try:
+            session = self._take() or await self.connect()
+        except BaseException:
+            self._permits.release()
+            raise
+        if self._is_closed:
+            session.close()
+            self._permits.release()
+            raise Unavailable("the connections to PostgreSQL are closed")
+        return session
+
+    async def _acquire_for_write(self) -> Session:
         await self._write_permits.acquire()
         try:
-            await self._permits.acquire()
-            try:
-                return await self._take() or await self.connect()
-            except BaseException:
-                self._permits.release()
-                raise
+            return await self._acquire()
         except BaseException:
             self._write_permits.release()
             raise
 
+    def _start(
+        self, session: Session, call: SessionCall[T], busy: list[Session], size_bytes: int
+    ) -> asyncio.Future[T]:
+        """Start a call, and list its session in `busy` until it ends."""
+        outcome: asyncio.Future[T] = self._loop.create_future()
+        busy.append(session)
+        self._tasks.create_task(self._carry_out(session, call, outcome, busy, size_bytes))
+        return outcome
+
     async def _carry_out(
-        self, session: Session, call: SessionCall[T], outcome: asyncio.Future[T], size_bytes: int
+        self,
+        session: Session,
+        call: SessionCall[T],
+        outcome: asyncio.Future[T],
+        busy: list[Session],
+        size_bytes: int,
     ) -> None:
         """Run a call to completion, even if its caller was cancelled."""
         watching: list[asyncio.Task[None]] = []
-        overdue = self._loop.call_later(
-            min(max(OVERDUE_S, size_bytes / SLOW_LINK_BYTES_PER_S), self._timeout_s),
-            lambda: watching.append(self._tasks.create_task(self._close_if_lost(session))),
-        )
+        if busy is self._reading:
+            overdue = self._loop.call_later(self._timeout_s, session.close)
+        else:
+            overdue = self._loop.call_later(
+                min(max(OVERDUE_S, size_bytes / SLOW_LINK_BYTES_PER_S), self._timeout_s),
+                lambda: watching.append(self._tasks.create_task(self._close_if_lost(session))),
+            )
         try:
             result = await call(session)
         except FAILURES as error:
@@ -291,40 +231,40 @@ class Connections:
             overdue.cancel()
             for task in watching:
                 task.cancel()
-            self._writing.remove(session)
+            busy.remove(session)
             self._permits.release()
-            self._write_permits.release()
+            if busy is self._writing:
+                self._write_permits.release()
 
     async def _close_if_lost(self, session: Session) -> None:
-        """Close the connection of an overdue write, once the server is not working on it."""
+        """Close the connection of an overdue write, once the server has no transaction for it."""
         # The question must not be sent over a connection that was lost at the same time.
         self._close_idle()
         while not self._is_closed:
             with suppress(Unavailable, InvalidRequest):
-                if not await self._is_working(session.process):
+                if not await self.read(lambda other: self._is_open(session.key, other)):
                     logger.warning("replacing a connection to PostgreSQL that was silently lost")
                     session.close()
                     return
             await asyncio.sleep(CHECK_INTERVAL_S)
 
-    async def _is_working(self, process: Backend | None) -> bool:
-        number, started = (0, "") if process is None else (process.number, process.started)
-        (row,) = await self.read(lambda session: session.fetch(_PROGRESS, number, started))
-        self._waits_for_replica = row["waits_for_replica"]
-        # Behind a pooler the process is unknown, so any waiting commit may be this write.
-        return self._waits_for_replica if process is None else bool(row["is_working"])
+    async def _is_open(self, key: int, other: Session) -> bool:
+        is_open, needs_replica = await other.progress_of(key)
+        self._waits_for_replica = is_open and needs_replica
+        if is_open:
+            await other.end_if_stuck(key)
+        return is_open
 
-    async def _take(self) -> Session | None:
+    def _take(self) -> Session | None:
         """Return an idle connection that is probably alive, or None."""
         while self._idle:
             session = self._idle.pop()
-            if session.connection.is_closed():
-                continue
-            idle_s = self._loop.time() - session.used_at
-            is_recent = idle_s <= IDLE_S and session.doubt_count == self._servers.doubt_count
-            if is_recent or await session.responds():
+            # The expiry timer is late if this process was paused.
+            is_recent = self._loop.time() - session.used_at < IDLE_S
+            is_trusted = session.doubt_count == self._servers.doubt_count
+            if is_recent and is_trusted and not session.connection.is_closed():
                 return session
-            self._close_idle()
+            session.close()
         return None
 
     def _keep(self, session: Session) -> None:
@@ -334,11 +274,19 @@ class Connections:
         session.used_at = self._loop.time()
         session.doubt_count = self._servers.doubt_count
         self._idle.append(session)
+        if self._expiry is None:
+            self._close_expired()
 
-    def _keep_or_close(self, error: Exception, session: Session | None) -> None:
+    def _close_expired(self) -> None:
+        """Close connections that have been idle for `IDLE_S`, and set a timer for the next one."""
+        while self._idle and self._loop.time() - self._idle[0].used_at >= IDLE_S:
+            self._idle.pop(0).close()
+        self._expiry = None
+        if self._idle:
+            self._expiry = self._loop.call_at(self._idle[0].used_at + IDLE_S, self._close_expired)
+
+    def _keep_or_close(self, error: Exception, session: Session) -> None:
         """Keep a connection after a statement error; close it after any other error."""
-        if session is None:
-            return
         code = getattr(error, "sqlstate", None) or ""
         if _is_unsettled(error) or code.startswith(STALE_CLASSES):
             session.close()
@@ -353,10 +301,12 @@ class Connections:
             self._idle.pop().close()
 
     def close(self) -> None:
-        """Close all connections, aborting any writes that are waiting for a response."""
+        """Close all connections, aborting any calls that are waiting for a response."""
         self._is_closed = True
         self._close_idle()
-        for session in self._writing:
+        if self._expiry is not None:
+            self._expiry.cancel()
+        for session in (*self._reading, *self._writing):
             session.close()
 
 

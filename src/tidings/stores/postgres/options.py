@@ -86,6 +86,11 @@ class Options:
     trusts_storage: bool
     """Whether written data is safe although the server does not sync."""
 
+    def sets(self, setting: str) -> bool:
+        """Whether the URL has this server setting, by itself or within `options`."""
+        command_line = self.for_driver.get("options", "").replace("-", "_")
+        return setting in self.for_driver or f"{setting}=" in command_line
+
     @classmethod
     def parse(cls, query: str) -> "Options":
         """Parse the query string of a URL.

@@ -15,6 +15,8 @@ import logging
 from collections.abc import Callable, Sequence
 from typing import TypeVar
 
+import asyncpg
+
 from tidings.errors import Corrupt, Indeterminate, InvalidRequest, Unavailable
 from tidings.ports import (
     Anchor,
@@ -29,9 +31,10 @@ from tidings.ports import (
     Trimmed,
     Unsettled,
 )
-from tidings.stores.postgres.connections import Connections, Session
+from tidings.stores.postgres.connections import Connections
 from tidings.stores.postgres.schema import IS_SAFE, UNSAFE
 from tidings.stores.postgres.servers import FAILURES, error_text
+from tidings.stores.postgres.session import MARKED, Session
 from tidings.stores.steps import read_in_steps
 from tidings.types import Slot
 
@@ -83,7 +86,7 @@ _OUTCOME = f"SELECT EXISTS (SELECT FROM changed) AS is_changed, {_IS_SAFE} AS is
 _APPEND = f"""
 WITH head AS (
   UPDATE tidings.journal SET end_slot = end_slot + 1
-  WHERE name = $1 AND end_slot = $2 AND {_FOLLOWS}
+  WHERE {MARKED} AND name = $1 AND end_slot = $2 AND {_FOLLOWS}
     AND {_IS_SAFE} AND {_LACKS} IS NULL
   RETURNING end_slot
 ), filled AS (
@@ -104,7 +107,7 @@ WITH head AS (
   UPDATE tidings.journal
   SET below = CASE WHEN end_slot >= $2 THEN below ELSE $2 END,
     end_slot = $2 + cardinality($3::bytea[])
-  WHERE name = $1 AND end_slot < $2 + cardinality($3::bytea[])
+  WHERE {MARKED} AND name = $1 AND end_slot < $2 + cardinality($3::bytea[])
     AND {_IS_SAFE}
   RETURNING name
 ), changed AS (
@@ -125,24 +128,24 @@ WHERE name = $1
 ORDER BY slot
 """
 
-_MOVE_BOUNDARY = """
+_MOVE_BOUNDARY = f"""
 UPDATE tidings.journal SET below = least($2, end_slot)
-WHERE name = $1 AND below < least($2, end_slot)
-"""
+WHERE {MARKED} AND name = $1 AND below < least($2, end_slot)
+"""  # noqa: S608 -- no value of a caller's is in it
 
-_TRIM_STEP = """
-DELETE FROM tidings.slot WHERE journal = $1 AND slot IN (
+_TRIM_STEP = f"""
+DELETE FROM tidings.slot WHERE {MARKED} AND journal = $1 AND slot IN (
   SELECT slot FROM tidings.slot
   WHERE journal = $1 AND slot < (SELECT below FROM tidings.journal WHERE name = $1)
   ORDER BY slot LIMIT $2
 )
 RETURNING slot
-"""
+"""  # noqa: S608 -- no value of a caller's is in it
 
 _READ_CELL = "SELECT value FROM tidings.cell WHERE journal = $1 AND name = $2"
 _CREATE_CELL = f"""
 WITH changed AS (
-  INSERT INTO tidings.cell SELECT $1::text, $2::text, $3::bytea WHERE {_IS_SAFE}
+  INSERT INTO tidings.cell SELECT $1::text, $2::text, $3::bytea WHERE {MARKED} AND {_IS_SAFE}
   ON CONFLICT DO NOTHING RETURNING name
 )
 {_OUTCOME}
@@ -150,7 +153,7 @@ WITH changed AS (
 _SWAP_CELL = f"""
 WITH changed AS (
   UPDATE tidings.cell SET value = $3
-  WHERE journal = $1 AND name = $2 AND value = $5 AND {_IS_SAFE} RETURNING name
+  WHERE {MARKED} AND journal = $1 AND name = $2 AND value = $5 AND {_IS_SAFE} RETURNING name
 )
 {_OUTCOME}
 """  # noqa: S608 -- no value of a caller's is in it
@@ -158,7 +161,7 @@ WITH changed AS (
 _SWAP_AND_MOVE_BOUNDARY = f"""
 WITH changed AS (
   INSERT INTO tidings.cell AS cell SELECT $1::text, $2::text, $3::bytea
-  WHERE {_IS_SAFE}
+  WHERE {MARKED} AND {_IS_SAFE}
     AND ($5::bytea IS NULL OR EXISTS (SELECT FROM tidings.cell WHERE journal = $1 AND name = $2))
     AND EXISTS (
       SELECT FROM tidings.slot
@@ -366,7 +369,9 @@ class PostgresOrderStore:
             async with asyncio.timeout(CHECK_S):
                 await connection.add_listener(CHANNEL, self._listener(on_entry))
             while not ended.is_set():
-                await self._report_end(session, on_entry)
+                # While the table is locked, nothing is appended.
+                with contextlib.suppress(asyncpg.LockNotAvailableError):
+                    await self._report_end(session, on_entry)
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(CHECK_S):
                         await ended.wait()

@@ -10,9 +10,7 @@ that came back, and writes to it would be lost.
 import asyncio
 import socket
 import ssl
-from collections import deque
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
@@ -21,6 +19,7 @@ import asyncpg
 from tidings.errors import InvalidRequest, Unavailable
 from tidings.ports import AccessDenied
 from tidings.stores.postgres.address import PostgresAddress
+from tidings.stores.postgres.limits import CURRENT_LIMITS, session_limits, transaction_limits
 from tidings.stores.postgres.schema import find_danger
 
 DriverConnection: TypeAlias = "asyncpg.Connection[Any]"
@@ -37,22 +36,10 @@ FIRST_SHARE = 0.25
 RIVAL_S = 0.3
 """How long to wait for the other servers after finding a server that accepts writes."""
 
-ABANDONED_MAX = 64
-"""The maximum number of remembered server processes whose connection this client has closed."""
-
-_END_ABANDONED = """
-SELECT pg_terminate_backend(pid) FROM pg_stat_activity
-WHERE (pid, extract(epoch FROM backend_start)::text)
-    IN (SELECT * FROM unnest($1::int[], $2::text[]))
-  AND wait_event_type = 'Client'
-"""
-"""Ends processes that wait for a lost connection. They count against `max_connections` for hours,
-and may hold the journal's row. A process whose commit waits for a replica is left alone."""
-
 _BEGIN = "BEGIN; SET LOCAL idle_in_transaction_session_timeout = '15s'"
 """Behind a pooler, only the server can end the transaction of a lost connection."""
 
-_ABOUT = """
+_ABOUT = f"""
 SELECT
   current_setting('transaction_read_only') = 'on' AS is_read_only,
   current_setting('synchronous_commit') AS synchronous_commit,
@@ -60,8 +47,7 @@ SELECT
   current_setting('full_page_writes') AS full_page_writes,
   current_setting('default_transaction_isolation') AS default_transaction_isolation,
   pg_backend_pid() AS process,
-  (SELECT extract(epoch FROM backend_start)::text FROM pg_stat_activity
-    WHERE pid = pg_backend_pid()) AS started
+  {CURRENT_LIMITS}
 """
 
 _HISTORY = """
@@ -101,22 +87,16 @@ class Misconfigured(Unavailable):
 
 
 @dataclass(frozen=True, slots=True)
-class Backend:
-    """The server process behind a connection, identified by its process id and start time."""
-
-    number: int
-    started: str
-
-
-@dataclass(frozen=True, slots=True)
 class Opened:
     """A connection to a server that accepts writes."""
 
     connection: DriverConnection
     place: int
     """The index of the server in the address."""
-    process: Backend | None
-    """None behind a proxy that may assign a different process to each transaction."""
+    is_proxied: bool
+    """Whether a proxy is in between, which may assign a different process to each transaction."""
+    limits: str
+    """The settings that each transaction needs; empty if the connection already has them."""
     system: int
     """The system identifier, which replicas share; 0 if it is unknown."""
     timeline: int
@@ -130,36 +110,26 @@ class Servers:
         self.address = address
         self.keeps_statements = True
         """Whether prepared statements survive between calls on a connection."""
+        self.keeps_sessions = False
+        """Whether a proxy is known to give each connection a server process of its own."""
+        self.denied_queries: set[str] = set()
+        """The optional queries for which this role lacks a privilege."""
         # The server of the last connection; None if it may not be the primary any more.
         self._current: int | None = None
         # The newest timeline so far, and its system identifier.
         self._seen = (0, 0)
         self.doubt_count = 0
         """How often `doubt` was called. Connections that are older may be lost."""
-        self._abandoned: deque[Backend] = deque(maxlen=ABANDONED_MAX)
 
     def doubt(self) -> None:
         """After an error, make the next connection try all servers."""
         self._current = None
         self.doubt_count += 1
 
-    def abandon(self, process: Backend | None) -> None:
-        """Have the next connection end a process, in case it has not noticed that it was left."""
-        if process is not None and process not in self._abandoned:
-            self._abandoned.append(process)
-
-    async def _end_abandoned(self, connection: DriverConnection) -> None:
-        if not self._abandoned:
-            return
-        processes = list(self._abandoned)
-        numbers, starts = [one.number for one in processes], [one.started for one in processes]
-        with suppress(asyncpg.InsufficientPrivilegeError):
-            await in_transaction(connection, _END_ABANDONED, numbers, starts)
-        for process in filter(self._abandoned.__contains__, processes):
-            self._abandoned.remove(process)
-
     async def connect(self, timeout_s: float) -> Opened:
         """Connect to the primary. The caller must close the connection.
+
+        `timeout_s` applies to connecting, and also determines the connection's `limits`.
 
         Raises:
             InvalidRequest: The URL is invalid.
@@ -178,16 +148,16 @@ class Servers:
 
     async def _connect(self, timeout_s: float) -> Opened:
         if len(self.address.urls) == 1:
-            return await self._open(0)
+            return await self._open(0, timeout_s)
         if self._current is not None:
             try:
                 async with asyncio.timeout(timeout_s * FIRST_SHARE):
-                    return await self._open(self._current)
+                    return await self._open(self._current, timeout_s)
             except (TimeoutError, Unavailable):
                 self._current = None
-        return await self._choose()
+        return await self._choose(timeout_s)
 
-    async def _choose(self) -> Opened:
+    async def _choose(self, timeout_s: float) -> Opened:
         """Probe all servers concurrently, and connect to the server with the newest timeline."""
         results: asyncio.Queue[Opened | Unavailable | InvalidRequest] = asyncio.Queue()
         opened: list[Opened] = []
@@ -196,7 +166,7 @@ class Servers:
 
         async def ask(place: int) -> None:
             try:
-                results.put_nowait(await self._open(place))
+                results.put_nowait(await self._open(place, timeout_s))
             except (Unavailable, InvalidRequest) as error:
                 results.put_nowait(error)
 
@@ -237,7 +207,7 @@ class Servers:
         """Return the sort key of a server: the known system first, then the newest timeline."""
         return opened.system == self._seen[0], opened.timeline, -opened.place
 
-    async def _open(self, index: int) -> Opened:
+    async def _open(self, index: int, call_timeout_s: float) -> Opened:
         """Open a connection to one server, if it accepts writes and its settings are safe.
 
         Raises:
@@ -260,7 +230,7 @@ class Servers:
             raise _connection_failure(host, error) from error
         try:
             self._set_socket_options(connection)
-            return await self._look_at(connection, index)
+            return await self._look_at(connection, index, call_timeout_s)
         except FAILURES as error:
             connection.terminate()
             raise Unavailable(
@@ -277,7 +247,7 @@ class Servers:
             for arguments in self.address.options.socket_options:
                 handle.setsockopt(*arguments)
 
-    async def _look_at(self, connection: DriverConnection, index: int) -> Opened:
+    async def _look_at(self, connection: DriverConnection, index: int, timeout_s: float) -> Opened:
         host = self.address.hosts[index]
         (status,) = await in_transaction(connection, _ABOUT)
         if status["is_read_only"]:
@@ -293,11 +263,14 @@ class Servers:
                 f" that was promoted is on {self._seen[1]}. Stop it, or make it a replica of"
                 " that server"
             )
-        await self._end_abandoned(connection)
-        process = None
-        if status["process"] == connection.get_server_pid():
-            process = Backend(status["process"], status["started"] or "")
-        return Opened(connection, index, process, system, timeline)
+        is_proxied = status["process"] != connection.get_server_pid()
+        limits = ""
+        if is_proxied and not self.keeps_sessions:
+            # A setting for the session would reach the pooler's other clients, and miss this one.
+            limits = transaction_limits(status, timeout_s)
+        elif settings := session_limits(status, timeout_s, self.address.options):
+            await connection.execute(settings)
+        return Opened(connection, index, is_proxied, limits, system, timeline)
 
     async def _history(self, connection: DriverConnection) -> tuple[int, int]:
         """Return the system identifier and the timeline; zeros if the server hides them."""
@@ -331,13 +304,15 @@ def _worst(errors: Sequence[Unavailable | InvalidRequest]) -> Unavailable | Inva
     return (AccessDenied if is_denied else Unavailable)("; ".join(map(str, errors)))
 
 
-async def in_transaction(connection: DriverConnection, query: str, *arguments: object) -> list[Any]:
+async def in_transaction(
+    connection: DriverConnection, query: str, *arguments: object, settings: str = ""
+) -> list[Any]:
     """Execute one statement and return its rows. Cancellation closes the connection.
 
     Preparing and executing a statement are two requests. Outside a transaction, a pooler may send
-    them to different server processes.
+    them to different server processes. `settings` are `SET LOCAL` statements.
     """
-    await connection.execute(_BEGIN)
+    await connection.execute(f"{_BEGIN}; {settings}")
     try:
         rows: list[Any] = await connection.fetch(query, *arguments)
     except asyncpg.PostgresError:

@@ -1,0 +1,110 @@
+"""One connection, and the mark by which others can tell that its write is still in progress.
+
+A write takes an advisory lock on its session's random key. PostgreSQL releases the lock when the
+transaction has ended, which is after any wait for a synchronous replica. Every role can test the
+lock, and a pooler does not hide it.
+"""
+
+from contextlib import suppress
+from typing import Any
+
+import asyncpg
+
+from tidings.stores.postgres.servers import Opened, Servers, in_transaction
+
+_KEY = "$key"
+
+MARKED = f"(SELECT pg_try_advisory_xact_lock({_KEY}::bigint)) IS NOT NULL"
+"""An SQL condition that sets the mark, and is always true. Every write must depend on it."""
+
+_PROGRESS = """
+SELECT NOT pg_try_advisory_xact_lock($1) AS is_open,
+  current_setting('synchronous_standby_names') <> '' AS needs_replica
+"""
+
+_END_HOLDER = """
+SELECT pg_terminate_backend(pid) FROM pg_locks
+WHERE locktype = 'advisory' AND objsubid = 1 AND (classid::bigint << 32 | objid::bigint) = $1
+  AND {condition}
+"""
+
+_ENDINGS = tuple(
+    _END_HOLDER.format(condition=condition)
+    for condition in (
+        "pid IN (SELECT pid FROM pg_stat_activity WHERE wait_event_type = 'Client')",
+        "current_setting('synchronous_standby_names') = ''",
+    )
+)
+"""Statements that end a marked process unless it may be waiting for a replica, best first."""
+
+
+class Session:
+    """One connection with its prepared statements."""
+
+    def __init__(self, opened: Opened, servers: Servers, key: int) -> None:
+        """Wrap a connection.
+
+        `key` is a random number of 63 bits. It is also part of the names of prepared statements,
+        so that a pooler cannot execute another client's statement.
+        """
+        self.connection = opened.connection
+        self.place = opened.place
+        self.key = key
+        self.used_at = 0.0
+        """Loop time at which the last call ended."""
+        self.doubt_count = servers.doubt_count
+        """The value of `Servers.doubt_count` when the last call ended."""
+        self._limits = opened.limits
+        self._servers = servers
+        self._statements: dict[str, asyncpg.prepared_stmt.PreparedStatement[Any]] = {}
+
+    def close(self) -> None:
+        """Close the connection immediately, whether or not the server can be told."""
+        self.connection.terminate()
+
+    async def fetch(self, query: str, *arguments: object) -> list[Any]:
+        """Run one statement in a separate transaction; return its rows."""
+        rows: list[Any]
+        if _KEY in query:
+            arguments = (*arguments, self.key)
+        if self._servers.keeps_statements and not self._limits:
+            try:
+                statement = self._statements.get(query)
+                if statement is None:
+                    name = f"tidings_{self.key:016x}_{len(self._statements)}"
+                    statement = await self.connection.prepare(_text(query, arguments), name=name)
+                    self._statements[query] = statement
+                rows = await statement.fetch(*arguments)
+            except asyncpg.InvalidSQLStatementNameError:
+                # A pooler sent this call to another server process, which does not know the
+                # statement and did nothing. This will keep happening.
+                self._servers.keeps_statements = False
+            else:
+                return rows
+        text = _text(query, arguments)
+        return await in_transaction(self.connection, text, *arguments, settings=self._limits)
+
+    async def progress_of(self, key: int) -> tuple[bool, bool]:
+        """Return whether another session's write is open, and whether commits need a replica."""
+        (row,) = await self.fetch(_PROGRESS, key)
+        return row["is_open"], row["needs_replica"]
+
+    async def end_if_stuck(self, key: int) -> None:
+        """End the process of another session's write if it waits for its client, and if permitted.
+
+        That happens when a connection is lost between a statement and its commit. The process then
+        holds its rows, and none of the server's timeouts applies.
+        """
+        # Only the role that logged in may see and end its processes.
+        settings = f"{self._limits} SET LOCAL ROLE NONE"
+        for query in _ENDINGS:
+            if query not in self._servers.denied_queries:
+                with suppress(asyncpg.InsufficientPrivilegeError):
+                    await in_transaction(self.connection, query, key, settings=settings)
+                    return
+                self._servers.denied_queries.add(query)
+
+
+def _text(query: str, arguments: tuple[object, ...]) -> str:
+    """Return a query in which the key is the last parameter."""
+    return query.replace(_KEY, f"${len(arguments)}")
