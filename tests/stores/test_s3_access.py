@@ -18,7 +18,7 @@ from tests.support.stores.real_loop import run_real
 from tests.support.stores.small_s3 import SmallS3, error_response, small_s3
 from tidings.errors import InvalidRequest, Unavailable
 from tidings.ports import AccessDenied
-from tidings.stores.s3 import S3BlobStore, container_credentials, credentials, open_s3
+from tidings.stores.s3 import S3BlobStore, container_credentials, open_s3, profiles
 from tidings.system import extras
 
 pytestmark = pytest.mark.real
@@ -62,7 +62,7 @@ def test_expiring_profile_credentials_are_renewed(tmp_path: Path) -> None:
         keys = {"AccessKeyId": key, "SecretAccessKey": "secret", "SessionToken": "token"}
         output.write_text(json.dumps({"Version": 1, "Expiration": expiry.isoformat(), **keys}))
 
-    with small_s3() as server, mock.patch.object(credentials, "RECHECK_S", 300):
+    with small_s3() as server, mock.patch.object(profiles, "RECHECK_S", 300):
         use_profile(tmp_path, server, f"credential_process = cat {output}")
         check_rotation(server, rotate)
 
@@ -73,7 +73,7 @@ def test_changed_credentials_file_is_reloaded(tmp_path: Path) -> None:
         keys = f"aws_access_key_id = {key}\naws_secret_access_key = secret"
         (tmp_path / "credentials").write_text(f"[work]\n{keys}")
 
-    with small_s3() as server, mock.patch.object(credentials, "RECHECK_S", 0):
+    with small_s3() as server, mock.patch.object(profiles, "RECHECK_S", 0):
         use_profile(tmp_path, server)
         check_rotation(server, rotate)
 
@@ -193,7 +193,8 @@ def test_errors_give_cause_without_secrets() -> None:
         run_real(main(server))
         server.forced_response = 404, b""
         mocks = f"endpoint={server.endpoint}&metadata_endpoint={server.endpoint}"
-        assert "no credentials for the object store" in str(open_error(f"s3://blobs?{mocks}"))
+        del os.environ["AWS_EC2_METADATA_DISABLED"]
+        assert "metadata service failed" in str(open_error(f"s3://blobs?{mocks}"))
     error = open_error(f"s3://blobs?{KEYS}&colour=red")
     assert "colour" in str(error)
     assert "secret" not in str(error)

@@ -8,6 +8,7 @@ A produce request ends in an order store's `append`. A large one first calls a b
 - `etcd` has an order store, `s3` a blob store, and `postgres` both.
 - `maelstrom_kv` has both on Maelstrom's key-value services.
 - `transfer` records that a journal is being copied, or has moved.
+- `credential_files` builds a client again when its certificate or key is renewed.
 - `steps` reads many slots with several requests.
 - `threads` runs blocking calls outside the event loop, and `direct_writes` decides when a write
   may stay on it.

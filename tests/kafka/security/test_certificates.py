@@ -42,6 +42,16 @@ def split_pem(combined: Path, password: bytes | None = None) -> tuple[Path, Path
     return certificate, key_file
 
 
+def test_renewed_key_can_have_a_new_password(authority: Authority, tmp_path: Path) -> None:
+    password_file = tmp_path / "password"
+    files = split_pem(authority.issue("broker"), b"first")
+    certificates = Certificates(TlsSettings(*files, "first", key_password_file=password_file))
+    split_pem(authority.issue("broker"), b"second")
+    assert not certificates.renew()
+    password_file.write_text("second\n")
+    assert certificates.renew()
+
+
 def test_key_file_can_be_separate_and_encrypted(authority: Authority) -> None:
     combined = authority.issue("broker")
     Certificates(TlsSettings(combined))

@@ -4,6 +4,7 @@ import asyncio
 from pathlib import Path
 
 import pytest
+import trustme
 
 from tests.support.servers import databases
 from tests.support.servers.skipping import start_or_skip
@@ -11,11 +12,13 @@ from tests.support.stores.real_loop import run_real
 from tests.support.stores.remote_stores import (
     NotificationRecorder,
     append_until_settled,
+    append_with_retries,
     etcd_stores,
     read,
 )
 from tidings.errors import InvalidRequest, Unavailable
-from tidings.ports import Appended
+from tidings.ports import Appended, Occupied
+from tidings.stores import credential_files
 from tidings.stores.etcd import EtcdAddress
 from tidings.stores.etcd.client import EtcdClient
 from tidings.stores.etcd.messages import _bytes
@@ -76,6 +79,57 @@ def test_mutual_tls_requires_client_certificate(tmp_path: Path) -> None:
     options.append("--client-cert-auth")
     with start_or_skip(lambda: databases.etcd(*options, scheme="https")) as server:
         run_real(main(server.address))
+
+
+def test_renewed_tls_files_are_used_for_the_next_connection(tmp_path, monkeypatch, caplog) -> None:
+    monkeypatch.setattr(credential_files, "CHECK_INTERVAL_S", 0)
+    ca, cert, key = (tmp_path / name for name in ("ca", "cert", "key"))
+    own_ca, own = tmp_path / "server-ca", tmp_path / "server"
+
+    def issue() -> None:
+        """Replace the files of both ends, so that the server refuses the previous ones."""
+        authority = trustme.CA()
+        client = authority.issue_cert("client")
+        for file in (ca, own_ca):
+            authority.cert_pem.write_to_path(file)
+        authority.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(own)
+        client.cert_chain_pems[0].write_to_path(cert)
+        client.private_key_pem.write_to_path(key)
+
+    async def main(server: databases.Server) -> None:
+        url = f"etcds://{server.address}?ca={ca}&cert={cert}&key={key}"
+        async with etcd_stores(url, 1) as (store,), asyncio.TaskGroup() as tasks:
+            listener = NotificationRecorder()
+            following = tasks.create_task(store.follow(listener))
+            # First only the certificate is replaced, and does not fit the key.
+            half_renewed = trustme.CA().issue_cert("client").cert_chain_pems[0]
+            for slot, renew in enumerate((lambda: half_renewed.write_to_path(cert), issue)):
+                renew()
+                server.kill()
+                server.start()
+                outcome = await append_with_retries(store, slot)
+                assert outcome in (Appended(), Occupied(b"%d" % slot))
+                await listener.wait_for(slot)
+            following.cancel()
+        assert caplog.text.count("keeping the store's previous credentials") == 1
+
+    issue()
+    options = [f"--cert-file={own}", f"--key-file={own}", f"--trusted-ca-file={own_ca}"]
+    options += ["--client-cert-auth", *databases.QUICK_ELECTIONS]
+    with start_or_skip(lambda: databases.etcd(*options, scheme="https")) as server:
+        run_real(main(server))
+
+
+def test_key_that_does_not_fit_its_certificate_is_refused(tmp_path: Path) -> None:
+    trustme.CA().cert_pem.write_to_path(tmp_path / "cert")
+    trustme.CA().private_key_pem.write_to_path(tmp_path / "key")
+
+    async def main() -> None:
+        address = EtcdAddress.parse(f"etcds://127.0.0.1:1?cert={tmp_path}/cert&key={tmp_path}/key")
+        with pytest.raises(InvalidRequest, match="a certificate and its unencrypted key"):
+            EtcdClient(address, timeout_s=1)
+
+    run_real(main())
 
 
 def test_address_parses_members_prefix_and_credentials() -> None:

@@ -41,6 +41,7 @@ from tidings.stores.etcd.messages import (
     TXN,
     Fields,
     RangeResponse,
+    _number,
     delete_range_request,
     range_request,
 )
@@ -314,6 +315,33 @@ def test_records_are_refused_before_the_quota_is_exceeded() -> None:
 
     with start_or_skip(lambda: databases.etcd("--quota-backend-bytes=32000000")) as server:
         run_real(main(f"etcd://{server.address}"))
+
+
+def test_compacted_entries_free_quota_although_the_file_keeps_its_size(url: str) -> None:
+    async def main() -> None:
+        async with etcd_stores(url, 1) as (store,):
+
+            async def free_bytes() -> int:
+                room = await store.room()
+                assert room is not None
+                return room.free_bytes
+
+            before, entry = await free_bytes(), bytes(1024 * 1024)
+            await fill(store, *[entry] * 16)
+            # etcd updates its sizes when it commits, every 100 ms.
+            while (full := await free_bytes()) > before - 12 * len(entry):  # noqa: ASYNC110
+                await asyncio.sleep(0.02)
+            await store.trim(Slot(16))
+            revision = RangeResponse.decode(await store._client.call(RANGE, range_request(b"x")))
+            compaction = _number(1, revision.revision) + _number(2, 1)
+            await store._client.call("/etcdserverpb.KV/Compact", compaction)
+            # Freed pages are counted after later commits.
+            for number in count():
+                await store.swap_cell(f"cell {number}", None, b"value")
+                if await free_bytes() > full + 8 * len(entry):
+                    break
+
+    run_real(main())
 
 
 def test_exceeded_quota_rejects_writes_but_serves_reads() -> None:

@@ -8,6 +8,7 @@ import asyncio
 import logging
 import ssl
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -48,7 +49,7 @@ class Certificates:
         """The broker's own certificate, in DER."""
         self.expires_s: float | None
         """The certificate's expiry as a Unix timestamp, or None if it is not currently valid."""
-        self._read()
+        self._read(settings)
 
     async def keep_fresh(self, clock: Clock, notify: Callable[[], None]) -> None:
         """Poll the files and reload them when they change, until cancelled.
@@ -82,7 +83,7 @@ class Certificates:
             state = self._state()
             if state == self._loaded_state:
                 return False
-            self._read()
+            self._read(_with_current_password(self.settings))
         except InvalidRequest as error:
             failed_state = self._state_or_none()
             if self._warned_state != failed_state:
@@ -92,14 +93,14 @@ class Certificates:
         logger.info("reloaded the certificate in %s", self.settings.certificate)
         return True
 
-    def _read(self) -> None:
+    def _read(self, settings: TlsSettings) -> None:
         # If a file changes while it is being read, it is read again.
         state = self._state()
-        context = server_context(self.settings)
-        first = read_pem(self.settings.certificate, self.settings.key_password).certificates[0]
+        context = server_context(settings)
+        first = read_pem(settings.certificate, settings.key_password).certificates[0]
         self.context, self._loaded_state = context, state
         self.own = ssl.PEM_cert_to_DER_cert(first)
-        self.expires_s = expiry_s(self.settings)
+        self.expires_s = expiry_s(settings)
 
     def _state_or_none(self) -> _FileState | None:
         try:
@@ -119,6 +120,14 @@ class Certificates:
                     raise InvalidRequest(f"Cannot read {path}: {error.strerror}.") from error
                 states.append((status.st_mtime_ns, status.st_size, status.st_ino))
         return tuple(states)
+
+
+def _with_current_password(settings: TlsSettings) -> TlsSettings:
+    """Read the key's password again, unless its file was a pipe or has been removed."""
+    if (file := settings.key_password_file) is not None and file.is_file():
+        with suppress(OSError, UnicodeError):
+            return replace(settings, key_password=file.read_text("utf-8-sig").rstrip("\r\n"))
+    return settings
 
 
 def server_context(settings: TlsSettings) -> ssl.SSLContext:

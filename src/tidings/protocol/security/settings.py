@@ -49,6 +49,8 @@ class TlsSettings:
     """See `tidings.kafka.security.certificate_names`."""
     client_authorities_password: str | None = field(default=None, repr=False)
     """The password of `client_authorities`, if that is a Java truststore."""
+    key_password_file: Path | None = field(default=None, compare=False)
+    """The file with `key_password`, which is read again for a renewed key."""
 
 
 MECHANISMS = ("SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN")

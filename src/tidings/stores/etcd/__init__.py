@@ -3,6 +3,7 @@
 An append is a transaction that `order` builds. `client` sends it to the member that `members`
 chooses, and translates errors.
 
+- `channels` connects to members, with the current TLS files.
 - `keys` names slots, cells and the boundary.
 - `messages` encodes and decodes the few etcd API messages that are used.
 - `quota` measures how full etcd is.

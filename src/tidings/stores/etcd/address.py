@@ -9,10 +9,12 @@ client. All keys begin with the prefix, which is `tidings` by default.
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from urllib.parse import parse_qs, unquote
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.paths import read_path
+from tidings.stores.credential_files import read_credential
 
 SCHEMES = ("etcd", "etcds")
 PORT = 2379
@@ -30,15 +32,12 @@ class EtcdAddress:
     user: str = ""
     password: str = field(default="", repr=False)
     is_encrypted: bool = False
-    ca: bytes | None = None
-    cert: bytes | None = None
-    key: bytes | None = field(default=None, repr=False)
-    paths: Mapping[str, str] = field(default_factory=dict, compare=False)
-    """The files that `ca`, `cert` and `key` were read from."""
+    paths: Mapping[str, Path] = field(default_factory=dict)
+    """The files of the options `ca`, `cert` and `key`."""
 
     @classmethod
     def parse(cls, url: str) -> "EtcdAddress":
-        """Parse a URL, and read the files that it refers to.
+        """Parse a URL, and check that its files can be read.
 
         Raises:
             InvalidRequest: The URL is invalid, or a file is unreadable.
@@ -56,8 +55,10 @@ class EtcdAddress:
         for name in options:
             if name not in FILES or not is_encrypted:
                 raise InvalidRequest(f"{name}= is not an option: use etcds:// with ca, cert or key")
-        files = {name: _read(values[-1]) for name, values in options.items()}
-        if ("cert" in files) != ("key" in files):
+        paths = {name: read_path(values[-1]) for name, values in options.items()}
+        for file in paths.values():
+            read_credential(file)
+        if ("cert" in paths) != ("key" in paths):
             raise InvalidRequest("cert= and key= must be given together")
         return cls(
             members=tuple(_member(host) for host in hosts.split(",")),
@@ -65,8 +66,7 @@ class EtcdAddress:
             user=unquote(user),
             password=unquote(password),
             is_encrypted=is_encrypted,
-            paths={name: str(read_path(values[-1])) for name, values in options.items()},
-            **files,
+            paths=paths,
         )
 
 
@@ -77,10 +77,3 @@ def _member(host: str) -> str:
     if not name or not port.isdigit():
         raise InvalidRequest(f"{host!r} is not the HOST:PORT of an etcd member")
     return f"{name}:{port}"
-
-
-def _read(path: str) -> bytes:
-    try:
-        return read_path(path).read_bytes()
-    except OSError as error:
-        raise InvalidRequest(f"{path} cannot be read: {error.strerror}") from error

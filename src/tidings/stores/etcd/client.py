@@ -6,7 +6,7 @@ response may have been executed, so it is sent to another member only if the cal
 """
 
 import asyncio
-from collections.abc import AsyncIterable, AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterable, AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from typing import Any
 
@@ -16,26 +16,9 @@ import grpc.aio
 from tidings.errors import Indeterminate, InvalidRequest, Unavailable
 from tidings.ports import AccessDenied
 from tidings.stores.etcd.address import EtcdAddress
+from tidings.stores.etcd.channels import Channels
 from tidings.stores.etcd.members import EtcdMembers
 from tidings.stores.etcd.messages import AUTHENTICATE, WATCH, Fields, authenticate_request
-
-CHANNEL_OPTIONS: Mapping[str, int] = {
-    # gRPC must not retry calls on its own.
-    "grpc.enable_retries": 0,
-    # A response may contain many entries.
-    "grpc.max_receive_message_length": -1,
-    "grpc.initial_reconnect_backoff_ms": 100,
-    "grpc.min_reconnect_backoff_ms": 1000,
-    "grpc.max_reconnect_backoff_ms": 1000,
-    # A connection that was silently lost fails within 11 s. etcd allows one ping in 5 s, and only
-    # during a call or a watch.
-    "grpc.keepalive_time_ms": 6000,
-    "grpc.keepalive_timeout_ms": 5000,
-    "grpc.http2.ping_timeout_ms": 5000,
-    "grpc.http2.max_pings_without_data": 0,
-    # Each client has its own connections, like clients in different processes.
-    "grpc.use_local_subchannel_pool": 1,
-}
 
 _DENIALS = (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNAUTHENTICATED)
 
@@ -103,18 +86,20 @@ class EtcdClient:
         Args:
             address: The members and the credentials.
             timeout_s: The timeout of a call, including the time to connect.
+
+        Raises:
+            InvalidRequest: A TLS file cannot be used.
         """
         self._address = address
         self._timeout_s = timeout_s
-        self._channels = [_channel(member, address) for member in address.members]
+        self._channels = Channels(address, timeout_s=timeout_s)
         self._now = asyncio.get_running_loop().time
         self._members = EtcdMembers(len(self._channels), timeout_s=timeout_s, now=self._now)
         self._token: str | None = None
 
     async def close(self) -> None:
         """Close all connections; pending calls fail."""
-        for channel in self._channels:
-            await channel.close()
+        await self._channels.close()
 
     async def call(self, method: str, request: bytes, *, may_repeat: bool = False) -> bytes:
         """Send a request to one member and return the response.
@@ -141,7 +126,7 @@ class EtcdClient:
         return await self._try(method, request, deadline)
 
     async def _try(self, method: str, request: bytes, deadline: float) -> bytes:
-        for _ in self._channels:
+        for _ in self._address.members:
             index = await self._ready(deadline)
             try:
                 return await self._request(index, method, request, deadline)
@@ -227,7 +212,7 @@ class EtcdClient:
         Raises:
             Unavailable: It rejects the credentials.
         """
-        if not await self._connects(index):
+        if not await self._channels.connect(index):
             return False
         if self._address.user and self._token is None:
             try:
@@ -237,15 +222,6 @@ class EtcdClient:
                     self._members.avoid(index)
                 return False
         return True
-
-    async def _connects(self, index: int) -> bool:
-        """Wait for a connection to a member; return False if connecting fails."""
-        channel = self._channels[index]
-        state = channel.get_state(try_to_connect=True)
-        while state in {grpc.ChannelConnectivity.IDLE, grpc.ChannelConnectivity.CONNECTING}:
-            await channel.wait_for_state_change(state)
-            state = channel.get_state(try_to_connect=True)
-        return state is grpc.ChannelConnectivity.READY
 
     def move_on(self) -> None:
         """Switch to the next member, because the current one is lagging."""
@@ -295,6 +271,11 @@ class EtcdClient:
             if _is_old_token(error):
                 self._token = None
             raise Unavailable(f"the watch ended: {error.details()}") from error
+        except asyncio.CancelledError:
+            # gRPC raises this for a call on a channel that was replaced and closed.
+            if (task := asyncio.current_task()) is None or task.cancelling():
+                raise
+            raise Unavailable("the watch ended: its connection was closed") from None
         finally:
             call.cancel()
 
@@ -318,13 +299,3 @@ def _is_from_learner(error: grpc.aio.AioRpcError) -> bool:
 
 def _is_old_token(error: grpc.aio.AioRpcError) -> bool:
     return any(message in (error.details() or "") for message in OLD_TOKEN)
-
-
-def _channel(member: str, address: EtcdAddress) -> grpc.aio.Channel:
-    options = list(CHANNEL_OPTIONS.items())
-    if not address.is_encrypted:
-        return grpc.aio.insecure_channel(member, options=options)
-    credentials = grpc.ssl_channel_credentials(
-        root_certificates=address.ca, private_key=address.key, certificate_chain=address.cert
-    )
-    return grpc.aio.secure_channel(member, credentials, options=options)

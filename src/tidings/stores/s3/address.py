@@ -1,6 +1,5 @@
 """Turns the URL of an object store into obstore's client."""
 
-import logging
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -13,14 +12,11 @@ from obstore.store import S3Store, from_url
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.urls import without_password
-from tidings.stores.s3.container_credentials import ContainerCredentials, container_credentials
-from tidings.stores.s3.credentials import Profile, chosen_profile, has_option
+from tidings.stores.s3.credential_chain import Source, choose_source
 from tidings.stores.s3.failures import FAILURES, cause_of
 
 if TYPE_CHECKING:
     from obstore.store import ObjectStore, RetryConfig
-
-logger = logging.getLogger(__name__)
 
 _AWS_SCHEMES = ("s3", "s3a")
 SCHEMES = (*_AWS_SCHEMES, "gs", "az", "adl", "azure", "abfs", "abfss", "https")
@@ -54,6 +50,9 @@ CLIENT_OPTIONS = frozenset(
 )
 """HTTP client options, which obstore takes separately from the store's options."""
 
+_GOOGLE_KEY_FILES = ("service_account", "service_account_path", "application_credentials")
+"""The options with a key file, which obstore reads only when it creates a client."""
+
 _PROVIDER_OPTIONS = ("AWS_", "AZURE_", "GOOGLE_")
 """The prefixes of the environment variables from which the library reads options."""
 
@@ -65,15 +64,16 @@ class S3Address:
     base_url: str
     """The URL without its options, which may contain credentials."""
     options: Mapping[str, str] = field(repr=False)
-    provider: Profile | ContainerCredentials | None
-    """The source of credentials, or None if obstore finds them itself."""
+    source: Source
+    files: Mapping[str, Path]
+    """The files that a client depends on, by option."""
 
     @classmethod
     def parse(cls, url: str) -> "S3Address":
-        """Parse a URL, and read the AWS profile if one applies.
+        """Parse a URL, and choose the source of AWS credentials.
 
         Raises:
-            InvalidRequest: The URL is not that of an object store, or the profile is unusable.
+            InvalidRequest: The URL is not that of an object store, or the source is unusable.
         """
         parts = urlsplit(url)
         base_url = urlunsplit(parts._replace(query=""))
@@ -84,16 +84,19 @@ class S3Address:
             )
         options = dict(parse_qsl(parts.query, keep_blank_values=True))
         is_aws = parts.scheme in _AWS_SCHEMES or (parts.hostname or "").endswith(".amazonaws.com")
-        profile = chosen_profile(options) if is_aws else None
-        if profile is not None:
-            return cls(base_url, options | profile.defaults(options), profile)
-        return cls(base_url, options, container_credentials(options) if is_aws else None)
+        source = choose_source(options) if is_aws else Source()
+        files = _google_key_files(options) if parts.scheme == "gs" else {}
+        if ca := options.pop("ca", None):
+            files["ca"] = Path(ca)
+        return cls(base_url, {**options, **source.options}, source, files)
 
-    def client(self, timeout_s: float, *, retries_max: int) -> "ObjectStore":
-        """Create a client, which connects when it is first used.
+    def client(
+        self, contents: Mapping[str, bytes], timeout_s: float, *, retries_max: int
+    ) -> "ObjectStore":
+        """Create a client, which connects when it is first used. `contents` are those of `files`.
 
         Raises:
-            InvalidRequest: An option is invalid.
+            InvalidRequest: An option or a file is invalid.
         """
         # Options differ by provider, so the library validates them.
         options: Any = dict(self.options)
@@ -107,12 +110,12 @@ class S3Address:
             "max_retries": retries_max,
             "retry_timeout": timedelta(seconds=timeout_s),
         }
-        if ca := options.pop("ca", None):
-            client["root_certificate"] = _read(ca)
+        if "ca" in contents:
+            client["root_certificate"] = contents["ca"]
         client |= {name: options.pop(name) for name in CLIENT_OPTIONS & options.keys()}
         arguments: Any = {"client_options": client, "retry_config": retries}
-        if self.provider is not None:
-            arguments["credential_provider"] = self.provider
+        if self.source.provider is not None:
+            arguments["credential_provider"] = self.source.provider
         try:
             store: ObjectStore = from_url(self.base_url, config=options, **arguments)
             if isinstance(store, S3Store):
@@ -122,15 +125,15 @@ class S3Address:
             raise InvalidRequest(f"{self.base_url!r} cannot be used: {cause_of(error)}") from error
         return store
 
-    def warn_of_expiry(self) -> None:
-        """Log a warning if the credentials are temporary, and cannot be renewed."""
-        is_aws = self.base_url.startswith(_AWS_SCHEMES)
-        if is_aws and self.provider is None and has_option(self.options, "session_token"):
-            logger.warning(
-                "the credentials with AWS_SESSION_TOKEN will expire (%s) and cannot be renewed: "
-                "use AWS_PROFILE or a role of this machine or container instead",
-                os.environ.get("AWS_CREDENTIAL_EXPIRATION", "time unknown"),
-            )
+
+def _google_key_files(options: Mapping[str, str]) -> dict[str, Path]:
+    """Return the configured key files that exist; obstore reports one that it needs and lacks."""
+    in_url = {name.lower().removeprefix("google_"): value for name, value in options.items()}
+    paths = {
+        name: Path(in_url.get(name) or os.environ.get(f"GOOGLE_{name.upper()}", ""))
+        for name in _GOOGLE_KEY_FILES
+    }
+    return {name: path for name, path in paths.items() if path.is_file()}
 
 
 def _names_plain_http(options: Mapping[str, str]) -> bool:
@@ -143,10 +146,3 @@ def _names_plain_http(options: Mapping[str, str]) -> bool:
         and value.startswith("http://")
         for name, value in (*variables.items(), *options.items())
     )
-
-
-def _read(path: str) -> bytes:
-    try:
-        return Path(path).read_bytes()
-    except OSError as error:
-        raise InvalidRequest(f"{path} cannot be read: {error.strerror}") from error

@@ -1,11 +1,12 @@
 """Credentials from the endpoint that ECS and EKS Pod Identity give a container.
 
-obstore can read them too, but it renews them five minutes before they expire, and fails every
-request if the endpoint is down then. Here they are renewed early and in the background, and used
-for as long as they are valid.
+obstore ignores some forms of this source. It also renews credentials five minutes before they
+expire, and fails every request if the endpoint is down then. Here they are renewed early and in the
+background, and used for as long as they are valid.
 """
 
 import asyncio
+import ipaddress
 import logging
 import urllib.request
 from collections.abc import Mapping
@@ -13,12 +14,13 @@ from datetime import UTC, datetime, timedelta
 from http.client import HTTPException
 from pathlib import Path
 from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
 
 import msgspec
 
-from tidings.errors import Unavailable
-from tidings.stores.s3.credentials import OTHER_SOURCES, has_option, option
+from tidings.errors import InvalidRequest, Unavailable
 from tidings.stores.s3.failures import NO_CONTAINER_CREDENTIALS
+from tidings.stores.s3.options import option
 
 if TYPE_CHECKING:
     from obstore.store import S3Credential
@@ -26,6 +28,9 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 ECS_ENDPOINT = "http://169.254.170.2"
+
+_AGENT_HOSTS = ("localhost", "169.254.170.2", "169.254.170.23", "fd00:ec2::23")
+"""Besides loopback addresses, the hosts that Amazon's SDKs accept without TLS."""
 
 RECHECK = timedelta(seconds=5)
 """The minimum time between two requests to the endpoint while the credentials are valid."""
@@ -43,15 +48,37 @@ class _Response(msgspec.Struct, rename="pascal"):
 
 
 def container_credentials(options: Mapping[str, str]) -> "ContainerCredentials | None":
-    """Return the container's credentials, unless obstore would prefer another source."""
-    has_web_identity = option(options, "web_identity_token_file") and option(options, "role_arn")
-    if has_option(options, *OTHER_SOURCES) or has_web_identity:
+    """Return the container's credentials, if an endpoint is configured.
+
+    Raises:
+        InvalidRequest: The endpoint is invalid, or would send credentials over a network in clear.
+    """
+    path = option(options, "container_credentials_relative_uri")
+    url = ECS_ENDPOINT + path if path else option(options, "container_credentials_full_uri")
+    if not url:
         return None
-    if path := option(options, "container_credentials_relative_uri"):
-        return ContainerCredentials(ECS_ENDPOINT + path, "")
-    url = option(options, "container_credentials_full_uri")
     token_file = option(options, "container_authorization_token_file")
-    return ContainerCredentials(url, token_file) if url and token_file else None
+    if not _is_protected(url):
+        problem = (
+            f"AWS_CONTAINER_CREDENTIALS_{'RELATIVE' if path else 'FULL'}_URI must lead to an "
+            "https:// URL, or to an http:// URL on loopback or at the agent of ECS or EKS"
+        )
+        # obstore accepts any host with a token file, and deployments may rely on that.
+        if not token_file:
+            raise InvalidRequest(problem)
+        logger.warning("%s", problem)
+    return ContainerCredentials(url, option(options, "container_authorization_token"), token_file)
+
+
+def _is_protected(url: str) -> bool:
+    try:
+        parts = urlsplit(url)
+        host = parts.hostname or ""
+        if parts.scheme != "http":
+            return parts.scheme == "https"
+        return host in _AGENT_HOSTS or ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return False
 
 
 class ContainerCredentials:
@@ -60,8 +87,10 @@ class ContainerCredentials:
     refresh_threshold = timedelta(0)
     """Tells obstore to use credentials until `expires_at`."""
 
-    def __init__(self, url: str, token_file: str) -> None:
+    def __init__(self, url: str, token: str, token_file: str) -> None:
+        """A token file takes precedence over a token. Both may be empty."""
         self.url = url
+        self._token = token.encode()
         self._token_file = token_file
         self._current: _Response | None = None
         self._renew_at = _now()
@@ -111,7 +140,7 @@ class ContainerCredentials:
 
     def _request(self) -> _Response:
         # The token is rotated, so it is read each time.
-        token = Path(self._token_file).read_bytes().strip() if self._token_file else b""
+        token = Path(self._token_file).read_bytes() if self._token_file else self._token
         # The endpoint is local. Without the default handlers, no proxy or redirect gets the token.
         opener = urllib.request.OpenerDirector()
         for handler in (
@@ -122,7 +151,7 @@ class ContainerCredentials:
             urllib.request.UnknownHandler,
         ):
             opener.add_handler(handler())
-        if token:
+        if token.strip():
             opener.addheaders = [("Authorization", b" ".join(token.split()).decode("latin-1"))]
         with opener.open(self.url, timeout=TIMEOUT_S) as response:
             return msgspec.json.decode(response.read(RESPONSE_BYTES_MAX), type=_Response)

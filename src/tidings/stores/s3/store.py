@@ -16,7 +16,7 @@ Only the parts of a multipart upload are, because one of many fails too often.
 import asyncio
 import re
 import zlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager, suppress
 from functools import partial
 from hashlib import sha256
@@ -27,12 +27,14 @@ import obstore
 from tidings.core.table_documents import EXTENSION, FOLDER
 from tidings.errors import Corrupt, Unavailable
 from tidings.ports import SearchableBlobStore
+from tidings.stores.credential_files import Renewed
 from tidings.stores.s3.address import S3Address
 from tidings.stores.s3.downloads import Downloads
 from tidings.stores.s3.failures import FAILURES, MISSES, Missing, Unexplained, translated
 
 if TYPE_CHECKING:
     from obstore import GetOptions
+    from obstore.store import ObjectStore
 
 T = TypeVar("T")
 
@@ -78,7 +80,7 @@ async def open_s3(
         url: `s3://bucket/path`, `gs://…`, `az://…`; obstore options may follow, such as
             `?region=eu-central-1&endpoint=https://127.0.0.1:9000`, and `ca=FILE` with the
             server's CA certificate. Options can also be in the environment (AWS_ENDPOINT_URL);
-            `credentials` describes where credentials come from.
+            `credential_chain` describes where credentials come from.
         journal: The journal's name, which is part of every key.
         timeout_s: How long a call may take.
 
@@ -89,7 +91,6 @@ async def open_s3(
     store = S3BlobStore(url, journal, timeout_s=timeout_s)
     try:
         await store.get("never put")
-        store.address.warn_of_expiry()
         yield store
     finally:
         await asyncio.sleep(ENDING_S)
@@ -106,10 +107,22 @@ class S3BlobStore:
         # How long a put may take for each byte, if that is longer than the timeout.
         self._put_s_per_byte = 0.0
         self._prefix = encoded(journal)
-        self.address = address = S3Address.parse(url)
-        self._client = address.client(TIMEOUT_S_MAX, retries_max=0)
-        self._multipart_client = address.client(TIMEOUT_S_MAX, retries_max=PART_RETRIES_MAX)
+        address = S3Address.parse(url)
+
+        def create_clients(contents: Mapping[str, bytes]) -> "tuple[ObjectStore, ObjectStore]":
+            create = partial(address.client, contents, TIMEOUT_S_MAX)
+            return create(retries_max=0), create(retries_max=PART_RETRIES_MAX)
+
+        self._clients = Renewed(address.files, create_clients)
         self._downloads = Downloads(timeout_s)
+
+    @property
+    def _client(self) -> "ObjectStore":
+        return self._clients.current()[0]
+
+    @property
+    def _multipart_client(self) -> "ObjectStore":
+        return self._clients.current()[1]
 
     def _key(self, name: str) -> str:
         extension = EXTENSION if name.startswith(FOLDER) else ".blob"
