@@ -5,11 +5,14 @@ import os
 import subprocess
 
 import pytest
+from click.testing import CliRunner
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, ConfigResource
 
+from tidings.cli.image import health_check
 from tidings.cli.image.health_check import is_for_broker
 from tidings.cli.image.scripts import install_scripts
+from tidings.cli.image.tools import connection, load_tool
 
 
 @pytest.mark.real
@@ -72,6 +75,72 @@ def test_entry_point_runs_broker_from_kafka_variables(tmp_path):
     assert broker.returncode == 0
     assert (tmp_path / "tidings-data").is_dir()
     assert status("tidings-healthcheck") == 1
+
+
+@pytest.fixture
+def before_start(tmp_path, monkeypatch):
+    """Return a function that runs a tool in a container whose broker has yet to start."""
+    monkeypatch.setenv("TIDINGS_SERVE_READY_FILE", str(tmp_path / "ready.json"))
+    monkeypatch.setattr(health_check, "is_for_broker", lambda *_: True)
+    monkeypatch.setattr(connection, "LOCAL_START_TIMEOUT_S", 0)
+
+    def run(command):
+        name, *arguments = command.split()
+        return CliRunner().invoke(load_tool(name), arguments)
+
+    return run
+
+
+ADD_USER = "kafka-configs --zookeeper zk:2181 --alter --user"
+
+
+@pytest.mark.real
+def test_users_created_before_the_start_can_log_in(before_start, tmp_path):
+    for command in (
+        f"{ADD_USER} ada --add-config SCRAM-SHA-256=[iterations=8192,password=a:1]",
+        f"{ADD_USER} ada --add-config SCRAM-SHA-512=[password=a:1]",
+        "kafka-storage format --add-scram SCRAM-SHA-256=[name=bob,password=b]",
+    ):
+        assert before_start(command).exit_code == 0
+    install_scripts(tmp_path)
+    (tmp_path / "users").write_text("cid:c")
+    command = [f"{tmp_path}/usr/bin/tidings-entrypoint", "serve", f"--users-file={tmp_path}/users"]
+    command += [f"--data={tmp_path}/data", "--listen=SASL_PLAINTEXT://127.0.0.1:0"]
+    command += ["--no-console", "--no-schema-registry", "--no-tables"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as broker:
+        try:
+            assert b"listens" in broker.stdout.readline()
+            (listener,) = json.loads((tmp_path / "ready.json").read_bytes())["listeners"]
+            for user, password in (("ada", "a:1"), ("bob", "b"), ("cid", "c")):
+                login = {
+                    "bootstrap.servers": listener["address"],
+                    "security.protocol": "SASL_PLAINTEXT",
+                    "sasl.mechanism": "SCRAM-SHA-256",
+                    "sasl.username": user,
+                    "sasl.password": password,
+                }
+                assert AdminClient(login).list_topics(timeout=60).brokers
+        finally:
+            broker.terminate()
+
+
+def test_change_that_no_broker_would_apply_is_refused(before_start, monkeypatch):
+    def refusal(arguments):
+        result = before_start(f"{ADD_USER} {arguments}")
+        assert result.exit_code == 2
+        return result.output
+
+    add = "--add-config SCRAM-SHA-256=[password=a]"
+    assert before_start(f"{ADD_USER} ada {add}").exit_code == 0
+    assert "only one password" in refusal("ada --add-config SCRAM-SHA-512=[password=b]")
+    assert "running broker" in refusal("ada --add-config producer_byte_rate=1")
+    assert "running broker" in refusal("ada --delete-config SCRAM-SHA-256")
+    # A container that has only the tools.
+    monkeypatch.setattr(health_check, "is_for_broker", lambda *_: False)
+    assert "running broker" in refusal(f"bob {add}")
+    # The broker may have read the users already.
+    health_check.expect_broker()
+    assert "running broker" in refusal(f"bob {add}")
 
 
 @pytest.mark.parametrize(

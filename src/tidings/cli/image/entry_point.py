@@ -9,8 +9,8 @@ import click
 
 from tidings.cli import main as tidings_command
 from tidings.cli.image.health_check import expect_broker
+from tidings.cli.image.saved_users import announce_saved_users
 from tidings.cli.image.tools import TOOL_MODULES, load_tool
-from tidings.cli.image.tools.storage import formatted_users_file
 
 
 def main() -> None:
@@ -40,10 +40,10 @@ def _start(arguments: list[str]) -> NoReturn:
     """Run a `tidings` subcommand or an external program, such as an init container's shell."""
     commands = tidings_command.list_commands(click.Context(tidings_command))
     if arguments[0] in commands or arguments[0].startswith("-"):
-        if (users := formatted_users_file()).exists():
-            os.environ.setdefault("TIDINGS_SERVE_USERS_FILE", str(users))
         if arguments[0] == "serve":
             expect_broker()
+        # In this order, a tool that saves a user too late notices that the broker is starting.
+        announce_saved_users()
         tidings_command.main(arguments, prog_name="tidings")
     try:
         os.execvp(arguments[0], arguments)  # noqa: S606 -- running it is the purpose

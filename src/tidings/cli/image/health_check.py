@@ -59,8 +59,14 @@ def is_for_broker(command: str, environment: Mapping[str, str]) -> bool:
     return has_listeners and not re.search(_IDLE_COMMAND, command)
 
 
-def _is_broker_expected() -> bool:
-    if os.path.exists(_start_marker()):  # noqa: PTH110 -- pathlib is slow to import
+def has_broker_started() -> bool:
+    """Whether a broker has begun to start in this container."""
+    return os.path.exists(_start_marker())  # noqa: PTH110 -- pathlib is slow to import
+
+
+def is_broker_expected() -> bool:
+    """Whether this container has started a broker, or is meant to."""
+    if has_broker_started():
         return True
     with open("/proc/1/cmdline", "rb") as file:  # noqa: PTH123
         command = os.fsdecode(file.read()).replace("\0", " ").strip()
@@ -98,7 +104,7 @@ def main() -> None:
                 if not connection.recv(1):
                     sys.exit("The broker closed the connection.")
     except OSError as error:
-        if not isinstance(error, FileNotFoundError) or _is_broker_expected():
+        if not isinstance(error, FileNotFoundError) or is_broker_expected():
             sys.exit(f"The broker is not ready: {error}")
 
 

@@ -8,6 +8,7 @@ from typing import cast
 
 import click
 
+from tidings.cli.image.saved_users import saved_users
 from tidings.cli.settings.listener_overrides import Values
 from tidings.cli.settings.resolution import is_given, origin, read_text
 from tidings.cli.settings.security import SECURITY_SETTINGS, USERS_VARIABLE
@@ -86,6 +87,7 @@ def tls_settings(context: click.Context, values: Values, own: Values) -> TlsSett
         ClientAuth(values["ssl_client_auth"]),
         values["ssl_principal_mapping_rules"],
         values["ssl_truststore_password"],
+        password_file,
     )
 
 
@@ -130,7 +132,8 @@ def login_settings(context: click.Context, values: Values, own: Values) -> Login
         # The configured key set is meant for other listeners.
         tokens = None
     translation = kafka_translation(context)
-    users = (translation.users if translation else {}) | dict(_first_users(values["users_file"]))
+    users = (translation.users if translation else {}) | saved_users()
+    users |= dict(_first_users(values["users_file"]))
     return LoginSettings(
         tuple(mechanism for mechanism in mechanisms if mechanism != OAUTHBEARER),
         merged["connections_max_reauth_ms"],
@@ -207,8 +210,8 @@ def check_first_users(settings: BrokerSettings) -> None:
         listener.protocol.has_login for listener in settings.every_listener
     ):
         raise click.UsageError(
-            f"--users-file or {USERS_VARIABLE} defines users, but there is no SASL listener. Add "
-            "one: --listen SASL_SSL://HOST:PORT."
+            f"--users-file, {USERS_VARIABLE} or a start script defines users, but there is no SASL "
+            "listener. Add one: --listen SASL_SSL://HOST:PORT."
         )
 
 

@@ -6,6 +6,8 @@ from pathlib import Path
 
 import click
 
+from tidings.cli.image import health_check
+from tidings.cli.image.saved_users import save_user
 from tidings.cli.image.tools.client_properties import read_properties_file
 from tidings.cli.image.tools.command import Tool, check_options, given_options, one_of
 from tidings.cli.image.tools.connection import FILE, ToolClient, client_options
@@ -82,12 +84,15 @@ def kafka_configs(
         raise click.UsageError("--alter requires --add-config or --delete-config.")
     if alter and None in entity.values():
         raise click.UsageError("--alter requires --entity-name or --entity-default.")
+    (kind, name), *_ = entity.items()
+    what = f"config for {kind[:-1]} {name}" if name else f"default config for {kind}"
+    if alter and client.brokers is None and _saves_user(entity, changes):
+        say(f"Completed updating {what}. It applies once a broker starts in this container.")
+        return
 
     async def run(cluster: Cluster) -> None:
-        (kind, name), *_ = entity.items()
         if alter:
             await _alter(cluster, entity, changes)
-            what = f"config for {kind[:-1]} {name}" if name else f"default config for {kind}"
             say(f"Completed updating {what}{'' if name else ' in the cluster'}.")
         elif kind in _OWNERS:
             await _describe_configs(cluster, kind, name, shows_all=shows_all)
@@ -141,6 +146,18 @@ def _changes(additions: str, deletions: str) -> Changes:
     return changes
 
 
+def _saves_user(entity: Entity, changes: Changes) -> bool:
+    """Save new credentials if the broker has yet to start; return whether that is enough."""
+    is_new_user = changes.keys() <= set(Scram) and None not in changes.values()
+    if entity.keys() != {"users"} or not (user := entity["users"]) or not is_new_user:
+        return False
+    if health_check.has_broker_started() or not health_check.is_broker_expected():
+        return False
+    for password, _ in _passwords(changes).values():
+        save_user(user, password)
+    return not health_check.has_broker_started()
+
+
 async def _alter(cluster: Cluster, entity: Entity, changes: Changes) -> None:
     (kind, name), *others = entity.items()
     assert name is not None, "checked by the caller"
@@ -159,7 +176,8 @@ async def _alter(cluster: Cluster, entity: Entity, changes: Changes) -> None:
         await quotas.change_quota(cluster, clients, limits)
 
 
-async def _alter_credentials(cluster: Cluster, user: str, changes: Changes) -> None:
+def _passwords(changes: Changes) -> dict[Scram, tuple[str, int]]:
+    """Return the password and the iterations of each credential that is added."""
     passwords = {}
     for mechanism, text in changes.items():
         if text is not None:
@@ -172,7 +190,11 @@ async def _alter_credentials(cluster: Cluster, user: str, changes: Changes) -> N
                     f"iterations must be from {ITERATIONS_MIN} to {ITERATIONS_MAX}."
                 )
             passwords[Scram(mechanism)] = match[2], iterations
-    for scram, (password, iterations) in passwords.items():
+    return passwords
+
+
+async def _alter_credentials(cluster: Cluster, user: str, changes: Changes) -> None:
+    for scram, (password, iterations) in _passwords(changes).items():
         await users.set_password(cluster, user, password, [scram], iterations)
     deleted = [Scram(mechanism) for mechanism, text in changes.items() if text is None]
     await users.delete_user(cluster, user, deleted)

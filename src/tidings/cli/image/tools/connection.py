@@ -3,7 +3,7 @@
 import asyncio
 import re
 import time
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import wraps
@@ -45,7 +45,8 @@ FILE = FilePath(exists=True, dir_okay=False)
 class ToolClient:
     """How a tool reaches its cluster."""
 
-    brokers: Brokers
+    brokers: Brokers | None
+    """None for the broker in this container, which `--zookeeper` selects."""
     security: ClientSecurity
     properties: Mapping[str, str]
     """The properties of the file, overridden by those on the command line."""
@@ -62,7 +63,7 @@ class ToolClient:
         async def main() -> None:
             if waits:
                 await self.wait_for(1, self.timeout_s)
-            async with join(*self.brokers, security=self.security) as cluster:
+            async with join(*await self._addresses(), security=self.security) as cluster:
                 await act(cluster)
 
         carry_out(main())
@@ -81,8 +82,11 @@ class ToolClient:
                     raise
             await asyncio.sleep(RETRY_INTERVAL_S)
 
+    async def _addresses(self) -> Brokers:
+        return self.brokers or await _local_broker()
+
     async def _check_brokers(self, count: int) -> None:
-        async with join(*self.brokers, security=self.security) as cluster:
+        async with join(*await self._addresses(), security=self.security) as cluster:
             alive = len((await cluster.metadata([])).brokers)
         if alive < count:
             raise Unavailable(f"Expected {count} brokers, but found {alive}.")
@@ -133,9 +137,13 @@ def client_options(
             overrides: Mapping[str, str] | None = None,
             **values: object,
         ) -> None:
+            client = _client(kind, bootstrap, config_file, overrides or {})
             if zookeeper is not None:
-                bootstrap = _local_broker()
-            command(client=_client(kind, bootstrap, config_file, overrides or {}), **values)
+                source = click.get_current_context().get_parameter_source("bootstrap")
+                if source is ParameterSource.COMMANDLINE:
+                    raise click.UsageError("--zookeeper and --bootstrap-server cannot be combined.")
+                client = replace(client, brokers=None)
+            command(client=client, **values)
 
         decorated: _Command = with_client
         for option in options:
@@ -169,14 +177,12 @@ def _client(
     )
 
 
-def _local_broker() -> Sequence[Address]:
-    if click.get_current_context().get_parameter_source("bootstrap") is ParameterSource.COMMANDLINE:
-        raise click.UsageError("--zookeeper and --bootstrap-server cannot be combined.")
+async def _local_broker() -> Brokers:
     deadline = time.perf_counter() + LOCAL_START_TIMEOUT_S
     while time.perf_counter() < deadline:
         with suppress(OSError):
             return [Address(*local_listener()[:2])]
-        time.sleep(RETRY_INTERVAL_S)
+        await asyncio.sleep(RETRY_INTERVAL_S)
     raise click.UsageError(
         "--zookeeper works only in the container of a running broker. Use --bootstrap-server with "
         "the address of the broker."

@@ -1,21 +1,14 @@
 """`kafka-storage`, which start scripts run before they start a KRaft broker."""
 
-import os
 import re
 import secrets
-from pathlib import Path
 
 import click
 
+from tidings.cli.image.saved_users import save_user
 from tidings.cli.output import say
 
 _SCRAM_USER = re.compile(r'SCRAM-SHA-(?:256|512)=\[name="?([^:,"\n]+)"?,password="?([^\n]*?)"?\]')
-
-
-def formatted_users_file() -> Path:
-    """Return the file in which `format` passes users to the broker, beside its ready file."""
-    ready_file = Path(os.environ.get("TIDINGS_SERVE_READY_FILE", "ready.json"))
-    return ready_file.with_name("tidings-users")
 
 
 @click.group()
@@ -49,8 +42,5 @@ def format_storage(*, users: tuple[str, ...]) -> None:
                 "--add-scram supports only MECHANISM=[name=NAME,password=PASSWORD], with one "
                 "password for each user."
             )
-    if passwords:
-        file = formatted_users_file()
-        # The group, because the broker may run as the owner of its volume.
-        file.touch(0o640)
-        file.write_text("".join(f"{name}:{text}\n" for name, text in passwords.items()), "utf-8")
+    for name, password in passwords.items():
+        save_user(name, password)
