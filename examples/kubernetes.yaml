@@ -1,9 +1,7 @@
-# Brokers on existing stores, for clients inside and outside the Kubernetes cluster:
+# Brokers on existing stores, for clients inside the Kubernetes cluster: docs/guides/kubernetes.md.
+# Name your image, and put the URLs of your stores into the secret. Then:
 #   kubectl apply -f examples/kubernetes.yaml
-# Push an image of examples/Dockerfile to your registry, and put the URLs of your stores into the secret.
-# This is a Deployment, because brokers keep no data: you can add and remove them at any time.
-# Clients outside reach a broker on port 19092 of its node, so a node has at most one broker. If all clients are inside,
-# remove --listen, its part of --advertise, and the port `outside`.
+# For clients outside, use kubernetes-outside.yaml instead.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -13,13 +11,27 @@ stringData:
   TIDINGS_SERVE_BLOBS: s3://records/tidings?region=eu-central-1
   TIDINGS_CLUSTER_SECRET: put 16 bytes or more of your own here
 ---
+# The bootstrap server for clients, which then connect to each broker.
 apiVersion: v1
 kind: Service
 metadata:
   name: tidings
   labels: {app: tidings}
 spec:
-  # The bootstrap server for clients, which then connect to each broker.
+  selector: {app: tidings}
+  ports:
+    - {name: kafka, port: 9092}
+---
+# Gives each broker a name that outlives its pod.
+apiVersion: v1
+kind: Service
+metadata:
+  name: tidings-brokers
+  labels: {app: tidings}
+spec:
+  clusterIP: None
+  # Clients learn of a broker before its first readiness probe.
+  publishNotReadyAddresses: true
   selector: {app: tidings}
   ports:
     - {name: kafka, port: 9092}
@@ -33,16 +45,19 @@ spec:
   selector:
     matchLabels: {app: tidings}
 ---
+# A StatefulSet only for its stable names: brokers keep no data, and you can add and remove them at any time.
 apiVersion: apps/v1
-kind: Deployment
+kind: StatefulSet
 metadata:
   name: tidings
 spec:
   replicas: 3
+  serviceName: tidings-brokers
+  podManagementPolicy: Parallel
+  # Clients cache a name's address for 30 s. This keeps a rollout from outdating all addresses at once.
+  minReadySeconds: 15
   selector:
     matchLabels: {app: tidings}
-  strategy:
-    rollingUpdate: {maxUnavailable: 1, maxSurge: 1}
   template:
     metadata:
       labels: {app: tidings}
@@ -52,7 +67,12 @@ spec:
     spec:
       # A broker tells the others that it leaves, and finishes its requests: a second or two.
       terminationGracePeriodSeconds: 15
-      securityContext: {runAsNonRoot: true, runAsUser: 10001}
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        seccompProfile: {type: RuntimeDefault}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -65,24 +85,26 @@ spec:
           args:
             - serve
             - --host=0.0.0.0
-            - --listen=outside=0.0.0.0:19092
-            - --advertise=$(POD_IP):9092,outside=$(NODE_IP):19092
+            - --advertise=$(POD_NAME).tidings-brokers.$(NAMESPACE).svc:9092
             - --gossip-port=9095
+            - --gossip-advertise=$(POD_IP):9095
             - --metrics-port=9464
             - --log-format=json
             - --shutdown-timeout=5
           env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - name: NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
             - name: POD_IP
               valueFrom:
                 fieldRef: {fieldPath: status.podIP}
-            - name: NODE_IP
-              valueFrom:
-                fieldRef: {fieldPath: status.hostIP}
           envFrom:
             - secretRef: {name: tidings}
           ports:
             - {name: kafka, containerPort: 9092}
-            - {name: outside, containerPort: 19092, hostPort: 19092}
             - {name: gossip, containerPort: 9095}
             - {name: metrics, containerPort: 9464}
           livenessProbe:

@@ -173,38 +173,71 @@ def test_compose_broker_is_reachable_from_host_and_containers(spy: ServeSpy) -> 
     assert sorted(service["ports"]) == sorted(f"127.0.0.1:{port}:{port}" for port in ports)
 
 
-def test_kubernetes_file_defines_reachable_cluster(spy: ServeSpy) -> None:
-    by_kind = {manifest["kind"]: manifest for manifest in yaml_documents("kubernetes.yaml")}
-    pod = by_kind["Deployment"]["spec"]["template"]["spec"]
+POD_FIELDS = {
+    "metadata.name": "tidings-2",
+    "metadata.namespace": "shop",
+    "metadata.labels['apps.kubernetes.io/pod-index']": "2",
+    "status.podIP": "10.0.0.1",
+}
+
+
+def kubernetes_specs(file: str) -> dict[str, Any]:
+    """Return the contents of each object in a manifest, by KIND/NAME."""
+    return {
+        f"{item['kind']}/{item['metadata']['name']}": item.get("spec") or item["stringData"]
+        for item in yaml_documents(file)
+    }
+
+
+@pytest.mark.parametrize("file", ["kubernetes.yaml", "kubernetes-outside.yaml"])
+def test_kubernetes_file_defines_reachable_cluster(file: str, spy: ServeSpy) -> None:
+    specs = kubernetes_specs(file)
+    brokers = specs["StatefulSet/tidings"]
+    pod = brokers["template"]["spec"]
     (container,) = pod["containers"]
-    assert [variable["name"] for variable in container["env"]] == ["POD_IP", "NODE_IP"]
-    arguments = [word.replace("$(POD_IP)", "10.0.0.1") for word in container["args"]]
-    arguments = [word.replace("$(NODE_IP)", "10.9.9.9") for word in arguments]
-    location = spy.parse_cluster(arguments, by_kind["Secret"]["stringData"])
+    values = {
+        item["name"]: item.get("value") or POD_FIELDS[item["valueFrom"]["fieldRef"]["fieldPath"]]
+        for item in container["env"]
+    }
+    arguments = [
+        re.sub(r"\$\((\w+)\)", lambda match: values[match[1]], word) for word in container["args"]
+    ]
+    location = spy.parse_cluster(arguments, specs["Secret/tidings"])
     assert location.order.startswith("etcd://")
     assert location.secret
+    assert location.gossip_advertised == ("10.0.0.1", location.gossip_port)
     settings = spy.settings
-    assert settings.advertised_host == "10.0.0.1"
-    (outside,) = settings.listeners
-    assert outside.advertised_host == "10.9.9.9"
-    host_ports = {
-        port["name"]: port["hostPort"] for port in container["ports"] if "hostPort" in port
-    }
-    assert host_ports == {"outside": outside.advertised_port}
-    ports = {port["name"]: port["containerPort"] for port in container["ports"]}
-    assert ports == {
+    assert settings.advertised_host == f"tidings-2.{brokers['serviceName']}.shop.svc"
+    assert len(settings.listeners) == ("outside" in file)
+    for outside in settings.listeners:
+        service = specs["Service/tidings-2-outside"]
+        assert list(service["selector"].values()) == ["tidings-2"]
+        port = {"name": "outside", "port": outside.port, "nodePort": outside.advertised_port}
+        assert service["ports"] == [port]
+    assert {port["name"]: port["containerPort"] for port in container["ports"]} == {
         "kafka": settings.port,
-        "outside": outside.port,
         "gossip": location.gossip_port,
         "metrics": settings.metrics_port,
+        **{listener.name.lower(): listener.port for listener in settings.listeners},
     }
-    assert by_kind["Service"]["spec"]["ports"] == [{"name": "kafka", "port": settings.port}]
     paths = {container[probe]["httpGet"]["path"] for probe in ("livenessProbe", "readinessProbe")}
     assert paths == {"/healthz", "/servingz"}
     assert pod["terminationGracePeriodSeconds"] > settings.shutdown_patience_s + 2
-    selectors = [by_kind[kind]["spec"]["selector"] for kind in ("Service", "PodDisruptionBudget")]
-    labels = by_kind["Deployment"]["spec"]["template"]["metadata"]["labels"]
-    assert selectors == [labels, {"matchLabels": labels}]
+    labels = brokers["template"]["metadata"]["labels"]
+    for name in ("tidings", brokers["serviceName"]):
+        assert specs[f"Service/{name}"]["ports"] == [{"name": "kafka", "port": settings.port}]
+        assert specs[f"Service/{name}"]["selector"] == labels
+    assert specs["PodDisruptionBudget/tidings"]["selector"] == {"matchLabels": labels}
+
+
+def test_kubernetes_file_for_outside_clients_only_adds_a_listener() -> None:
+    inside, outside = map(kubernetes_specs, ("kubernetes.yaml", "kubernetes-outside.yaml"))
+    for specs in (inside, outside):
+        (container,) = specs["StatefulSet/tidings"]["template"]["spec"]["containers"]
+        for key in ("args", "env", "ports"):
+            words = (str(item).partition(",outside")[0] for item in container[key])
+            container[key] = [word for word in words if not re.search("(?i)outside|index", word)]
+    assert inside == {name: spec for name, spec in outside.items() if "outside" not in name}
 
 
 def unit_settings() -> dict[str, str]:
