@@ -211,3 +211,9 @@ def test_random_seeds_keep_the_events_that_they_had_without_the_newer_kinds() ->
 
     newer = ("503", "429", "on redelivery", "takes nothing")
     assert events(KINDS) == events([kind for kind in KINDS if kind.variant not in newer])
+
+
+def test_single_batch_write_is_tried_before_the_queries_of_a_driver() -> None:
+    shapes = "select current_setting(?)", "INSERT INTO invoices VALUES (?)"
+    run = [Moment(At.DEPENDENCY, "DB", 1, 1, shape=RequestShape(shape)) for shape in shapes]
+    assert pairs_of(*baseline(run))[0].observed.identity.shape == shapes[1]

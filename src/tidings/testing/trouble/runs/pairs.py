@@ -1,5 +1,6 @@
 """The pairs of a step and a fault that a baseline offers, which planned runs have to cover."""
 
+import re
 from collections import Counter
 from collections.abc import Sequence
 from itertools import chain
@@ -13,6 +14,8 @@ from tidings.testing.trouble.runs.seeds import Opportunity
 STARTUP_CLASSES_MAX = 6
 """How many of the last classes before a process's first record are tried. They may be the first
 steps of its work, such as the query of an outbox relay. Earlier ones are migrations."""
+
+_EFFECT = re.compile(r"\b(?:insert|update|delete|merge|replace|post|put|patch)\b", re.IGNORECASE)
 
 
 class Pair(NamedTuple):
@@ -41,8 +44,7 @@ def pairs_of(classes: Sequence[ObservedClass], opportunities: Sequence[Opportuni
     classes = [c for c in classes if c.identity.shape or c.identity.at is not At.DEPENDENCY]
     startup = [observed for observed in classes if observed.identity.is_startup]
     working = [observed for observed in classes if not observed.identity.is_startup]
-    # A step that is taken for many records comes before one that is taken once.
-    working.sort(key=lambda observed: observed.occurrences[-1].last == 1)
+    working.sort(key=_is_incidental)
     ranked: list[tuple[float, Pair]] = []
     turns: Counter[tuple[str, str]] = Counter()
     tried: set[tuple[str, Kind]] = set()
@@ -59,3 +61,8 @@ def pairs_of(classes: Sequence[ObservedClass], opportunities: Sequence[Opportuni
                 tried.add((observed.identity.subject, pair.kind))
             ranked.append((turns[key] / pair.kind.weight, pair))
     return [pair for _, pair in sorted(ranked, key=lambda entry: entry[0])]
+
+
+def _is_incidental(observed: ObservedClass) -> bool:
+    """Whether a step is taken once and has no known effect, as a driver's own queries are."""
+    return observed.occurrences[-1].last == 1 and not _EFFECT.search(observed.identity.shape)

@@ -12,7 +12,7 @@ that repeat records come early in a run, and those that may lose records come la
 copies of records is never combined with a fault.
 
 Faults meet the input of production rather than that of the baseline: most runs have several
-partitions, and half of them split redeliveries. A few failed requests always come early, while the
+partitions, and about half of them split redeliveries. A few failed requests always come early, while the
 application still holds unprocessed records of other partitions.
 
 Error handling has steps that no baseline shows, such as the write to a dead-letter topic. Those
@@ -157,7 +157,7 @@ def _round(
         if any(pair.kind.role in _FAULT_ROLES for pair in draft.pairs):
             if number % RUNS_PER_BASELINE_LAYOUT or draft.early_failure is not None:
                 draft.add(_of_type(pairs, MorePartitions))
-            if number % 2 == 0:
+            if number % 2 == 0 or any(map(_prevents_commit, draft.pairs)):
                 draft.add(_of_type(pairs, SingleRecords, SplitRedelivery))
         if draft.early_failure is None:  # Otherwise paced input could leave nothing to lose.
             draft.add([pair for pair in layouts if rng.random() < LAYOUT_CHANCE])
@@ -190,6 +190,10 @@ def _distribute(pairs: Sequence[Pair], runs_max: int) -> list[_Draft]:
                 draft.early_failure = next(early_failures, None)
             draft.pairs.append(pair)
     return [draft for draft in drafts if draft.pairs]
+
+
+def _prevents_commit(pair: Pair) -> bool:
+    return pair.kind.role is KindRole.REPEATS and pair.kind.at is At.COMMIT
 
 
 def _fails_at_once(pair: Pair) -> bool:
