@@ -1,0 +1,230 @@
+"""Runs the short form on bugs that trouble was not tuned for, and writes their table into the docs.
+
+This is part of `make trouble`. The exit status is 1 after a false alarm.
+"""
+
+import argparse
+import json
+import os
+import re
+import subprocess
+import sys
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import NamedTuple
+from xml.etree import ElementTree as ET
+
+from tests import ROOT
+from tests.programs.trouble.series import RESULTS, write_section
+from tests.support.servers import databases
+
+FOLDER = RESULTS / "first-verdicts"
+
+SCHEMA = """
+create table invoices (order_id int primary key);
+create table totals (customer int primary key, orders int);
+create table batches (name text primary key);
+create table ledger (order_id int);
+"""
+
+ORDER_SCHEMA = {
+    "type": "record",
+    "name": "Order",
+    "fields": [{"name": "order_id", "type": "int"}, {"name": "customer", "type": "int"}],
+}
+
+ORDER_COUNT = 24
+
+_DATABASE = "--database=DATABASE_URL={database}"
+
+
+class Bug(NamedTuple):
+    """A bug, and the service that has it."""
+
+    service: str
+    summary: str
+    thread: str = ""
+    """The issue or pull request on GitHub; empty for a bug of our own."""
+    options: tuple[str, ...] = (_DATABASE,)
+
+    @property
+    def title(self) -> str:
+        if not self.thread:
+            return f"Planted: {self.summary}"
+        _, project, _, number = self.thread.split("/")
+        return f"[{project} {number}](https://github.com/{self.thread}): {self.summary}"
+
+
+BUGS = (
+    Bug(
+        "status-ignored",
+        "Commits although its POST got an error status",
+        "knative/eventing-contrib/issues/304",
+        ("--relay=SINK_URL={api}",),
+    ),
+    Bug(
+        "transient-error-committed",
+        "Commits after a transient database error",
+        "getlago/lago/pull/499",
+    ),
+    Bug(
+        "one-partition-rewound",
+        "After a failure, does not rewind the other partitions of the poll",
+        "spring-projects/spring-kafka/pull/986",
+    ),
+    Bug(
+        "undecodable-skipped",
+        "Skips a record while the registry is down",
+        "platformatic/kafka/issues/344",
+        (_DATABASE, "--input-schema=order.avsc"),
+    ),
+    Bug(
+        "revoked-partition-stays-paused",
+        "Never resumes a partition that was revoked and reassigned",
+        "atleon/atleon/issues/422",
+    ),
+    Bug(
+        "stale-local-offsets",
+        "Resumes a returning partition from its own old offset",
+        "getsentry/sentry/pull/10897",
+        (_DATABASE, "--instances=2"),
+    ),
+    Bug(
+        "null-value-crashes",
+        "Crashes at a null value",
+        "apache/paimon/pull/3113",
+        (_DATABASE, "--bad-records"),
+    ),
+    Bug(
+        "commits-stop-at-bad-record",
+        "Stops committing after a malformed record",
+        "opensearch-project/data-prepper/issues/3247",
+        (_DATABASE, "--bad-records"),
+    ),
+    Bug(
+        "second-aggregate-unguarded",
+        "Guards only one of two tables against redelivery",
+        "JiRaska/open-bank-oss/issues/5716",
+    ),
+    Bug(
+        "last-offset-committed",
+        "Commits a record's own offset instead of the next",
+        "Azure/kafka-sink-azure-kusto/pull/33",
+    ),
+    Bug("earlier-revocation-repeated", "Applies an old revocation in a rebalance that has none"),
+    Bug(
+        "batch-named-by-bounds",
+        "Recognizes a redelivered batch by its bounds",
+        options=(_DATABASE, "--once"),
+    ),
+)
+
+
+class Api(BaseHTTPRequestHandler):
+    """Accepts every request."""
+
+    def do_POST(self) -> None:
+        self.rfile.read(int(self.headers["content-length"]))
+        self.send_response(204)
+        self.end_headers()
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+@contextmanager
+def dependencies() -> Iterator[dict[str, str]]:
+    """Start the database and the API, and yield their URLs."""
+    with (
+        databases.postgres("fsync=off", "max_connections=200") as postgres,
+        ThreadingHTTPServer(("127.0.0.1", 0), Api) as api,
+    ):
+        url = f"postgres://tidings@{postgres.address}"
+        psql = [databases.postgres_bin_folder() / "psql", "-qc"]
+        subprocess.run([*psql, "create database shop", f"{url}/postgres"], check=True)
+        subprocess.run([*psql, SCHEMA, f"{url}/shop"], check=True)
+        threading.Thread(target=api.serve_forever, daemon=True).start()
+        yield {"database": f"{url}/shop", "api": f"http://127.0.0.1:{api.server_port}"}
+        api.shutdown()
+
+
+def search(bug: Bug, variant: str, urls: dict[str, str]) -> None:
+    """Run `tidings trouble` as a user would, and save its output and its results."""
+    name = f"{bug.service}-{variant}"
+    options = [option.format(**urls) for option in bug.options]
+    reports = ["--no-shrink", f"--junit={name}.xml", f"--output={name}"]
+    service = [sys.executable, "-m", f"{__package__}.services", bug.service, variant]
+    (FOLDER / f"{name}.xml").unlink(missing_ok=True)
+    with (FOLDER / f"{name}.txt").open("w") as output:
+        status = subprocess.run(
+            [
+                sys.executable,
+                "-m",
+                "tidings",
+                "trouble",
+                "--input=orders.jsonl",
+                *options,
+                *reports,
+                "--",
+                *service,
+            ],
+            cwd=FOLDER,
+            env={**os.environ, "PYTHONPATH": str(ROOT)},
+            stdout=output,
+            stderr=subprocess.STDOUT,
+            check=False,
+        ).returncode
+    if status not in (0, 1):  # The search was interrupted, or never began.
+        (FOLDER / f"{name}.xml").unlink(missing_ok=True)
+    sys.stdout.write(f"{name}: {result(bug, variant)}\n")
+    sys.stdout.flush()
+
+
+def result(bug: Bug, variant: str) -> str:
+    path = FOLDER / f"{bug.service}-{variant}.xml"
+    if not path.exists():
+        return "not run"
+    cases = list(ET.parse(path).iter("testcase"))
+    for number, case in enumerate(cases, 1):
+        for failure in case.iter("failure"):
+            return (
+                "**alarm**: " * (variant == "fixed") + f"{failure.get('message')} in run {number}"
+            )
+    return f"{'**missed** in' if variant == 'faulty' else 'passed'} {len(cases)} runs"
+
+
+def table() -> Iterator[str]:
+    yield from ("| bug | options besides `--input` | faulty | fixed |", "|---|---|---|---|")
+    for bug in BUGS:
+        options = ", ".join(f"`{option.partition('=')[0]}`" for option in bug.options)
+        yield f"| {bug.title} | {options} | {result(bug, 'faulty')} | {result(bug, 'fixed')} |"
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--jobs", type=int, default=2, help="number of parallel searches")
+    parser.add_argument("--only", default="", help="a regular expression, such as 'null.*faulty'")
+    parser.add_argument("--resume", action="store_true", help="skip searches that have results")
+    options, _ = parser.parse_known_args()  # `make trouble` passes those of all collections.
+    FOLDER.mkdir(parents=True, exist_ok=True)
+    orders = (json.dumps({"order_id": n, "customer": n % 5}) + "\n" for n in range(ORDER_COUNT))
+    (FOLDER / "orders.jsonl").write_text("".join(orders))
+    (FOLDER / "order.avsc").write_text(json.dumps(ORDER_SCHEMA))
+    selected = [
+        (bug, variant)
+        for variant in ("faulty", "fixed")
+        for bug in BUGS
+        if re.search(options.only, f"{bug.service} {variant}")
+        and not (options.resume and result(bug, variant) != "not run")
+    ]
+    with dependencies() as urls, ThreadPoolExecutor(options.jobs) as pool:
+        list(pool.map(lambda entry: search(*entry, urls), selected))
+    write_section("first verdicts", list(table()))
+    return any("alarm" in result(bug, "fixed") for bug in BUGS)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
