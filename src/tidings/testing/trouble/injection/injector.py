@@ -46,6 +46,7 @@ from tidings.testing.trouble.kinds.dependencies import RegistryOutage
 from tidings.testing.trouble.kinds.inputs import EmptyBatches, MorePartitions
 from tidings.testing.trouble.kinds.kind import DependencyKind, RequestKind
 from tidings.testing.trouble.kinds.rebalances import SecondMemberJoinsIdleGroup
+from tidings.testing.trouble.promises.columns import is_internal
 from tidings.testing.trouble.relays.addresses import Dependency
 from tidings.testing.trouble.relays.relay import Relay, RelayedRequest
 from tidings.testing.trouble.relays.request_shapes import http_shape
@@ -57,6 +58,7 @@ from tidings.testing.trouble.runs.moment_classes import (
     describe_step,
 )
 from tidings.testing.trouble.runs.seeds import Opportunity, Profile, avoid
+from tidings.topics.names import name_refusal
 from tidings.types import Offset, TopicPartition
 
 logger = logging.getLogger(__name__)
@@ -128,6 +130,7 @@ class _Run:
         self.events: list[TroubleEvent] = []
         self.closed: deque[Peer] = deque(maxlen=CLOSED_CONNECTIONS_MAX)
         self.registry_request_count = 0
+        self.creates_topics = False
         self.is_positioned: Callable[[str], bool] | None = None
         """Tells the topics for which groups get committed offsets at the start."""
 
@@ -182,6 +185,8 @@ class _Run:
         if cluster.is_application(exchange.instance):
             cluster.instances.note_request(exchange.instance, request, cluster.broker.log.state)
             await cluster.instances.start_together(exchange.instance, request)
+            if request.module == "metadata" and self.creates_topics:
+                await self._create_topics(request)
             if request.module == "offset_fetch":
                 await self._position(request)
         if request.module == "share_fetch":
@@ -235,6 +240,14 @@ class _Run:
         if request.module == "heartbeat" and exchange.has_error(buffers, _REJOIN):
             cluster.rejoins.expect(request)
         return buffers
+
+    async def _create_topics(self, request: ClientRequest) -> None:
+        broker = self.cluster.broker
+        for name in (topic.name for topic in request.body.topics or ()):
+            # A stream processor creates its internal topics itself, with its own configs.
+            is_wanted = name and not name_refusal(name) and not is_internal(name)
+            if is_wanted and name not in broker.log.state.topics:
+                await broker.log.create_topic(name, broker.configs.num_partitions)
 
     async def _position(self, request: ClientRequest) -> None:
         """Give a group offsets at the start of the partitions it asks for, unless it has any."""
@@ -379,6 +392,10 @@ class Trouble:
         state = self._run.cluster.broker.log.state
         filled = {name.topic for name in list(state.partitions) if state.end_offset(name)}
         self._run.is_positioned = lambda topic: topic in sources or topic not in filled
+
+    def create_requested_topics(self) -> None:
+        """Create each topic that the application asks for, as its operators would have done."""
+        self._run.creates_topics = True
 
     def end_positioning(self) -> None:
         """Leave further groups without committed offsets."""

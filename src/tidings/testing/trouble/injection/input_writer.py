@@ -22,10 +22,10 @@ from tidings.protocol.batches.record_batch import (
 )
 from tidings.protocol.batches.records import NO_PRODUCER, RecordFields, encode_batch
 from tidings.protocol.batches.walk import read_record
+from tidings.testing.trouble.history.events import BAD_RECORD_HEADER
 from tidings.testing.trouble.injection.transaction_writer import TransactionWriter
 from tidings.testing.trouble.kinds import Kind
 from tidings.testing.trouble.kinds.inputs import (
-    BAD_RECORD_HEADER,
     AbortedInput,
     CompactedInput,
     DuplicateInput,
@@ -114,16 +114,21 @@ def partition_count_of(source: Input, layout: Sequence[Kind]) -> int:
     return source.partition_count + MorePartitions.extra_count * has_more
 
 
+def partitions_of(source: Input, partition_count: int) -> list[int]:
+    """Return the partition of each record. Those without a key take turns."""
+    turns = count()
+    return [
+        next(turns) % partition_count if key is None else partition_of(key, partition_count)
+        for key in (record.key for record in source.records)
+    ]
+
+
 async def write_input(
     broker: Broker, source: Input, layout: Sequence[Kind], *, triggers_known_bugs: bool
 ) -> PendingInput:
     """Append the records to their topic, which must exist; return those that are held back."""
     now_ms, kinds = broker.clock.now_ms(), set(map(type, layout))
-    partition_count, turns = partition_count_of(source, layout), count()
-    numbers = [
-        next(turns) % partition_count if key is None else partition_of(key, partition_count)
-        for key in (record.key for record in source.records)
-    ]
+    numbers = partitions_of(source, partition_count_of(source, layout))
     last_indexes = {number: index for index, number in enumerate(numbers)}
     by_partition: dict[int, list[RecordFields]] = defaultdict(list)
     pending = PendingInput([], [], [])

@@ -6,9 +6,6 @@ from tidings.testing.trouble.cluster.model import Cluster
 from tidings.testing.trouble.injection.moments import At, Moment
 from tidings.testing.trouble.kinds.kind import Effect, Kind, KindRole
 
-BAD_RECORD_HEADER = "tidings-bad-record"
-"""Marks a malformed or null record that trouble has added to the input. It needs no output."""
-
 
 class _Layout(Kind):
     at = At.INPUT
