@@ -217,3 +217,11 @@ def test_single_batch_write_is_tried_before_the_queries_of_a_driver() -> None:
     shapes = "select current_setting(?)", "INSERT INTO invoices VALUES (?)"
     run = [Moment(At.DEPENDENCY, "DB", 1, 1, shape=RequestShape(shape)) for shape in shapes]
     assert pairs_of(*baseline(run))[0].observed.identity.shape == shapes[1]
+
+
+def test_few_kinds_still_get_a_run_for_each_pair_at_one_moment() -> None:
+    classes, run = MomentClasses((), KINDS), consumer_moments()
+    for moment in run:
+        classes.record(moment, lambda kind: kind.name in ("rebalance", "small batches"))
+    runs = [names(events_of(plan, run)) for plan in plan_runs([*classes.observed.values()], (), 2)]
+    assert runs == [{"rebalance", "small batches on redelivery"}, {"small batches"}]

@@ -6,8 +6,9 @@ from tidings.cli.output import counted
 from tidings.testing.trouble.history import What
 from tidings.testing.trouble.injection.injector import TroubleEvent
 from tidings.testing.trouble.injection.moments import At
+from tidings.testing.trouble.kinds import OPTIONAL_KINDS
 from tidings.testing.trouble.kinds.dependencies import CutDependency, Deadlock, HungDependency
-from tidings.testing.trouble.kinds.inputs import DuplicateInput, MalformedInput
+from tidings.testing.trouble.kinds.inputs import BAD_RECORD_KINDS, DuplicateInput, MalformedInput
 from tidings.testing.trouble.kinds.produce import FailedDelivery, Outage
 from tidings.testing.trouble.kinds.rebalances import SecondMemberJoins
 from tidings.testing.trouble.kinds.restarts import KilledApplication, PausedInstance
@@ -43,7 +44,7 @@ def describe_coverage(
         )
     for kind, omission, reason in _reasons(task, baseline):
         if kind not in applicable and kind not in occurred:
-            is_excluded = has_selected_kinds and kind in task.scope.excluded_kinds
+            is_excluded = has_selected_kinds and kind in task.scope.excluded_kinds - OPTIONAL_KINDS
             yield f"{omission}, because {'that is excluded' if is_excluded else reason}."
     # Other listeners' topics are foreseen too, but would only confuse here.
     sinks = task.promise.sinks if task.promise else ()
@@ -98,7 +99,7 @@ def _reasons(task: Task, baseline: Run[Result]) -> Iterator[tuple[str, str, str]
         yield FailedDelivery.name, "No write failed permanently", reason
     if application.dependencies:
         yield CutDependency.name, "No dependency failed", "no relay saw a request for a record"
-        if HungDependency.name in task.scope.excluded_kinds:
+        if task.scope.excluded_kinds >= OPTIONAL_KINDS - BAD_RECORD_KINDS:
             yield (
                 HungDependency.name,
                 "No deadlocks, server errors or hangs",
@@ -115,7 +116,7 @@ def _reasons(task: Task, baseline: Run[Result]) -> Iterator[tuple[str, str, str]
         yield SecondMemberJoins.name, "No rebalances", "no consumer group reads its input"
     if application.instance_count == 1:
         yield PausedInstance.name, "No zombies or moving partitions", "--instances is 1"
-    if application.inputs:
+    if application.inputs and task.scope.excluded_kinds >= BAD_RECORD_KINDS:
         yield MalformedInput.name, "No malformed or null records", "--bad-records is not set"
     if application.inputs and task.promise is not None and task.promise.once:
         yield DuplicateInput.name, "No record was sent twice", "--duplicate-inputs is not set"

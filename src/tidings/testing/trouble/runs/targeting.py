@@ -12,7 +12,7 @@ that repeat records come early in a run, and those that may lose records come la
 copies of records is never combined with a fault.
 
 Faults meet the input of production rather than that of the baseline: most runs have several
-partitions, and about half of them split redeliveries. A few failed requests always come early, while the
+partitions, and about half split redeliveries. A few failed requests always come early, while the
 application still holds unprocessed records of other partitions.
 
 Error handling has steps that no baseline shows, such as the write to a dead-letter topic. Those
@@ -174,7 +174,13 @@ def _distribute(pairs: Sequence[Pair], runs_max: int) -> list[_Draft]:
     major = [pair for pair in pairs if pair.kind.role is not KindRole.MINOR]
     minor = [pair for pair in pairs if pair.kind.role is KindRole.MINOR]
     lone = [pair for pair in major if pair.kind.role is KindRole.ALONE]
-    run_count = min(runs_max, max(len(major), bool(lone) + ceil(len(minor) / MINOR_EVENTS_MAX)))
+    rivals = Counter(pair.observed.identity for pair in pairs)
+    needed_counts = (
+        len(major),
+        bool(lone) + ceil(len(minor) / MINOR_EVENTS_MAX),
+        *(ceil(rivals[pair.observed.identity] / len(pair.observed.occurrences)) for pair in pairs),
+    )
+    run_count = min(runs_max, max(needed_counts))
     drafts = [_Draft() for _ in range(run_count)]
     if lone and run_count > len(lone) + 1:  # Otherwise other faults could take all runs first.
         major = [pair for pair in major if pair.kind.role is not KindRole.ALONE]
@@ -220,6 +226,8 @@ def _cost(draft: _Draft, pair: Pair) -> int | None:
     if role is KindRole.MINOR:
         if draft.early_failure is not None and pair.kind.at in (At.ARRIVAL, At.FIRST_FETCH):
             return None  # It would change what a poll holds.
+        if pair.kind.at is At.FIRST_FETCH and any(map(_prevents_commit, run)):
+            return 0 if isinstance(pair.kind, SplitRedelivery) else len(run) + MAJOR_EVENTS_MAX
         if pair.kind.at in LAYOUT_MOMENTS:
             return len(run)
         if isinstance(pair.kind, EmptyRebalance) and draft.has(SecondMemberJoins):
