@@ -1,7 +1,10 @@
 """A dependency's address is rewritten in the syntax of each driver."""
 
+import re
+
 import pytest
 
+from tests import ROOT
 from tidings.errors import InvalidRequest
 from tidings.testing.trouble.relays.addresses import read_dependency
 
@@ -119,3 +122,9 @@ def test_address_without_one_tcp_server_is_rejected_without_leaking_it(target: s
     with pytest.raises(InvalidRequest, match="with its port") as raised:
         read_dependency("DATABASE", target)
     assert "secret" not in str(raised.value)
+
+
+def test_documented_addresses_are_accepted() -> None:
+    page = (ROOT / "docs" / "reference" / "trouble-kinds.md").read_text()
+    targets = re.findall(r"^\| .* \| `(.*localhost.*)` \|$", page, re.MULTILINE)
+    assert [read_dependency("DATABASE", target).host for target in targets] == ["localhost"] * 6
