@@ -11,7 +11,7 @@ from random import Random
 
 from google.protobuf.message_factory import GetMessageClass
 
-FLOATS = [0.0, -0.0, 1.0, 0.5, math.nan, math.inf, -math.inf]
+FLOATS = [0.0, -0.0, 1.0, 0.5, 4.1, 2.0**40, math.nan, math.inf, -math.inf]
 STRINGS = ["", "A", "1", "1.0", "NaN", "null", "AA==", "1234", "1970-01-01", "{}"]
 BYTES = [b"", b"\0", b"A", b"\xd7\x6d\xf8"]
 
@@ -22,6 +22,7 @@ _SCALARS = [
     {"type": "int", "logicalType": "date"},
     {"type": "long", "logicalType": "timestamp-millis"},
     {"type": "long", "logicalType": "timestamp-nanos"},
+    {"type": "long", "logicalType": "time-micros"},
     {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 1},
     {"type": "string", "logicalType": "uuid"},
     {"type": "enum", "symbols": ["A", "NaN"]},
@@ -97,7 +98,7 @@ def avro_payload(rng: Random, schema) -> bytes:
         case "boolean" | "enum" as kind:
             return bytes([rng.randrange(2) * (2 if kind == "enum" else 1)])
         case "int" | "long" as kind:
-            return _zigzag(rng.choice([0, 1, 1234, 2**31 - 1 if kind == "int" else 2**62]))
+            return _zigzag(rng.choice([0, 1, -1, 1234, 2**31 - 1 if kind == "int" else 2**62]))
         case "float" | "double" as kind:
             return struct.pack("<" + kind[0], rng.choice(FLOATS))
         case "string":
@@ -122,6 +123,7 @@ def avro_payload(rng: Random, schema) -> bytes:
 _WELL_KNOWN = {"timestamp": "Timestamp", "duration": "Duration", "wrappers": "DoubleValue"}
 _PROTO_TYPES = [
     *("int32", "uint64", "double", "float", "bool", "string", "bytes", "Kind", "Inner"),
+    *("sint64", "fixed64", "sfixed32", "uint32"),
     *(f"google.protobuf.{name}" for name in _WELL_KNOWN.values()),
 ]
 
@@ -174,7 +176,9 @@ def _fill(rng: Random, message) -> None:
 def _proto_scalar(rng: Random, field) -> object:
     choices = {
         field.TYPE_UINT64: [0, 1, 2**64 - 1],
-        field.TYPE_INT64: [0, 1, 2**40],
+        field.TYPE_FIXED64: [0, 1, 2**63],
+        field.TYPE_INT64: [0, 1, -1, 2**40],
+        field.TYPE_SINT64: [0, 1, -(2**63)],
         field.TYPE_DOUBLE: FLOATS,
         field.TYPE_FLOAT: FLOATS,
         field.TYPE_BOOL: [False, True],

@@ -16,6 +16,7 @@ from tidings.data.schemas.parsed_schema import JsonDialect
 from tidings.data.schemas.record_types import SCHEMA_ID, TYPE
 from tidings.errors import InvalidRequest
 from tidings.inputs.conditions.tree import Condition, Fields
+from tidings.inputs.float32 import encodable
 from tidings.inputs.times import EPOCH
 from tidings.system import extras
 
@@ -100,7 +101,7 @@ class RecordFilter:
         key = self._value(record, "key")
         spellings = (
             record.fields.key.decode(errors="surrogateescape"),
-            key if isinstance(key, str) else msgspec.json.encode(key, enc_hook=str).decode(),
+            key if isinstance(key, str) else msgspec.json.encode(key, enc_hook=encodable).decode(),
         )
         return any(spelling in self._keys for spelling in spellings)
 

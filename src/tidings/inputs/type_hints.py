@@ -12,7 +12,7 @@ from tidings.errors import InvalidRequest
 TYPES_CONFIG = "table.types"
 
 TIMES = ("date", "time", "timestamp", "timestamptz")
-SCALARS = ("boolean", "long", "double", "string", "binary", *TIMES)
+SCALARS = ("boolean", "long", "float", "double", "string", "binary", *TIMES)
 
 NANOSECONDS = {"days": 86_400 * 10**9, "s": 10**9, "ms": 10**6, "us": 10**3, "ns": 1}
 """The length of each unit in which a number can count a time."""

@@ -10,9 +10,7 @@ import fastavro
 import pytest
 
 from tests.support.iceberg.in_memory_table import InMemoryTable
-from tidings.data.columns.registered import declared_types
-from tidings.data.columns.registered.avro import is_known
-from tidings.data.schemas.avro_types import AvroReader
+from tidings.data.columns.registered import parts
 from tidings.data.schemas.catalog import Catalog
 from tidings.data.schemas.topic_records import SCHEMA, RecordKey, SchemaVersion
 
@@ -167,10 +165,9 @@ def doubling_schema(count: int) -> dict[str, Any]:
 def test_schema_with_billions_of_fields_falls_back_to_raw(
     table: InMemoryTable, monkeypatch
 ) -> None:
-    monkeypatch.setattr(declared_types, "FIELDS_MAX", 100)
+    monkeypatch.setattr(parts, "FIELDS_MAX", 100)
     schema = doubling_schema(40)
     register(table, ("AVRO", json.dumps(schema)))
     value = framed(1, b"\0\0")
     table.append([value, value])
     assert table.column("raw") == [value, value]
-    assert not is_known(AvroReader().read(schema)), "bulk decoding must be disabled"

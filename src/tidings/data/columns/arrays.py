@@ -14,6 +14,7 @@ _SCALARS = {
     types.NULL: pa.null(),
     types.BOOLEAN: pa.bool_(),
     types.LONG: pa.int64(),
+    types.FLOAT: pa.float32(),
     types.DOUBLE: pa.float64(),
     types.BINARY: pa.binary(),
     types.DATE: pa.date32(),
@@ -82,7 +83,7 @@ def conform(
     if _NO_FIELDS in (source, target):
         return Conformed(_empty_objects(array, target), {})
     is_wider = (pa.types.is_decimal(source) and pa.types.is_decimal(target)) or (
-        (source, target) == (pa.int64(), pa.float64())
+        source in (pa.int64(), pa.float32()) and target == pa.float64()
     )
     if not is_wider:
         raise Irregular

@@ -5,8 +5,9 @@ from decimal import Decimal
 from typing import Any
 
 from tidings.data.columns.coercion import to_json
-from tidings.data.columns.types import EMPTY, JSON, List, Map, Struct, Type
+from tidings.data.columns.types import EMPTY, FLOAT, JSON, List, Map, Struct, Type
 from tidings.data.schemas.json_values import parse_json
+from tidings.inputs.float32 import Float32
 
 
 def restored(cell: Any, stored: Type) -> Any:  # noqa: ANN401 -- any value of a column
@@ -21,6 +22,8 @@ def restored(cell: Any, stored: Type) -> Any:  # noqa: ANN401 -- any value of a 
             return [restored(element, item) for element in cell]
         case Map(item):
             return {key: restored(entry, item) for key, entry in cell}
+        case _ if stored == FLOAT:
+            return Float32(cell)
         case _:
             return _parsed(cell) if stored in (JSON, EMPTY) else cell
 

@@ -18,18 +18,22 @@ import msgspec
 
 from tidings.data.columns import types
 from tidings.data.columns.types import EXACT_MAX, LONG_MAX, List, Map, Scalar, Struct, Type
-from tidings.data.columns.units import counted_time, unscaled_decimal
+from tidings.data.columns.units import composed, counted_time, unscaled_decimal
 from tidings.data.schemas.json_values import (
     DOUBLE_DIGITS,
     LongNumber,
     is_unicode,
     parse_json,
 )
-from tidings.data.schemas.parsed_schema import PartialObject, RoundedTime
+from tidings.data.schemas.literals import is_unchanged
+from tidings.data.schemas.parsed_schema import OutOfRangeTime, PartialObject, RoundedTime
+from tidings.inputs.float32 import Float32, nearest_float32
 from tidings.inputs.type_hints import BASE64, NANOSECONDS, TIMES, Hint, Path
 
 Fit = Callable[[Any], Any]
 """Converts a non-null value to the form that `pyarrow.array` expects."""
+
+_NUMBERS = (int, float, Float32, LongNumber, Decimal)
 
 _NANOSECONDS = re.compile(r"[.,][0-9]{6}0*[1-9]")
 
@@ -48,6 +52,8 @@ class Fitter:
 
     def __init__(self, type_: Type, path: str, hints: Iterable[Hint] = ()) -> None:
         """The paths of `hints` begin inside the column."""
+        self.type = type_
+        self.path = path
         self.logical: Mapping[Path, Hint] = {}
         """The logical types of the record to fit. Their units take precedence over the hints'."""
         self._hints = {path + "".join(map(_step, hint.path)): hint for hint in hints}
@@ -56,6 +62,36 @@ class Fitter:
         list.
         """
         self.fit = self._compile(type_, path)
+
+    def fit_at(self, path: str, type_: Type) -> Callable[[object], tuple[object, list[str]]]:
+        """Return a function that fits a value of one field, and also returns its misfits."""
+        fit, misfits = self._compile(type_, path), self.misfits
+
+        def fit_one(value: object) -> tuple[object, list[str]]:
+            cell = None if value is None else fit(value)
+            paths = misfits.copy()
+            misfits.clear()
+            return cell, paths
+
+        return fit_one
+
+    def hint_at(self, path: str, type_: Scalar) -> Hint | None:
+        """Return the hint that decodes a field's values, with the unit that they have."""
+        hint = self._hints.get(path)
+        if hint is None or not _has_unit(hint, type_):
+            return None
+        return hint._replace(unit=self._unit_of(hint))
+
+    def has_hints_in(self, path: str) -> bool:
+        """Return whether a field, or any field inside it, may have a hint."""
+        return any(hinted.startswith(path) for hinted in self._hints)
+
+    def _unit_of(self, hint: Hint) -> str:
+        source = self.logical.get(hint.path, hint)
+        is_comparable = source.unit in NANOSECONDS and (source.type == "time") == (
+            hint.type == "time"
+        )
+        return source.unit if is_comparable else hint.unit
 
     def _compile(self, type_: Type, path: str) -> Fit:
         match type_:
@@ -79,19 +115,15 @@ class Fitter:
 
     def _from_unit(self, hint: Hint, convert: Fit, value: object) -> object:
         """Convert a value that may be a count of time units, or an encoded decimal."""
-        source = self.logical.get(hint.path, hint)
-        is_comparable = source.unit in NANOSECONDS and (source.type == "time") == (
-            hint.type == "time"
-        )
-        unit = source.unit if is_comparable else hint.unit
+        source, unit = self.logical.get(hint.path, hint), self._unit_of(hint)
         is_exact = True
         try:
-            if hint.type in TIMES and unit and type(value) in (int, float, LongNumber, Decimal):
+            if hint.type in TIMES and unit and type(value) in _NUMBERS:
                 value, is_exact = counted_time(str(value), unit, hint.type)
             elif hint.type == types.DECIMAL and source.unit == BASE64 and isinstance(value, str):
                 value = unscaled_decimal(value, source.scale)
-            elif hint.type == types.DECIMAL and isinstance(value, dict) and len(value) == 2:
-                value = unscaled_decimal(value.get("value"), value.get("scale"))
+            elif type(value) is dict:
+                value, is_exact = composed(value, hint.type)
             elif hint.type == "time":
                 value = _time(value)
         except (ValueError, OverflowError):
@@ -175,8 +207,22 @@ def _long(value: object) -> int:
     raise TypeMismatch
 
 
+def _float(value: object) -> float:
+    if type(value) is Float32:
+        return value
+    if type(value) not in _NUMBERS:
+        raise TypeMismatch
+    number = _double(value)
+    nearest = nearest_float32(number)
+    if math.isfinite(number) and not math.isfinite(nearest):
+        raise TypeMismatch
+    if not is_unchanged(value if isinstance(value, int) else number, nearest):
+        raise TypeMismatch(nearest)
+    return nearest
+
+
 def _double(value: object) -> float:
-    if type(value) is float:
+    if isinstance(value, float):
         return value
     if type(value) is int and -EXACT_MAX <= value <= EXACT_MAX:
         return float(value)
@@ -249,13 +295,18 @@ def _string(value: object) -> str:
 
 def _json(value: object) -> str:
     text = _text(value)
-    if isinstance(value, str | bytes):
-        try:
-            parse_json(text)
-        except ValueError:
-            return text
+    if isinstance(value, str | bytes) and is_ambiguous(text):
         raise TypeMismatch(text)
     return text
+
+
+def is_ambiguous(text: str) -> bool:
+    """Return whether a string in a `JSON` field would look like a value of another type."""
+    try:
+        parse_json(text)
+    except ValueError:
+        return False
+    return True
 
 
 def _text(value: object) -> str:
@@ -270,6 +321,8 @@ def _text(value: object) -> str:
         return value
     if type(value) is Decimal:
         return format(value, "f")
+    if isinstance(value, OutOfRangeTime):
+        raise TypeMismatch
     inexact: list[object] = []
     try:
         text = to_json(value, inexact)
@@ -315,6 +368,7 @@ _SCALARS: dict[Type, Fit] = {
     types.BINARY: partial(_exactly, bytes),
     types.TIME: partial(_exactly, time),
     types.LONG: _long,
+    types.FLOAT: _float,
     types.DOUBLE: _double,
     types.DATE: _date,
     types.TIMESTAMP: partial(_timestamp, has_zone=False),

@@ -1,7 +1,7 @@
 """Converts the keys or the values of a topic to a typed column."""
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 from functools import partial
 from typing import Any, NamedTuple
@@ -15,23 +15,24 @@ from tidings.data.columns.batches import text_in
 from tidings.data.columns.coercion import Fitter
 from tidings.data.columns.inference import TypeCounts, infer, with_json, with_wider_decimals
 from tidings.data.columns.json_records import are_objects, parse_objects
-from tidings.data.columns.registered.cursors import ArrayReader, Cursors
-from tidings.data.columns.registered.schemas import PREFIX_BYTES, Layout, Schemas
+from tidings.data.columns.registered import bulk
+from tidings.data.columns.registered.groups import Group, are_framed, groups_of, schema_headers
+from tidings.data.columns.registered.schemas import Layout, Schemas
 from tidings.data.columns.types import BINARY, STRING, STRINGS, TEXT, Struct, Type
-from tidings.data.schemas.decoding import header_name, labelled
+from tidings.data.schemas.decoding import labelled
 from tidings.data.schemas.json_values import parse_json
 from tidings.data.schemas.lookup import Origin
 from tidings.data.schemas.parsed_schema import Losses
 from tidings.data.schemas.record_types import SCHEMA_ID, TYPE, TopicTypes
-from tidings.inputs.type_hints import CONNECT, TIMES, Hint
+from tidings.inputs.type_hints import CONNECT, TIMES, Hint, ItemStep, Path
 
 SINGLY_MIN, SINGLY_MAX = 32, 4096
 """The minimum and maximum number of records that are converted one at a time when bulk conversion
 hits an irregular record.
 """
 
-GROUPS_MAX = 16
-"""A batch with more schemas than this is converted one record at a time."""
+ENVELOPES_MAX = 16
+"""The maximum number of embedded schemas in a batch that are converted only once."""
 
 FIELDS_REPORTED_MAX = 10
 """The maximum number of mismatched fields that are reported by name."""
@@ -80,6 +81,9 @@ class Converted(NamedTuple):
     """A mask of the rows in which any field differs from the original record."""
     fields: Sequence[str] = ()
     """The paths of some of the fields with a type mismatch."""
+
+
+_ConvertMany = Callable[[pa.BinaryArray, pa.ListArray], Iterator[Converted]]
 
 
 class Column:
@@ -170,7 +174,10 @@ class Column:
             self._apply_hints()
         fits_all = self._target is ColumnPurpose.EXPORT
         inferred = infer(
-            self._profile, self.hint if fits_all else self._inferred, fits_all=fits_all
+            self._profile,
+            self.hint if fits_all else self._inferred,
+            fits_all=fits_all,
+            is_permanent=self._target is ColumnPurpose.TABLE,
         )
         if inferred != self._inferred:
             self._adopt(inferred)
@@ -201,7 +208,7 @@ class Column:
 
     def decode(self, records: pa.BinaryArray, headers: pa.ListArray) -> list[Datum | None]:
         """Decode keys or values, using the corresponding record headers."""
-        schema_ids = schema_headers(self.name, headers) or [None] * len(records)
+        schema_ids = schema_headers(self.name, headers).to_pylist()
         return [
             None if record is None else self.decode_one(record, header)
             for record, header in zip(records.to_pylist(), schema_ids, strict=True)
@@ -297,6 +304,25 @@ class Column:
 
     # Many records at once ---------------------------------------------------------------------
 
+    def sample(self, records: pa.BinaryArray, headers: pa.ListArray) -> None:
+        """Update the inferred type with more records.
+
+        A schema says what types its records have, so only its open fields are decoded.
+        """
+        is_counted = records.is_null()
+        # Finding all groups first tells whether their types need a label.
+        for mask, layout, start in [*self._registered_groups(records, headers)]:
+            if layout is None or layout.root is None or self._inferred in (BINARY, TEXT):
+                continue
+            own_type = types.filled(infer(layout.declared, None, fits_all=False), types.NULL)
+            read = self._read_bulk(layout, records.filter(mask), start, Fitter(own_type, self.name))
+            if read is not None and len(read.rows):
+                self._observe(layout, read)
+                rows = pc.indices_nonzero(mask).take(read.rows)
+                is_counted = pc.or_(is_counted, rows_in(rows, len(records)))
+        rest = pc.invert(is_counted)
+        self.learn(self.decode(records.filter(rest), headers.filter(rest)))
+
     def convert(self, records: pa.BinaryArray, headers: pa.ListArray) -> Converted | None:
         """Convert keys or values to a column; return None if they changed the column's type.
 
@@ -306,70 +332,100 @@ class Column:
         before = self.type, len(self._labels)
         rows: list[pa.Array] = []
         parts: list[Converted] = []
-        for mask, read in self._groups(records, headers):
-            rows.append(pc.indices_nonzero(mask))
-            if not len(rows[-1]):
+        for mask, convert in self._groups(records, headers):
+            if not mask.true_count:
                 continue
-            is_all = len(rows[-1]) == len(records)
+            is_all = mask.true_count == len(records)
             group = (records, headers) if is_all else (records.filter(mask), headers.filter(mask))
-            if isinstance(read, bytes):
-                parts += self._convert_envelopes(*group, read)
-            else:
-                parts += self._convert_group(*group, read)
+            rows.append(pc.indices_nonzero(mask))
+            parts += convert(*group)
         has_changed = (self.type, len(self._labels)) != before
         if has_changed or any(part.array.type != self.arrow_type for part in parts):
             return None
-        array = pa.concat_arrays([part.array for part in parts])
-        misfits = pa.concat_arrays([part.misfits for part in parts])
-        if max(map(len, rows)) < len(records):
-            order = pc.sort_indices(pa.concat_arrays(rows))
-            array, misfits = array.take(order), misfits.take(order)
-        return Converted(array, misfits, [field for part in parts for field in part.fields])
+        return _joined(parts, rows)
 
     def _groups(
         self, records: pa.BinaryArray, headers: pa.ListArray
-    ) -> Iterator[tuple[pa.BooleanArray, _ReadMany | bytes | None]]:
-        """Group the records by the bulk reader that can handle them, or by an embedded schema."""
-        yield records.is_null(), lambda nulls: Conformed(pa.nulls(len(nulls), self.arrow_type), {})
+    ) -> Iterator[tuple[pa.BooleanArray, _ConvertMany]]:
+        """Group the records by the way in which they can be converted."""
+        yield records.is_null(), partial(self._convert_group, read=self._read_nulls)
         rest = records.is_valid()
-        prefixes = self._schema_prefixes(records)
-        if len(prefixes) > GROUPS_MAX or schema_headers(self.name, headers):
-            yield rest, None
-            return
-        for prefix in prefixes:
-            mask = pc.starts_with(records, prefix).fill_null(fill_value=False)
+        for mask, layout, start in self._registered_groups(records, headers):
             rest = pc.and_not(rest, mask)
-            registered = self.layout_of(records[pc.index(mask, value=True).as_py()].as_py(), None)
-            assert registered is not None, "its prefix is known"
-            yield mask, self._reader(registered[0], pc.sum(mask).as_py())
+            if layout is None or self._inferred in (BINARY, TEXT):
+                yield mask, self._convert_group
+            else:
+                yield mask, partial(self._convert_registered, layout, start)
+        if not rest.true_count:
+            return
         if self._inferred in _PLAIN:
-            yield rest, self._read_plain
+            yield rest, partial(self._convert_group, read=self._read_plain)
             return
         objects = pc.and_kleene(rest, are_objects(records))
-        yield pc.and_not(rest, objects), None
-        for _ in range(GROUPS_MAX if envelopes.is_envelope(self.type) else 0):
-            if (start := envelopes.first_prefix(records, objects)) is None:
+        yield pc.and_not(rest, objects), self._convert_group
+        for _ in range(ENVELOPES_MAX if envelopes.is_envelope(self.type) else 0):
+            if (prefix := envelopes.first_prefix(records, objects)) is None:
                 break
-            mask = pc.and_kleene(objects, pc.starts_with(records, start))
+            mask = pc.and_kleene(objects, pc.starts_with(records, prefix))
             objects = pc.and_not(objects, mask)
-            yield mask, start
-        yield objects, self._read_json
+            yield mask, partial(self._convert_envelopes, prefix=prefix)
+        yield objects, partial(self._convert_group, read=self._read_json)
 
-    def _schema_prefixes(self, records: pa.BinaryArray) -> list[bytes]:
-        framed = records.filter(pc.starts_with(records, b"\0"))
-        prefixes = pc.binary_slice(framed, 0, PREFIX_BYTES).unique().to_pylist()
-        return [prefix for prefix in prefixes if self._schemas.knows(self._origin, prefix)]
+    def _registered_groups(self, records: pa.BinaryArray, headers: pa.ListArray) -> Iterator[Group]:
+        schema_ids = schema_headers(self.name, headers)
+        has_id = are_framed(records, partial(self._schemas.knows, self._origin))
+        has_schema = pc.and_(records.is_valid(), pc.or_(has_id, schema_ids.is_valid()))
+        return groups_of(records, schema_ids, has_schema, self.layout_of)
 
-    def _reader(self, layout: Layout, count: int) -> _ReadMany | None:
-        if self._inferred in (BINARY, TEXT):
-            return None
+    def _convert_registered(
+        self, layout: Layout, start: int, records: pa.BinaryArray, headers: pa.ListArray
+    ) -> Iterator[Converted]:
+        """Convert records that have one layout. Their values begin after `start` bytes."""
         self._add_hints(layout.logical)
-        self._profile.merge(layout.declared, count)
+        self._profile.merge(layout.declared, len(records))
         self._infer()
-        labels = self._labels_of(layout)
-        if layout.is_json:
-            return None if labels else self._read_framed_json
-        return layout.read and partial(self._read_binary, layout.read, labels)
+        if layout.is_json and not self._labels_of(layout):
+            yield from self._convert_group(records, headers, partial(self._read_framed_json, start))
+            return
+        self._fitter.logical = (self._needs_logical and layout.logical) or {}
+        read = self._read_bulk(layout, records, start, self._fitter, self._labels_of(layout))
+        if read is None:
+            yield from self._convert_group(records, headers)
+            return
+        self._observe(layout, read)
+        self._infer()
+        misfits = any_of([*read.misfits.values()], len(read.rows))
+        parts = [Converted(read.array, misfits, [*read.misfits])]
+        if len(read.rows) < len(records):
+            rest = pc.invert(rows_in(read.rows, len(records)))
+            parts += self._convert_group(records.filter(rest), headers.filter(rest))
+            if all(part.array.type == self.arrow_type for part in parts):
+                parts = [_joined(parts, [read.rows.cast(pa.uint64()), pc.indices_nonzero(rest)])]
+        yield from parts
+
+    @staticmethod
+    def _read_bulk(
+        layout: Layout,
+        records: pa.BinaryArray,
+        start: int,
+        fitter: Fitter,
+        labels: Mapping[str, object] = {},
+    ) -> bulk.Bulk | None:
+        if layout.root is None:
+            return None
+        part = layout.root.part
+        return bulk.read(part, records, start, fitter, renames=layout.renames, labels=labels)
+
+    def _observe(self, layout: Layout, read: bulk.Bulk) -> None:
+        """Count records that were read in bulk. The declared types stand for their values."""
+        self._add_hints(layout.logical)
+        self._profile.merge(layout.declared, len(read.rows))
+        for name, label in self._labels_of(layout).items() if layout.record_type.name else ():
+            self._profile.field(name).add(label)
+        for path, values, counts in read.observed:
+            self._profile.at(path).add_all(values, counts, len(path))
+            for value in values if self._applies_connect else ():
+                self._add_hints(layout.logical, _nested(value, path))
 
     def _convert_envelopes(
         self, records: pa.BinaryArray, headers: pa.ListArray, prefix: bytes
@@ -392,7 +448,7 @@ class Column:
         self,
         records: pa.BinaryArray,
         headers: pa.ListArray,
-        read: _ReadMany | None,
+        read: _ReadMany | None = None,
         logical: connect.LogicalTypes | None = None,
     ) -> Iterator[Converted]:
         """Read records in bulk, and isolate the records that must be converted one at a time.
@@ -422,6 +478,9 @@ class Column:
                 yield Converted(array, any_of([*dropped.values()], len(array)), [*dropped])
                 start, window, singly = start + window, 4 * window, SINGLY_MIN
 
+    def _read_nulls(self, records: pa.BinaryArray) -> Conformed:
+        return Conformed(pa.nulls(len(records), self.arrow_type), {})
+
     def _read_plain(self, records: pa.BinaryArray) -> Conformed:
         if self._has_json:
             raise Irregular
@@ -438,42 +497,25 @@ class Column:
         self._profile.add_extremes(objects)
         return conform(objects, self.arrow_type, self.name)
 
-    def _read_framed_json(self, records: pa.BinaryArray) -> Conformed:
-        payloads = pc.binary_replace_slice(records, 0, PREFIX_BYTES, b"")
+    def _read_framed_json(self, start: int, records: pa.BinaryArray) -> Conformed:
+        payloads = pc.binary_replace_slice(records, 0, start, b"")
         if not pc.all(are_objects(payloads)).as_py():
             raise Irregular
         return self._read_json(payloads)
 
-    def _read_binary(
-        self, read: ArrayReader, labels: dict[str, Any], records: pa.BinaryArray
-    ) -> Conformed:
-        if self._has_json:
-            raise Irregular
-        cursors = Cursors.of(records)
-        cursors.move(PREFIX_BYTES)
-        array = read(cursors)
-        if not cursors.are_done:
-            raise Irregular
-        if labels and pa.types.is_struct(array.type):
-            children = [
-                *(pa.repeat(label, len(array)) for label in labels.values()),
-                *array.flatten(),
-            ]
-            array = pa.StructArray.from_arrays(
-                children, [*labels, *array.type.names], mask=array.is_null()
-            )
-        array, dropped = conform(array, self.arrow_type, self.name)
-        if rounded := cursors.rounded_rows():
-            dropped[self.name] = rows_in(pa.array(rounded), len(array))
-        return Conformed(array, dropped)
+
+def _joined(parts: Sequence[Converted], rows: Sequence[pa.Array]) -> Converted:
+    """Combine parts in the order of their rows. Each array in `rows` is ascending."""
+    array = pa.concat_arrays([part.array for part in parts]) if len(parts) > 1 else parts[0].array
+    misfits = pa.concat_arrays([part.misfits for part in parts])
+    if len(rows) > 1:
+        order = pc.sort_indices(pa.concat_arrays(rows))
+        array, misfits = array.take(order), misfits.take(order)
+    return Converted(array, misfits, [field for part in parts for field in part.fields])
 
 
-def schema_headers(column: str, headers: pa.ListArray) -> list[bytes | None]:
-    """Return each record's schema header, or an empty list if no record has such a header."""
-    name = header_name(column)
-    if not pc.any(pc.equal(headers.flatten().field("key"), name)).as_py():
-        return []
-    return [
-        next((header["value"] for header in row or () if header["key"] == name), None)
-        for row in headers.to_pylist()
-    ]
+def _nested(value: object, path: Path) -> object:
+    """Return a key or value that has nothing but `value`, at a path."""
+    for step in reversed(path):
+        value = [value] if step is ItemStep.LIST else {step: value}
+    return value

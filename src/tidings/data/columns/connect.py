@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
 from typing import Any
 
-from tidings.data.schemas.fields import Field
+from tidings.data.schemas.fields import CONNECT_DECIMAL, VARIABLE_DECIMAL, Field
 from tidings.data.schemas.json_values import is_unicode
 from tidings.inputs.type_hints import (
     BASE64,
@@ -35,8 +35,6 @@ _TIMES = {
     "io.debezium.time.NanoTimestamp": ("timestamp", "ns"),
     "io.debezium.time.ZonedTimestamp": ("timestamptz", ""),
 }
-_DECIMAL = "org.apache.kafka.connect.data.Decimal"
-_VARIABLE_DECIMAL = "io.debezium.data.VariableScaleDecimal"
 _SCALES = {str(scale): scale for scale in range(-PRECISION_MAX, PRECISION_MAX + 1)}
 
 VARIABLE_SCALE_MAX = 20
@@ -99,9 +97,13 @@ def _values_at(value: object, path: Path) -> Iterator[object]:
             yield from _values_at(item, path[1:])
 
 
-def in_avro(fields: Iterable[Field]) -> LogicalTypes:
-    """Return the logical types of an Avro schema. Its decimals need no hint."""
-    return _by_path(hint for field in fields for hint in _hints(field.path, field.connect_name))
+def in_fields(fields: Iterable[Field]) -> LogicalTypes:
+    """Return the logical types of an Avro or Protobuf schema. Avro's decimals need no hint."""
+    return _by_path(
+        hint
+        for field in fields
+        for hint in _hints(field.path, field.connect_name, field.connect_parameters)
+    )
 
 
 def in_json_schema(schema: object) -> LogicalTypes:
@@ -126,9 +128,9 @@ def _hints(path: Path, name: object, parameters: object = None) -> Iterator[Hint
         return
     if isinstance(name, str) and name in _TIMES:
         yield Hint(path, _TIMES[name][0], unit=_TIMES[name][1])
-    elif name == _VARIABLE_DECIMAL:
+    elif name == VARIABLE_DECIMAL:
         yield Hint(path, "decimal", PRECISION_MAX, unit=VARIABLE_SCALE)
-    elif name == _DECIMAL and isinstance(parameters, dict):
+    elif name == CONNECT_DECIMAL and isinstance(parameters, dict):
         scale = _SCALES.get(str(parameters.get("scale")))
         if scale is not None:
             yield Hint(path, "decimal", PRECISION_MAX, scale, BASE64)

@@ -23,9 +23,7 @@ CELLS_MAX = 4 * 1024 * 1024
 
 SAMPLE_RECORDS_MAX = 4000
 SAMPLE_BYTES_MAX = 4 * 1024 * 1024
-"""The size limits of the sample used for type inference. Sampled records are decoded one at
-a time.
-"""
+"""The size limits of the sample used for type inference."""
 
 RAW_COLUMNS = {"value": "raw", "key": "raw_key", "time": "raw_time"}
 """Maps each column to the raw column that keeps its original values."""
@@ -109,9 +107,9 @@ class Converter:
         samples = [
             batch.take(pa.array(range(0, len(batch), step), pa.int64())) for batch in batches
         ]
+        sample = pa.concat_batches(samples) if samples else pa.RecordBatch.from_pylist([], RAW)
         for column in self.columns:
-            decoded = (column.decode(sample[column.name], sample["headers"]) for sample in samples)
-            column.learn([record for records in decoded for record in records])
+            column.sample(sample[column.name], sample["headers"])
         self.restart()
 
     def convert(

@@ -3,7 +3,8 @@
 A `TypeCounts` counts the types that were seen in each field, and `infer` chooses among them.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
+from collections.abc import Iterable
 from datetime import date, datetime, time
 from decimal import Decimal
 from typing import Any
@@ -17,11 +18,13 @@ from tidings.data.columns.types import (
     BINARY,
     DOUBLE,
     EXACT_MAX,
+    FLOAT,
     JSON,
     LONG,
     LONG_MAX,
     STRING,
     TEXT,
+    UNSIGNED,
     List,
     Map,
     Scalar,
@@ -29,7 +32,8 @@ from tidings.data.columns.types import (
     Type,
 )
 from tidings.data.schemas.json_values import LongNumber, is_unicode
-from tidings.inputs.type_hints import DEPTH_MAX, FIELDS_MAX, PRECISION_MAX
+from tidings.inputs.float32 import Float32
+from tidings.inputs.type_hints import DEPTH_MAX, FIELDS_MAX, PRECISION_MAX, ItemStep, Path
 
 KEYS_MAX = 1000
 """An object with more distinct keys than this is treated as a map."""
@@ -46,11 +50,14 @@ UNION = Scalar("union")
 _QUOTED = {STRING, BINARY, types.DATE, types.TIME, types.TIMESTAMP, types.TIMESTAMPTZ}
 """The kinds that JSON represents as strings."""
 
+_WIDER_THAN_FLOAT = {INTEGER, LONG, DOUBLE}
+
 _KINDS: dict[type, Scalar] = {
     str: STRING,
     UUID: STRING,
     bool: types.BOOLEAN,
     float: DOUBLE,
+    Float32: FLOAT,
     LongNumber: DOUBLE,
     bytes: BINARY,
     date: types.DATE,
@@ -61,7 +68,7 @@ _KINDS: dict[type, Scalar] = {
 class TypeCounts:
     """Counts how often each type has occurred in a field."""
 
-    __slots__ = ("counts", "entries", "fields", "integer_digits", "items", "scale")
+    __slots__ = ("counts", "entries", "fields", "integer_digits", "is_unsigned", "items", "scale")
 
     def __init__(self) -> None:
         self.counts: Counter[Scalar] = Counter()
@@ -71,6 +78,27 @@ class TypeCounts:
         self.entries: TypeCounts | None = None
         """The profile of the map values, once the field's objects are known to be maps."""
         self.integer_digits = self.scale = 0
+        self.is_unsigned = False
+        """Whether a schema allows integers up to 2⁶⁴. Those above a long are counted as `JSON`."""
+
+    def at(self, path: Path) -> "TypeCounts":
+        """Return the profile of a nested field, or of its items."""
+        profile = self
+        for step in path:
+            if step is ItemStep.LIST:
+                profile.items = profile.items or TypeCounts()
+                profile = profile.items
+            else:
+                profile = profile.field(step) if isinstance(step, str) else profile.as_map()
+        return profile
+
+    def add_all(self, values: Iterable[object], counts: Iterable[int], depth: int) -> None:
+        """Count distinct values that each occurred several times."""
+        by_count: defaultdict[int, TypeCounts] = defaultdict(TypeCounts)
+        for value, count in zip(values, counts, strict=True):
+            by_count[count].add(value, depth)
+        for count, profile in by_count.items():
+            self.merge(profile, count)
 
     def add(self, value: Any, depth: int = 0) -> None:  # noqa: ANN401 -- any decoded value
         """Count a decoded value."""
@@ -153,6 +181,7 @@ class TypeCounts:
             self.counts[kind] += count * weight
         self.integer_digits = max(self.integer_digits, other.integer_digits)
         self.scale = max(self.scale, other.scale)
+        self.is_unsigned |= other.is_unsigned
         if other.items is not None:
             self.items = self.items or TypeCounts()
             self.items.merge(other.items, weight)
@@ -162,13 +191,17 @@ class TypeCounts:
             self.field(name).merge(field, weight)
 
 
-def infer(profile: TypeCounts, current: Type, *, fits_all: bool) -> Type:
+def infer(
+    profile: TypeCounts, current: Type, *, fits_all: bool, is_permanent: bool = False
+) -> Type:
     """Infer the type of a column from its profile and its current type.
 
     With `fits_all`, a field that has values of several types becomes a string. Otherwise the most
     common type is chosen and then kept: later values can only add fields or widen numeric types.
+    With `is_permanent`, unsigned integers get their full range before a value needs it.
     """
-    inference = _Inference(FIELDS_MAX - types.width(current), fits_all=fits_all)
+    fields_left = FIELDS_MAX - types.width(current)
+    inference = _Inference(fields_left, fits_all=fits_all, is_permanent=is_permanent)
     kinds = candidates(profile)
     if current is None and len(kinds) > 1:
         # A whole record can be stored as a string or as binary without conversion.
@@ -205,7 +238,10 @@ def with_json(column: Type, inferred: Type, profile: TypeCounts | None, stored: 
 
 
 def with_wider_decimals(stored: Type, profile: TypeCounts | None) -> Type:
-    """Give the decimals of a stored type the largest scale in a profile, where the digits allow."""
+    """Give the decimals of a stored type the largest scale in a profile, where the digits allow.
+
+    A long becomes a decimal if it has unsigned values that do not fit.
+    """
     if profile is None:
         return stored
     match stored:
@@ -221,6 +257,8 @@ def with_wider_decimals(stored: Type, profile: TypeCounts | None) -> Type:
             precision - scale + profile.scale <= PRECISION_MAX
         ):
             return _widened(stored, profile)
+        case Scalar("long") if profile.is_unsigned and JSON in profile.counts:
+            return UNSIGNED
         case _:
             return stored
 
@@ -230,6 +268,8 @@ def candidates(profile: TypeCounts) -> Counter[Scalar]:
     if UNION in profile.counts:
         return Counter([JSON])
     kinds = profile.counts.copy()
+    if FLOAT in kinds and kinds.keys() & _WIDER_THAN_FLOAT:
+        kinds[DOUBLE] += kinds.pop(FLOAT)
     if integers := kinds.pop(INTEGER, 0):
         for kind in [kind for kind in (LONG, DOUBLE) if kind in kinds] or [LONG]:
             kinds[kind] += integers
@@ -237,8 +277,9 @@ def candidates(profile: TypeCounts) -> Counter[Scalar]:
 
 
 class _Inference:
-    def __init__(self, fields_left: int, *, fits_all: bool) -> None:
+    def __init__(self, fields_left: int, *, fits_all: bool, is_permanent: bool) -> None:
         self._fields_left = fields_left
+        self._is_permanent = is_permanent
         self._fits_all = fits_all
 
     def type_of(self, profile: TypeCounts | None, current: Type) -> Type:
@@ -253,13 +294,23 @@ class _Inference:
                 return Map(self.type_of(profile.as_map(), item))
             case List(item):
                 return List(self.type_of(profile.items, item))
+            case Scalar("long") if self._needs_unsigned(profile):
+                return UNSIGNED
             case Scalar() as scalar:
                 return _widened(scalar, profile)
 
+    def _needs_unsigned(self, profile: TypeCounts) -> bool:
+        # A query keeps the long while it can, because SQL has more functions for it.
+        is_needed = self._is_permanent or JSON in profile.counts
+        return profile.is_unsigned and is_needed and not self._fits_all
+
     def _choose(self, profile: TypeCounts) -> Scalar | Struct | List:
         kinds = candidates(profile)
-        if self._fits_all and len(kinds) > 1:
-            return JSON
+        if self._fits_all and (len(kinds) > 1 or FLOAT in kinds):
+            # Exports are documented to have doubles.
+            return JSON if len(kinds) > 1 else DOUBLE
+        if profile.is_unsigned and LONG in kinds:
+            kinds[LONG] += kinds.pop(JSON, 0)
         # A string wins a tie, because it can also represent the other values.
         kind = max(kinds, key=lambda kind: (kinds[kind], kind == STRING, kind.name))
         if kind == OBJECT:
@@ -277,7 +328,9 @@ class _Inference:
 
 def _widened(scalar: Scalar, profile: TypeCounts) -> Scalar:
     counts = profile.counts
-    if scalar == LONG and DOUBLE in counts and LONG not in counts:
+    if scalar == LONG and counts.keys() & {FLOAT, DOUBLE} and LONG not in counts:
+        return DOUBLE
+    if scalar == FLOAT and counts.keys() & _WIDER_THAN_FLOAT:
         return DOUBLE
     if scalar.name == types.DECIMAL and DECIMAL in counts:
         integer_digits = max(profile.integer_digits, scalar.precision - scalar.scale)

@@ -48,6 +48,9 @@ Type: TypeAlias = Scalar | Struct | List | Map | None
 BOOLEAN, LONG, DOUBLE, STRING, BINARY = map(
     Scalar, ("boolean", "long", "double", "string", "binary")
 )
+FLOAT = Scalar("float")
+"""A 32-bit float. Unlike the double with the same value, it equals the literal that was stored."""
+
 DATE, TIME, TIMESTAMP, TIMESTAMPTZ = map(Scalar, ("date", "time", "timestamp", "timestamptz"))
 
 JSON = Scalar("json")
@@ -75,6 +78,9 @@ one.
 STRINGS = (STRING, JSON, TEXT)
 
 DECIMAL = "decimal"
+
+UNSIGNED = Scalar(DECIMAL, 20, 0)
+"""The type for unsigned 64-bit integers, which Iceberg lacks."""
 
 
 def decimal(integer_digits: int, scale: int) -> Scalar:
@@ -139,6 +145,8 @@ def promoted(stored: Type, inferred: Type) -> Type:
             return container(promoted(stored_item, item))
         case Scalar("decimal", stored_precision, stored_scale), Scalar("decimal", precision, scale):
             return decimal(max(stored_precision - stored_scale, precision - scale), stored_scale)
+        case Scalar("float"), Scalar("double"):
+            return inferred
         case Scalar("untyped" | "empty"), _:
             return inferred if inferred in (None, Struct({}), *STRINGS) else JSON
         case _:

@@ -15,7 +15,9 @@
   matches regular expressions.
 - `protobuf`: `proto_compiler` runs protoc, `proto_text` writes .proto files, and `proto_builtins`
   provides the files that can be imported without a reference. `proto_compatibility` compares
-  schemas, `proto_order` normalizes their order, and `proto_json` and `varints` read messages.
+  schemas, `proto_order` normalizes their order, and `varints` reads message indexes.
+  `proto_reader` decodes messages, `proto_writer` encodes them, and `proto_scalars` describes those
+  that stand for a decimal, date or time.
 - `decoding` turns the bytes of a record into a value, with the schema from `lookup`. It names
   `record_types`, and `renames` the `fields` that later versions rename.
 - `encoding` turns JSON into bytes. `literals` keeps the digits of that JSON's numbers.

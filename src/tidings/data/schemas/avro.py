@@ -95,7 +95,7 @@ class AvroSchema:
         self, payload: bytes, losses: Losses | None = None, *, names_types: bool = False
     ) -> Json | object:
         """See `ParsedSchema`. Logical types become datetime, Decimal and UUID objects."""
-        if self._is_bytes:
+        if self.is_bytes:
             return payload
         return self._reader(None, names_types=names_types).read(payload, losses)
 
@@ -106,7 +106,7 @@ class AvroSchema:
         losses: Losses | None = None,
     ) -> str:
         """See `ParsedSchema`."""
-        if self._is_bytes:
+        if self.is_bytes:
             is_standard = dialect is JsonDialect.STANDARD
             return compact(
                 payload.decode("latin-1") if is_standard else b64encode(payload).decode()
@@ -118,7 +118,7 @@ class AvroSchema:
         del like
         losses = {} if losses is None else losses
         value = parse_value(text, losses)
-        if self._is_bytes and isinstance(value, str):
+        if self.is_bytes and isinstance(value, str):
             return b64decode(value, validate=True)
         return payload_of(value, self.schema, losses)
 
@@ -130,12 +130,12 @@ class AvroSchema:
         value = from_standard(parse_value(text, {}), self.schema)
         return (
             value
-            if self._is_bytes and isinstance(value, bytes)
+            if self.is_bytes and isinstance(value, bytes)
             else payload_of(value, self.schema, {})
         )
 
     @property
-    def _is_bytes(self) -> bool:
+    def is_bytes(self) -> bool:
         """Whether the schema is plain `bytes`, which serializers write without encoding."""
         return self.schema.kind == "bytes" and not self.schema.attributes
 

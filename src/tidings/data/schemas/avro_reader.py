@@ -20,6 +20,7 @@ from tidings.data.schemas.avro_writer import can_hold, exact_branch, first_branc
 from tidings.data.schemas.literals import FLOATS, json_float
 from tidings.data.schemas.parsed_schema import JsonDialect, Losses
 from tidings.data.schemas.record_types import TYPE, RecordType
+from tidings.inputs.float32 import Float32
 from tidings.types import Json
 
 EMPTY_MAX: Final = 1_000_000
@@ -101,13 +102,21 @@ class PayloadReader:
     """Decodes the payloads of one schema to one form."""
 
     def __init__(
-        self, schema: AvroType, dialect: JsonDialect | None, *, names_types: bool = False
+        self,
+        schema: AvroType,
+        dialect: JsonDialect | None,
+        *,
+        names_types: bool = False,
+        union: AvroType | None = None,
     ) -> None:
-        """Without a dialect, values are Python objects; see `ParsedSchema.decode`."""
+        """Without a dialect, values are Python objects; see `ParsedSchema.decode`.
+
+        With `union`, the payloads are values of its member `schema`, without the member's index.
+        """
         self._dialect = dialect
         self._names_types = names_types
         self._records: dict[int, _Read] = {}
-        self._read = self._compile(schema)
+        self._read = self._compile(schema) if union is None else self._member(union, schema)
 
     def read(self, payload: bytes, losses: Losses | None) -> Json:
         """Decode a payload, or raise ValueError if it does not match the schema."""
@@ -168,7 +177,7 @@ class PayloadReader:
             return lambda data: {TYPE: name, **read(data)}
         if member.kind == "map" and any(other.kind == "record" for other in others):
             return partial(_map_among_records, [*map(record_type_of, others)], read)
-        owners = _owners(union, member)
+        owners = owners_of(union, member)
         if not owners:
             return read
         return partial(_scalar_among, owners, _scalar(member, JsonDialect.PRINTED), read)
@@ -229,7 +238,7 @@ def _map_among_records(records: list[RecordType], read: _Read, data: _Input) -> 
     return entries
 
 
-def _owners(union: AvroType, member: AvroType) -> list[AvroType]:
+def owners_of(union: AvroType, member: AvroType) -> list[AvroType]:
     """Return the members that take precedence over a scalar member for a value that they fit."""
     for kinds in _NUMBERS, _STRINGS:
         alike = [part for part in union.parts if _kind_in_column(part) in kinds]
@@ -291,6 +300,8 @@ def _conversion(schema: AvroType, dialect: JsonDialect | None) -> Callable[[Json
     logical, is_bytes = schema.logical, schema.kind in ("bytes", "fixed")
     if dialect is not None and schema.kind in FLOATS:
         return json_float
+    if schema.kind == "float":
+        return Float32
     if dialect is JsonDialect.STANDARD:
         return (lambda data: data.decode("latin-1")) if is_bytes else None
     if logical in TIMES:

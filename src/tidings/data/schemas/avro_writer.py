@@ -35,6 +35,16 @@ require billions.
 """
 
 _NANOSECONDS: Final = re.compile(r"[.,][0-9]{6}0*[1-9]")
+_BEYOND_MICROSECONDS: Final = re.compile(r"[.,][0-9]{6}([0-9]+)")
+
+_UUID: Final = re.compile(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
+
+_ACCEPTED: Final[Mapping[str, type | tuple[type, ...]]] = {
+    "null": type(None),
+    "boolean": bool,
+    **dict.fromkeys(("int", "long"), (int, str)),
+    **dict.fromkeys(("string", "enum"), str),
+}
 
 
 def payload_of(value: Json, schema: AvroType, losses: Losses) -> bytes:
@@ -90,6 +100,7 @@ def _write(out: bytearray, value: Json, schema: AvroType, where: ValuePath) -> N
             _write_record(out, value, schema, where)
         case "union", _:
             member, inner = exact_branch(value, schema)
+            member = member or _parsing_branch(value, schema)
             if member is None:
                 raise _misfit(value, schema, where)
             _write_number(out, schema.parts.index(member))
@@ -194,12 +205,19 @@ def _count(value: int | str, schema: AvroType, where: ValuePath) -> int:
     """Convert a date or time to the integer that Avro stores for it."""
     if isinstance(value, int):
         return value
-    if schema.logical not in TIMES:
+    logical = schema.logical.replace("nanos", "micros")
+    if logical not in TIMES:
         raise _misfit(value, schema, where)
     try:
-        count, rest = divmod(_since_zero(value, schema.logical), _unit(schema.logical))
+        count, rest = divmod(_since_zero(value, logical), _unit(logical))
     except ValueError as error:
         raise ValueError(f"{_misfit(value, schema, where)}: {error}") from error
+    if logical != schema.logical:
+        digits = match[1] if (match := _BEYOND_MICROSECONDS.search(value)) else ""
+        count = 1000 * count + int(digits[:3].ljust(3, "0"))
+        if digits[3:].strip("0"):
+            where.note_rounded(value, count)
+        return count
     if rest or _NANOSECONDS.search(value):
         where.note_rounded(value, json_time(schema.logical, count))
     return count
@@ -237,6 +255,8 @@ def _raw(value: Json, schema: AvroType, where: ValuePath) -> bytes:
                 return bytes(value)
             case "duration", {"months": int(months), "days": int(days), "millis": int(millis)}:
                 return DURATION.pack(months, days, millis)
+            case "uuid", str() if _UUID.fullmatch(value):
+                return bytes.fromhex(value.replace("-", ""))
             case _, str():
                 return b64decode(value, validate=True)
             case _:
@@ -291,6 +311,14 @@ def exact_branch(value: Json, union: AvroType) -> tuple[AvroType | None, Json]:
     return next(chain((m for m in members if _is_exact(value, m)), doubles, members)), value
 
 
+def _parsing_branch(value: Json, union: AvroType) -> AvroType | None:
+    """Return the member that accepts a string as input, although it is not printed as one."""
+    if not isinstance(value, str):
+        return None
+    suffix = "uuid" if _UUID.fullmatch(value) else "nanos"
+    return next((member for member in union.parts if member.logical.endswith(suffix)), None)
+
+
 def can_hold(member: AvroType, value: Json) -> bool:
     """Return whether a scalar type can store a JSON value unchanged."""
     return _suits(value, member) and _is_exact(value, member)
@@ -327,6 +355,12 @@ def _suits(value: Json, member: AvroType) -> bool:
             return True
         case (("record" | "map" | "array"), _):
             return False
+        case kind, _ if not isinstance(value, _ACCEPTED.get(kind, object)):
+            return False  # `payload_of` would say the same, but slowly.
+        case (("int" | "long"), str()) if member.logical not in TIMES:
+            return False  # See `_parsing_branch`.
+        case "fixed", str() if _UUID.fullmatch(value):
+            return False  # See `_parsing_branch`.
         case _:
             try:
                 payload_of(value, member, {})

@@ -1,15 +1,24 @@
 """Lists the fields of Avro and Protobuf schemas with their paths."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from itertools import islice
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
+from tidings.data.schemas import proto_scalars
 from tidings.inputs.type_hints import DEPTH_MAX, FIELDS_MAX, ItemStep, Path
 
 if TYPE_CHECKING:
-    from google.protobuf.descriptor import Descriptor
+    from google.protobuf.descriptor import Descriptor, FieldDescriptor
 
     from tidings.data.schemas.avro_types import AvroType
+
+CONNECT_DECIMAL = "org.apache.kafka.connect.data.Decimal"
+VARIABLE_DECIMAL = "io.debezium.data.VariableScaleDecimal"
+
+_CONNECT_NAMES = {
+    proto_scalars.DATE: "org.apache.kafka.connect.data.Date",
+    proto_scalars.TIME_OF_DAY: "org.apache.kafka.connect.data.Time",
+}
 
 
 class Field(NamedTuple):
@@ -21,6 +30,7 @@ class Field(NamedTuple):
     aliases: tuple[str, ...] = ()
     connect_name: object = None
     """The name of its logical type in Kafka Connect."""
+    connect_parameters: Mapping[str, str] | None = None
 
 
 def avro_fields(schema: "AvroType") -> list[Field]:
@@ -55,11 +65,40 @@ def _protobuf(message: "Descriptor", path: Path, parents: tuple[str, ...]) -> It
         return
     for field in message.fields:
         inner_path, inner = (*path, field.name), field.message_type
-        yield Field(inner_path, field.number)
+        identity: object = field.number
         if inner is not None and field.is_repeated:
-            step = ItemStep.MAP if inner.GetOptions().map_entry else ItemStep.LIST
+            yield Field(inner_path, identity)
+            step = identity = ItemStep.MAP if inner.GetOptions().map_entry else ItemStep.LIST
             inner_path = (*inner_path, step)
-            yield Field(inner_path, step)
             inner = inner.fields_by_name["value"].message_type if step is ItemStep.MAP else inner
+        yield Field(inner_path, identity, (), *_connect_type(field, inner))
         if inner is not None:
             yield from _protobuf(inner, inner_path, (*parents, message.full_name))
+
+
+def _connect_type(
+    field: "FieldDescriptor", kind: "Descriptor | None"
+) -> tuple[str | None, Mapping[str, str] | None]:
+    """Return the logical type that Connect's converter writes as a message, and its parameters."""
+    if kind is None:
+        return None, None
+    if (kind.name, [*kind.fields_by_name]) == ("VariableScaleDecimal", ["scale", "value"]):
+        return VARIABLE_DECIMAL, None
+    name = proto_scalars.scalar_name(kind)
+    if name != proto_scalars.DECIMAL:
+        return _CONNECT_NAMES.get(name), None
+    parameters = _parameters(field)
+    return CONNECT_DECIMAL if "scale" in parameters else VARIABLE_DECIMAL, parameters
+
+
+def _parameters(field: Any) -> dict[str, str]:  # noqa: ANN401 -- a descriptor
+    """Return the `params` of a field's option `confluent.field_meta`."""
+    from google.protobuf.message_factory import GetMessageClass  # noqa: PLC0415 -- optional
+
+    try:
+        option = field.containing_type.file.pool.FindExtensionByName("confluent.field_meta")
+    except KeyError:
+        return {}
+    options = GetMessageClass(option.containing_type)()
+    options.ParseFromString(field.GetOptions().SerializeToString())
+    return dict(getattr(options.Extensions[option], "params", {}))

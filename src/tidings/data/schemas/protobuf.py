@@ -5,7 +5,6 @@ import binascii
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
-from typing import Any, TypeAlias
 
 from google.protobuf.descriptor_pb2 import DESCRIPTOR as DESCRIPTOR_FILE
 from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorProto, FileDescriptorSet
@@ -26,17 +25,15 @@ from tidings.data.schemas.parsed_schema import (
 from tidings.data.schemas.proto_builtins import CONFLUENT, google_file
 from tidings.data.schemas.proto_compatibility import incompatibilities
 from tidings.data.schemas.proto_compiler import FILE_NAME, Job, compile_all
-from tidings.data.schemas.proto_json import Form, fill, value_of
 from tidings.data.schemas.proto_order import in_order
+from tidings.data.schemas.proto_reader import Field, MessageReader, MessageType
 from tidings.data.schemas.proto_text import json_name, proto_text
+from tidings.data.schemas.proto_writer import fill
 from tidings.data.schemas.record_types import TYPE, RecordType
 from tidings.data.schemas.varints import read_indexes, write_indexes
 from tidings.types import Json
 
 _IMPORT = re.compile(r"""\bimport\s+(?:public\s+|weak\s+)?["']([^"']+)["']""")
-
-MessageType: TypeAlias = Any
-"""A message descriptor. Protobuf's Python and C implementations use different classes."""
 
 _FIRST = b"\0"
 """The encoded message indexes that select the first message."""
@@ -57,6 +54,8 @@ class ProtobufSchema:
         # The classes of decoded messages, by their indexes.
         self._classes: dict[tuple[int, ...], type[Message]] = {}
         self._record_types: dict[str, RecordType] = {}
+        self._readers = {dialect: MessageReader(dialect) for dialect in (None, *JsonDialect)}
+        self._lookalikes: dict[MessageType, list[RecordType]] = {}
 
     def faults(self) -> Sequence[str]:
         """See `ParsedSchema`. Always empty, since protoc has validated the schema."""
@@ -98,7 +97,11 @@ class ProtobufSchema:
     ) -> Json | object:
         """See `ParsedSchema`. The payload starts with the message indexes."""
         del names_types
-        return value_of(self._message(payload), Form(None, {} if losses is None else losses))
+        return self._readers[None].read(self._message(payload), {} if losses is None else losses)
+
+    def read_field(self, field: Field, data: bytes, losses: Losses) -> object:
+        """See `MessageReader.read_field`."""
+        return self._readers[None].read_field(field, data, losses)
 
     def to_json(
         self,
@@ -108,13 +111,12 @@ class ProtobufSchema:
     ) -> str:
         """See `ParsedSchema`. The message is named in `TYPE` if another could have its fields."""
         message = self._message(payload)
-        value = value_of(message, Form(dialect, {} if losses is None else losses))
+        value = self._readers[dialect].read(message, {} if losses is None else losses)
         kind: MessageType = message.DESCRIPTOR
-        siblings = kind.containing_type.nested_types if kind.containing_type else ()
-        others = [*kind.file.message_types_by_name.values(), *siblings]
-        if len(others) > 1 and isinstance(value, dict):
-            names = value.keys() & kind.fields_by_name.keys()
-            if any(other is not kind and self._described(other).allows(names) for other in others):
+        others = self._lookalikes_of(kind)
+        if others and isinstance(value, dict):
+            names = value.keys() & self._described(kind).fields
+            if any(other.allows(names) for other in others):
                 value = {TYPE: kind.full_name, **value}
         return json_text(value, dialect)
 
@@ -164,6 +166,14 @@ class ProtobufSchema:
             fields = frozenset(kind.fields_by_name)
             self._record_types[kind.full_name] = RecordType(kind.full_name, fields, required)
         return self._record_types[kind.full_name]
+
+    def _lookalikes_of(self, kind: MessageType) -> list[RecordType]:
+        """Return the neighbors of a message type that can have the same fields."""
+        if kind not in self._lookalikes:
+            siblings = kind.containing_type.nested_types if kind.containing_type else ()
+            others = map(self._described, [*kind.file.message_types_by_name.values(), *siblings])
+            self._lookalikes[kind] = [*filter(self._described(kind).resembles, others)]
+        return self._lookalikes[kind]
 
     def _message(self, payload: bytes) -> Message:
         indexes, start = read_indexes(payload)

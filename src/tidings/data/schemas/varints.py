@@ -18,6 +18,8 @@ def read_indexes(payload: bytes) -> tuple[list[int], int]:
     Raises:
         ValueError: The payload has no valid message indexes.
     """
+    if payload[:1] == b"\0":
+        return [0], 1
     numbers, position = _read(payload, 0, 1)
     count = _signed(numbers[0])
     if count == 0:

@@ -12,7 +12,8 @@ import msgspec
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from tidings.data.columns.column import Column, schema_headers
+from tidings.data.columns.column import Column
+from tidings.data.columns.registered.groups import schema_headers
 from tidings.data.sql.names import Path
 from tidings.data.sql.table import Annotation
 
@@ -94,7 +95,7 @@ class ColumnSets:
     def _numbers(self, records: pa.RecordBatch, rows: pa.RecordBatch) -> pa.Array:
         has_row = _child(rows, self._shape.row).is_valid()
         values = pc.if_else(has_row, records["value"], pa.scalar(None, pa.binary())).to_pylist()
-        headers = schema_headers("value", records["headers"]) or [None] * len(values)
+        headers = schema_headers("value", records["headers"]).to_pylist()
         names = [
             tuple(self._names(value, header)) if value else ()
             for value, header in zip(values, headers, strict=True)

@@ -10,6 +10,7 @@ from uuid import UUID
 
 import msgspec
 
+from tidings.inputs.float32 import Float32, encodable, nearest_float32
 from tidings.inputs.times import in_utc, read_time
 
 NUMBER = re.compile(r"[+-]?(?:[0-9]+(?:_[0-9]+)*(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]{1,4})?")
@@ -20,7 +21,7 @@ BOOLEANS = {
 }
 """The strings that can be cast to a boolean, in lowercase."""
 
-_ENCODER = msgspec.json.Encoder(enc_hook=str)
+_ENCODER = msgspec.json.Encoder(enc_hook=encodable)
 
 
 def compare(left: object, right: object, zone: tzinfo | None) -> int | None:
@@ -64,6 +65,8 @@ def _sort_key(value: object, other: object, zone: tzinfo | None) -> Any:  # noqa
         case int() | float() | Decimal():
             if not isinstance(value, float) and not isinstance(other, float):
                 return value
+            if isinstance(other, Float32) and not isinstance(value, float):
+                value = nearest_float32(float(value))
             # In DuckDB, NaN equals itself and is greater than every other number.
             return (True, 0.0) if isnan(value) else (False, float(value))
         case datetime():

@@ -1,156 +1,197 @@
-"""Reads Avro values that share a schema in bulk, into columns of the declared types."""
+"""Maps an Avro schema to parts."""
 
-from collections.abc import Iterator
-from functools import partial
+from functools import cache, partial
 
 import pyarrow as pa
-import pyarrow.compute as pc
 
-from tidings.data.columns.arrays import Irregular
-from tidings.data.columns.registered.cursors import (
-    ITEMS_MAX,
-    ArrayReader,
-    Cursors,
-    are_few_and_known,
-    joined,
-    spread,
+from tidings.data.columns import types
+from tidings.data.columns.registered.casts import UNSCALED, rescaled
+from tidings.data.columns.registered.parts import (
+    Batch,
+    Constant,
+    Fallback,
+    FieldBudget,
+    Items,
+    Leaf,
+    Open,
+    Part,
+    Record,
+    Root,
+    Slot,
+    Union,
+    fixed_size,
+    variable_size,
 )
+from tidings.data.columns.registered.wire import Node, Op
+from tidings.data.columns.types import Scalar
 from tidings.data.schemas.avro import AvroSchema
-from tidings.data.schemas.avro_types import AvroType
-from tidings.data.schemas.parsed_schema import ParsedSchema
+from tidings.data.schemas.avro_reader import PayloadReader, has_type_field, owners_of
+from tidings.data.schemas.avro_types import AvroType, branch_name
+from tidings.data.schemas.parsed_schema import Losses
 from tidings.inputs.type_hints import DEPTH_MAX
 
-_TIMES: dict[str, tuple[int, pa.DataType, int, int]] = {
-    "date": (1, pa.date32(), -719_162, 2_932_896),
-    "time-millis": (1000, pa.time64("us"), 0, 86_399_999),
-    "time-micros": (1, pa.time64("us"), 0, 86_399_999_999),
-    "timestamp-millis": (1000, pa.timestamp("us", "UTC"), -62_135_596_800_000, 253_402_300_799_999),
-    "timestamp-micros": (
-        1,
-        pa.timestamp("us", "UTC"),
-        -62_135_596_800_000_000,
-        253_402_300_799_999_999,
-    ),
+_TIMES = {
+    "date": (types.DATE, "days"),
+    "time-millis": (types.TIME, "ms"),
+    "time-micros": (types.TIME, "us"),
+    "timestamp-millis": (types.TIMESTAMPTZ, "ms"),
+    "timestamp-micros": (types.TIMESTAMPTZ, "us"),
+    "local-timestamp-millis": (types.TIMESTAMP, "ms"),
+    "local-timestamp-micros": (types.TIMESTAMP, "us"),
 }
-_TIMES |= {
-    f"local-{name}": (factor, pa.timestamp("us"), first, last)
-    for name, (factor, _, first, last) in list(_TIMES.items())
-    if name.startswith("timestamp")
+"""The column type and the unit of each logical type."""
+
+_INTEGERS = {"int": range(-(2**31), 2**31), "long": range(-(2**63), 2**63)}
+_SIZES = {"boolean": 1, "float": 4, "double": 8}
+_OPS = {
+    "null": Op.NOTHING,
+    **dict.fromkeys(("int", "long", "enum"), Op.ZIGZAG),
+    **dict.fromkeys(("boolean", "float", "double", "fixed"), Op.FIXED),
+    **dict.fromkeys(("bytes", "string"), Op.BYTES),
+    "record": Op.RECORD,
+    "union": Op.UNION,
+    **dict.fromkeys(("array", "map"), Op.BLOCKS),
 }
-"""For each logical type: the conversion factor to Arrow's unit, the Arrow type, and the range that
-Python supports.
-"""
+_CONTAINERS = ("record", "array", "map")
 
 
-def reader(schema: ParsedSchema, payload: bytes) -> ArrayReader | None:
-    """Return a bulk reader for a schema, or None if its values must be decoded individually."""
-    del payload
-    assert isinstance(schema, AvroSchema), "its format is Avro"
-    # Serializers omit the length prefix of a top-level `bytes` value.
-    is_supported = schema.schema.kind != "bytes" and is_known(schema.schema)
-    return partial(column, schema=schema.schema) if is_supported else None
+def root_of(schema: AvroSchema, _payload: bytes, *, names_types: bool) -> Root:
+    """Map a schema. For `names_types`, see `ParsedSchema.decode`."""
+    part = _Mapping(names_types=names_types).part(schema.schema, ())
+    if schema.schema.kind == "union":
+        return Root(part, lambda payload: (1 if payload[0] < 0x80 else 2, 0))
+    return Root(part, None if schema.is_bytes else lambda _: (0, 0))
 
 
-def is_known(schema: AvroType) -> bool:
-    """Return whether `column` supports a schema."""
-    return are_few_and_known(_parts(schema, 0))
+class _Mapping:
+    def __init__(self, *, names_types: bool) -> None:
+        self._names_types = names_types
+        self._budget = FieldBudget()
+        self._outlines: dict[int, Node] = {}
+
+    def part(self, schema: AvroType, parents: tuple[int, ...]) -> Part:
+        if id(schema) in parents or len(parents) >= DEPTH_MAX:
+            return Open()
+        parents = (*parents, id(schema))
+        match schema.kind:
+            case "null":
+                return Constant()
+            case "union":
+                return self._union(schema, parents)
+            case "record" if self._budget.take(len(schema.fields)):
+                fields = [
+                    Slot(field.name, self.part(part, parents), self._fallback(part))
+                    for field, part in zip(schema.fields, schema.parts, strict=True)
+                ]
+                is_decimal = _is_variable_decimal(schema)
+                return Record(Node(Op.RECORD), fields, _variable_decimal if is_decimal else None)
+            case "record":
+                return Open()
+            case "array":
+                return Items(Node(Op.BLOCKS), self.part(schema.parts[0], parents))
+            case "map":
+                item = self.part(schema.parts[0], parents)
+                return Items(Node(Op.BLOCKS), item, Node(Op.RECORD), _leaf(AvroType("string")))
+            case _:
+                return _leaf(schema)
+
+    def _union(self, union: AvroType, parents: tuple[int, ...]) -> Union:
+        kinds = {_kind_of(member) for member in union.parts if member.kind != "null"}
+        is_mixed = len(kinds) > 1 and kinds != {types.LONG, types.DOUBLE}
+        has_type = (
+            not is_mixed
+            and has_type_field(union, names_types=self._names_types)
+            and self._budget.take(1)
+        )
+        members = []
+        for member in union.parts:
+            is_open = is_mixed and member.kind in _CONTAINERS
+            part = Open() if is_open else self.part(member, parents)
+            owners = owners_of(union, member)
+            integers = [_INTEGERS[owner.kind] for owner in owners if _kind_of(owner) == types.LONG]
+            is_simple = len(integers) == len(owners)
+            if integers and is_simple and isinstance(part, Leaf):
+                part = part._replace(shadowed=integers[-1])
+            fallback = self._fallback(member, union)
+            members.append(Slot(branch_name(member), part, fallback, needs_fallback=not is_simple))
+        return Union(Node(Op.UNION), members, is_mixed, has_type)
+
+    def _fallback(self, schema: AvroType, union: AvroType | None = None) -> Fallback:
+        @cache
+        def reader() -> PayloadReader:
+            return PayloadReader(schema, None, names_types=self._names_types, union=union)
+
+        def decode(data: bytes, losses: Losses) -> object:
+            return reader().read(data, losses)
+
+        return Fallback(Node(Op.SPAN, [self._outline(schema)]), decode)
+
+    def _outline(self, schema: AvroType) -> Node:
+        """Return the plan that skips a value. It is a cycle if the type is recursive."""
+        if id(schema) not in self._outlines:
+            size = _SIZES.get(schema.kind, schema.size)
+            node = self._outlines[id(schema)] = Node(_OPS[schema.kind], size=size)
+            children = [*map(self._outline, schema.parts)]
+            is_map = schema.kind == "map"
+            node.children = [Node(Op.RECORD, [Node(Op.BYTES), *children])] if is_map else children
+        return self._outlines[id(schema)]
 
 
-def _parts(schema: AvroType, depth: int) -> Iterator[bool]:
-    """Yield, for each nested type of a schema, whether `column` supports it."""
+def _kind_of(member: AvroType) -> Scalar | str:
+    """Return a value that is equal for the members of a union that share a column type."""
+    if member.kind in _CONTAINERS or member.logical == "decimal":
+        return member.kind
+    return types.DOUBLE if member.kind == "float" else _leaf(member).type
+
+
+def _leaf(schema: AvroType) -> Leaf:
+    size = _SIZES.get(schema.kind, schema.size)
+    if schema.logical == "decimal":
+        digits = schema.attributes["precision"], schema.attributes.get("scale", 0)
+        node = Node(Op.DECIMAL, size=size)
+        return Leaf(Scalar(types.DECIMAL, *digits), node, fixed_size(UNSCALED))
+    node = Node(_OPS[schema.kind], size=size)
     match schema.kind:
-        case "union":
-            kinds = [part.kind for part in schema.parts]
-            is_optional = len(kinds) == 2 and "null" in kinds and kinds != ["null", "null"]
-            yield is_optional and depth <= DEPTH_MAX
-            yield from _parts(schema.parts[1 - kinds.index("null")], depth + 1)
-        case "record" | "array":
-            yield bool(schema.parts) and depth <= DEPTH_MAX
-            for part in schema.parts:
-                yield from _parts(part, depth + 1)
-        case _:
-            is_decimal = schema.logical in ("decimal", "big-decimal")
-            yield schema.kind not in ("map", "null") and not is_decimal
-
-
-def column(values: Cursors, schema: AvroType) -> pa.Array:
-    """Read a value of this type at each cursor.
-
-    Raises:
-        Irregular, ArrowException: At least one value must be decoded individually.
-    """
-    match schema.kind:
-        case "record":
-            parts = [column(values, part) for part in schema.parts]
-            return pa.StructArray.from_arrays(parts, [field.name for field in schema.fields])
-        case "union":
-            return _optional(values, schema)
-        case "array":
-            return _array(values, schema.parts[0])
         case "int" | "long":
-            return _number(values.signed(), schema.logical)
-        case "string":
-            return values.bytes_of(values.signed()).cast(pa.string())
-        case "bytes":
-            return values.bytes_of(values.signed())
-        case "fixed":
-            return values.bytes_of(schema.size)
-        case "enum":
-            return pa.array(schema.symbols, pa.string()).take(values.signed())
+            type_, unit = _TIMES.get(schema.logical, (types.LONG, ""))
+            return Leaf(type_, node, fixed_size(pa.int64()), unit)
         case "boolean":
-            return pc.not_equal(values.fixed(pa.uint8()), 0)
+            return Leaf(types.BOOLEAN, node, fixed_size(pa.uint8(), pa.bool_()))
         case "float":
-            return values.fixed(pa.float32()).cast(pa.float64())
+            return Leaf(types.FLOAT, node, fixed_size(pa.float32()))
         case "double":
-            return values.fixed(pa.float64())
+            return Leaf(types.DOUBLE, node, fixed_size(pa.float64()))
+        case "string":
+            return Leaf(types.STRING, Node(Op.STRING), variable_size(pa.string()))
+        case "bytes":
+            return Leaf(types.BINARY, node, variable_size(pa.binary()))
+        case "fixed":
+            return Leaf(types.BINARY, node, fixed_size(pa.binary(size), pa.binary()))
         case _:
-            raise Irregular
+            node.low, node.high = 0, len(schema.symbols) - 1
+            return Leaf(types.STRING, node, partial(_symbols, schema.symbols))
 
 
-def _number(numbers: pa.Int64Array, logical: str) -> pa.Array:
-    if logical not in _TIMES:
-        return numbers
-    factor, kind, first, last = _TIMES[logical]
-    ends = pc.min_max(numbers).as_py()
-    if len(numbers) and not first <= ends["min"] <= ends["max"] <= last:
-        raise Irregular
-    if kind == pa.date32():
-        return numbers.cast(pa.int32()).cast(kind)
-    return pc.multiply(numbers, pa.scalar(factor, pa.int64())).cast(kind)
+def _symbols(symbols: list[str], batch: Batch, node: Node, _path: str) -> pa.Array:
+    return pa.array(symbols, pa.string()).take(batch.values[node].fixed(pa.int64()))
 
 
-def _optional(values: Cursors, schema: AvroType) -> pa.Array:
-    kinds = [part.kind for part in schema.parts]
-    member = values.signed()
-    branch = 1 - kinds.index("null")
-    if pc.any(pc.not_equal(pc.bit_wise_and(member, -2), 0)).as_py():
-        raise Irregular
-    mask = pc.equal(member, branch)
-    if pc.all(mask).as_py():
-        return column(values, schema.parts[branch])
-    selected = values.some(mask)
-    present = column(selected, schema.parts[branch])
-    values.follow(selected, mask)
-    return spread(present, mask)
+def _is_variable_decimal(record: AvroType) -> bool:
+    fields = [
+        (field.name, part.kind, part.logical)
+        for field, part in zip(record.fields, record.parts, strict=True)
+    ]
+    return fields == [("scale", "int", ""), ("value", "bytes", "")]
 
 
-def _array(values: Cursors, item: AvroType) -> pa.Array:
-    """Read arrays that consist of a single block, as most libraries write them."""
-    left = values.signed()
-    ends = pc.min_max(left).as_py()
-    if len(left) and not 0 <= ends["min"] <= ends["max"] <= ITEMS_MAX:
-        raise Irregular
-    numbers = pa.array(range(len(values)), pa.int64())
-    has_items = pc.greater(left, 0)
-    rows, items = [numbers[:0]], [column(values.some(pc.less(left, 0)), item)]
-    while pc.any(mask := pc.greater(left, 0)).as_py():
-        selected = values.some(mask)
-        rows.append(numbers.filter(mask))
-        items.append(column(selected, item))
-        values.follow(selected, mask)
-        left = pc.subtract(left, 1)
-    selected = values.some(has_items)
-    if pc.any(pc.not_equal(selected.signed(), 0)).as_py():
-        raise Irregular
-    values.follow(selected, has_items)
-    return joined(rows, items, len(values))
+def _variable_decimal(target: Scalar) -> Leaf | None:
+    """Read Debezium's decimals that each have their own scale."""
+    if target.name != types.DECIMAL:
+        return None
+    scale, digits = Node(Op.ZIGZAG), Node(Op.DECIMAL)
+
+    def read(batch: Batch, node: Node, _path: str) -> pa.Array:
+        scales, unscaled = batch.values[scale].fixed(pa.int64()), batch.values[digits]
+        return rescaled(batch, node, unscaled.fixed(UNSCALED), scales, target.scale)
+
+    return Leaf(target, Node(Op.RECORD, [scale, digits]), read)

@@ -1,24 +1,8 @@
-"""Renames the fields of Arrow arrays and of declared types."""
-
-import pyarrow as pa
-import pyarrow.compute as pc
+"""Renames the fields of declared types."""
 
 from tidings.data.columns.inference import TypeCounts
 from tidings.data.schemas.renames import Renames
 from tidings.inputs.type_hints import ItemStep
-
-
-def renamed_array(renames: Renames, array: pa.Array) -> pa.Array:
-    """Rename the fields of an array from a bulk reader. These readers produce no maps."""
-    nulls = array.is_null()
-    if pa.types.is_list(array.type):
-        offsets = pc.subtract(array.offsets, array.offsets[0])
-        items = array.values[array.offsets[0].as_py() : array.offsets[-1].as_py()]
-        items = renamed_array(renames.inner[ItemStep.LIST], items)
-        return pa.ListArray.from_arrays(offsets, items, mask=nulls)
-    children = dict(zip(array.type.names, array.flatten(), strict=True))
-    fields = renames.fields(children, renamed_array)
-    return pa.StructArray.from_arrays([*fields.values()], [*fields], mask=nulls)
 
 
 def renamed_profile(renames: Renames, profile: TypeCounts) -> TypeCounts:

@@ -10,9 +10,9 @@ import pyarrow as pa
 
 from tidings.data.columns import connect
 from tidings.data.columns.inference import TypeCounts
-from tidings.data.columns.registered.cursors import ArrayReader
-from tidings.data.columns.registered.declared_types import Declaration
-from tidings.data.columns.registered.renames import renamed_array, renamed_profile
+from tidings.data.columns.registered.declared_types import declare, declare_json
+from tidings.data.columns.registered.parts import FieldBudget, Root
+from tidings.data.columns.registered.renames import renamed_profile
 from tidings.data.columns.registered.versions import (
     History,
     history_of_rows,
@@ -23,6 +23,7 @@ from tidings.data.schemas.decoding import VERSIONS_MAX, Decoder, labels_of
 from tidings.data.schemas.lookup import Origin, WriterSchema, own_subject
 from tidings.data.schemas.parsed_schema import Losses
 from tidings.data.schemas.record_types import RecordType
+from tidings.data.schemas.renames import Renames
 from tidings.system import extras
 
 PREFIX_BYTES = 5
@@ -38,8 +39,9 @@ class Layout(NamedTuple):
     declared: TypeCounts
     decode: Callable[[bytes, Losses], Any]
     """Decodes one payload. An invalid payload may raise any exception, depending on the library."""
-    read: ArrayReader | None = None
-    """The bulk reader for payloads, if there is one."""
+    root: Root | None = None
+    """The mapping of an Avro or Protobuf schema. Its fields do not have the `renames` yet."""
+    renames: Renames = Renames(keeps_former=False)
     is_json: bool = False
     logical: connect.LogicalTypes | None = None
     record_type: RecordType = RecordType("")
@@ -133,24 +135,23 @@ class Schemas:
         schema = writer.schema
         parsed: Any = self._decoder.parsed(schema)
         decode = partial(parsed.decode, names_types=names_types)
-        declared, declaration = TypeCounts(), Declaration(names_types=names_types)
+        declared = TypeCounts()
         if schema.schema_type == "JSON":
             document = msgspec.json.decode(schema.schema)
-            declaration.json(declared, document)
+            declare_json(declared, document, FieldBudget())
             return Layout(declared, decode, is_json=True, logical=connect.in_json_schema(document))
-        if schema.schema_type == "AVRO":
-            declaration.avro(declared, parsed.schema)
-        else:
-            declaration.protobuf(declared, parsed.message_type(payload))
-        read = import_module(f"{__package__}.{schema.schema_type.lower()}").reader(parsed, payload)
+        mapping = import_module(f"{__package__}.{schema.schema_type.lower()}")
+        root: Root = mapping.root_of(parsed, payload, names_types=names_types)
+        declare(declared, root.part)
         renames, logical = history_of_version(
             self._decoder, writer, record_type, keeps_former=self._keeps_former_names
         )
         if not renames:
-            return Layout(declared, decode, read, logical=logical)
+            return Layout(declared, decode, root, logical=logical)
         return Layout(
             renamed_profile(renames, declared),
             lambda data, losses: renames.value(decode(data, losses)),
-            read and (lambda cursors: renamed_array(renames, read(cursors))),
+            root,
+            renames,
             logical=logical,
         )

@@ -28,7 +28,7 @@ def history_of_version(
     """Return the history of a valid Avro or Protobuf version."""
     names = decoder.latest_names(writer, record_type)
     (fields,) = decoder.fields_of([writer.schema], record_type.name)
-    logical = connect.in_avro(fields)
+    logical = connect.in_fields(fields)
     moved = {hint.path: hint for hint in _moved(logical, names)}
     renames = Renames.of(names, keeps_former=keeps_former)
     return History(renames, {**logical, **moved} if keeps_former else moved)
@@ -47,7 +47,7 @@ def history_of_rows(decoder: Decoder, versions: Sequence[SchemaVersion]) -> Hist
         for path, name in names.items()
         if (*_renamed(path[:-1], names), path[-1]) not in taken
     }
-    logical = [*map(connect.in_avro, fields)] + [
+    logical = [*map(connect.in_fields, fields)] + [
         connect.in_json_schema(msgspec.json.decode(version.schema))
         for version in versions
         if version.schema_type == "JSON" and decoder.parsed(version)

@@ -17,8 +17,9 @@ from pyiceberg.schema import Schema
 from tidings.data.columns.batches import HEADERS
 from tidings.data.columns.cells import is_same, restored, with_bytes
 from tidings.data.columns.coercion import to_json
-from tidings.data.columns.column import Column, ColumnPurpose, Datum, schema_headers
+from tidings.data.columns.column import Column, ColumnPurpose, Datum
 from tidings.data.columns.converter import RAW_COLUMNS, Converter
+from tidings.data.columns.registered.groups import schema_headers
 from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.columns.types import BINARY, STRING, TEXT, List, Struct, Type, reopened
 from tidings.data.schemas.lookup import Origin
@@ -141,14 +142,14 @@ class Rebuild:
         """Reconstruct the original record keys or values from table rows."""
         old = self._old_types.get(column.name)
         values, raw = _cells(rows, column.name), _cells(rows, RAW_COLUMNS[column.name])
-        headers = schema_headers(column.name, _original_headers(rows["headers"]))
+        headers = schema_headers(column.name, _original_headers(rows["headers"])).to_pylist()
         history = self._histories[column.name]
         records: list[Datum | None] = []
         record: Datum | None
         for row, (value, original) in enumerate(zip(values, raw, strict=True)):
             cell = restored(value, old)
             if original is not None:
-                record = column.decode_one(original, headers[row] if headers else None)
+                record = column.decode_one(original, headers[row])
             elif cell is None:
                 record = None
             elif old in (STRING, BINARY):

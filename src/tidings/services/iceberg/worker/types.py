@@ -22,6 +22,7 @@ _PRIMITIVES: Mapping[Type, IcebergType] = {
     INT: iceberg.IntegerType(),
     types.BOOLEAN: iceberg.BooleanType(),
     types.LONG: iceberg.LongType(),
+    types.FLOAT: iceberg.FloatType(),
     types.DOUBLE: iceberg.DoubleType(),
     types.BINARY: iceberg.BinaryType(),
     types.DATE: iceberg.DateType(),

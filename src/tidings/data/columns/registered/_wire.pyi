@@ -1,0 +1,12 @@
+from typing_extensions import Buffer
+
+VERSION: int
+
+def split(
+    plan: list[tuple[int, int, int, int, int, int, list[int]]],
+    is_avro: bool,
+    data: Buffer,
+    offsets: Buffer,
+    start: int,
+    /,
+) -> list[tuple[int, bytes, bytes, bytes]]: ...

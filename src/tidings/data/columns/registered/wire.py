@@ -1,0 +1,132 @@
+"""Splits many Avro or Protobuf payloads into one array of values for each node of a plan.
+
+`_wire.c` does the work. Where it was not compiled, all records are decoded one at a time.
+"""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from enum import IntEnum
+from typing import NamedTuple
+
+import pyarrow as pa
+
+_VERSION = 1
+
+
+class Op(IntEnum):
+    """How a node is encoded, and what it stores for each value."""
+
+    NOTHING = 0
+    VARINT = 1
+    """Stores 64 bits, as does `ZIGZAG`. A number outside the node's range rejects the payload."""
+    ZIGZAG = 2
+    FIXED = 3
+    """Stores `size` bytes."""
+    BYTES = 4
+    """Stores bytes and their offsets, as do `STRING`, `SPAN` and `OCCURRENCES`."""
+    STRING = 5
+    DECIMAL = 6
+    """Stores a big-endian integer of `size` bytes, or of any length, as Arrow's 128 bits."""
+    RECORD = 7
+    UNION = 8
+    """Stores the index of the child, and the value's position in that child."""
+    BLOCKS = 9
+    """An Avro array or map. Stores offsets into its child, as does `REPEATED`."""
+    SPAN = 10
+    """Stores the encoded form of its child, which may be recursive."""
+    MESSAGE = 11
+    """Its children are fields, which have one of the next three ops, in order of their numbers."""
+    SINGULAR = 12
+    """Like a `UNION` of the missing and the present value."""
+    REPEATED = 13
+    OCCURRENCES = 14
+    """Stores the encoded form of a field, with its tags."""
+
+
+@dataclass(eq=False, slots=True)
+class Node:
+    """A step of a plan."""
+
+    op: Op
+    children: Sequence["Node"] = ()
+    low: int = -(2**63)
+    high: int = 2**63 - 1
+    size: int = 0
+    number: int = 0
+    """The number of a Protobuf field."""
+    oneof: int = 0
+    """Equal and positive for the Protobuf fields that exclude each other."""
+
+    def having(self, children: Sequence["Node"]) -> "Node":
+        """Return a copy with these children."""
+        if self.op is Op.MESSAGE:
+            children = sorted(children, key=lambda field: field.number)
+        return replace(self, children=children)
+
+
+class Values(NamedTuple):
+    """What a node has stored; see `Op`."""
+
+    length: int
+    data: bytes
+    index_data: bytes
+    row_data: bytes
+
+    def fixed(self, kind: pa.DataType) -> pa.Array:
+        """Return the data as values of a fixed-size type."""
+        return _array(kind, self.length, self.data)
+
+    def sized(self, kind: pa.DataType) -> pa.Array:
+        """Return the data as strings or bytes."""
+        return _array(kind, self.length, self.index_data, self.data)
+
+    @property
+    def indexes(self) -> pa.Int32Array:
+        """The offsets, or the positions in the children."""
+        return _array(pa.int32(), len(self.index_data) // 4, self.index_data)
+
+    @property
+    def rows(self) -> pa.Int32Array:
+        """The index of the payload that each value comes from."""
+        return _array(pa.int32(), self.length, self.row_data)
+
+
+def _array(kind: pa.DataType, length: int, *buffers: bytes) -> pa.Array:
+    return pa.Array.from_buffers(kind, length, [None, *map(pa.py_buffer, buffers)])
+
+
+def _compiled() -> Callable[..., list[tuple[int, bytes, bytes, bytes]]] | None:
+    try:
+        from tidings.data.columns.registered import _wire  # noqa: PLC0415 -- not everywhere
+    except ImportError:
+        return None
+    return _wire.split if _wire.VERSION == _VERSION else None
+
+
+_split = _compiled()
+
+
+def is_available() -> bool:
+    """Return whether `split` can be used."""
+    return _split is not None
+
+
+def split(root: Node, records: pa.BinaryArray, start: int) -> dict[Node, Values]:
+    """Read the payloads that begin `start` bytes into the records, which must not be null.
+
+    Payloads that are invalid or unusual are omitted. The rows of `root` are the others.
+    """
+    assert _split is not None, "the caller has checked `is_available`"
+    nodes, numbers = [root], {root: 0}
+    plan = []
+    for node in nodes:
+        for child in node.children:
+            if child not in numbers:
+                numbers[child] = len(nodes)
+                nodes.append(child)
+        children = [numbers[child] for child in node.children]
+        plan.append((node.op, node.low, node.high, node.size, node.number, node.oneof, children))
+    _, offsets, data = records.buffers()
+    offsets = offsets.slice(4 * records.offset, 4 * (len(records) + 1))
+    results = _split(plan, root.op is not Op.MESSAGE, data or b"", offsets, start)
+    return {node: Values(*result) for node, result in zip(nodes, results, strict=True)}
