@@ -107,6 +107,7 @@ software: setup  ## Test Kafka frameworks against Tidings, and update docs/refer
 	$(BIN)/python -m tests.programs.clients.run_software
 
 trouble: setup  ## Run `tidings trouble` on known bugs, and update docs/explanation/trouble-results.md.
+	$(BIN)/python -m tests.programs.trouble.first_verdicts.run_first_verdicts $(OPTIONS)
 	$(BIN)/python -m tests.programs.trouble.services.run_services $(OPTIONS)
 	$(BIN)/python -m tests.programs.trouble.applications.run_collection $(OPTIONS)
 	$(BIN)/python -m tests.programs.trouble.bugs.run_bugs $(OPTIONS)
