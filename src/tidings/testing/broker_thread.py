@@ -117,6 +117,7 @@ class BrokerThread:
         self._shutdown: asyncio.Event
         self._log: EmbeddedLog
         self._broker: Broker
+        self._server: Server
         self._requests: asyncio.TaskGroup
         self._thread = threading.Thread(target=self._run, name="tidings broker", daemon=True)
 
@@ -178,19 +179,19 @@ class BrokerThread:
 
     def has_clients(self, ports: Sequence[int] | None = None) -> bool:
         """Whether a client that is not quarantined is connected, to `ports` if given."""
-        connections = self._servers[-1].connections
+        connections = self._server.connections
         return connections.count > 0 if ports is None else any(map(connections.count_at, ports))
 
     def has_had_clients(self) -> bool:
         """Whether any client has connected since the last start, or before a client's reset."""
-        return self._had_clients or self._servers[-1].connections.arrivals > 0
+        return self._had_clients or self._server.connections.arrivals > 0
 
     def _disconnect_node(self, port: int) -> None:
-        self._servers[-1].connections.end_at(port)
+        self._server.connections.end_at(port)
 
     def renew_certificate(self) -> None:
         """Make the broker reload its certificate now."""
-        self.call(self._servers[-1].renew_certificate)
+        self.call(self._server.renew_certificate)
 
     def call(self, function: Callable[[], None]) -> None:
         """Call a function in the broker's thread, and wait until it returns."""
@@ -243,7 +244,7 @@ class BrokerThread:
 
     def _raise_if_crashed(self) -> None:
         if self._failure is not None:
-            raise Unavailable("the test broker has crashed") from self._failure
+            raise Unavailable(f"the test broker has crashed: {self._failure!r}") from self._failure
 
     # In the thread ------------------------------------------------------------------------------
 
@@ -305,7 +306,7 @@ class BrokerThread:
             if self.trouble.setup.is_recorded and self.recorder is None:
                 self.recorder = Recorder(self._loop.time)
                 self.trouble.record(self.recorder)
-            server = Server(broker, requests, self._quarantine.request_handler)
+            server = self._server = Server(broker, requests, self._quarantine.request_handler)
             self._servers.append(server)
             self._quarantine.attach(broker)
             await server.start(listeners)
