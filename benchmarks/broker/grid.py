@@ -72,6 +72,7 @@ ROWS: Sequence[Row] = (
     Produce("produce-snappy", {"compression.type": "snappy"}),
     Produce("produce-lz4", {"compression.type": "lz4"}),
     Produce("produce-zstd", {"compression.type": "zstd"}),
+    Produce("produce-topic-lz4", {}, topic_configs={"compression.type": "lz4"}),
     Produce("produce-topic-zstd", {}, topic_configs={"compression.type": "zstd"}),
     Consume("consume-16k", "16k"),
     Consume("consume-throughput", "16k", {"fetch.min.bytes": 1_048_576}),

@@ -23,7 +23,9 @@ SCRATCH_BYTES_MAX = 4 * 1024 * 1024
 SCRATCH_GROWTH = 4
 """The growth factor of a thread's scratch buffer, applied when the records do not fit."""
 
-LZ4_LEVEL = 9
+LZ4_LEVEL = 1
+"""LZ4's fast algorithm, which Kafka uses for its default level. Level 9 is ten times as slow."""
+
 ZSTD_LEVEL = 3
 """Kafka's default level."""
 
