@@ -32,7 +32,12 @@ class EncryptedOutput(asyncio.Transport):
     def writelines(self, list_of_data: Iterable[Any]) -> None:
         """Queue buffers for sending."""
         is_idle = not self._waiting
-        for buffer in joined(list_of_data):
+        buffers = tuple(list_of_data)
+        if is_idle and sum(map(len, buffers)) < RECORD_BYTES:
+            # Most responses fit one record, and need no queue.
+            self._transport.write(b"".join(buffers))
+            return
+        for buffer in joined(buffers):
             self._waiting.append(buffer)
             self._waiting_bytes += len(buffer)
         if is_idle:
