@@ -60,7 +60,7 @@ bench: setup  ## Benchmark the engine, checker, workbench, designs, simulator an
 bench-broker: setup  ## Compare the broker with Apache Kafka, kfake and Tansu; OPTIONS=--quick takes minutes.
 	$(BIN)/python benchmarks/broker $(OPTIONS)
 
-RELEASED := 157d3119
+RELEASED := d14e2d2c
 
 regressions: setup  ## Fail if a request takes 3 % more instructions than in RELEASED (needs idle cores).
 	tests/support/servers/install_from_debian valgrind:valgrind
@@ -96,6 +96,7 @@ clients: setup  ## Test all client releases, compare with Apache Kafka, and upda
 	$(BIN)/python -m tests.programs.comparisons.migration
 	$(BIN)/python -m tests.programs.comparisons.trouble
 	$(BIN)/python -m tests.programs.comparisons.transactions
+	$(BIN)/python -m tests.programs.comparisons.timing
 	$(BIN)/python -m tests.programs.comparisons.tools
 	$(BIN)/python -m tests.programs.clients.run_matrix $(OPTIONS)
 
