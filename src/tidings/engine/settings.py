@@ -130,6 +130,10 @@ class Settings:
     With any share, slow reads also continue in the background, and their results briefly take up to
     as much again. Both help only if the store is remote.
     """
+    read_bytes_min: int = 0
+    """A smaller fetch reads this much, and a quarter of the blob cache keeps the surplus for the
+    following fetches. This is for local stores.
+    """
     fresh_blob_bytes: int = 16 * MIB
     """The cache size for blobs that this node recently stored or received."""
     index_entries_max: int = 200_000
@@ -138,7 +142,7 @@ class Settings:
     Beyond this limit, durable entries are evicted even if consumers need them.
     """
     fetch_batches_max: int = 1000
-    """The maximum number of record batches per fetch."""
+    """The maximum number of record batches per fetch. Joined batches count as one."""
     concurrent_reads_max: int = 64
     """The maximum number of concurrent reads from each store."""
 
@@ -202,6 +206,11 @@ class Settings:
     def read_ahead_bytes(self) -> int:
         """The part of the blob cache that `read_ahead_share` describes."""
         return int(self.read_ahead_share * self.blob_cache_bytes)
+
+    @property
+    def surplus_bytes(self) -> int:
+        """The part of the blob cache that `read_bytes_min` describes."""
+        return self.blob_cache_bytes // 4 if self.read_bytes_min else 0
 
     def __post_init__(self) -> None:
         """Validate settings whose invalid values would otherwise go unnoticed.
