@@ -19,6 +19,7 @@ from tidings.inputs.type_hints import TYPES_CONFIG, parse_hints
 UNLIMITED = -1
 """The value of a time or size limit that means no limit."""
 
+BLOB_LINGER = "blob.linger.ms"
 TABLE_ENABLE = "table.enable"
 TABLE_REBUILD = "table.rebuild"
 
@@ -373,6 +374,19 @@ _ROWS = (
 
 _OWN_ROWS = (
     Config(
+        name=BLOB_LINGER,
+        type=ConfigType.INT,
+        default="0",
+        treatment=Treatment.OBEYED,
+        broker_name="log.blob.linger.ms",
+        meaning=(
+            "How long records wait to share a blob with others, but at most a quarter of their"
+            " request's timeout. They then never enter the order store. With 0, small batches do."
+        ),
+        minimum=0,
+        maximum=5000,
+    ),
+    Config(
         name=TABLE_ENABLE,
         type=ConfigType.BOOLEAN,
         default="false",
@@ -450,6 +464,7 @@ class TopicConfig(msgspec.Struct, frozen=True, kw_only=True):
     configured: frozenset[str]
     """The names of the configs that are set for the topic or for all topics."""
 
+    blob_linger_ms: int
     cleanup_policy: tuple[str, ...]
     compression_gzip_level: int
     compression_lz4_level: int
