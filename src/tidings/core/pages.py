@@ -29,8 +29,10 @@ page reads.
     S2  weights strictly increase along a spine, except that the first two may be equal.
 """
 
+from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Sequence
+from operator import attrgetter
 from typing import Protocol, TypeVar
 
 import msgspec
@@ -215,10 +217,28 @@ ENTRY_BYTES = 64
 """The approximate size of an index entry in a page."""
 
 
+last_offset_of = attrgetter("last_offset")
+_end_bytes_of = attrgetter("end_bytes")
+
+
+def size_of(entries: Sequence[IndexEntry]) -> int:
+    """Return the size of one or more consecutive batches."""
+    first, last = entries[0], entries[-1]
+    return last.end_bytes - first.end_bytes + first.where.size_bytes
+
+
+def end_within(entries: Sequence[IndexEntry], first: int, size_bytes_max: int) -> int:
+    """Return the end of the consecutive batches from index `first` on that fit a size limit.
+
+    The first batch is included even if it exceeds the limit.
+    """
+    end_bytes = entries[first].end_bytes - entries[first].where.size_bytes + size_bytes_max
+    return bisect_right(entries, end_bytes, first + 1, key=_end_bytes_of)
+
+
 def stored_size(entries: Sequence[IndexEntry]) -> int:
     """Estimate the stored size of a section: its index entries plus its record bytes."""
-    first, last = entries[0], entries[-1]
-    return last.end_bytes - first.end_bytes + first.where.size_bytes + ENTRY_BYTES * len(entries)
+    return size_of(entries) + ENTRY_BYTES * len(entries)
 
 
 def drop_trees(spine: Spine, below: Offset) -> Spine:

@@ -30,7 +30,6 @@ import sys
 from bisect import bisect_left
 from collections import deque
 from collections.abc import Sequence
-from operator import attrgetter
 
 from tidings.core.entry import InBlob
 from tidings.core.extents import Extent, end_of
@@ -43,6 +42,7 @@ from tidings.core.pages import (
     Spine,
     covers,
     drop_trees,
+    last_offset_of,
     push_section,
 )
 from tidings.core.producers import Producers
@@ -198,7 +198,7 @@ class Partition:
 
     def drop_dead_extents(self) -> tuple[Extent, ...]:
         """Forget the extents below the log start offset, and return them."""
-        count = bisect_left(self.extents, self.log_start_offset, key=_last_offset)
+        count = bisect_left(self.extents, self.log_start_offset, key=last_offset_of)
         dead, self.extents = self.extents[:count], self.extents[count:]
         return dead
 
@@ -247,7 +247,7 @@ class Partition:
         # The earlier entries were compacted meanwhile.
         entries = _from(entries, self.start_offset)
         if entries:
-            start = bisect_left(self.entries, entries[0].last_offset, key=_last_offset)
+            start = bisect_left(self.entries, entries[0].last_offset, key=last_offset_of)
             end = start + len(entries)
             assert self.entries[start].base_offset == entries[0].base_offset, (
                 "T1: other batches are moved"
@@ -264,7 +264,7 @@ class Partition:
         return self._drop(min(below, self.durable_offset))
 
     def _drop(self, below: Offset) -> int:
-        count = bisect_left(self.entries, below, key=_last_offset)
+        count = bisect_left(self.entries, below, key=last_offset_of)
         del self.entries[:count]
         return count
 
@@ -274,9 +274,6 @@ class Partition:
         return self.entries[position : position + count_max]
 
 
-_last_offset = attrgetter("last_offset")
-
-
 def _from(entries: Sequence[IndexEntry], offset: Offset) -> Sequence[IndexEntry]:
     """Return the entries, starting with the one that contains `offset`."""
-    return entries[bisect_left(entries, offset, key=_last_offset) :]
+    return entries[bisect_left(entries, offset, key=last_offset_of) :]

@@ -10,7 +10,8 @@ from tests.support.virtual_time import on_virtual_time
 from tidings.core.pages import IndexEntry, covers
 from tidings.core.steps import ENTRIES_PER_STEP
 from tidings.engine.journal import Missing
-from tidings.engine.read.reader import ENTRIES_PER_TURN, Reader
+from tidings.engine.read.reader import Reader
+from tidings.engine.read.sections import ENTRIES_PER_TURN
 from tidings.engine.settings import Settings
 from tidings.errors import Corrupt, OffsetOutOfRange, Unavailable, UnknownTopicOrPartition
 from tidings.types import Offset, TopicPartition
@@ -123,13 +124,13 @@ async def test_search_of_cached_pages_yields_to_other_tasks() -> None:
     async with running(log):
         await fill_pages(log, 1)
         reader = log._parts.reader
-        section = await reader.section(0, A)
+        section = await reader.sections.in_page(0, A)
         has_run = asyncio.Event()
         asyncio.get_running_loop().call_soon(has_run.set)
-        assert await reader.section(0, A) == section
+        assert await reader.sections.in_page(0, A) == section
         assert not has_run.is_set(), "a cached page needs no I/O"
         for _ in range(ENTRIES_PER_TURN // len(section.section.entries)):
-            await reader.section(0, A)
+            await reader.sections.in_page(0, A)
         assert has_run.is_set()
 
 
@@ -144,9 +145,9 @@ async def test_fetch_of_many_batches_yields_before_and_after_it_loads_them(
     events = []
 
     def noted(stage):
-        async def run(*arguments):
+        async def run(*arguments, **options):
             events.append(stage.__name__)
-            result = await stage(*arguments)
+            result = await stage(*arguments, **options)
             asyncio.get_running_loop().call_soon(events.append, "another task")
             return result
 
@@ -240,7 +241,7 @@ async def test_fetch_of_unindexed_batch_raises_corrupt(
 ) -> None:
     find_calls = 0
 
-    async def find_nothing(*_: object) -> list[IndexEntry]:
+    async def find_nothing(*_: object, **__: object) -> list[IndexEntry]:
         nonlocal find_calls
         find_calls += 1
         assert find_calls < 100, "fetch retries forever and blocks the event loop"
@@ -251,7 +252,7 @@ async def test_fetch_of_unindexed_batch_raises_corrupt(
     async with running(log):
         await log.append(A, b"x", create_topic=True)
         monkeypatch.setattr(Reader, "find", find_nothing)
-        monkeypatch.setattr(Reader, "held", lambda *_: None)
+        monkeypatch.setattr(Reader, "held", lambda *_, **__: None)
         with pytest.raises(Corrupt, match="offset 0"):
             await log.fetch(A, Offset(0), 100)
 
@@ -273,7 +274,7 @@ async def test_fetch_makes_progress_while_batches_keep_moving(
         await log.append(A, b"old", create_topic=True)
         await log.append(A, b"new")
         monkeypatch.setattr(Reader, "load", load_single_batch_only)
-        monkeypatch.setattr(Reader, "held", lambda *_: None)
+        monkeypatch.setattr(Reader, "held", lambda *_, **__: None)
         assert [batch.data for batch in await log.fetch(A, Offset(0), 100)] == [b"old"]
 
 

@@ -155,4 +155,4 @@ async def test_fetch_from_damaged_page_raises_but_other_pages_stay_readable() ->
         blobs.damaged = ("index/0",)
         with pytest.raises(Corrupt, match=r"index/0-\w+ is damaged"):
             await log.fetch(A, Offset(0), 1)
-        assert await log._reader.find_section(A, spine, covers(Offset(30)))
+        assert await log._reader.sections.search(A, spine, covers(Offset(30)))

@@ -19,7 +19,7 @@ from tidings.core.entry import InBlob
 from tidings.core.pages import IndexEntry, PageFormat, covers
 from tidings.core.steps import ENTRIES_PER_STEP
 from tidings.engine.log import Log, NewBatch
-from tidings.engine.read.reader import UnreadableSection
+from tidings.engine.read.sections import UnreadableSection
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.rewriter import BATCHES_PER_READ
 from tidings.errors import Corrupt
@@ -244,7 +244,7 @@ async def test_lookup_of_deleted_section_raises_unreadable_section() -> None:
         await delete_busy(log)
         await settle(log)
         with pytest.raises(UnreadableSection, match="has no section of"):
-            await log._reader.find_section(BUSY, spine, covers(Offset(0)))
+            await log._reader.sections.search(BUSY, spine, covers(Offset(0)))
 
 
 @on_virtual_time

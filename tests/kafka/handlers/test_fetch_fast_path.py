@@ -378,7 +378,7 @@ async def waiting_fetch() -> AsyncIterator[tuple[Broker, MemoryTransport, bytes]
 async def test_waiting_fetch_response_is_sent_on_the_connection(*, is_in_memory: bool) -> None:
     async with waiting_fetch() as (broker, transport, frame):
         if not is_in_memory:
-            broker.log._reader.held = lambda *_: None  # type: ignore[method-assign]
+            broker.log._reader.held = lambda *_, **__: None  # type: ignore[method-assign]
         await append(broker)
         await settle()
         assert transport.sent == await fetch_general_path(broker, frame, PEER)

@@ -18,9 +18,9 @@ DIST = ROOT / "dist"
 
 HAS_EXTENSIONS = """
 import importlib.util, sys
-names = ["tidings.core._fold", "tidings.protocol.batches._walk"]
+names = ["tidings.core._fold", "tidings.engine.read._joining", "tidings.protocol.batches._walk"]
 found = [importlib.util.find_spec(name) is not None for name in names]
-sys.exit(found != [sys.argv[1] == "True"] * 2 and f"extension modules: {found}")
+sys.exit(found != [sys.argv[1] == "True"] * len(names) and f"extension modules: {found}")
 """
 
 

@@ -13,12 +13,10 @@ from tests.support.batch_builders import SampleRecord, batch_of
 from tests.support.kafka.kio_codec import entity_reader
 from tests.support.kafka.supported_versions import versions_of
 from tidings.core.isolation import AbortedTransaction
-from tidings.protocol.batches.record_batch import stamped
 from tidings.protocol.wire import fetch_response, produce_response
-from tidings.protocol.wire.fetch_response import FetchedBatch, FetchedPartition, FetchedTopic
+from tidings.protocol.wire.fetch_response import FetchedPartition, FetchedTopic
 from tidings.protocol.wire.produce_response import ProducedPartition, ProducedTopic
 from tidings.protocol.wire.schema import response_class
-from tidings.types import Offset
 
 int32 = st.integers(-(2**31), 2**31 - 1)
 int64 = st.integers(-(2**63), 2**63 - 1)
@@ -42,17 +40,12 @@ produced_topics = st.builds(
 )
 
 SMALL, LARGE = batch_of(), batch_of([SampleRecord(value=bytes(10_000))])
-fetched_batches = st.builds(
-    FetchedBatch, st.integers(0, 2**63 - 1).map(Offset), st.sampled_from([SMALL, LARGE])
-)
 fetched_partitions = st.builds(
-    FetchedPartition,
-    int32,
-    codes,
-    int64,
-    int64,
-    int64,
-    st.lists(fetched_batches, max_size=LIST_SIZE_MAX),
+    lambda head, records, aborted: FetchedPartition(
+        *head, records, len(b"".join(records)), aborted
+    ),
+    st.tuples(int32, codes, int64, int64, int64),
+    st.lists(st.sampled_from([SMALL, LARGE]), max_size=LIST_SIZE_MAX),
     st.lists(st.builds(AbortedTransaction, int64, int64, int64), max_size=LIST_SIZE_MAX),
 )
 fetched_topics = st.builds(
@@ -128,14 +121,12 @@ def test_fetch_response_round_trips_through_kio(
                 assert [(item.producer_id, item.first_offset) for item in listed] == aborted
             else:
                 assert decoded.aborted_transactions is None
-            assert decoded.records == b"".join(
-                b"".join(stamped(batch.data, batch.base_offset)) for batch in partition.batches
-            )
+            assert decoded.records == b"".join(partition.records)
 
 
 def test_fetch_response_does_not_copy_large_batches() -> None:
-    batches = [FetchedBatch(Offset(0), SMALL), FetchedBatch(Offset(1), LARGE)]
-    topic = FetchedTopic("a", bytes(16), [FetchedPartition(0, ErrorCode.none, batches=batches)])
+    partition = FetchedPartition(0, ErrorCode.none, records=[SMALL, memoryview(LARGE)])
+    topic = FetchedTopic("a", bytes(16), [partition])
     buffers = fetch_response.encode(12, [topic])
     views = [buffer for buffer in buffers if isinstance(buffer, memoryview)]
     assert [view.obj for view in views] == [LARGE]

@@ -138,7 +138,7 @@ class RecordsLog(ConfiguredLog):
         return Placed(self.add(batch.partition, data_of(batch)))
 
     async def fetch(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int
+        self, name: TopicPartition, offset: Offset, size_bytes_max: int, **_joins: bool
     ) -> list[RecordBatch]:
         self.fetches += 1
         self.before_fetch()
@@ -158,7 +158,7 @@ class RecordsLog(ConfiguredLog):
         return sum(len(batch.data) for batch in self._batches_from(name, offset))
 
     def held(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int
+        self, name: TopicPartition, offset: Offset, size_bytes_max: int, **_joins: bool
     ) -> list[RecordBatch] | None:
         """Run `fetch` synchronously, since all records are in memory."""
         try:

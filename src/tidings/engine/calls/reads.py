@@ -14,7 +14,7 @@ class ReadCalls(Calls):
     """The methods of `Log` for reads."""
 
     async def fetch(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int
+        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool = False
     ) -> list[RecordBatch]:
         """Return record batches in order, starting with the one that holds `offset`.
 
@@ -29,16 +29,18 @@ class ReadCalls(Calls):
         """
         await self.journal.recovered.wait()
         try:
-            return await self._reader.fetch(name, offset, size_bytes_max)
+            return await self._reader.fetch(name, offset, size_bytes_max, joins=joins)
         except (UnknownTopicOrPartition, OffsetOutOfRange):
             await self.journal.barrier()
-            return await self._reader.fetch(name, offset, size_bytes_max)
+            return await self._reader.fetch(name, offset, size_bytes_max, joins=joins)
 
     def held(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int
+        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool = False
     ) -> list[RecordBatch] | None:
         """Return the result of `fetch` if it is available immediately, otherwise None."""
-        return self._reader.held(name, offset, size_bytes_max) if self.has_recovered else None
+        if not self.has_recovered:
+            return None
+        return self._reader.held(name, offset, size_bytes_max, joins=joins)
 
     def backlog_bytes(self, name: TopicPartition, offset: Offset, *, is_committed: bool) -> float:
         """Return how many bytes can be read from `offset` on; see `Reader.backlog_bytes`."""

@@ -13,6 +13,14 @@ OPERATION_BYTES = 300
 SECTION_BYTES = 240
 """The memory used by an undecoded page section and its partition name."""
 
+UNDECODED_ENTRY_BYTES = 160
+"""The memory used by a view of an undecoded index entry."""
+
+
+def section_footprint(data: Sized, entries: Sized) -> int:
+    """Estimate the memory used by a section whose index entries are decoded on access."""
+    return 3 * HELD_BYTES + len(data) + UNDECODED_ENTRY_BYTES * len(entries)
+
 
 def bytes_footprint(data: bytes) -> int:
     """Estimate the memory used by a cached byte range of a blob."""

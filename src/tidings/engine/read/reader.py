@@ -10,7 +10,6 @@ import logging
 import math
 from bisect import bisect_left
 from collections.abc import Awaitable, Callable, Sequence
-from itertools import chain, repeat
 from operator import attrgetter
 from typing import TypeVar
 
@@ -23,25 +22,24 @@ from tidings.core.pages import (
     IndexEntry,
     IndexPredicate,
     Page,
-    Section,
-    SectionRef,
-    Spine,
     covers,
-    decode_section,
-    find_tree,
-    step_down,
+    end_within,
+    last_offset_of,
+    size_of,
 )
 from tidings.core.partition import Partition
-from tidings.core.rewriting import call_own_blob
 from tidings.core.steps import ENTRIES_PER_STEP
 from tidings.core.topics import Topic
 from tidings.engine.journal import Journal, Missing
 from tidings.engine.pauses import pause_after, with_pauses
-from tidings.engine.read.cache import Cache, LoadingCache
+from tidings.engine.read.cache import Cache
 from tidings.engine.read.fresh_blobs import FreshBlobs
-from tidings.engine.read.index_pages import Document, IndexPages, Sections
+from tidings.engine.read.index_pages import IndexPages
+from tidings.engine.read.joining import join_entries
 from tidings.engine.read.read_ahead import ReadAhead
 from tidings.engine.read.record_bytes import IsIntact, RecordBytes
+from tidings.engine.read.sections import SectionFinder
+from tidings.engine.read.surplus import Surplus
 from tidings.engine.settings import Settings
 from tidings.errors import Corrupt, OffsetOutOfRange, Unavailable, UnknownTopicOrPartition
 from tidings.ports import BlobStore
@@ -56,14 +54,13 @@ MOVES_MAX = 100
 page.
 """
 
-ENTRIES_PER_TURN = 1024
-"""The number of index entries to search before yielding to other tasks."""
+JOINED_FROM_COUNT = 256
+"""The number of batches in blobs beyond which a fetch that may join them does so."""
 
 LOGGED_LOSSES_MAX = 1000
 """The number of losses that are remembered, so that each is logged once although clients retry."""
 
 _timestamp = attrgetter("max_timestamp_ms")
-_last_offset = attrgetter("last_offset")
 
 
 class RecordBatch(msgspec.Struct, frozen=True, gc=False):
@@ -76,30 +73,6 @@ class RecordBatch(msgspec.Struct, frozen=True, gc=False):
     data: bytes
     max_timestamp_ms: int = -1
     """The highest record timestamp in the batch."""
-
-
-class FoundSection(msgspec.Struct, frozen=True):
-    """A section as it is stored, and where it was found."""
-
-    page: int
-    section: Section
-    own_blob: str | None = None
-    """The blob that `OWN_BLOB` stands for, if the page was rewritten."""
-
-    def entries(self, start: int, count_max: int) -> list[IndexEntry]:
-        """Return some of the entries, with locations that can be read."""
-        entries = self.section.entries[start : start + count_max]
-        if self.own_blob is None:
-            return list(entries)
-        return [call_own_blob(self.own_blob, entry) for entry in entries]
-
-
-class UnreadableSection(Missing):
-    """A section was moved or lost, so the older sections that it points to cannot be found."""
-
-    def __init__(self, text: str, tree: SectionRef) -> None:
-        super().__init__(text)
-        self.tree = tree
 
 
 class Reader:
@@ -118,25 +91,33 @@ class Reader:
         self._settings = settings
         self._logged: Cache[str, bool] = Cache(LOGGED_LOSSES_MAX)
         self._index_pages = IndexPages(blobs)
-        self._pages: LoadingCache[Document, Sections] = LoadingCache(
-            self._index_pages.load_parts, settings.page_cache_bytes
+        self._surplus: Surplus[RecordBatch] = Surplus(
+            settings.surplus_bytes, settings.read_bytes_min
         )
-        self._decoded_entries = 0
+        # Reading ahead finds batches by their own locations.
+        self._may_join = not settings.read_ahead_bytes
         self.failure_counts = {"unavailable": 0, "lost": 0}
         """The number of reads that failed, by reason."""
         self._reads = asyncio.Semaphore(settings.concurrent_reads_max)
+        self.sections = SectionFinder(
+            journal, self._index_pages, self._reads, settings.page_cache_bytes
+        )
         self._bytes = RecordBytes(
             journal, blobs, fresh, settings=settings, reads=self._reads, is_intact=is_intact
         )
         self.read_ahead = ReadAhead(self._bytes, self._locate, settings.read_ahead_bytes)
 
     async def fetch(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int
+        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool = False
     ) -> list[RecordBatch]:
         """Return consecutive batches, starting with the one that contains `offset`.
 
         Returns only batches that this node knows of: at least one if any exists, and more as long
         as they fit in `size_bytes_max`.
+
+        With `joins`, an item may hold several batches, even ones that precede `offset` or that the
+        previous item has, and the result may end before the limit. That is much faster for small
+        batches and small limits.
 
         Raises:
             UnknownTopicOrPartition: This node does not know the partition.
@@ -144,28 +125,54 @@ class Reader:
             Unavailable: A store did not respond.
             Corrupt: Stored data is damaged or lost.
         """
-        in_memory = self.held(name, offset, size_bytes_max, ENTRIES_PER_STEP)
+        in_memory = self.held(name, offset, size_bytes_max, ENTRIES_PER_STEP, joins=joins)
         if in_memory is not None:
             return in_memory
-        # With many batches, a different one may move during each attempt, so retries read only one.
-        limits = chain((size_bytes_max,), repeat(0))
+        joins = joins and self._may_join
+        attempts = 0
 
         async def read() -> list[RecordBatch]:
-            is_current = self.watch_validity(name, offset)
-            index = await self._locate(name, offset, next(limits))
-            batches = await self._read_all(index)
-            if not is_current():
-                raise Missing(
-                    f"offset {offset} of {name} was compacted or deleted while it was read, before "
-                    f"slot {self._journal.state.next_slot}"
-                )
-            if batches:
-                end = Offset(batches[-1].last_offset + 1)
-                size_bytes = sum([len(batch.data) for batch in batches])
-                self.read_ahead.note_fetch(name, offset, end, size_bytes)
+            nonlocal attempts
+            attempts += 1
+            if attempts > 1:
+                # Of many batches, another may move during each attempt, or be the damaged one.
+                _, batches = await self._read_from(name, offset, 0, joins=False)
+            elif joins and self._surplus.has_use(name, offset, size_bytes_max):
+                batches = await self._read_with_surplus(name, offset, size_bytes_max)
+            else:
+                _, batches = await self._read_from(name, offset, size_bytes_max, joins=joins)
             return batches
 
         return await self._with_retries(name, read)
+
+    async def _read_from(
+        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool
+    ) -> tuple[list[IndexEntry], list[RecordBatch]]:
+        is_current = self.watch_validity(name, offset)
+        index = await self._locate(name, offset, size_bytes_max, joins=joins)
+        batches = await self._read_all(index)
+        if not is_current():
+            raise Missing(
+                f"offset {offset} of {name} was compacted or deleted while it was read, before "
+                f"slot {self._journal.state.next_slot}"
+            )
+        if index:
+            end = Offset(index[-1].last_offset + 1)
+            self.read_ahead.note_fetch(name, offset, end, size_of(index))
+        return index, batches
+
+    async def _read_with_surplus(
+        self, name: TopicPartition, offset: Offset, size_bytes_max: int
+    ) -> list[RecordBatch]:
+        journal, is_valid = self._journal, self.watch_validity(name, offset)
+        state, read_bytes = journal.state, self._settings.read_bytes_min
+        index, batches = await self._read_from(name, offset, read_bytes, joins=True)
+        end = end_within(index, 0, size_bytes_max) if index else 0
+        if index and size_of(index) > size_bytes_max:
+            self._surplus.add(
+                name, offset, index, batches, lambda: journal.state is state and is_valid()
+            )
+        return batches[:end]
 
     def watch_validity(self, name: TopicPartition, offset: Offset) -> Callable[[], bool]:
         """Return a function that tells whether batches that are read now may still be returned."""
@@ -200,14 +207,20 @@ class Reader:
         if not max(partition.start_offset, partition.log_start_offset) <= offset < end:
             return math.inf
         entries = partition.entries
-        first = bisect_left(entries, offset, key=_last_offset)
-        last = bisect_left(entries, end - 1, first, key=_last_offset)
+        first = bisect_left(entries, offset, key=last_offset_of)
+        last = bisect_left(entries, end - 1, first, key=last_offset_of)
         if last - first >= self._settings.fetch_batches_max:
             return math.inf
         return entries[last].end_bytes - entries[first].end_bytes + entries[first].where.size_bytes
 
     def held(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int, count_max: float = math.inf
+        self,
+        name: TopicPartition,
+        offset: Offset,
+        size_bytes_max: int,
+        count_max: float = math.inf,
+        *,
+        joins: bool = False,
     ) -> list[RecordBatch] | None:
         """Return the result of `fetch` if the index and bytes are in memory, otherwise None.
 
@@ -218,24 +231,30 @@ class Reader:
         partition = state.partitions.get(name)
         if partition is None or not state.has_partition(name):
             return None
-        if not partition.start_offset <= offset < partition.end_offset:
+        if not partition.log_start_offset <= offset < partition.end_offset:
             return None
-        if offset < partition.log_start_offset:
-            return None
-        if partition.extents and offset < partition.compacted_offset:
-            return None
-        newest, chosen = partition.entries[-1], []
-        if newest.base_offset <= offset:
+        entries = partition.entries
+        is_in_memory = partition.start_offset <= offset and not (
+            partition.extents and offset < partition.compacted_offset
+        )
+        if is_in_memory and entries[-1].base_offset <= offset:
             # The common case for consumers, which avoids a search.
-            chosen.append(newest)
+            chosen = entries[-1:]
+        elif joins and (surplus := self._surplus.get(name, offset, size_bytes_max)):
+            return surplus
+        elif not is_in_memory:
+            return None
         else:
-            for entry in partition.locate(covers(offset), self._settings.fetch_batches_max):
-                size_bytes_max -= entry.where.size_bytes
-                if chosen and size_bytes_max < 0:
-                    break
-                chosen.append(entry)
-            if len(chosen) > count_max:
+            first = bisect_left(entries, offset, key=last_offset_of)
+            count = end_within(entries, first, size_bytes_max) - first
+            if joins and self._may_join and isinstance(entries[first].where, InBlob):
+                # Joining more than these is faster, even if their bytes have to be read again.
+                count_max = min(count_max, JOINED_FROM_COUNT)
+            else:
+                count = min(count, self._settings.fetch_batches_max)
+            if count > count_max:
                 return None
+            chosen = entries[first : first + min(count, self._settings.fetch_batches_max)]
         data = self._bytes.held(chosen)
         return None if data is None else _batches(chosen, data)
 
@@ -342,7 +361,7 @@ class Reader:
         return partition
 
     async def _locate(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int
+        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool = False
     ) -> list[IndexEntry]:
         """Return the index entries of the batches that a fetch returns."""
         chosen: list[IndexEntry] = []
@@ -354,17 +373,19 @@ class Reader:
                 break
             if offset == self._readable(name, offset).end_offset:
                 break
-            entries = await self.find(name, covers(offset), count_max - len(chosen))
+            entries = await self.find(name, covers(offset), count_max - len(chosen), joins=joins)
             await pause_after(len(entries))
             if chosen and not self._still_contains(name, topic, offset):
                 break
             if not entries:
                 raise Missing(f"no index entry covers offset {offset} of {name}")
-            for entry in entries[: count_max - len(chosen)]:
-                size_bytes_max -= entry.where.size_bytes
-                if chosen and size_bytes_max < 0:
-                    return chosen
-                chosen.append(entry)
+            if chosen and entries[0].where.size_bytes > size_bytes_max:
+                break
+            fitting = entries[: end_within(entries, 0, size_bytes_max)]
+            chosen += fitting
+            if len(fitting) < len(entries):
+                break
+            size_bytes_max -= size_of(fitting)
             offset = Offset(chosen[-1].last_offset + 1)
         return chosen
 
@@ -379,7 +400,12 @@ class Reader:
         )
 
     async def find(
-        self, name: TopicPartition, reaches: IndexPredicate, count_max: int = 1
+        self,
+        name: TopicPartition,
+        reaches: IndexPredicate,
+        count_max: int = 1,
+        *,
+        joins: bool = False,
     ) -> list[IndexEntry]:
         """Return up to `count_max` index entries, starting with the first that satisfies `reaches`.
 
@@ -388,7 +414,7 @@ class Reader:
         Raises:
             UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
         """
-        in_extents = await self._find_in_extents(name, reaches, count_max)
+        in_extents = await self._find_in_extents(name, reaches, count_max, joins=joins)
         if in_extents:
             return in_extents
         partition = self._partition(name)
@@ -397,15 +423,15 @@ class Reader:
         if partition.start_offset <= compacted or (
             in_memory and in_memory[0] is not partition.entries[0]
         ):
-            return in_memory
+            return join_entries(in_memory) if joins else in_memory
 
         def reaches_left(part: IndexEnd) -> bool:
             return part.last_offset >= compacted and reaches(part)
 
         # An earlier match may exist among the entries that were pruned from memory.
-        found = await self.find_section(name, partition.spine, reaches_left)
+        found = await self.sections.search(name, partition.spine, reaches_left, joins=joins)
         if found is None:
-            return in_memory
+            return join_entries(in_memory) if joins else in_memory
         return found.entries(bisect_left(found.section.entries, 1, key=reaches_left), count_max)
 
     async def first(
@@ -435,7 +461,7 @@ class Reader:
         return None
 
     async def _find_in_extents(
-        self, name: TopicPartition, reaches: IndexPredicate, count_max: int
+        self, name: TopicPartition, reaches: IndexPredicate, count_max: int, *, joins: bool
     ) -> list[IndexEntry]:
         """Like `find`, but search only the partition's extents."""
         searched: Extent | None = None
@@ -446,9 +472,8 @@ class Reader:
             extent = next((x for x in extents if x.last_offset > after and reaches(x)), None)
             if extent is None:
                 return []
-            async with self._reads:
-                stored = (await self._pages.fetch(extent.document))[name]
-            section = await self._decode(stored)
+            section = await self.sections.in_document(extent.document, name, joins=joins)
+            assert section is not None, f"P5: {extent} has no section of {name}"
             entries = await with_pauses(find_in_extent(section, extent, reaches, count_max))
             if entries:
                 return entries
@@ -465,32 +490,6 @@ class Reader:
             return entries[0].end_bytes - entries[0].where.size_bytes
         return self._partition(name).end_bytes
 
-    async def find_section(
-        self, name: TopicPartition, spine: Spine, reaches: IndexPredicate
-    ) -> FoundSection | None:
-        """Return the section that holds the first matching index entry, or None.
-
-        Raises:
-            UnreadableSection: A page on the path is unreadable or no longer exists.
-            Unavailable: A store did not respond.
-        """
-        tree = find_tree(spine, reaches)
-        while tree is not None:
-            try:
-                found = await self.section(tree.page, name)
-            except Corrupt as error:
-                raise UnreadableSection(str(error), tree) from error
-            if found is None:
-                # The section was released and the page rewritten before this read reached it.
-                raise UnreadableSection(f"page {tree.page} has no section of {name}", tree)
-            if not tree.refers_to(found.section):
-                raise UnreadableSection(f"page {tree.page} has other records of {name}", tree)
-            child = step_down(found.section, reaches)
-            if child is None:
-                return found
-            tree = child
-        return None
-
     async def page(self, number: int, *, with_sections: bool = True) -> Page | None:
         """Return the newest version of a durable page; see `IndexPages.page`."""
         document = self._journal.state.collection.document_of(number)
@@ -503,33 +502,6 @@ class Reader:
             Missing, Unavailable, Corrupt: See `fetch`.
         """
         return await self.read_ahead.load(index)
-
-    async def section(self, page: int, name: TopicPartition) -> FoundSection | None:
-        """Return a partition's section in a page, or None if it is absent or was released.
-
-        Raises:
-            Missing, Unavailable, Corrupt: See `fetch`.
-        """
-        unwritten = self._journal.state.unwritten.get(page)
-        if unwritten is not None:
-            sections = {part.partition: part.section for part in unwritten.sections}
-            return FoundSection(page, sections[name]) if name in sections else None
-        document = self._journal.state.collection.document_of(page)
-        async with self._reads:
-            stored = (await self._pages.fetch(document)).get(name)
-        if stored is None:
-            return None
-        section = await self._decode(stored)
-        return FoundSection(page, section, document.name if isinstance(document, InBlob) else None)
-
-    async def _decode(self, stored: msgspec.Raw) -> Section:
-        section = decode_section(stored)
-        self._decoded_entries += len(section.entries)
-        if self._decoded_entries >= ENTRIES_PER_TURN:
-            # Cached pages need no I/O, so a search through them would hold the event loop.
-            self._decoded_entries = 0
-            await asyncio.sleep(0)
-        return section
 
     # Loading -------------------------------------------------------------------------------------
 

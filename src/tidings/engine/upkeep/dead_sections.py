@@ -14,7 +14,8 @@ import msgspec
 from tidings.core.pages import Section, SectionRef, Spine, covers, stored_size
 from tidings.engine.journal import Journal
 from tidings.engine.read.index_pages import Document
-from tidings.engine.read.reader import Reader, UnreadableSection
+from tidings.engine.read.reader import Reader
+from tidings.engine.read.sections import UnreadableSection
 from tidings.errors import Corrupt
 from tidings.types import Offset, TopicPartition
 
@@ -75,12 +76,12 @@ class DeadSections:
             Corrupt: A page was moved meanwhile.
         """
         try:
-            found = await self._reader.find_section(name, spine, covers(offset))
+            found = await self._reader.sections.search(name, spine, covers(offset))
         except UnreadableSection:
             # It may have moved, or been deleted, while it was read.
             await self._journal.barrier()
             try:
-                found = await self._reader.find_section(name, spine, covers(offset))
+                found = await self._reader.sections.search(name, spine, covers(offset))
             except UnreadableSection as error:
                 if error.tree.page not in self._journal.state.collection.live_sections:
                     raise
@@ -132,7 +133,7 @@ class DeadSections:
         document = self._journal.state.collection.document_of(page)
         try:
             if self._unreadable.pop(page, None) != document:
-                found = await self._reader.section(page, name)
+                found = await self._reader.sections.in_page(page, name)
                 return found.section if found else None
         except Corrupt:
             await self._journal.barrier()

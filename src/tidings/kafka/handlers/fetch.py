@@ -325,7 +325,7 @@ async def _fetch_again(
     places: list[int] = []
     async for chunk in slices(enumerate(turn.wanted)):
         places += [place for place, item in chunk if item.name in woken_by]
-        if any(fetched[place].batches for place, _ in chunk if place < len(fetched)):
+        if any(fetched[place].records for place, _ in chunk if place < len(fetched)):
             # Their share of the request's size limit may have changed.
             return await _fetch_all(log, turn)
     results = dict(enumerate(fetched)) | await _fetch_from(log, turn, places)
@@ -356,10 +356,12 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
             # Others may have used up the memory since this request began.
             room_bytes = min(left_bytes, turn.held.room_bytes)
             size_bytes = max(0, min(item.size_bytes_max, room_bytes))
-            batches = log.held(item.name, item.offset, size_bytes) if size_bytes else None
+            batches = (
+                log.held(item.name, item.offset, size_bytes, joins=True) if size_bytes else None
+            )
             if batches is None and _is_read_in_background(log, turn, item):
                 partition = _poll_one(log, item, size_bytes, may_exceed=not has_batch, turn=turn)
-                if not (partition.batches or partition.error_code):
+                if not (partition.records or partition.error_code):
                     is_urgent = not (has_begun or has_batch)
                     has_begun |= _begin_read(log, turn, item, is_urgent=is_urgent)
             else:
@@ -371,7 +373,7 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
                 )
             left_bytes -= partition.size_bytes
             turn.held.add(partition.size_bytes)
-            has_batch = has_batch or bool(partition.batches)
+            has_batch = has_batch or bool(partition.records)
             # The topic may have been deleted meanwhile.
             topic = None
         fetched[place] = partition
@@ -435,7 +437,7 @@ async def _fetch_one(
     batches = held or ()
     if held is None and (size_bytes_max > 0 or may_exceed):
         try:
-            batches = await log.fetch(item.name, item.offset, size_bytes_max)
+            batches = await log.fetch(item.name, item.offset, size_bytes_max, joins=True)
         except TidingsError as error:
             return FetchedPartition(item.name.partition, code_of(error))
     return _result_of(log, item, batches, size_bytes_max, may_exceed=may_exceed, turn=turn)

@@ -337,7 +337,7 @@ class SharedFetch:
                 size_bytes_max = min(requested.size_bytes_max, left_bytes)
                 batches: Sequence[RecordBatch] | None = ()
                 if size_bytes_max > 0 or not has_batch:
-                    batches = log.held(name, requested.offset, size_bytes_max)
+                    batches = log.held(name, requested.offset, size_bytes_max, joins=True)
                 if batches is None:
                     return None
                 result = read_from(
@@ -349,7 +349,7 @@ class SharedFetch:
                     may_exceed=not has_batch,
                     is_committed=self._is_committed,
                 )
-                if result.batches:
+                if result.records:
                     left_bytes -= result.size_bytes
                     has_batch = True
             by_partition[name] = result

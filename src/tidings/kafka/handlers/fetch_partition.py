@@ -7,7 +7,9 @@ from kio.schema.errors import ErrorCode
 from tidings.core.isolation import AbortedTransaction
 from tidings.core.state import State
 from tidings.engine.read.reader import RecordBatch
+from tidings.errors import Corrupt
 from tidings.kafka.broker import Context
+from tidings.kafka.errors import code_of
 from tidings.kafka.partitions import (
     NO_LEADER_EPOCH,
     NO_TOPIC_ID,
@@ -16,7 +18,8 @@ from tidings.kafka.partitions import (
 )
 from tidings.kafka.security.rights import READ_TOPIC
 from tidings.kafka.state.fetch_sessions import SessionPartition
-from tidings.protocol.wire.fetch_response import NO_ERROR, FetchedBatch, FetchedPartition
+from tidings.protocol.batches.stamping import stamp_batches
+from tidings.protocol.wire.fetch_response import NO_ERROR, FetchedPartition
 from tidings.types import Offset, TopicPartition
 
 
@@ -72,16 +75,19 @@ def read_from(
 
     No batch is included if the first exceeds `size_bytes_max`, unless `may_exceed` is set.
     """
-    if found and not may_exceed and len(found[0].data) > size_bytes_max:
-        found = ()
-    batches = [FetchedBatch(batch.base_offset, batch.data) for batch in found]
     end, stable = state.end_offset(name), state.stable_offset(name)
+    # Records below the last stable offset are permanently committed or aborted.
+    readable_end = stable if is_committed else end
+    try:
+        records, size_bytes, read_end = stamp_batches(found, offset, readable_end, size_bytes_max)
+    except Corrupt as error:
+        return FetchedPartition(name.partition, code_of(error))
     aborted: Sequence[AbortedTransaction] = ()
-    if is_committed and batches:
-        # Records below the last stable offset are permanently committed or aborted.
-        batches = [batch for batch in batches if batch.base_offset < stable]
-        if batches:
-            end_read = Offset(batches[-1].base_offset + 1)
-            aborted = state.aborted_between(name, offset, end_read)
+    if size_bytes > size_bytes_max and not may_exceed:
+        records, size_bytes = [], 0
+    elif is_committed and records:
+        aborted = state.aborted_between(name, offset, Offset(read_end))
     start = state.log_start_offset(name)
-    return FetchedPartition(name.partition, NO_ERROR, end, stable, start, batches, aborted)
+    return FetchedPartition(
+        name.partition, NO_ERROR, end, stable, start, records, size_bytes, aborted
+    )

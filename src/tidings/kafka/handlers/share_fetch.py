@@ -5,6 +5,7 @@ v2  a member may request an exact number of records, and renew its locks
 `tidings.kafka.groups.sharing` does the work. This module handles sessions and wire fields.
 """
 
+import sys
 import uuid
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
@@ -20,7 +21,8 @@ from tidings.kafka.groups.share_sessions import BEGINS, ENDS, SessionKey, ShareS
 from tidings.kafka.groups.sharing import FetchedShare, FetchLimits
 from tidings.kafka.known_brokers import partition_key
 from tidings.kafka.security.rights import READ_GROUP, READ_TOPIC
-from tidings.protocol.batches.record_batch import LEADER_EPOCH, add_stamped
+from tidings.protocol.batches.record_batch import LEADER_EPOCH
+from tidings.protocol.batches.stamping import stamp_batches
 from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.pacing import Pace, slices
 from tidings.protocol.wire.schema import Entity
@@ -290,7 +292,5 @@ def _leader_of(broker: Broker, name: TopicIdPartition) -> dict[str, int]:
 
 
 def _records(share: FetchedShare) -> bytes:
-    out = bytearray()
-    for batch in share.batches:
-        add_stamped(out, batch.data, batch.base_offset)
-    return bytes(out)
+    buffers, _, _ = stamp_batches(share.batches, 0, sys.maxsize, sys.maxsize)
+    return b"".join(buffers)

@@ -162,11 +162,11 @@ class FetchSession:
         for item, partition in zip(items, fetched, strict=True):
             is_well = partition.error_code == ErrorCode.none
             position = partition.high_watermark, partition.log_start_offset
-            if not is_well or partition.batches or self._last_sent.get(item.name) != position:
+            if not is_well or partition.records or self._last_sent.get(item.name) != position:
                 changes.append((item, partition))
             self._last_sent[item.name] = position if is_well else None
             end = partition.end_offset(is_committed=is_committed)
-            if is_well and not partition.batches and item.offset >= end:
+            if is_well and not partition.records and item.offset >= end:
                 self._due.pop(item.name, None)
         return changes
 

@@ -1,6 +1,5 @@
-/* The walk over the records of a batch, compiled: see walk.py, keys.py, records.py and
- * tables/batches.py, whose Python
- * does the same.
+/* The walk over the records of a batch, compiled: see walk.py, keys.py, records.py, stamping.py and
+ * tables/batches.py, whose Python does the same.
  *
  * Pure functions on bytes. They keep nothing, and never read outside the buffer they were given.
  */
@@ -479,7 +478,67 @@ static PyObject *fill_columns(PyObject *module, PyObject *args)
     return PyLong_FromSsize_t(is_sound ? place : -1);
 }
 
+/* Positions and sizes in the header of a batch. */
+enum { LENGTH_AT = 8, LEADER_EPOCH_AT = 12, LAST_OFFSET_DELTA_AT = 23, HEADER_BYTES = 61 };
+
+static int32_t read_int32(const char *at)
+{
+    const uint8_t *bytes = (const uint8_t *)at;
+    return (int32_t)((uint32_t)bytes[0] << 24 | bytes[1] << 16 | bytes[2] << 8 | bytes[3]);
+}
+
+static void write_big_endian(char *out, int size, uint64_t value)
+{
+    for (; size > 0; value >>= 8)
+        out[--size] = (char)value;
+}
+
+static PyObject *stamp_joined(PyObject *module, PyObject *args)
+{
+    const char *data;
+    Py_ssize_t size_bytes, position = 0, first = 0, selected = 0;
+    long long base, last, offset, end_offset, room_bytes, first_base = 0;
+    int may_exceed, leader_epoch;
+    (void)module;
+    if (!PyArg_ParseTuple(args, "y#LLLLLpi", &data, &size_bytes, &base, &last, &offset, &end_offset,
+            &room_bytes, &may_exceed, &leader_epoch))
+        return NULL;
+    for (bool is_open = true; position + HEADER_BYTES <= size_bytes;) {
+        int64_t size = (int64_t)LEADER_EPOCH_AT + read_int32(data + position + LENGTH_AT);
+        int32_t delta = read_int32(data + position + LAST_OFFSET_DELTA_AT);
+        if (size < HEADER_BYTES || size > size_bytes - position || delta < 0
+            || base >= INT64_MAX - delta)
+            Py_RETURN_NONE;
+        if (is_open && base + delta >= offset) {
+            is_open = (selected + size <= room_bytes || (may_exceed && !selected)) && base < end_offset;
+            if (!selected) {
+                first = position;
+                first_base = base;
+            }
+            if (is_open) {
+                selected += size;
+                offset = base + delta + 1;
+            }
+        }
+        position += size;
+        base += (int64_t)delta + 1;
+    }
+    if (position != size_bytes || base - 1 != last)
+        Py_RETURN_NONE;
+    PyObject *batches = PyBytes_FromStringAndSize(NULL, selected);
+    if (batches == NULL)
+        return NULL;
+    char *out = memcpy(PyBytes_AsString(batches), data + first, selected);
+    for (char *end = out + selected; out < end; out += LEADER_EPOCH_AT + read_int32(out + LENGTH_AT)) {
+        write_big_endian(out, 8, first_base);
+        write_big_endian(out + LEADER_EPOCH_AT, 4, leader_epoch);
+        first_base += (int64_t)read_int32(out + LAST_OFFSET_DELTA_AT) + 1;
+    }
+    return Py_BuildValue("NL", batches, offset);
+}
+
 static PyMethodDef methods[] = {
+    {"stamp_joined", stamp_joined, METH_VARARGS, "See stamping.py."},
     {"fill_columns", fill_columns, METH_VARARGS, "See tables/batches.py."},
     {"decode_records", decode_records, METH_VARARGS, "See records.py."},
     {"walk_records", (PyCFunction)(void (*)(void))walk_records, METH_FASTCALL, "See walk.py."},

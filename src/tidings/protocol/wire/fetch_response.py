@@ -18,9 +18,8 @@ import msgspec
 from kio.schema.errors import ErrorCode
 
 from tidings.core.isolation import AbortedTransaction
-from tidings.protocol.batches.record_batch import add_stamped, stamped
+from tidings.protocol.batches.stamping import COPIED_BYTES_MAX
 from tidings.protocol.wire.encoding import write_uvarint
-from tidings.types import Offset
 
 VERSIONS = range(4, 19)
 """The versions whose layout this encoder knows."""
@@ -38,9 +37,6 @@ NO_ERROR = ErrorCode.none
 
 _PARTITIONS_PER_TURN = 500
 
-COPIED_BYTES_MAX = 4096
-"""Batches below this size are copied, which is cheaper than sending a separate buffer."""
-
 _COUNT = struct.Struct(">i")
 _SIZE = struct.Struct(">h")
 _START = struct.Struct(">ihi")
@@ -57,13 +53,6 @@ _EMPTY_TAIL_COMMITTED = b"\1" + _EMPTY_TAIL[1:]
 """Like `_EMPTY_TAIL`, with an empty list of aborted transactions."""
 
 
-class FetchedBatch(msgspec.Struct, frozen=True, gc=False):
-    """A stored batch and its base offset."""
-
-    base_offset: Offset
-    data: bytes
-
-
 class FetchedPartition(msgspec.Struct, frozen=True, gc=False):
     """The result for one partition."""
 
@@ -72,21 +61,16 @@ class FetchedPartition(msgspec.Struct, frozen=True, gc=False):
     high_watermark: int = NO_OFFSET
     last_stable_offset: int = NO_OFFSET
     log_start_offset: int = NO_OFFSET
-    batches: Sequence[FetchedBatch] = ()
+    records: Sequence[bytes | memoryview] = ()
+    """The stamped batches, in any number of buffers."""
+    size_bytes: int = 0
+    """The total size of `records`."""
     aborted: Sequence[AbortedTransaction] = ()
     """Aborted transactions, whose records a `read_committed` consumer skips."""
 
     def end_offset(self, *, is_committed: bool) -> int:
         """Return the last stable offset if `is_committed`, otherwise the high watermark."""
         return self.last_stable_offset if is_committed else self.high_watermark
-
-    @property
-    def size_bytes(self) -> int:
-        """The total size of the partition's record batches."""
-        size_bytes = 0
-        for batch in self.batches:
-            size_bytes += len(batch.data)
-        return size_bytes
 
 
 class FetchedTopic(msgspec.Struct, frozen=True, gc=False):
@@ -105,15 +89,16 @@ class _Output:
         self.pending = bytearray()
         self._buffers: list[bytes | memoryview] = []
 
-    def add_batch(self, batch: FetchedBatch) -> None:
-        if len(batch.data) <= COPIED_BYTES_MAX:
-            add_stamped(self.pending, batch.data, batch.base_offset)
-            return
-        prefix, rest = stamped(batch.data, batch.base_offset)
-        self.pending += prefix
-        self._buffers.append(bytes(self.pending))
-        self._buffers.append(rest)
-        self.pending.clear()
+    def add_records(self, records: Sequence[bytes | memoryview]) -> None:
+        pending = self.pending
+        for buffer in records:
+            if len(buffer) <= COPIED_BYTES_MAX:
+                pending += buffer
+                continue
+            if pending:
+                self._buffers.append(bytes(pending))
+                pending.clear()
+            self._buffers.append(buffer)
 
     def finish(self) -> list[bytes | memoryview]:
         self._buffers.append(bytes(self.pending))
@@ -207,14 +192,13 @@ def _write_topics(
             if version >= _PREFERRED_REPLICA_FROM:
                 out.pending += _NO_PREFERRED_REPLICA
             out.pending += _COUNT.pack(partition.size_bytes)
-            for batch in partition.batches:
-                out.add_batch(batch)
+            out.add_records(partition.records)
 
 
 def _write_flexible_topics(
     out: _Output, version: int, topics: Sequence[FetchedTopic], *, lists_aborted: bool
 ) -> None:
-    # `add_batch` may empty it, but keeps the object.
+    # `add_records` may empty it, but keeps the object.
     pending = out.pending
     empty_tail = _EMPTY_TAIL_COMMITTED if lists_aborted else _EMPTY_TAIL
     for topic in topics:
@@ -233,7 +217,7 @@ def _write_flexible_topics(
                 partition.last_stable_offset,
                 partition.log_start_offset,
             )
-            if not partition.batches and not partition.aborted:
+            if not partition.records and not partition.aborted:
                 pending += empty_tail
                 continue
             write_uvarint(pending, len(partition.aborted) + 1 if lists_aborted else 0)
@@ -242,7 +226,6 @@ def _write_flexible_topics(
                 pending.append(0)
             pending += _NO_PREFERRED_REPLICA
             write_uvarint(pending, partition.size_bytes + 1)
-            for batch in partition.batches:
-                out.add_batch(batch)
+            out.add_records(partition.records)
             pending.append(0)
         pending.append(0)

@@ -1,0 +1,60 @@
+"""Joins the index entries of small adjacent batches, so that a read handles them as one batch.
+
+A topic whose producers send one record at a time has thousands of batches in each fetch. Decoding,
+locating, verifying and cutting out each of them would take several times as long as the client
+needs for it. A joined entry has the offsets and the byte range of up to `JOINED_BYTES_MAX` of such
+batches. Its checksum is computed from theirs, so every byte is still verified.
+
+Nothing joined is stored. Without `_joining.c`, entries stay as they are, because Python would need
+as long to join them as to read them.
+"""
+
+from collections.abc import Callable
+from typing import Final
+
+import msgspec
+
+from tidings.core.pages import IndexEntry, Section
+
+JOINED_BYTES_MAX: Final = 16 * 1024
+"""The maximum size of joined batches. A fetch may return this much less than its limit."""
+
+ENTRIES_MIN: Final = 8
+"""Fewer entries in memory are not worth joining."""
+
+_NATIVE_VERSION = 1
+"""The version of `_joining.c` that matches this module."""
+
+_encode = msgspec.msgpack.Encoder().encode
+_decode = msgspec.msgpack.Decoder(tuple[list[IndexEntry], None, None]).decode
+
+
+def join_section(stored: msgspec.Raw) -> msgspec.Raw:
+    """Return an encoded section with its entries joined. It does not refer to `stored`."""
+    joined = _join(stored, JOINED_BYTES_MAX)
+    return stored.copy() if joined is None else msgspec.Raw(joined)
+
+
+def join_entries(entries: list[IndexEntry]) -> list[IndexEntry]:
+    """Join consecutive entries of the index in memory."""
+    if not IS_COMPILED or len(entries) < ENTRIES_MIN:
+        return entries
+    joined = _join(_encode(Section(entries, None, None)), JOINED_BYTES_MAX)
+    return entries if joined is None else _decode(joined)[0]
+
+
+def _not_compiled(_stored: bytes | msgspec.Raw, _size_bytes_max: int, /) -> None:
+    return None
+
+
+def _load() -> Callable[[bytes | msgspec.Raw, int], bytes | None]:
+    try:
+        from tidings.engine.read import _joining  # noqa: PLC0415 -- optional
+    except ImportError:
+        return _not_compiled
+    return _joining.join_section if _joining.VERSION == _NATIVE_VERSION else _not_compiled
+
+
+_join = _load()
+
+IS_COMPILED: Final = _join is not _not_compiled

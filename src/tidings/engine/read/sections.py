@@ -1,0 +1,139 @@
+"""Finds a partition's sections in the index pages, and caches them."""
+
+import asyncio
+
+import msgspec
+
+from tidings.core.entry import InBlob
+from tidings.core.pages import (
+    IndexEntry,
+    IndexPredicate,
+    Section,
+    SectionRef,
+    Spine,
+    decode_section,
+    find_tree,
+    step_down,
+)
+from tidings.core.rewriting import call_own_blob
+from tidings.engine.journal import Journal, Missing
+from tidings.engine.read.cache import Cache, LoadingCache
+from tidings.engine.read.footprint import section_footprint
+from tidings.engine.read.index_pages import Document, IndexPages, Sections
+from tidings.engine.read.joining import join_section
+from tidings.errors import Corrupt
+from tidings.types import TopicPartition
+
+ENTRIES_PER_TURN = 1024
+"""The number of index entries to search before yielding to other tasks."""
+
+
+class FoundSection(msgspec.Struct, frozen=True):
+    """A section as it is stored, and where it was found."""
+
+    page: int
+    section: Section
+    own_blob: str | None = None
+    """The blob that `OWN_BLOB` stands for, if the page was rewritten."""
+
+    def entries(self, start: int, count_max: int) -> list[IndexEntry]:
+        """Return some of the entries, with locations that can be read."""
+        entries = self.section.entries[start : start + count_max]
+        if self.own_blob is None:
+            return list(entries)
+        return [call_own_blob(self.own_blob, entry) for entry in entries]
+
+
+class UnreadableSection(Missing):
+    """A section was moved or lost, so the older sections that it points to cannot be found."""
+
+    def __init__(self, text: str, tree: SectionRef) -> None:
+        super().__init__(text)
+        self.tree = tree
+
+
+class SectionFinder:
+    """Reads sections. With `joins`, a method returns joined entries; see `joining`."""
+
+    def __init__(
+        self, journal: Journal, pages: IndexPages, reads: asyncio.Semaphore, cache_bytes: int
+    ) -> None:
+        self._journal = journal
+        self._reads = reads
+        self._pages: LoadingCache[Document, Sections] = LoadingCache(
+            pages.load_parts, cache_bytes * 7 // 8
+        )
+        # Each fetch passes the same few sections near the roots of a partition's trees.
+        self._joined: Cache[tuple[Document, TopicPartition], Section] = Cache(cache_bytes // 8)
+        self._decoded_entries = 0
+
+    @property
+    def size_bytes(self) -> int:
+        """The current size of the caches."""
+        return self._pages.size + self._joined.size
+
+    async def search(
+        self, name: TopicPartition, spine: Spine, reaches: IndexPredicate, *, joins: bool = False
+    ) -> FoundSection | None:
+        """Return the section that holds the first matching index entry, or None.
+
+        Raises:
+            UnreadableSection: A page on the path is unreadable or no longer exists.
+            Unavailable: A store did not respond.
+        """
+        tree = find_tree(spine, reaches)
+        while tree is not None:
+            try:
+                found = await self.in_page(tree.page, name, joins=joins)
+            except Corrupt as error:
+                raise UnreadableSection(str(error), tree) from error
+            if found is None:
+                # The section was released and the page rewritten before this read reached it.
+                raise UnreadableSection(f"page {tree.page} has no section of {name}", tree)
+            if not tree.refers_to(found.section):
+                raise UnreadableSection(f"page {tree.page} has other records of {name}", tree)
+            child = step_down(found.section, reaches)
+            if child is None:
+                return found
+            tree = child
+        return None
+
+    async def in_page(
+        self, page: int, name: TopicPartition, *, joins: bool = False
+    ) -> FoundSection | None:
+        """Return a partition's section in a page, or None if it is absent or was released.
+
+        Raises:
+            Missing, Unavailable, Corrupt: See `Reader.fetch`.
+        """
+        unwritten = self._journal.state.unwritten.get(page)
+        if unwritten is not None:
+            sections = {part.partition: part.section for part in unwritten.sections}
+            return FoundSection(page, sections[name]) if name in sections else None
+        document = self._journal.state.collection.document_of(page)
+        section = await self.in_document(document, name, joins=joins)
+        if section is None:
+            return None
+        return FoundSection(page, section, document.name if isinstance(document, InBlob) else None)
+
+    async def in_document(
+        self, document: Document, name: TopicPartition, *, joins: bool
+    ) -> Section | None:
+        """Like `in_page`, for the page at a location."""
+        if joins and (section := self._joined.get((document, name))):
+            return section
+        async with self._reads:
+            stored = (await self._pages.fetch(document)).get(name)
+        if stored is None:
+            return None
+        if joins:
+            stored = join_section(stored)
+        section = decode_section(stored)
+        if joins:
+            self._joined.put((document, name), section, section_footprint(stored, section.entries))
+        self._decoded_entries += len(section.entries)
+        if self._decoded_entries >= ENTRIES_PER_TURN:
+            # Cached pages need no I/O, so a search through them would hold the event loop.
+            self._decoded_entries = 0
+            await asyncio.sleep(0)
+        return section

@@ -1,0 +1,99 @@
+"""Joined index entries describe the same bytes and offsets as the entries that they replace."""
+
+import importlib.util
+from itertools import accumulate
+
+import msgspec
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from tidings.core.entry import NO_CHECKSUM, InBlob
+from tidings.core.pages import IndexEntry, InEntry, Section, SectionRef, decode_section
+from tidings.crc import crc32c
+from tidings.engine.read.joining import IS_COMPILED, JOINED_BYTES_MAX, join_entries, join_section
+from tidings.errors import Corrupt
+
+pytestmark = pytest.mark.skipif(
+    importlib.util.find_spec("tidings.engine.read._joining") is None,
+    reason="the C extension is not built",
+)
+
+BLOB = bytes(range(251)) * 2000
+CHILD = SectionRef(3, 4, 5, 6, 1)
+BREAKS = ("offset gap", "position gap", "other blob", "inline", "no checksum", "large")
+
+
+def entries_of(sizes, breaks=None, start=0):
+    """Return the entries of adjacent batches, except for the `breaks` at some indexes."""
+    entries, offset, position = [], start, 0
+    for index, (size, end_bytes) in enumerate(zip(sizes, accumulate(sizes), strict=True)):
+        kind = (breaks or {}).get(index)
+        offset += kind == "offset gap"
+        position += kind == "position gap"
+        size = 4097 if kind == "large" else size  # noqa: PLW2901
+        checksum = NO_CHECKSUM if kind == "no checksum" else crc32c(BLOB[position:][:size])
+        where = InBlob("b" * (41 if kind == "other blob" else 40), position, size, checksum)
+        if kind == "inline":
+            where = InEntry(start, 1, 2, size, checksum)
+        entries.append(IndexEntry(offset, offset + 2, index, where, -index, start, end_bytes))
+        offset, position = offset + 3, position + size
+    return entries
+
+
+def joined(entries):
+    section = decode_section(join_section(encoded(entries)))
+    assert (section.newer, section.older) == (CHILD, None)
+    return list(section.entries)
+
+
+def encoded(entries):
+    return msgspec.Raw(msgspec.msgpack.encode(Section(entries, CHILD, None)))
+
+
+def test_compiled_code_is_used_when_available():
+    assert IS_COMPILED
+
+
+@given(st.lists(st.integers(1, 4096), min_size=1, max_size=40), st.sampled_from([0, 2**31, 2**62]))
+def test_joined_entries_cover_their_batches_and_have_their_checksum(sizes, start):
+    entries = entries_of(sizes, start=start)
+    remaining = entries
+    for entry in joined(entries):
+        parts = [part for part in remaining if part.last_offset <= entry.last_offset]
+        first, last, remaining = parts[0], parts[-1], remaining[len(parts) :]
+        size = sum(part.where.size_bytes for part in parts)
+        checksum = crc32c(BLOB[first.where.position :][:size])
+        where = InBlob(first.where.name, first.where.position, size, checksum)
+        changes = {"base_offset": first.base_offset, "max_timestamp_ms": first.max_timestamp_ms}
+        assert entry == msgspec.structs.replace(last, where=where, **changes)
+        assert size <= JOINED_BYTES_MAX
+        assert not remaining or size + remaining[0].where.size_bytes > JOINED_BYTES_MAX
+    assert not remaining
+    assert len(entries) < 8 or join_entries(entries) == joined(entries)
+
+
+@pytest.mark.parametrize("kind", BREAKS)
+def test_batch_that_does_not_continue_a_run_begins_a_new_entry(kind):
+    entries = entries_of([10] * 5, {2: kind})
+    starts = [0, 2] if kind.endswith("gap") else [0, 2, 3]
+    assert [entry.base_offset for entry in joined(entries)] == [
+        entries[index].base_offset for index in starts
+    ]
+
+
+@given(st.data())
+def test_damaged_section_is_joined_or_refused_without_a_crash(data):
+    stored = bytearray(encoded(entries_of([10, 200, 3000, 10], {3: "inline"})))
+    for _ in range(data.draw(st.integers(0, 3))):
+        stored[data.draw(st.integers(0, len(stored) - 1))] = data.draw(st.integers(0, 255))
+    raw = msgspec.Raw(bytes(stored[: data.draw(st.integers(1, len(stored) + 100))]))
+
+    def totals(section):
+        try:
+            entries = list(decode_section(section).entries)
+        except (Corrupt, UnicodeDecodeError):
+            return None
+        return entries and (sum(entry.where.size_bytes for entry in entries), entries[-1].end_bytes)
+
+    assert totals(join_section(raw)) == totals(raw)

@@ -1,0 +1,180 @@
+"""Fetches of stored small batches, which reads join and of which they keep a surplus."""
+
+import asyncio
+from contextlib import asynccontextmanager
+
+import pytest
+from kio.schema.errors import ErrorCode
+
+from tests.kafka.handlers.test_transactions import TransactionalProducer
+from tests.support.engine.compacted_topic import EAGER_COMPACTION, ROUND_S, Stores, append
+from tests.support.engine.single_node import A, running
+from tests.support.kafka.broker_in_memory import CLUSTER_ID, call
+from tests.support.virtual_time import on_virtual_time
+from tidings.core.pages import PageFormat
+from tidings.engine.read import surplus
+from tidings.engine.read.joining import IS_COMPILED
+from tidings.kafka.broker import Broker
+from tidings.kafka.settings import BrokerSettings
+from tidings.protocol.batches.fetched import batches_of, end_of
+from tidings.protocol.batches.record_batch import stamped
+from tidings.testing.clock import SimClock
+
+COUNT = 250
+SURPLUS_BYTES = 20_000
+
+
+@pytest.fixture(autouse=True)
+def _pages_of_many_batches(monkeypatch):
+    page_format = PageFormat(100, 100, 10**6, has_segments=True)
+    monkeypatch.setattr("tests.support.engine.compacted_topic.FORMAT", page_format)
+
+
+@asynccontextmanager
+async def broker_with_backlog(configs=None, **settings):
+    """Yield a broker with batches of one to three records, most of them in segments."""
+    stores = Stores()
+    defaults = {"read_bytes_min": SURPLUS_BYTES, "index_entries_max": 0, "fresh_blob_bytes": 0}
+    log = stores.log(**{**defaults, **settings})
+    async with running(log):
+        await log.create_topic("a", configs=configs)
+        await fill(log, b"old")
+        clock = SimClock(asyncio.get_running_loop().time)
+        yield Broker(log, clock, BrokerSettings(), CLUSTER_ID), stores
+
+
+async def fill(log, value, count=COUNT):
+    for number in range(count):
+        await append(log, *[(b"%d" % (number % 200), value)] * (1 + number % 3))
+    await asyncio.sleep(0.5)
+
+
+async def fetch(broker, offset, limit, version=16, **fields):
+    partitions = [{"partition": 0, "fetch_offset": offset, "partition_max_bytes": limit}]
+    topic_id = broker.log.state.topics["a"].topic_id
+    topics = [{"topic": "a", "topic_id": topic_id, "partitions": partitions}]
+    response = await call(broker, "fetch", version, topics=topics, session_epoch=-1, **fields)
+    return response.responses[0].partitions[0]
+
+
+async def consume(broker, offset, limit, **fields):
+    """Read up to the end or to an error; return the records and the error code."""
+    records = b""
+    while (result := await fetch(broker, offset, limit, **fields)).records:
+        assert len(result.records) <= limit or len(list(batches_of(result.records))) == 1
+        records, offset = records + result.records, end_of(result.records)
+    return records, result.error_code
+
+
+async def one_by_one(log, offset, end=None):
+    """Return what `consume` should, from reads that neither join nor use a surplus."""
+    records = b""
+    while offset < (end or log.state.end_offset(A)):
+        (batch,) = await log.fetch(A, offset, 0)
+        records += b"".join(stamped(batch.data, batch.base_offset))
+        offset = batch.last_offset + 1
+    return records, ErrorCode.none
+
+
+@pytest.mark.parametrize("index_entries_max", [0, 120, 10_000])
+@pytest.mark.parametrize("configs", [None, EAGER_COMPACTION])
+@on_virtual_time
+async def test_consumer_gets_each_batch_once_from_any_offset(configs, index_entries_max):
+    async with broker_with_backlog(configs, index_entries_max=index_entries_max) as (broker, _):
+        await asyncio.sleep(2 * ROUND_S)
+        assert bool(broker.log.state.partitions[A].extents) is bool(configs)
+        await fill(broker.log, b"new", 130)
+        for offset, limit, version in (
+            (0, 10**6, 16),
+            (2, 1000, 16),
+            (301, 9000, 11),
+            (600, 1, 16),
+        ):
+            expected = await one_by_one(broker.log, offset)
+            assert await consume(broker, offset, limit, version=version) == expected
+
+
+@pytest.mark.skipif(not IS_COMPILED, reason="the C extension is not built")
+@pytest.mark.parametrize("index_entries_max", [0, 10_000])
+@on_virtual_time
+async def test_small_batches_are_read_as_few(index_entries_max):
+    async with broker_with_backlog(index_entries_max=index_entries_max) as (broker, _):
+        await fill(broker.log, b"new")
+        assert len(await broker.log.fetch(A, 0, 10**6, joins=True)) < 20
+
+
+@on_virtual_time
+async def test_read_committed_ends_inside_joined_batches():
+    async with broker_with_backlog() as (broker, _):
+        stable = broker.log.state.end_offset(A)
+        producer = TransactionalProducer(broker)
+        await producer.init()
+        await producer.produce()
+        await fill(broker.log, b"new")
+        expected = await one_by_one(broker.log, 0, stable)
+        assert await consume(broker, 0, 5000, isolation_level=1) == expected
+        await producer.end(commit=False)
+        assert not (await fetch(broker, 0, 500, isolation_level=1)).aborted_transactions
+        (aborted,) = (await fetch(broker, stable - 1, 500, isolation_level=1)).aborted_transactions
+        assert aborted.first_offset == stable
+
+
+@on_virtual_time
+async def test_batches_around_a_damaged_one_are_still_read():
+    async with broker_with_backlog(blob_cache_bytes=400_000) as (broker, stores):
+        (entry,) = await broker.log._reader.find(A, lambda part: part.last_offset >= 100)
+        blobs, where = stores.blobs._blobs, entry.where
+        intact = blobs[where.name]
+        damaged = bytearray(intact)
+        damaged[where.position + where.size_bytes - 1] ^= 1
+        blobs[where.name] = bytes(damaged)
+        before, code = await consume(broker, 0, 1000)
+        after = await consume(broker, entry.last_offset + 1, 1000)
+        blobs[where.name] = intact
+        assert code is ErrorCode.corrupt_message
+        assert before == (await one_by_one(broker.log, 0, entry.base_offset))[0]
+        assert after == await one_by_one(broker.log, entry.last_offset + 1)
+
+
+@on_virtual_time
+async def test_small_fetches_share_a_read(monkeypatch):
+    async with broker_with_backlog() as (broker, _):
+        reads, load = [], broker.log._reader.load
+        monkeypatch.setattr(
+            broker.log._reader, "load", lambda index: reads.append(1) or load(index)
+        )
+        records, _ = await consume(broker, 0, 500)
+        assert len(reads) <= 2 + len(records) // (SURPLUS_BYTES // 2)
+
+
+@pytest.mark.parametrize("change", ["recreate", "delete records", "compact"])
+@on_virtual_time
+async def test_surplus_is_not_served_after_its_records_are_gone(change):
+    async with broker_with_backlog() as (broker, _):
+        log = broker.log
+        offset = end_of((await fetch(broker, 0, 500)).records)
+        assert log.held(A, offset, 500, joins=True)
+        if change == "recreate":
+            await log.delete_topic("a")
+            await log.create_topic("a")
+            await fill(log, b"new")
+        elif change == "compact":
+            await log.alter_topic("a", EAGER_COMPACTION)
+            await asyncio.sleep(2 * ROUND_S)
+        else:
+            await log.delete_records(A, offset + 9)
+            assert await consume(broker, offset, 500) == (b"", ErrorCode.offset_out_of_range)
+            offset += 9
+        assert await consume(broker, offset, 500) == await one_by_one(log, offset)
+
+
+@on_virtual_time
+async def test_surplus_stays_within_its_memory_and_gives_way_when_it_is_old():
+    async with broker_with_backlog(blob_cache_bytes=4 * 150_000) as (broker, _):
+        kept = broker.log._reader._surplus
+        for offset in range(300, 0, -20):
+            await fetch(broker, offset, 500)
+            assert 0 < kept.size_bytes <= 150_000
+        await asyncio.sleep(surplus.KEPT_S + 1)
+        kept.has_use(A, 0, 500)
+        assert kept.size_bytes == 0
