@@ -289,7 +289,7 @@ class Broker:
 class Turn(Sender):
     """Preserves request order on a connection while a request takes effect in several steps."""
 
-    __slots__ = ("_next", "_wait", "is_hurried")
+    __slots__ = ("_next", "_wait", "is_hurried", "is_stuck")
 
     def __init__(self) -> None:
         super().__init__()
@@ -297,6 +297,8 @@ class Turn(Sender):
         self._wait: asyncio.Timeout | None = None
         self.is_hurried = False
         """Whether the client no longer wants the running request to wait for records."""
+        self.is_stuck: Callable[[], bool] | None = None
+        """Returns whether the client, if it stays silent, needs a disconnect to continue."""
 
     @asynccontextmanager
     async def waiting(self, timeout_s: float) -> AsyncIterator[None]:
