@@ -164,15 +164,18 @@ class Reader:
     async def _read_with_surplus(
         self, name: TopicPartition, offset: Offset, size_bytes_max: int
     ) -> list[RecordBatch]:
-        journal, is_valid = self._journal, self.watch_validity(name, offset)
-        state, read_bytes = journal.state, self._settings.read_bytes_min
+        is_current = self._watch_surplus(name, offset)
+        read_bytes = self._settings.read_bytes_min
         index, batches = await self._read_from(name, offset, read_bytes, joins=True)
-        end = end_within(index, 0, size_bytes_max) if index else 0
-        if index and size_of(index) > size_bytes_max:
-            self._surplus.add(
-                name, offset, index, batches, lambda: journal.state is state and is_valid()
-            )
-        return batches[:end]
+        if not index or size_of(index) <= size_bytes_max:
+            return batches
+        self._surplus.add(name, offset, index, batches, is_current)
+        return batches[: end_within(index, 0, size_bytes_max)]
+
+    def _watch_surplus(self, name: TopicPartition, offset: Offset) -> Callable[[], bool]:
+        """Like `watch_validity`, but a checkpoint that replaces the state also ends it."""
+        state, is_valid = self._journal.state, self.watch_validity(name, offset)
+        return lambda: self._journal.state is state and is_valid()
 
     def watch_validity(self, name: TopicPartition, offset: Offset) -> Callable[[], bool]:
         """Return a function that tells whether batches that are read now may still be returned."""

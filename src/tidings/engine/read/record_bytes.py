@@ -49,7 +49,8 @@ class RecordBytes:
         # Cached byte ranges of blobs, keyed by the range that was read.
         self._parts: LoadingCache[InBlob, bytes] = LoadingCache(
             self._load_part,
-            settings.blob_cache_bytes - settings.read_ahead_bytes - settings.surplus_bytes,
+            int((1 - settings.read_ahead_share) * settings.blob_cache_bytes)
+            - settings.surplus_bytes,
         )
 
     @property
