@@ -149,10 +149,12 @@ class _Run:
         target = self.classes.draw(moment, fits)
         return target or (drawn if drawn and self.plan.allows(drawn.name) else None)
 
-    def report(self, drawn: DrawnEvent, moment: Moment) -> None:
+    def report(self, drawn: DrawnEvent, moment: Moment, instance: int = -1) -> None:
         """Add an event to the log, the report and the history."""
         kind, cluster = drawn.kind, self.cluster
         words = kind.describe(cluster, moment)
+        if service := cluster.instances.names.get(instance):
+            words = f"{service}: {words}"
         logger.info("trouble: %s", words)
         if (announce := cluster.announce) is not None and moment.at not in LAYOUT_MOMENTS:
             announce(words)
@@ -272,7 +274,7 @@ class _Run:
         drawn = None if self.cluster.is_suspended else self.draw(moment)
         if drawn is not None:
             assert isinstance(drawn.kind, DependencyKind), "the only kinds for At.DEPENDENCY"
-            self.report(drawn, moment)
+            self.report(drawn, moment, call.instance)
             await drawn.kind.apply(call)
 
     async def _apply_next(self, exchange: Exchange, moments: Iterable[Moment]) -> Buffers:
@@ -283,7 +285,7 @@ class _Run:
             drawn = self.draw(moment)
             if drawn is not None:
                 assert isinstance(drawn.kind, RequestKind), "input is not a request"
-                self.report(drawn, moment)
+                self.report(drawn, moment, exchange.instance)
                 self.cluster.members.note_disturbed(moment.request)
                 return await drawn.kind.apply(exchange, moment)
         return await exchange.execute()

@@ -23,6 +23,8 @@ class Instances:
 
     def __init__(self, count: int) -> None:
         self.count = count
+        self.names: dict[int, str] = {}
+        """The name of each instance, if the application has several services."""
         self.connected: set[int] = set()
         """The instances whose current process has connected to the broker, or without a source
         topic also to a relay."""
