@@ -171,7 +171,9 @@ def test_late_input_is_produced_after_idle_group_rebalances(tmp_path, monkeypatc
         result = run_service(tmp_path, "--seed", "1", step=step)
     assert "occurred: late input (1), second member (1)." in result.output
     log = (tmp_path / "runs" / "run-1.log").read_text()
-    assert re.match(r"started\noffset 0\n(revoked\n)+offset 1\n", log), log
+    assert re.match(r"started\noffset 0\n--- tidings: trouble: .*\n(revoked\n)+offset 1\n", log), (
+        log
+    )
 
 
 def test_batch_job_gets_no_late_input(tmp_path: Path, monkeypatch) -> None:

@@ -21,6 +21,7 @@ from tidings.testing.trouble.injection.moments import At
 from tidings.testing.trouble.injection.plan import BASELINE, Plan, read_plan
 from tidings.testing.trouble.injection.scope import Scope
 from tidings.testing.trouble.kinds import INPUT_KINDS, KIND_NAMES, KINDS, produce
+from tidings.testing.trouble.kinds.inputs import BAD_RECORD_KINDS
 from tidings.testing.trouble.runs.seeds import choose_seeds
 from tidings.testing.trouble.supervision.feeder import Feeder
 
@@ -52,7 +53,11 @@ TESTED_SEPARATELY = {
     *(kind.name for kind in KINDS if kind.at in (At.DEPENDENCY, At.REGISTRY)),
 }
 
-LAYOUTS = [kind for kind in INPUT_KINDS if kind.at is At.INPUT and kind.name != "duplicate input"]
+LAYOUTS = [
+    kind
+    for kind in INPUT_KINDS
+    if kind.at is At.INPUT and kind.name not in ("duplicate input", *BAD_RECORD_KINDS)
+]
 
 
 @pytest.fixture(scope="module")

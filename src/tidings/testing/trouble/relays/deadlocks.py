@@ -78,7 +78,9 @@ class PostgresDeadlocks:
                     self._locking_statements.add(first)
             elif kind == b"B":
                 is_bound = second in self._locking_statements
-            elif self._victim is None and end == start + 1 + int.from_bytes(data[start + 1 :][:4]):
+            elif self._victim is None and end == start + 1 + int.from_bytes(
+                data[start + 1 : start + 5]
+            ):
                 if kind == b"Q" and _takes_locks(first):
                     self._victim = start, end, _message(b"Q", b"EXECUTE %s\0" % _MISSING_NAME)
                 elif kind == b"E" and is_bound:
