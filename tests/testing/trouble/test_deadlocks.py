@@ -13,6 +13,7 @@ from tests.support.trouble.forced_trouble import kind_named
 from tidings.testing.trouble.cluster.model import Cluster
 from tidings.testing.trouble.injection.scope import UNLIMITED
 from tidings.testing.trouble.relays.addresses import read_dependency
+from tidings.testing.trouble.relays.deadlocks import MySqlDeadlocks
 from tidings.testing.trouble.relays.relay import Relay
 
 pytestmark = pytest.mark.real
@@ -77,3 +78,40 @@ def test_postgres_aborts_the_transaction_and_keeps_the_connection(
         return [row[0] for row in rows]
 
     assert asyncio.run(main()) == stored
+
+
+def packet(payload: bytes, sequence: int = 0) -> bytes:
+    return len(payload).to_bytes(3, "little") + bytes([sequence]) + payload
+
+
+PING, EXECUTE = b"\x0e", b"\x17\x2a\0\0\0\0\1\0\0\0"
+
+
+@pytest.mark.parametrize(
+    ("is_in_transaction", "attributes", "commands"),
+    [
+        (True, b"", [PING, EXECUTE, b"\3ROLLBACK"]),
+        (False, b"\0\1", [PING, b"\3\0\1BEGIN", EXECUTE, b"\3\0\1ROLLBACK"]),
+    ],
+)
+def test_mysql_executes_a_prepared_write_inside_a_transaction_that_is_rolled_back(
+    is_in_transaction: bool, attributes: bytes, commands: list[bytes]
+) -> None:
+    accepted = []
+
+    async def server(request: bytes) -> bytes:
+        command = request[4:]
+        if command.startswith(b"\3") and not command.startswith(b"\3" + attributes):
+            return packet(b"\xff", 1)
+        accepted.append(command)
+        return packet(bytes([0, 0, 0, is_in_transaction, 0, 0, 0]), 1)
+
+    deadlocks = MySqlDeadlocks()
+    deadlocks.note_request(packet(EXECUTE))
+    assert not deadlocks.error_name
+    deadlocks.note_request(packet(b"\x16insert into t values (?)"))
+    deadlocks.response(packet(b"\0\x2a\0\0\0", 1))
+    deadlocks.note_request(packet(EXECUTE))
+    assert deadlocks.error_name == "a deadlock"
+    response = asyncio.run(deadlocks.fail(packet(EXECUTE), server))
+    assert (accepted, response[3:13]) == (commands, b"\1\xff\xbd\x04#40001")

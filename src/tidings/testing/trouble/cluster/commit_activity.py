@@ -24,7 +24,8 @@ class CommitActivity:
     def tracking(self, request: ClientRequest) -> Iterator[None]:
         """Count a request if it is such a commit. The block handles it."""
         is_counted = request.module in COMMIT_APIS
-        if is_counted and (offsets := field(request.body, "topics", ())):
+        offsets: object = field(request.body, "topics", None) if is_counted else None
+        if offsets is not None:
             is_counted = offsets not in self._recent
             self._recent.extend([offsets] * is_counted)
         self._arrived_count += is_counted

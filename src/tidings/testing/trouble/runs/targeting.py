@@ -97,8 +97,8 @@ class _Draft:
     early_failure: _EarlyFailure | None = None
     """Set if its first pair is a failed request that has to come early."""
 
-    def has(self, *kinds: type[Kind]) -> bool:
-        return any(isinstance(pair.kind, kinds) for pair in self.pairs)
+    def has(self, kind: type) -> bool:
+        return any(isinstance(pair.kind, kind) for pair in self.pairs)
 
     def add(self, pairs: Iterable[Pair]) -> None:
         """Add layouts, except those whose only moment is taken."""

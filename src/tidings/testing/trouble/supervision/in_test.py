@@ -12,7 +12,7 @@ from tidings.testing.judging import IDLE_OPTION, check_sources
 from tidings.testing.trouble.injection.injector import Setup
 from tidings.testing.trouble.injection.plan import BASELINE
 from tidings.testing.trouble.promises import Promise, PromiseBroken
-from tidings.testing.trouble.relays.relay import read_dependency
+from tidings.testing.trouble.relays.addresses import read_dependency
 from tidings.testing.trouble.supervision.application import INSTANCES_MAX, Application
 from tidings.testing.trouble.supervision.supervisor import Supervisor
 
