@@ -4,6 +4,7 @@ import json
 import os
 import re
 import signal
+import struct
 import sys
 import time
 import urllib.request
@@ -164,6 +165,60 @@ def test_documented_view_follows_keys_across_partitions_and_schemas(broker: Tabl
         connection.execute(view.replace("topics.orders", "topics.flat"))
         query = "SELECT key.payload.id, value.payload.n FROM current_orders ORDER BY 1"
         assert connection.sql(query).fetchall() == [(1, 4), (3, 3)]
+
+
+def test_documented_view_keeps_keys_that_do_not_fit_or_only_resemble_envelopes(
+    broker: TableBroker,
+) -> None:
+    keys = [json.dumps({"schema": name, "payload": 1}).encode() for name in ("eu", "us", "eu")]
+    producer = Producer({"bootstrap.servers": broker.address})
+    for number, key in enumerate([*keys, *keys, b"\xff", b"\xfe", b"\xff"]):
+        producer.produce("odd", json.dumps({"n": number}), key)
+    producer.flush()
+    broker.alter("odd", *TABLE_CONFIGS)
+    broker.wait_for_rows("odd", 9)
+    (view,) = re.findall(r"CREATE VIEW current_orders.*?;", PAGE.read_text(), re.DOTALL)
+    with duckdb_reader(broker.catalog) as connection:
+        connection.execute(view.replace("topics.orders", "topics.odd"))
+        rows = connection.sql("SELECT value.n, raw_key FROM current_orders ORDER BY 1").fetchall()
+        assert rows == [(4, None), (5, None), (7, b"\xfe"), (8, b"\xff")]
+
+
+@pytest.mark.parametrize("position", ["lsn", "pos"])
+def test_documented_view_applies_change_events_of_any_connector(
+    broker: TableBroker, position: str
+) -> None:
+    topic, producer = f"changes_{position}", Producer({"bootstrap.servers": broker.address})
+    for number, (op, key) in enumerate(["c1", "t ", "c2", "c3", "u2", "d3"]):
+        row = None if op in "dt" else {"id": key, "n": number}
+        event = {"op": op, "after": row, "source": {position: number}}
+        producer.produce(topic, json.dumps(event), None if op == "t" else json.dumps({"id": key}))
+    producer.flush()
+    broker.alter(topic, *TABLE_CONFIGS)
+    broker.wait_for_rows(topic, 6)
+    (view,) = re.findall(r"CREATE VIEW current_users.*?;", PAGE.read_text(), re.DOTALL)
+    with duckdb_reader(broker.catalog) as connection:
+        connection.execute(view.replace('"shop.public.users"', topic))
+        assert connection.sql("FROM current_users").fetchall() == [("2", 4)]
+
+
+def test_float_field_matches_its_literal_and_becomes_a_double(broker: TableBroker) -> None:
+    query = "SELECT count(*) FROM tidings.topics.reviews WHERE value.rating >= {}"
+    with SchemaRegistryClient({"url": broker.registry}) as registry:
+        for count, (kind, bound) in enumerate([("float", 4.1), ("double", 4)], 1):
+            schema = {"type": "record", "name": "R", "fields": [{"name": "rating", "type": kind}]}
+            schema_id = registry.register_schema(
+                "reviews-value", Schema(json.dumps(schema), "AVRO")
+            )
+            producer = Producer({"bootstrap.servers": broker.address})
+            producer.produce(
+                "reviews", b"\0" + schema_id.to_bytes(4) + struct.pack(f"<{kind[0]}", 4.1)
+            )
+            producer.flush()
+            broker.alter("reviews", *TABLE_CONFIGS)
+            broker.wait_for_rows("reviews", count)
+            with duckdb_reader(broker.catalog) as connection:
+                assert connection.sql(query.format(bound)).fetchall() == [(count,)]
 
 
 def test_renamed_field_includes_earlier_rows(broker: TableBroker) -> None:
