@@ -38,6 +38,7 @@ class Broker:
 
     def __init__(self, folder: str) -> None:
         options = ["--data", folder, "--port=0", "--tables-port=0", "--log-format=json"]
+        options.append("--schema-registry-port=0")
         self._process = subprocess.Popen(
             [sys.executable, "-m", "tidings", "serve", *options, "--no-console"],
             stdout=subprocess.PIPE,
@@ -46,6 +47,7 @@ class Broker:
         assert self._process.stdout is not None
         ready = json.loads(self._process.stdout.readline())
         self.catalog = ready["iceberg_catalog"]
+        self.registry = ready["schema_registry"]
         self.address = ready["address"]
         self.client = AdminClient({"bootstrap.servers": self.address})
 

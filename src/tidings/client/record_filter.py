@@ -1,8 +1,9 @@
 """Selects records by key, search terms and conditions, for `tidings consume` and the console."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
+from operator import attrgetter
 
 import msgspec
 
@@ -11,13 +12,16 @@ from tidings.client.schemas import RegisteredSchemas
 from tidings.client.search import Search, fold, literal_parts, searchable_text, unescape
 from tidings.data.schemas.decoding import schema_header
 from tidings.data.schemas.json_values import parse_json
-from tidings.data.schemas.lookup import Origin
+from tidings.data.schemas.lookup import origins_of
 from tidings.data.schemas.parsed_schema import JsonDialect
 from tidings.data.schemas.record_types import SCHEMA_ID, TYPE
+from tidings.data.schemas.serdes import header_text
 from tidings.errors import InvalidRequest
-from tidings.inputs.conditions.tree import Condition, Fields
+from tidings.inputs.conditions.tree import Condition
 from tidings.inputs.float32 import encodable
+from tidings.inputs.record_formats import RecordFormats
 from tidings.inputs.times import EPOCH
+from tidings.protocol.batches.records import Headers
 from tidings.system import extras
 
 SCOPES = ("anywhere", "key", "value", "headers")
@@ -41,6 +45,7 @@ class RecordFilter:
         """Raise InvalidRequest if the search has too many terms."""
         self._schemas = schemas
         self._topic = topic
+        self.use_formats(RecordFormats())
         self._failures: dict[str, str] = {}
         self._names_types = any(
             label in field.path
@@ -48,6 +53,8 @@ class RecordFilter:
             for field in condition.fields
             for label in (TYPE, SCHEMA_ID)
         )
+        columns = dict.fromkeys(field.column for each in conditions for field in each.fields)
+        self._columns = [(name, self._column_reader(name)) for name in columns]
         self._keys = keys
         self._search = Search(search)
         self._scope = scope
@@ -60,6 +67,11 @@ class RecordFilter:
             for part in literal_parts(fold(text))
         ]
 
+    def use_formats(self, formats: RecordFormats) -> None:
+        """Decode keys, values and headers as the topic config `record.formats` says."""
+        self.formats = formats
+        self.origins = origins_of(self._topic, formats)
+
     @property
     def reads_content(self) -> bool:
         """Whether the filter inspects keys, values or headers."""
@@ -67,7 +79,7 @@ class RecordFilter:
 
     def may_keep(self, records: bytes | memoryview) -> bool:
         """Return whether a batch may contain a match. This is much faster than decoding it."""
-        if not self._required:
+        if not self._required or any(self.formats):
             return True
         data = bytes(records)
         lowered = data.lower()
@@ -82,7 +94,11 @@ class RecordFilter:
         if self._only_committed and record.transaction:
             return None
         try:
-            is_match = self._has_key(record) and self._has_terms(record) and self._holds(record)
+            is_match = (
+                (not self._keys or self._has_key(record))
+                and (not self._search.terms or self._has_terms(record))
+                and (not self._conditions or self._holds(record))
+            )
         except ImportError as error:
             feature = "Filtering records that have a schema"
             raise InvalidRequest(extras.REGISTRY.missing_message(feature)) from error
@@ -94,8 +110,6 @@ class RecordFilter:
         return [*self._failures.values(), *mistakes]
 
     def _has_key(self, record: ConsumedRecord) -> bool:
-        if not self._keys:
-            return True
         if record.fields.key is None:
             return False
         key = self._value(record, "key")
@@ -106,53 +120,68 @@ class RecordFilter:
         return any(spelling in self._keys for spelling in spellings)
 
     def _has_terms(self, record: ConsumedRecord) -> bool:
-        if not self._search.terms:
-            return True
         scope = self._scope
         parts = [
             self._text(record, part) for part in ("key", "value") if scope in ("anywhere", part)
         ]
         if scope in ("anywhere", "headers"):
-            parts += [f"{name}: {searchable_text(value)}" for name, value in record.fields.headers]
+            parts += [f"{name}: {searchable_text(value)}" for name, value in self._headers(record)]
         # The line breaks keep a term from matching across two parts.
         return self._search.matches("\n".join(parts))
 
     def _holds(self, record: ConsumedRecord) -> bool:
-        if not self._conditions:
-            return True
-        headers = reversed(record.fields.headers)  # As in SQL, the first header with a name wins.
-        fields: Fields = {
-            "key": self._value(record, "key"),
-            "value": self._value(record, "value"),
-            "headers": {name: _string(value) for name, value in headers},
-            "partition": record.partition,
-            "offset": record.offset,
-            "time": _time(record.fields.timestamp_ms),
-        }
-        return all(condition.matches(fields) for condition in self._conditions)
+        fields = {}
+        for name, read in self._columns:
+            fields[name] = read(record)
+        for condition in self._conditions:  # noqa: SIM110 -- a generator costs as much as the rest
+            if not condition.matches(fields):
+                return False
+        return True
+
+    def _column_reader(self, column: str) -> Callable[[ConsumedRecord], object]:
+        match column:
+            case "key" | "value":
+                return lambda record: self._value(record, column)
+            case "headers":
+                # As in SQL, the first header with a name wins.
+                return lambda record: {n: _string(v) for n, v in reversed(self._headers(record))}
+            case "time":
+                return lambda record: _time(record.fields.timestamp_ms)
+            case _:
+                return attrgetter(column)
+
+    def _headers(self, record: ConsumedRecord) -> Headers:
+        return with_text_headers(record, self.formats).fields.headers
 
     def _text(self, record: ConsumedRecord, part: str) -> str:
         data = record.fields.key if part == "key" else record.fields.value
         header = schema_header(record.fields.headers, part)
-        decoded = self._schemas.decoder.to_json(
-            Origin(self._topic, part), data, header, JsonDialect.EDITABLE
-        )
+        decoder = self._schemas.decoder
+        decoded = decoder.to_json(self.origins[part], data, header, JsonDialect.EDITABLE)
         return unescape(decoded.value) if decoded and decoded.value else searchable_text(data)
 
     def _value(self, record: ConsumedRecord, part: str) -> object:
         """Return the key or value to test conditions on: decoded, parsed as JSON, or a string."""
         data = record.fields.key if part == "key" else record.fields.value
-        origin, header = Origin(self._topic, part), schema_header(record.fields.headers, part)
+        origin, header = self.origins[part], schema_header(record.fields.headers, part)
         decoded = self._schemas.decoder.to_value(
             origin, data, header, names_types=self._names_types
         )
         if decoded and decoded.assumption:
             self._failures.setdefault(f"{part} schema", decoded.assumption)
         # A 64-bit integer key can look like the start of a schema id prefix.
-        if decoded and decoded.reason and not (part == "key" and len(data or b"") == 8):
+        if decoded and decoded.reason and (origin.format or (part, len(data or b"")) != ("key", 8)):
             failure = f"Some {part}s of {self._topic} were compared as bytes: {decoded.reason}."
             self._failures.setdefault(part, failure)
         return decoded.value if decoded and not decoded.reason else parse_value(data)
+
+
+def with_text_headers(record: ConsumedRecord, formats: RecordFormats) -> ConsumedRecord:
+    """Return a record in which the headers that have a format are text."""
+    if not formats.headers:
+        return record
+    headers = [(n, header_text(formats.headers, n, data)) for n, data in record.fields.headers]
+    return record._replace(fields=record.fields._replace(headers=headers))
 
 
 def parse_value(data: bytes | None) -> object:

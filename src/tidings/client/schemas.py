@@ -2,12 +2,15 @@
 
 import asyncio
 import re
+from collections.abc import Iterable, Sequence
 from difflib import get_close_matches
 from functools import partial
 from typing import TYPE_CHECKING
 
 from tidings.client.cluster import Cluster
+from tidings.client.consumer import ConsumedRecord
 from tidings.errors import InvalidRequest
+from tidings.inputs.record_formats import SCALARS, SCHEMA
 
 if TYPE_CHECKING:
     from tidings.data.schemas.encoding import SchemaEncoder
@@ -20,6 +23,8 @@ PREPARED_MAX = 100_000
 
 CANDIDATES_MAX = 1000
 """The maximum number of zero bytes per batch that are tested as possible schema id prefixes."""
+
+_PREFIX_BYTES = 5
 
 _PREFIX = re.compile(rb"\x00(?=(\x00...))", re.DOTALL)
 """Matches the magic byte followed by a schema id below 2²⁴. Registries assign ids starting at 1."""
@@ -68,7 +73,12 @@ class RegisteredSchemas:
             Unavailable: The cluster did not respond.
             ImportError: The record has a schema, but the extra is not installed.
         """
-        if data is None or (header is None and not data.startswith(b"\0")):
+        if origin.format is not None and origin.format.name != SCHEMA:
+            if origin.format.name in SCALARS:
+                return None
+            origin = origin._replace(format=origin.format.inner)  # The key precedes its window.
+            return await self.prepare(cluster, origin, data)
+        if data is None or not (header or origin.format or data.startswith(b"\0")):
             return None
         async with self._lock:
             schema = self._writer_schema(origin, data, header)
@@ -80,13 +90,32 @@ class RegisteredSchemas:
                 await self._topic.read_new(cluster)
                 self._loaded_after = expirations
                 schema = self._writer_schema(origin, data, header)
-            if schema is not None:
+            if schema is not None and schema.schema_type:
                 loop = asyncio.get_running_loop()
                 await loop.run_in_executor(None, partial(self.decoder.prepare, schema))
                 if len(self._prepared) >= PREPARED_MAX:
                     self._prepared.clear()
                 self._prepared.add((origin, schema.subject, schema.version))
         return schema
+
+    async def prepare_all(
+        self, cluster: Cluster, origins: Iterable["Origin"], records: Sequence[ConsumedRecord]
+    ) -> None:
+        """Call `prepare` once for each schema that the keys and values of some records may have."""
+        from tidings.data.schemas.decoding import schema_header  # noqa: PLC0415 -- slow to import
+
+        for origin in origins:
+            part = origin.part
+            starts = {
+                (
+                    data[:_PREFIX_BYTES],
+                    schema_header(fields.headers, part) if fields.headers else None,
+                )
+                for _, _, fields, _, _ in records
+                if (data := fields.key if part == "key" else fields.value) is not None
+            }
+            for data, header in starts:
+                await self.prepare(cluster, origin, data, header)
 
     def _writer_schema(
         self, origin: "Origin", data: bytes, header: bytes | None

@@ -11,8 +11,9 @@ from tidings.client.authorized_operations import may_read
 from tidings.client.cluster import Cluster
 from tidings.client.consumer import fetch
 from tidings.client.errors import BrokerRefused
-from tidings.data.sql.source import Part
+from tidings.data.sql.source import ColumnConfigs, Part
 from tidings.errors import InvalidRequest
+from tidings.inputs.record_formats import FORMATS_CONFIG, RecordFormats, parse_formats
 from tidings.inputs.type_hints import TYPES_CONFIG
 from tidings.protocol.batches.fetched import end_of
 
@@ -57,13 +58,13 @@ class ClusterSource:
         topic_id: UUID | None = getattr(metadata, "topic_id", None)
         return "" if topic_id is None else topic_id.hex
 
-    async def type_hints(self, topic: str) -> str:
+    async def column_configs(self, topic: str) -> ColumnConfigs:
         """See `Source`."""
         try:
-            configs = await admin.topic_configs(self._cluster, topic)
+            configs = await admin.topic_configs(self._cluster, topic) or {}
         except (BrokerRefused, InvalidRequest):
-            return ""  # Some services that speak Kafka's protocol do not describe configs.
-        return (configs or {}).get(TYPES_CONFIG, "")
+            configs = {}  # Some services that speak Kafka's protocol do not describe configs.
+        return ColumnConfigs(configs.get(TYPES_CONFIG, ""), configs.get(FORMATS_CONFIG, ""))
 
     async def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
         """See `Source`."""
@@ -107,6 +108,11 @@ class ClusterSource:
             Part(number, data, aborted, positions[number], max(positions[number], end_of(data)))
             for number, data, aborted in partitions
         ]
+
+
+async def formats_of(cluster: Cluster, topic: str) -> RecordFormats:
+    """Return a topic's `record.formats`, which are empty if the user may not describe configs."""
+    return parse_formats((await ClusterSource(cluster).column_configs(topic)).formats)
 
 
 def _is_out_of_range(error: BaseException) -> bool:

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
-from tidings.data.sql.source import Part
+from tidings.data.sql.source import ColumnConfigs, Part
 from tidings.embedded.lifetime import Lifetime
 from tidings.embedded.reader import committed_of
 from tidings.engine.log import Log
@@ -36,10 +36,11 @@ class LogSource:
         self._names(topic)
         return self._log.state.topics[topic].topic_id.hex()
 
-    async def type_hints(self, topic: str) -> str:
+    async def column_configs(self, topic: str) -> ColumnConfigs:
         """See `Source`."""
         self._names(topic)
-        return self._log.config_of(self._log.state.topics[topic]).table_types
+        config = self._log.config_of(self._log.state.topics[topic])
+        return ColumnConfigs(config.table_types, config.record_formats)
 
     async def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
         """See `Source`."""

@@ -14,6 +14,7 @@ import msgspec
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.config_type import Config, ConfigType, Treatment
+from tidings.inputs.record_formats import FORMATS_CONFIG, parse_formats
 from tidings.inputs.type_hints import TYPES_CONFIG, parse_hints
 
 UNLIMITED = -1
@@ -423,6 +424,18 @@ _OWN_ROWS = (
         is_duration=True,
     ),
     Config(
+        name=FORMATS_CONFIG,
+        type=ConfigType.STRING,
+        default="",
+        treatment=Treatment.OBEYED,
+        broker_name=None,
+        meaning=(
+            "How to decode keys, values and headers that carry no schema id, such as key:long. "
+            "It applies to the console, tidings consume, queries, exports and the table."
+        ),
+        check=parse_formats,
+    ),
+    Config(
         name=TYPES_CONFIG,
         type=ConfigType.STRING,
         default="",
@@ -489,6 +502,7 @@ class TopicConfig(msgspec.Struct, frozen=True, kw_only=True):
     table_rebuild: bool
     table_retention_ms: int
     table_types: str
+    record_formats: str
 
     @property
     def compacts(self) -> bool:

@@ -35,7 +35,7 @@ class InMemoryTable:
         self.catalog = Catalog()
         self.schemas = Schemas(lambda: self.catalog, keeps_former_names=False)
         self.store = Store(Addresses(*BROKER_ONLY), lambda name: self.files[name])
-        self.hints = ""
+        self.hints = self.formats = ""
         self.end = 0
         self.now_ms = NOW_MS
 
@@ -45,7 +45,7 @@ class InMemoryTable:
 
     @property
     def topic(self) -> TopicInfo:
-        return TopicInfo("orders", bytes(16), self.hints)
+        return TopicInfo("orders", bytes(16), self.hints, self.formats)
 
     def _names(self) -> Names:
         return Names("table/a/", len(self.files))

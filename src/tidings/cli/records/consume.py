@@ -3,6 +3,8 @@
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
+from itertools import islice
 
 import click
 import msgspec
@@ -10,17 +12,18 @@ from click.core import ParameterSource
 
 from tidings.cli.client_options import Brokers, broker_option, json_option, run_with_cluster
 from tidings.cli.completion import topics_argument
-from tidings.cli.output import say, say_bytes, say_json, warn
+from tidings.cli.output import say, say_bytes, warn
 from tidings.cli.positions import Position, offsets_of_position, position
 from tidings.cli.records.record_format import FORMAT_HELP, Formatter, read_format
 from tidings.cli.settings.values import ParsedValue
 from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.consumer import MAX_WAIT_MS, ConsumedRecord, fetch, records_of
-from tidings.client.record_filter import RecordFilter
+from tidings.client.record_filter import RecordFilter, with_text_headers
 from tidings.client.record_lines import json_of
 from tidings.client.schemas import RegisteredSchemas
 from tidings.client.topic_search import TopicSearch
+from tidings.client.topic_source import formats_of
 from tidings.clock import SystemClock
 from tidings.data.schemas.decoding import Decoded, schema_header
 from tidings.data.schemas.lookup import Origin
@@ -29,6 +32,7 @@ from tidings.data.schemas.record_types import TYPE, TYPES_MAX, TopicTypes
 from tidings.errors import InvalidRequest
 from tidings.inputs.conditions.parser import read_condition
 from tidings.inputs.conditions.tree import Condition
+from tidings.inputs.escaping import visible_json
 from tidings.protocol.batches.fetched import end_of
 from tidings.system import extras
 from tidings.types import Json
@@ -36,8 +40,13 @@ from tidings.types import Json
 COMMIT_EVERY = 1000
 """The number of records read between offset commits."""
 
+CHUNK_RECORDS = 1000
+"""The maximum number of records in one write to standard output."""
+
 LAST_MAX = 1_000_000
 """The maximum value of `--last`. The selected records are held in memory."""
+
+_PRINTED = JsonDialect.PRINTED
 
 
 @click.command()
@@ -91,7 +100,8 @@ LAST_MAX = 1_000_000
 @click.option(
     "--decode",
     is_flag=True,
-    help="Print records that have a registered schema as JSON. Requires the 'registry' extra.",
+    help="Print records that have a registered schema, or a format in the topic config "
+    "record.formats, as JSON. Requires the 'registry' extra.",
 )
 @broker_option
 @json_option
@@ -186,47 +196,61 @@ class _Printer:
             self.warnings.add(warning)
             warn(warning)
 
-    def print(self, topic: str, record: ConsumedRecord) -> None:
-        key, value = (self._decoded(Origin(topic, part), record) for part in ("key", "value"))
+    def lines(self, selection: RecordFilter, records: Sequence[ConsumedRecord]) -> bytes:
+        """Return the output for some records of the topic that `selection` filters."""
+        if self.schemas is not None and selection.formats.headers:
+            records = [with_text_headers(record, selection.formats) for record in records]
+        key_origin, value_origin = selection.origins.values()
+        values = [self._decoded(value_origin, record, record.fields.value) for record in records]
+        if not (self.as_json or self.formatter or self.shows_keys):
+            return b"".join([_plain(value) + b"\n" for value in values])
+        keys = [self._decoded(key_origin, record, record.fields.key) for record in records]
+        return b"".join(map(partial(self._line, key_origin.topic), records, keys, values))
+
+    def _line(self, topic: str, record: ConsumedRecord, key: Json, value: Json) -> bytes:
         if self.as_json:
             line = json_of(record, key, value)
-            say_json({"topic": topic, **line} if self.shows_topic else line)
-        elif self.formatter is not None:
-            say_bytes(self.formatter(topic, record, _plain(key), _plain(value)), ends_line=False)
-        else:
-            say_bytes((_plain(key) + b"\t" if self.shows_keys else b"") + _plain(value))
+            document = msgspec.json.encode({"topic": topic, **line} if self.shows_topic else line)
+            return f"{visible_json(document.decode())}\n".encode()
+        if self.formatter is not None:
+            return self.formatter(topic, record, _plain(key), _plain(value))
+        return b"%s\t%s\n" % (_plain(key), _plain(value))
 
-    def _decoded(self, origin: Origin, record: ConsumedRecord) -> Json:
-        """Return a key or value as JSON if it has a registered schema, or else its bytes."""
-        part = origin.part
-        data = record.fields.key if part == "key" else record.fields.value
-        if self.schemas is None:
+    def _decoded(self, origin: Origin, record: ConsumedRecord, data: bytes | None) -> Json:
+        """Return a key or value as JSON if it has a schema or a format, or else its bytes."""
+        if self.schemas is None or data is None:
             return data
-        header = schema_header(record.fields.headers, part)
-        decoded = self.schemas.decoder.to_json(origin, data, header, JsonDialect.PRINTED)
+        header = schema_header(record.fields.headers, origin.part)
+        decoded = self.schemas.decoder.to_json(origin, data, header, _PRINTED)
         if decoded is None:
             return data
-        where = f"partition {record.partition}, offset {record.offset}"
+        if decoded.reason or decoded.loss or decoded.assumption:
+            self._report(origin, record, decoded)
+        if decoded.reason:
+            return data
+        if decoded.record_type not in self.record_types[origin].seen:
+            self._check_type(origin, decoded)
+        return msgspec.Raw(decoded.value)
+
+    def _report(self, origin: Origin, record: ConsumedRecord, decoded: Decoded) -> None:
+        part, where = origin.part, f"partition {record.partition}, offset {record.offset}"
         if decoded.assumption:
             self.warn_once(decoded.assumption)
         if decoded.is_ambiguous:
             self.warn_once(
                 f"Some {part}s of {origin.topic} are not decoded, because {decoded.reason}."
             )
-            return data
-        if decoded.reason:
-            say(f"{where}: the {part} does not fit its schema: {decoded.reason}", err=True)
-            return data
-        if decoded.loss:
+        elif decoded.reason:
+            expected = "its schema" if origin.format is None else f"the format {origin.format}"
+            say(f"{where}: the {part} does not fit {expected}: {decoded.reason}", err=True)
+        elif decoded.loss:
             say(f"{where}: the JSON differs from the {part}: {decoded.loss}", err=True)
-        self._check_type(origin, decoded)
-        return msgspec.Raw(decoded.value)
 
     def _check_type(self, origin: Origin, decoded: Decoded) -> None:
         """Warn once if two schemas' types print alike. JSON tells the types of one schema apart."""
         known = self.record_types[origin]
         record_type = decoded.record_type
-        if record_type in known.seen or len(known.seen) >= TYPES_MAX:
+        if not record_type.name or len(known.seen) >= TYPES_MAX:
             return
         self.schema_ids[origin, record_type.name] = decoded.schema.id
         other = known.add(record_type)
@@ -276,6 +300,8 @@ class _Reader:
         self._group = group
         self._only_committed = not uncommitted
         self._remaining = count
+        # A group commits exactly the records that were written before stdout was closed.
+        self._chunk_records = CHUNK_RECORDS if group is None else 1
         self._needs_schemas = printer.schemas is not None or any(
             selection.reads_content for selection in filters.values()
         )
@@ -291,6 +317,8 @@ class _Reader:
         if not self._only_committed:
             stops = ends
         positions = await offsets_of_position(cluster, topic, leaders, start, ends)
+        if self._needs_schemas:
+            self._filters[topic].use_formats(await formats_of(cluster, topic))
         return _Cursor(topic, leaders, positions, dict(positions), ends, stops)
 
     async def resume(self, cursor: _Cursor, group: str, *, warns: bool) -> None:
@@ -320,9 +348,9 @@ class _Reader:
         records: list[ConsumedRecord] = []
         while len(records) < count and not search.is_over:
             records += [match.kept for match in await search.step(count - len(records))]
-        for record in reversed(records):
-            if self._remaining != 0:
-                self._print(cursor, record)
+        records = records[::-1][: self._remaining]
+        for start in range(0, len(records), CHUNK_RECORDS):
+            self._print(cursor, records[start : start + CHUNK_RECORDS])
         cursor.positions = dict(cursor.stops)
 
     async def read_to_end(self, cursors: Sequence[_Cursor]) -> None:
@@ -374,40 +402,39 @@ class _Reader:
             end = (
                 end_of(fetched.data) if stops is None else min(end_of(fetched.data), stops[number])
             )
-            for record in records_of(*fetched):
-                if positions[number] <= record.offset < end:
-                    await self._process(cursor, record)
-                    if self._remaining == 0:
-                        return
+            start = positions[number]
+            records = (record for record in records_of(*fetched) if start <= record.offset < end)
+            while chunk := [*islice(records, self._chunk_records)]:
+                await self._process(cursor, chunk)
+                if self._remaining == 0:
+                    return
             # Move past transaction markers and aborted records.
             cursor.positions[number] = max(cursor.positions[number], end)
 
-    async def _process(self, cursor: _Cursor, record: ConsumedRecord) -> None:
+    async def _process(self, cursor: _Cursor, records: Sequence[ConsumedRecord]) -> None:
+        """Print the matches among some records of one partition, in a single write."""
+        selection = self._filters[cursor.topic]
         if self._needs_schemas:
-            await self._load_schemas(cursor.topic, record)
-        if self._filters[cursor.topic].keep(record) is not None:
-            self._print(cursor, record)
-        # Advance only after printing, so that the group rereads the record if stdout was closed.
-        cursor.positions[record.partition] = record.offset + 1
-        self._read_count += 1
+            try:
+                await self._schemas.prepare_all(self._cluster, selection.origins.values(), records)
+            except ImportError as error:
+                feature = "Filtering records that have a schema"
+                raise InvalidRequest(extras.REGISTRY.missing_message(feature)) from error
+        matches = filter(selection.keep, records) if selection.reads_content else records
+        printed = [*islice(matches, self._remaining)]
+        self._print(cursor, printed)
+        # Advance only after printing, so that the group rereads the records if stdout was closed.
+        last = printed[-1] if self._remaining == 0 else records[-1]
+        cursor.positions[last.partition] = last.offset + 1
+        self._read_count += len(records)
         if self._read_count % COMMIT_EVERY == 0:
             await self.commit(cursor)
 
-    async def _load_schemas(self, topic: str, record: ConsumedRecord) -> None:
-        fields = record.fields
-        try:
-            for part, data in ("key", fields.key), ("value", fields.value):
-                await self._schemas.prepare(
-                    self._cluster, Origin(topic, part), data, schema_header(fields.headers, part)
-                )
-        except ImportError as error:
-            feature = "Filtering records that have a schema"
-            raise InvalidRequest(extras.REGISTRY.missing_message(feature)) from error
-
-    def _print(self, cursor: _Cursor, record: ConsumedRecord) -> None:
-        self._printer.print(cursor.topic, record)
+    def _print(self, cursor: _Cursor, records: Sequence[ConsumedRecord]) -> None:
+        if records:
+            say_bytes(self._printer.lines(self._filters[cursor.topic], records), ends_line=False)
         if self._remaining is not None:
-            self._remaining -= 1
+            self._remaining -= len(records)
 
 
 def _report_open_transactions(cursor: _Cursor) -> None:

@@ -13,7 +13,13 @@ from tidings.data.columns import connect, envelopes, types
 from tidings.data.columns.arrays import Conformed, Irregular, any_of, arrow_type, conform, rows_in
 from tidings.data.columns.batches import text_in
 from tidings.data.columns.coercion import Fitter
-from tidings.data.columns.inference import TypeCounts, infer, with_json, with_wider_decimals
+from tidings.data.columns.inference import (
+    TypeCounts,
+    has_conflicts,
+    infer,
+    with_json,
+    with_wider_decimals,
+)
 from tidings.data.columns.json_records import are_objects, parse_objects
 from tidings.data.columns.registered import bulk
 from tidings.data.columns.registered.groups import Group, are_framed, groups_of, schema_headers
@@ -163,10 +169,14 @@ class Column:
             return False
         self._labels.add(name)
         self._names_types |= is_nested
-        if isinstance(self._inferred, Struct):
-            self._profile.field(name).add(_LABELS[name])
-            self._infer()
+        self._declare_labels()
         return True
+
+    def _declare_labels(self) -> None:
+        if self._labels and isinstance(self._inferred, Struct):
+            for name in filter(self._labels.__contains__, _LABELS):
+                self._profile.field(name).add(_LABELS[name])
+            self._infer()
 
     def _infer(self) -> None:
         if (default_hints := [*envelopes.default_hints(self._profile)]) != self._default_hints:
@@ -216,7 +226,7 @@ class Column:
 
     def layout_of(self, record: bytes, schema_header: bytes | None) -> tuple[Layout, bytes] | None:
         """Return the layout and payload of a key or value that has a registered schema."""
-        if record[:1] != b"\0" and not schema_header:
+        if record[:1] != b"\0" and not schema_header and self._origin.format is None:
             return None
         found = self._schemas.find(
             self._origin, record, schema_header, names_types=self._names_types
@@ -240,7 +250,8 @@ class Column:
             except Exception:  # noqa: BLE001 -- see `Layout.decode`
                 value = _UNDECODABLE
             # A 64-bit integer key can look like the start of a schema id prefix.
-            is_integer = value is _UNDECODABLE and self.name == "key" and len(record) == 8
+            may_be_integer = self.name == "key" and len(record) == 8 and not self._origin.format
+            is_integer = value is _UNDECODABLE and may_be_integer
             if is_integer or (self._inferred == BINARY and not isinstance(value, bytes)):
                 return Datum(data=record)
             if layout.ambiguity and len(self.ambiguities) < FIELDS_REPORTED_MAX:
@@ -307,12 +318,17 @@ class Column:
     def sample(self, records: pa.BinaryArray, headers: pa.ListArray) -> None:
         """Update the inferred type with more records.
 
-        A schema says what types its records have, so only its open fields are decoded.
+        A schema says what types its records have, so only its open fields are decoded. The
+        exception is a field to which the schemas give several types.
         """
         is_counted = records.is_null()
-        # Finding all groups first tells whether their types need a label.
-        for mask, layout, start in [*self._registered_groups(records, headers)]:
-            if layout is None or layout.root is None or self._inferred in (BINARY, TEXT):
+        groups = [*self._registered_groups(records, headers)]
+        declared = TypeCounts()
+        for layout in filter(None, (group.layout for group in groups)):
+            declared.merge(layout.declared)
+        is_settled = self._inferred not in (BINARY, TEXT) and not has_conflicts(declared)
+        for mask, layout, start in groups if is_settled else ():
+            if layout is None or layout.root is None:
                 continue
             own_type = types.filled(infer(layout.declared, None, fits_all=False), types.NULL)
             read = self._read_bulk(layout, records.filter(mask), start, Fitter(own_type, self.name))
@@ -322,6 +338,7 @@ class Column:
                 is_counted = pc.or_(is_counted, rows_in(rows, len(records)))
         rest = pc.invert(is_counted)
         self.learn(self.decode(records.filter(rest), headers.filter(rest)))
+        self._declare_labels()
 
     def convert(self, records: pa.BinaryArray, headers: pa.ListArray) -> Converted | None:
         """Convert keys or values to a column; return None if they changed the column's type.
@@ -373,8 +390,10 @@ class Column:
 
     def _registered_groups(self, records: pa.BinaryArray, headers: pa.ListArray) -> Iterator[Group]:
         schema_ids = schema_headers(self.name, headers)
-        has_id = are_framed(records, partial(self._schemas.knows, self._origin))
-        has_schema = pc.and_(records.is_valid(), pc.or_(has_id, schema_ids.is_valid()))
+        has_schema = records.is_valid()
+        if self._origin.format is None:
+            has_id = are_framed(records, partial(self._schemas.knows, self._origin))
+            has_schema = pc.and_(has_schema, pc.or_(has_id, schema_ids.is_valid()))
         return groups_of(records, schema_ids, has_schema, self.layout_of)
 
     def _convert_registered(
@@ -420,8 +439,6 @@ class Column:
         """Count records that were read in bulk. The declared types stand for their values."""
         self._add_hints(layout.logical)
         self._profile.merge(layout.declared, len(read.rows))
-        for name, label in self._labels_of(layout).items() if layout.record_type.name else ():
-            self._profile.field(name).add(label)
         for path, values, counts in read.observed:
             self._profile.at(path).add_all(values, counts, len(path))
             for value in values if self._applies_connect else ():

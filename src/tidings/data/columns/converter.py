@@ -6,6 +6,7 @@ If a value does not convert exactly, its original bytes are kept in the `raw` co
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from threading import Lock
 from typing import TypeVar
 
@@ -16,7 +17,9 @@ from tidings.data.columns.batches import HEADERS, NO_TIME_MS, RAW, known_times, 
 from tidings.data.columns.column import FIELDS_REPORTED_MAX, Column, ColumnPurpose
 from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.columns.types import Type, hints_for
-from tidings.data.schemas.lookup import Origin
+from tidings.data.schemas.lookup import origins_of
+from tidings.data.schemas.serdes import header_text
+from tidings.inputs.record_formats import parse_formats
 
 CELLS_MAX = 4 * 1024 * 1024
 """The maximum number of fields per batch, summed over all rows and including nulls."""
@@ -45,20 +48,25 @@ class Converter:
         hints: str = "",
         stored: Mapping[str, Type] | None = None,
         *,
+        formats: str = "",
         can_retype: bool = False,
     ) -> None:
-        """`hints` is the `table.types` config. For `stored` and `can_retype`, see `Column`."""
+        """`hints` and `formats` are the configs `table.types` and `record.formats`.
+
+        For `stored` and `can_retype`, see `Column`.
+        """
         stored = stored or {}
+        self._formats = parse_formats(formats)
         self.columns = [
             Column(
-                Origin(topic, name),
+                origin,
                 schemas,
                 target,
                 hints_for(name, hints),
                 stored.get(name),
                 can_retype=can_retype,
             )
-            for name in ("key", "value")
+            for name, origin in origins_of(topic, self._formats).items()
         ]
         self.raw_columns = {name for name in RAW_COLUMNS.values() if name in stored}
         """The raw columns in the schema. A raw column is added when it is first needed."""
@@ -213,16 +221,28 @@ class Converter:
         if self._headers == HEADERS:
             return headers
         keys, values = headers.flatten().flatten()
-        texts = _as_text(values, _escaped if self._target is ColumnPurpose.QUERY else text_in)
+        decoded = self._decode_headers(keys, values)
+        texts = _as_text(decoded, _escaped if self._target is ColumnPurpose.QUERY else text_in)
         fields = [keys, texts]
         if self._target is ColumnPurpose.TABLE:
-            fields.append(pc.if_else(texts.is_null(), values, pa.scalar(None, pa.binary())))
+            differs = pc.or_kleene(texts.is_null(), pc.not_equal(decoded, values))
+            fields.append(pc.if_else(differs, values, pa.scalar(None, pa.binary())))
         elif texts.null_count > values.null_count:
             self._headers, self.has_changed = HEADERS, True
             return headers
         items = pa.StructArray.from_arrays(fields, fields=list(self._headers.value_type))
         offsets = pc.subtract(headers.offsets, headers.offsets[0])
         return pa.ListArray.from_arrays(offsets, items, self._headers)
+
+    def _decode_headers(self, names: pa.StringArray, values: pa.BinaryArray) -> pa.BinaryArray:
+        """Replace the values of the headers that have a format with text."""
+        formats = self._formats.headers
+        has_format = pc.is_in(names, pa.array([*formats], pa.string()))
+        if not has_format.true_count:
+            return values
+        pairs = (array.filter(has_format).to_pylist() for array in (names, values))
+        texts = pa.array(map(partial(header_text, formats), *pairs), pa.binary())
+        return pc.replace_with_mask(values, has_format, texts)
 
 
 def _listed(fields: Collection[str], column: str) -> str:

@@ -276,6 +276,12 @@ def candidates(profile: TypeCounts) -> Counter[Scalar]:
     return kinds
 
 
+def has_conflicts(profile: TypeCounts) -> bool:
+    """Return whether any field has several candidate types, so that its values must decide."""
+    inner = [*profile.fields.values(), profile.items, profile.entries]
+    return len(candidates(profile)) > 1 or any(map(has_conflicts, filter(None, inner)))
+
+
 class _Inference:
     def __init__(self, fields_left: int, *, fits_all: bool, is_permanent: bool) -> None:
         self._fields_left = fields_left

@@ -58,6 +58,8 @@ class AvroSchema:
         self.documents[self.text] = document
         self._readers: dict[tuple[JsonDialect | None, bool], PayloadReader] = {}
         self._record_types: dict[str, RecordType] = {}
+        self.is_bytes = self.schema.kind == "bytes" and not self.schema.attributes
+        """Whether the schema is plain `bytes`, which serializers write without encoding."""
 
     def faults(self) -> Sequence[str]:
         """See `ParsedSchema`. Reports names and defaults that Avro forbids."""
@@ -133,11 +135,6 @@ class AvroSchema:
             if self.is_bytes and isinstance(value, bytes)
             else payload_of(value, self.schema, {})
         )
-
-    @property
-    def is_bytes(self) -> bool:
-        """Whether the schema is plain `bytes`, which serializers write without encoding."""
-        return self.schema.kind == "bytes" and not self.schema.attributes
 
     def _reader(self, dialect: JsonDialect | None, *, names_types: bool = False) -> PayloadReader:
         key = dialect, names_types

@@ -29,8 +29,8 @@ TIMES: Final[Mapping[str, Callable[[int], date | datetime | time]]] = {
     "date": lambda days: _NAIVE.date() + timedelta(days=days),
     "time-millis": lambda count: _time(count * 1000),
     "time-micros": _time,
-    "timestamp-millis": lambda count: _EPOCH + timedelta(milliseconds=count),
-    "timestamp-micros": lambda count: _EPOCH + timedelta(microseconds=count),
+    "timestamp-millis": lambda count: _EPOCH + timedelta(0, 0, 1000 * count),
+    "timestamp-micros": lambda count: _EPOCH + timedelta(0, 0, count),
     "local-timestamp-millis": lambda count: _NAIVE + timedelta(milliseconds=count),
     "local-timestamp-micros": lambda count: _NAIVE + timedelta(microseconds=count),
 }

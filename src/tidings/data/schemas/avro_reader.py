@@ -16,7 +16,7 @@ from typing import Final
 
 from tidings.data.schemas.avro_logical import DURATION, TIMES, json_time, time_of, unscaled, uuid_of
 from tidings.data.schemas.avro_types import AvroType, branch_name
-from tidings.data.schemas.avro_writer import can_hold, exact_branch, first_branch
+from tidings.data.schemas.avro_writer import can_hold, exact_branch, first_branch, obvious_values
 from tidings.data.schemas.literals import FLOATS, json_float
 from tidings.data.schemas.parsed_schema import JsonDialect, Losses
 from tidings.data.schemas.record_types import TYPE, RecordType
@@ -31,6 +31,8 @@ claim to contain billions of them.
 _NUMBERS: Final = ("decimal", "int", "long", "float", "double")
 _STRINGS: Final = ("enum", "time", "string", "fixed", "bytes")
 """The kinds of union members that look alike in a column. The first that fits a value owns it."""
+
+_SHIFTS: Final = tuple(range(7, 70, 7))
 
 _TRUNCATED: Final = "the data does not match the schema: it ends in the middle of a value"
 
@@ -61,15 +63,17 @@ class _Input:
     def number(self) -> int:
         """Read a zigzag varint. Raises IndexError at the end of the data."""
         data, position = self.data, self.position
-        byte = data[position]
-        value, shift = byte & 0x7F, 7
-        while byte > 0x7F:
-            if shift == 70:
+        value = data[position]
+        if value > 0x7F:
+            value &= 0x7F
+            for shift in _SHIFTS:
+                position += 1
+                byte = data[position]
+                value |= (byte & 0x7F) << shift
+                if byte < 0x80:
+                    break
+            else:
                 raise ValueError("the data does not match the schema: a varint is too long")
-            position += 1
-            byte = data[position]
-            value |= (byte & 0x7F) << shift
-            shift += 7
         self.position = position + 1
         return value >> 1 ^ -(value & 1)
 
@@ -84,7 +88,14 @@ class _Input:
         return self.take(self.number())
 
     def string(self) -> str:
-        return self.take(self.number()).decode()
+        # Most values are short strings, whose length is one byte.
+        data, start = self.data, self.position + 1
+        size = data[start - 1]
+        end = start + (size >> 1)
+        if size & 0x81 or end > len(data):
+            return self.take(self.number()).decode()
+        self.position = end
+        return data[start:end].decode()
 
     def blocks(self) -> Iterator[int]:
         """Read the block headers of an array or map, and yield once per item."""
@@ -141,8 +152,7 @@ class PayloadReader:
             case "map":
                 return partial(_map, self._compile(schema.parts[0]))
             case "union":
-                members = [self._member(schema, member) for member in schema.parts]
-                return lambda data: members[data.index(len(members))](data)
+                return _union([self._member(schema, member) for member in schema.parts])
             case _:
                 return _scalar(schema, self._dialect)
 
@@ -152,7 +162,10 @@ class PayloadReader:
         def read(data: _Input) -> Json:
             if not fields:
                 data.nothing()
-            return {name: read_field(data) for name, read_field in fields}
+            values = {}
+            for name, read_field in fields:
+                values[name] = read_field(data)
+            return values
 
         # The fields of a recursive type refer to this function.
         self._records[id(schema)] = read
@@ -163,7 +176,7 @@ class PayloadReader:
 
     def _member(self, union: AvroType, member: AvroType) -> _Read:
         if member.kind == "null":
-            return lambda _: None
+            return _null
         read, name = self._compile(member), branch_name(member)
         if self._dialect is JsonDialect.STANDARD:
             return lambda data: {name: read(data)}
@@ -172,7 +185,10 @@ class PayloadReader:
             # An object with one field may look like a tag, even in an optional type.
             is_plain = not others and member.kind not in ("record", "map")
             choose = exact_branch if self._dialect is JsonDialect.PRINTED else first_branch
-            return read if is_plain else partial(_tagged, choose, union, member, read)
+            is_obvious = obvious_values(union, member)
+            if is_plain or is_obvious is None:
+                return read
+            return partial(_tagged, choose, is_obvious, union, member, read)
         if member.kind == "record" and has_type_field(union, names_types=self._names_types):
             return lambda data: {TYPE: name, **read(data)}
         if member.kind == "map" and any(other.kind == "record" for other in others):
@@ -219,14 +235,34 @@ def _map(read_value: _Read, data: _Input) -> Json:
     return entries
 
 
-def _tagged(
+def _null(_data: _Input) -> None:
+    return None
+
+
+def _union(members: list[_Read]) -> _Read:
+    by_byte = {2 * index: member for index, member in enumerate(members[:64])}
+
+    def read(data: _Input) -> Json:
+        member = by_byte.get(data.data[data.position])
+        if member is None:
+            return members[data.index(len(members))](data)
+        data.position += 1
+        return None if member is _null else member(data)
+
+    return read
+
+
+def _tagged(  # noqa: PLR0917 -- all but the last are bound once
     choose: Callable[[Json, AvroType], tuple[AvroType | None, Json]],
+    is_obvious: Callable[[Json], bool],
     union: AvroType,
     member: AvroType,
     read: _Read,
     data: _Input,
 ) -> Json:
     value = read(data)
+    if is_obvious(value):
+        return value
     chosen, inner = choose(value, union)
     return value if chosen is member and inner is value else {branch_name(member): value}
 

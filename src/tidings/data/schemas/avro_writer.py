@@ -13,7 +13,7 @@ import json
 import re
 import struct
 from base64 import b64decode
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal, InvalidOperation
 from itertools import chain
@@ -38,6 +38,9 @@ _NANOSECONDS: Final = re.compile(r"[.,][0-9]{6}0*[1-9]")
 _BEYOND_MICROSECONDS: Final = re.compile(r"[.,][0-9]{6}([0-9]+)")
 
 _UUID: Final = re.compile(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
+
+_LOOKALIKES: Final = (*TIMES, "decimal", "duration")
+"""The logical types whose JSON has another form than that of their underlying type."""
 
 _ACCEPTED: Final[Mapping[str, type | tuple[type, ...]]] = {
     "null": type(None),
@@ -342,6 +345,36 @@ def first_branch(value: Json, union: AvroType) -> tuple[AvroType | None, Json]:
         if _suits(value, member):
             return member, value
     return None, value
+
+
+def obvious_values(union: AvroType, member: AvroType) -> Callable[[Json], bool] | None:
+    """Return a quick test for decoded values that select their member without a tag.
+
+    The test may miss some. None means that all values of the member pass it.
+    """
+    earlier = union.parts[: union.parts.index(member)]
+    kinds = {part.logical if part.logical in _LOOKALIKES else part.kind for part in earlier}
+    match member.kind:
+        case "boolean" | "array":
+            return None
+        case "record" if "duration" not in kinds:
+            # Only the names of the fields count, and a decoded record has them all.
+            probe = dict.fromkeys(member.by_name)
+            chosen, inner = first_branch(probe, union)
+            return None if chosen is member and inner is probe else lambda _: False
+        case "map" if not kinds & {"record", "duration"}:
+            return lambda value: len(value) != 1
+        case "string" if kinds <= {"null", "boolean", "int", "long", "array", "map", "record"}:
+            return None
+        case "string" if not kinds & {"enum", "bytes", "fixed", *_LOOKALIKES}:
+            return lambda value: value not in NON_FINITE
+        case "int" | "long" if not kinds & {"int", "long", "float", "double", *_LOOKALIKES}:
+            limit = 2**31 if member.kind == "int" else 2**63
+            return lambda value: type(value) is int and -limit <= value < limit
+        case "float" | "double" if not kinds & {"float", "double", "decimal"}:
+            return lambda value: type(value) is float
+        case _:
+            return lambda _: False
 
 
 def _suits(value: Json, member: AvroType) -> bool:

@@ -1,4 +1,4 @@
-"""The one decoder for records with a registered schema: every command and service uses it.
+"""The one decoder for records with a schema or a format: every command and service uses it.
 
 A record carries its schema id in front of the payload, or in a header:
 
@@ -6,27 +6,33 @@ A record carries its schema id in front of the payload, or in a header:
     header __value_schema_id (or __key_schema_id): 01, the 16-byte GUID
 
 Protobuf also needs message indexes; see `varints`. They follow the id or the GUID. `lookup` finds
-the schema from the id and the record's topic.
+the schema from the id and the record's topic. For records without an id, the topic config
+`record.formats` can name a subject, or one of the `serdes`.
 
 A record that cannot be decoded is not an error: it is returned with the reason, whatever a library
 raised. One bad record must never hide the others. Temporary failures are never cached.
 """
 
 import struct
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 from uuid import UUID
 
+import msgspec
+
+from tidings.data.schemas import serdes
 from tidings.data.schemas.catalog import Catalog
 from tidings.data.schemas.fields import Field, avro_fields, protobuf_fields
 from tidings.data.schemas.formats import Parser
+from tidings.data.schemas.json_values import is_unicode, parse_json, reformatted
 from tidings.data.schemas.lookup import Origin, WriterSchema, find_writer
 from tidings.data.schemas.parsed_schema import JsonDialect, Losses, ParsedSchema
 from tidings.data.schemas.record_types import SCHEMA_ID, TYPE, RecordType
 from tidings.data.schemas.renames import Renames, latest_names
 from tidings.data.schemas.topic_records import SchemaVersion
 from tidings.errors import Unavailable
+from tidings.inputs.record_formats import FORMATS_CONFIG, SCALARS, SCHEMA, Format
 from tidings.inputs.type_hints import Path
 from tidings.types import Json
 
@@ -51,10 +57,11 @@ class Decoded(NamedTuple):
     Decimal, UUID, bytes or OutOfRangeTime.
     """
     schema: SchemaVersion
+    """For one of the `serdes`, a placeholder without a type, whose subject is the format."""
     reason: str = ""
     """Why decoding failed, or ""."""
     is_ambiguous: bool = False
-    """Whether it failed because several schemas could have written the record."""
+    """Whether it failed because the record's schema cannot be determined."""
     loss: str = ""
     """What the record has and the value does not show, or ""."""
     record_type: RecordType = RecordType("")
@@ -78,8 +85,10 @@ def header_name(part: str) -> str:
     return f"__{part}_schema_id"
 
 
-def schema_header(headers: Iterable[tuple[str, bytes | None]], part: str) -> bytes | None:
+def schema_header(headers: Sequence[tuple[str, bytes | None]], part: str) -> bytes | None:
     """Return the header that identifies the schema of a `key` or `value`, or None."""
+    if not headers:
+        return None
     name = header_name(part)
     return next((value for key, value in headers if key == name), None)
 
@@ -105,8 +114,8 @@ class Decoder:
         self._parsed: dict[tuple[str, int], ParsedSchema | str] = {}
         self._removals = catalog.removals
         # These are cleared whenever the catalog changes.
-        self._writers: dict[tuple[Origin, int | bytes], WriterSchema | None] = {}
-        self._renames: dict[tuple[str, int, str], Renames] = {}
+        self._writers: dict[tuple[Origin, bytes], WriterSchema | None] = {}
+        self._renames: dict[tuple[str, int, str], Renames | None] = {}
         self._changes = catalog.changes
 
     def knows(self, schema_id: int) -> bool:
@@ -128,14 +137,22 @@ class Decoder:
     ) -> tuple[WriterSchema, bytes] | None:
         """Split a key or value into its writer schema and payload; return None if it has none.
 
-        `header` is the result of `schema_header`.
+        `header` is the result of `schema_header`. If `origin` has a format, it must be `SCHEMA`.
+
+        Raises:
+            Unavailable: The schema that a format names temporarily cannot be parsed.
         """
+        if origin.format is not None:
+            writer = self._writer(origin, b"")
+            assert writer is not None, "a format always has a schema, or a reason"
+            # No message begins with a zero byte, so a topic can move on to records with an id.
+            if not (writer.indexes and data[:1] == b"\0"):
+                return writer, writer.indexes + data
         if header is not None:
-            is_guid = header[:1] == b"\1" and len(header) >= _GUID_BYTES
-            identifier = header[1:_GUID_BYTES] if is_guid else schema_id_of(header)
-            if writer := self._writer(origin, identifier):
-                return writer, header[_GUID_BYTES if is_guid else _PREFIX.size :] + data
-        writer = self._writer(origin, schema_id_of(data))
+            size = _GUID_BYTES if header[:1] == b"\1" else _PREFIX.size
+            if len(header) >= size and (writer := self._writer(origin, header[:size])):
+                return writer, header[size:] + data
+        writer = self._writer(origin, data[: _PREFIX.size]) if data[:1] == b"\0" else None
         return None if writer is None else (writer, data[_PREFIX.size :])
 
     def to_value(
@@ -146,43 +163,27 @@ class Decoder:
         *,
         names_types: bool = False,
     ) -> Decoded | None:
-        """Return a key or value as queries see it, or None if it has no known schema.
+        """Return a key or value as queries see it, or None if it has no known schema or format.
 
         With `names_types`, objects get the fields of `labels_of`.
 
         Raises:
             Unavailable: The schema temporarily cannot be parsed.
         """
-
-        def read(
-            writer: WriterSchema, parsed: ParsedSchema, payload: bytes, losses: Losses
-        ) -> object:
-            value = parsed.decode(payload, losses, names_types=names_types)
-            record_type = self.record_type(writer, payload)
-            key = writer.schema.subject, writer.schema.version, record_type.name
-            if writer.follows_renames:
-                if (renames := self._renames.get(key)) is None:
-                    names = self.latest_names(writer, record_type)
-                    renames = self._renames[key] = Renames.of(names, keeps_former=True)
-                value = renames.value(value) if renames else value
-            return labelled(value, labels_of(writer, record_type)) if names_types else value
-
-        return self._attempt(origin, data, header, read)
+        return None if data is None else self._decode(origin, data, header, None, names_types)
 
     def to_json(
         self, origin: Origin, data: bytes | None, header: bytes | None, dialect: JsonDialect
     ) -> Decoded | None:
-        """Return a key or value as JSON text, or None if it has no known schema."""
-
-        def read(
-            _writer: WriterSchema, parsed: ParsedSchema, payload: bytes, losses: Losses
-        ) -> str:
-            return parsed.to_json(payload, dialect, losses)
-
+        """Return a key or value as JSON text, or None if it has no known schema or format."""
+        if data is None:
+            return None
         try:
-            return self._attempt(origin, data, header, read)
+            return self._decode(origin, data, header, dialect, False)  # noqa: FBT003 -- hot path
         except Unavailable as error:
-            unframed = self.unframe(origin, data or b"", header)
+            if origin.format is not None:
+                return Decoded(None, _placeholder(origin.format), str(error))
+            unframed = self.unframe(origin, data, header)
             return unframed and Decoded(None, unframed[0].schema, str(error))
 
     def record_type(self, writer: WriterSchema, payload: bytes) -> RecordType:
@@ -195,9 +196,7 @@ class Decoder:
         parsed = self._parse(writer.schema)
         if isinstance(parsed, str):
             raise ValueError(parsed)  # noqa: TRY004 -- a reason
-        record_type = parsed.record_type(payload)
-        is_untitled = not record_type.name and writer.schema.schema_type == "JSON"
-        return record_type._replace(name=writer.schema.subject) if is_untitled else record_type
+        return _record_type(writer, parsed, payload)
 
     def latest_names(self, writer: WriterSchema, record_type: RecordType) -> dict[Path, str]:
         """Return the fields that later versions rename. Raises Unavailable as `to_value` does."""
@@ -242,25 +241,35 @@ class Decoder:
             raise ValueError(f"version {version} of {subject}: {parsed}")  # noqa: TRY004 -- a reason
         if like is not None:
             like = like[_PREFIX.size :] if schema_id_of(like) is not None else None
-        losses: Losses = {}
-        try:
-            payload = parsed.encode(text, like, losses)
-        except ValueError:
-            raise
-        except Exception as error:
-            raise ValueError(f"the value cannot be encoded: {_reason(error)}") from error
-        for location, loss in losses.items():
-            raise ValueError(f"{location} would change: {loss}")
-        return _PREFIX.pack(0, schema.id) + payload
+        return _PREFIX.pack(0, schema.id) + _encoded(parsed, text, like)
 
-    def _attempt(
+    def encode_format(self, origin: Origin, text: str) -> bytes:
+        """Encode JSON in the format of `origin`. Raises ValueError if that is impossible."""
+        if origin.format is not None and origin.format.name in SCALARS:
+            return serdes.scalar_bytes(origin.format.name, text)
+        if origin.format is None or origin.format.name != SCHEMA:
+            raise ValueError(f"{origin.part}s cannot be written in the format {origin.format}")
+        writer = self._named_writer(origin.format)
+        parsed = writer.ambiguity or self._parse(writer.schema)
+        if isinstance(parsed, str):
+            raise ValueError(parsed)  # noqa: TRY004 -- a reason
+        payload = _encoded(parsed, text, writer.indexes or None)
+        if not payload.startswith(writer.indexes):
+            raise ValueError(f"the format {origin.format} names another message")
+        return payload[len(writer.indexes) :]
+
+    def _decode(
         self,
         origin: Origin,
-        data: bytes | None,
+        data: bytes,
         header: bytes | None,
-        read: Callable[[WriterSchema, ParsedSchema, bytes, Losses], object],
+        dialect: JsonDialect | None,
+        names_types: bool,  # noqa: FBT001 -- hot path
     ) -> Decoded | None:
-        unframed = None if data is None else self.unframe(origin, data, header)
+        """Decode to a dialect of JSON, or else to Python objects."""
+        if origin.format is not None and origin.format.name != SCHEMA:
+            return self._decode_serde(origin, origin.format, data, dialect)
+        unframed = self.unframe(origin, data, header)
         if unframed is None:
             return None
         writer, payload = unframed
@@ -271,33 +280,90 @@ class Decoder:
             return Decoded(None, writer.schema, parsed)
         losses: Losses = {}
         try:
-            value = read(writer, parsed, payload, losses)
-            record_type = self.record_type(writer, payload)
+            record_type = _record_type(writer, parsed, payload)
+            if dialect is not None:
+                value: object = parsed.to_json(payload, dialect, losses)
+            else:
+                value = parsed.decode(payload, losses, names_types=names_types)
+                if writer.follows_renames and (renames := self._renames_of(writer, record_type)):
+                    value = renames.value(value)
+                if names_types:
+                    value = labelled(value, labels_of(writer, record_type))
         except Unavailable:
             raise
         except Exception as error:  # noqa: BLE001 -- the libraries raise many undocumented types
             return Decoded(None, writer.schema, _reason(error), assumption=writer.assumption)
-        loss = "; ".join(f"in {location}, {change}" for location, change in losses.items())
-        return Decoded(
-            value, writer.schema, loss=loss, record_type=record_type, assumption=writer.assumption
-        )
+        loss = "; ".join([f"in {at}, {change}" for at, change in losses.items()]) if losses else ""
+        return Decoded(value, writer.schema, "", False, loss, record_type, writer.assumption)  # noqa: FBT003
 
-    def _writer(self, origin: Origin, identifier: int | bytes | None) -> WriterSchema | None:
-        """Look up a schema id or a GUID."""
-        if identifier is None:
-            return None
+    def _decode_serde(
+        self, origin: Origin, format_: Format, data: bytes, dialect: JsonDialect | None
+    ) -> Decoded:
+        schema = _placeholder(format_)
+        try:
+            if format_.name in SCALARS and dialect is None:
+                return Decoded(serdes.scalar_of(format_.name, data), schema)
+            if format_.name in SCALARS:
+                return Decoded(serdes.scalar_json(format_.name, data).decode(), schema)
+            key, window = serdes.split_window(format_.name, data)
+            inner_origin = origin._replace(format=format_.inner)
+            inner = self._decode(inner_origin, key, None, dialect, names_types=False)
+            inner = inner or Decoded(_plain_key(key, dialect), schema)
+        except ValueError as error:
+            return Decoded(None, schema, _reason(error))
+        if inner.reason:
+            return inner._replace(schema=schema)
+        value: object = {"key": inner.value, **window}
+        if dialect is not None:
+            value = msgspec.json.encode({"key": msgspec.Raw(inner.value), **window}).decode()
+        return Decoded(value, schema, loss=inner.loss, assumption=inner.assumption)
+
+    def _renames_of(self, writer: WriterSchema, record_type: RecordType) -> Renames | None:
+        key = writer.schema.subject, writer.schema.version, record_type.name
+        try:
+            return self._renames[key]
+        except KeyError:
+            names = self.latest_names(writer, record_type)
+            renames = self._renames[key] = Renames.of(names, keeps_former=True) if names else None
+            return renames
+
+    def _writer(self, origin: Origin, prefix: bytes) -> WriterSchema | None:
+        """Look up a magic byte and a schema id or GUID. Without those, look up origin's format."""
         catalog, writers = self.catalog, self._writers
+        if self._changes == catalog.changes:
+            try:
+                return writers[origin, prefix]
+            except KeyError:
+                pass
         if self._changes != catalog.changes or len(writers) + len(self._renames) > CACHED_MAX:
             self._changes, self._renames = catalog.changes, {}
             self._writers = writers = {}
-        if (origin, identifier) not in writers:
-            versions = (
-                catalog.with_id_anywhere(identifier)
-                if isinstance(identifier, int)
-                else catalog.with_guid(str(UUID(bytes=identifier)))
-            )
-            writers[origin, identifier] = find_writer(catalog, origin, versions)
-        return writers[origin, identifier]
+        writer: WriterSchema | None = None
+        if not prefix and origin.format is not None:
+            writer = self._named_writer(origin.format)
+        elif len(prefix) == _GUID_BYTES:
+            writer = find_writer(catalog, origin, catalog.with_guid(str(UUID(bytes=prefix[1:]))))
+        elif schema_id := schema_id_of(prefix):
+            writer = find_writer(catalog, origin, catalog.with_id_anywhere(schema_id))
+        writers[origin, prefix] = writer
+        return writer
+
+    def _named_writer(self, format_: Format) -> WriterSchema:
+        """Return the latest version of the subject that the format `SCHEMA` names."""
+        problem = f"{FORMATS_CONFIG} names {format_}, but"
+        versions = self.catalog.live(format_.subject)
+        if not versions:
+            return WriterSchema(_placeholder(format_), f"{problem} that subject was not found")
+        schema = versions[-1]
+        if schema.schema_type != "PROTOBUF":
+            return WriterSchema(schema, f"{problem} it is not Protobuf" if format_.message else "")
+        parsed: Any = self._parse(schema)
+        if isinstance(parsed, str):
+            return WriterSchema(schema, f"{problem} {parsed}")
+        try:
+            return WriterSchema(schema, indexes=parsed.indexes_of(format_.message or None))
+        except ValueError as error:
+            return WriterSchema(schema, f"{problem} {error}")
 
     def _parse(self, schema: SchemaVersion) -> ParsedSchema | str:
         """Return a parsed schema, or the reason why it is invalid."""
@@ -310,9 +376,44 @@ class Decoder:
                 self._parsed[key] = self._parser.parse(schema)
             except (ImportError, MemoryError, OSError, Unavailable):
                 raise
-            except Exception as error:  # noqa: BLE001 -- see `_attempt`
+            except Exception as error:  # noqa: BLE001 -- see `_decode`
                 self._parsed[key] = f"its schema cannot be used: {_reason(error)}"
         return self._parsed[key]
+
+
+def _record_type(writer: WriterSchema, parsed: ParsedSchema, payload: bytes) -> RecordType:
+    record_type = parsed.record_type(payload)
+    is_untitled = not record_type.name and writer.schema.schema_type == "JSON"
+    return record_type._replace(name=writer.schema.subject) if is_untitled else record_type
+
+
+def _placeholder(format_: Format) -> SchemaVersion:
+    return SchemaVersion(str(format_), 0, 0, "", "")
+
+
+def _plain_key(data: bytes, dialect: JsonDialect | None) -> object:
+    """Read the key inside a window as a JSON object or a string. Raises ValueError for bytes."""
+    text = data.decode(errors="surrogateescape")
+    if "\0" in text or not is_unicode(text):
+        raise ValueError("the key in the window is not text. Name its format: windowed(long)")
+    if text.startswith("{"):
+        with suppress(ValueError):
+            return parse_json(text) if dialect is None else reformatted(text)
+    return text if dialect is None else msgspec.json.encode(text).decode()
+
+
+def _encoded(parsed: ParsedSchema, text: str, like: bytes | None) -> bytes:
+    """Return the payload for JSON. Raises ValueError unless that stores it unchanged."""
+    losses: Losses = {}
+    try:
+        payload = parsed.encode(text, like, losses)
+    except ValueError:
+        raise
+    except Exception as error:
+        raise ValueError(f"the value cannot be encoded: {_reason(error)}") from error
+    for location, loss in losses.items():
+        raise ValueError(f"{location} would change: {loss}")
+    return payload
 
 
 def _reason(error: Exception) -> str:

@@ -19,6 +19,7 @@ from typing import NamedTuple
 
 from tidings.data.schemas.catalog import DEFAULT_CONTEXT, Catalog, context_of
 from tidings.data.schemas.topic_records import SchemaVersion
+from tidings.inputs.record_formats import Format, RecordFormats
 
 PARTS = ("key", "value")
 
@@ -29,11 +30,21 @@ class Origin(NamedTuple):
     topic: str
     part: str
     """One of `PARTS`."""
+    format: Format | None = None
+    """Its format in the topic config `record.formats`."""
 
     @property
     def subject(self) -> str:
         """The subject that serializers use by default, without a context."""
         return f"{self.topic}-{self.part}"
+
+
+def origins_of(topic: str, formats: RecordFormats) -> dict[str, Origin]:
+    """Return the origins of a topic's keys and values, by part."""
+    return {
+        "key": Origin(topic, "key", formats.key),
+        "value": Origin(topic, "value", formats.value),
+    }
 
 
 class WriterSchema(NamedTuple):
@@ -46,6 +57,8 @@ class WriterSchema(NamedTuple):
     """Whether the later versions of its subject describe this topic."""
     assumption: str = ""
     """A warning, if `schema` was chosen from several only because it is in the default context."""
+    indexes: bytes = b""
+    """The Protobuf message indexes that the format `schema` supplies for the records."""
 
 
 def find_writer(

@@ -3,7 +3,7 @@
 import hashlib
 from collections.abc import Sequence
 from datetime import datetime
-from enum import Enum, auto
+from enum import StrEnum, auto
 from typing import NamedTuple, Protocol
 
 from tidings.data.schemas.record_types import RecordType
@@ -13,7 +13,7 @@ Losses = dict[str, str]
 """For each location in a value, how a conversion has changed it."""
 
 
-class JsonDialect(Enum):
+class JsonDialect(StrEnum):
     """The form of a value as JSON."""
 
     PRINTED = auto()

@@ -186,6 +186,8 @@ class MessageReader:
             return read_fields(message, losses)
         if self._dialect is JsonDialect.PRINTED and type(moment) is datetime:
             return moment
+        if len(UnknownFieldSet(message)):
+            return read_fields(message, losses)
         return f"{moment.isoformat()[:19]}{_fraction(message.nanos)}Z"
 
     def _dynamic_value(self, message: Message, losses: Losses) -> Json:
@@ -258,6 +260,8 @@ def _fraction(nanos: int) -> str:
 def _duration_text(message: Any) -> str | None:  # noqa: ANN401 -- a Duration
     seconds, nanos = message.seconds, message.nanos
     if abs(seconds) > DURATION_S_MAX or abs(nanos) >= 10**9 or seconds * nanos < 0:
+        return None
+    if len(UnknownFieldSet(message)):
         return None
     return f"{'-' if seconds < 0 or nanos < 0 else ''}{abs(seconds)}{_fraction(abs(nanos))}s"
 

@@ -29,7 +29,7 @@ from tidings.data.schemas.proto_order import in_order
 from tidings.data.schemas.proto_reader import Field, MessageReader, MessageType
 from tidings.data.schemas.proto_text import json_name, proto_text
 from tidings.data.schemas.proto_writer import fill
-from tidings.data.schemas.record_types import TYPE, RecordType
+from tidings.data.schemas.record_types import TYPE, TYPES_MAX, RecordType
 from tidings.data.schemas.varints import read_indexes, write_indexes
 from tidings.types import Json
 
@@ -54,6 +54,7 @@ class ProtobufSchema:
         # The classes of decoded messages, by their indexes.
         self._classes: dict[tuple[int, ...], type[Message]] = {}
         self._record_types: dict[str, RecordType] = {}
+        self._by_indexes: dict[bytes, RecordType] = {}
         self._readers = {dialect: MessageReader(dialect) for dialect in (None, *JsonDialect)}
         self._lookalikes: dict[MessageType, list[RecordType]] = {}
 
@@ -90,7 +91,13 @@ class ProtobufSchema:
 
     def record_type(self, payload: bytes) -> RecordType:
         """See `ParsedSchema`."""
-        return self._described(self.message_type(payload))
+        indexes = payload[: read_indexes(payload)[1]]
+        if indexes not in self._by_indexes:
+            record_type = self._described(self.message_type(payload))
+            if len(self._by_indexes) >= TYPES_MAX:
+                return record_type
+            self._by_indexes[indexes] = record_type
+        return self._by_indexes[indexes]
 
     def decode(
         self, payload: bytes, losses: Losses | None = None, *, names_types: bool = False

@@ -20,6 +20,7 @@ from tidings.data.schemas import proto_compiler
 from tidings.data.sql.messages import (
     TOO_LARGE,
     Compile,
+    Configs,
     Done,
     MayRead,
     OffsetsAt,
@@ -30,12 +31,11 @@ from tidings.data.sql.messages import (
     Spans,
     TopicId,
     Topics,
-    TypeHints,
 )
 from tidings.data.sql.names import type_name
 from tidings.data.sql.results import WRITERS, as_json, printed_type, rows_of
 from tidings.data.sql.session import QuerySession
-from tidings.data.sql.source import Part
+from tidings.data.sql.source import ColumnConfigs, Part
 from tidings.errors import InvalidRequest, TidingsError, Unavailable
 from tidings.system.child_process import Channel, connect_to_parent
 
@@ -100,9 +100,9 @@ class ParentReader:
         """See `Source`."""
         return self._call(TopicId(topic), str)
 
-    def type_hints(self, topic: str) -> str:
+    def column_configs(self, topic: str) -> ColumnConfigs:
         """See `Source`."""
-        return self._call(TypeHints(topic), str)
+        return self._call(Configs(topic), ColumnConfigs)
 
     def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
         """See `Source`."""

@@ -53,8 +53,8 @@ class TopicId(msgspec.Struct, tag=True, frozen=True):
     topic: str
 
 
-class TypeHints(msgspec.Struct, tag=True, frozen=True):
-    """Calls `Source.type_hints`."""
+class Configs(msgspec.Struct, tag=True, frozen=True):
+    """Calls `Source.column_configs`."""
 
     topic: str
 
@@ -100,7 +100,7 @@ class Done(msgspec.Struct, tag=True, frozen=True):
     reason: str = ""
 
 
-Method = Topics | MayRead | TopicId | TypeHints | Spans | OffsetsAt | Read | Compile
+Method = Topics | MayRead | TopicId | Configs | Spans | OffsetsAt | Read | Compile
 """The calls that a child can make."""
 
 ChildMessage = Method | Progress | Done

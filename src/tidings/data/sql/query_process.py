@@ -12,6 +12,7 @@ from tidings.data.sql.messages import (
     TOO_LARGE,
     ChildMessage,
     Compile,
+    Configs,
     Done,
     MayRead,
     Method,
@@ -23,7 +24,6 @@ from tidings.data.sql.messages import (
     Spans,
     TopicId,
     Topics,
-    TypeHints,
 )
 from tidings.data.sql.source import Source
 from tidings.errors import TidingsError, Unavailable
@@ -159,8 +159,8 @@ async def _call(source: Source, method: Method) -> object:
             return await source.may_read(topic)
         case TopicId(topic):
             return await source.topic_id(topic)
-        case TypeHints(topic):
-            return await source.type_hints(topic)
+        case Configs(topic):
+            return await source.column_configs(topic)
         case Spans(topic):
             return await source.spans(topic)
         case OffsetsAt(topic, time_ms):

@@ -87,7 +87,8 @@ async def export_topic(
 
     def export() -> tuple[T, list[str]]:
         schemas = Schemas(partial(read_catalog, reader))
-        converter = Converter(topic, schemas, ColumnPurpose.EXPORT, reader.type_hints(topic))
+        hints, formats = reader.column_configs(topic)
+        converter = Converter(topic, schemas, ColumnPurpose.EXPORT, hints, formats=formats)
         return write(converter, batches()), converter.warnings(topic)
 
     return await loop.run_in_executor(None, export)

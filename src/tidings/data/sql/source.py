@@ -21,6 +21,15 @@ class Part(NamedTuple):
     """The next position. `data` has every record from `start` up to here."""
 
 
+class ColumnConfigs(NamedTuple):
+    """The configs that determine a topic's columns."""
+
+    hints: str = ""
+    """`table.types`."""
+    formats: str = ""
+    """`record.formats`."""
+
+
 class Source(Protocol):
     """The topics that a user may read. Each method raises TidingsError if it fails."""
 
@@ -33,8 +42,8 @@ class Source(Protocol):
     async def topic_id(self, topic: str) -> str:
         """Return the topic id, or "" if it is unknown. The id changes if the topic is recreated."""
 
-    async def type_hints(self, topic: str) -> str:
-        """Return the topic's `table.types` config, or "" if the user may not describe configs."""
+    async def column_configs(self, topic: str) -> ColumnConfigs:
+        """Return the topic's configs, which are empty if the user may not describe them."""
 
     async def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
         """Return the start offset and the last stable offset of each partition."""
@@ -61,7 +70,7 @@ class BlockingSource(Protocol):
     def topic_id(self, topic: str) -> str:
         """See `Source`."""
 
-    def type_hints(self, topic: str) -> str:
+    def column_configs(self, topic: str) -> ColumnConfigs:
         """See `Source`."""
 
     def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
@@ -96,9 +105,9 @@ class LoopReader:
         """See `Source`."""
         return self._wait(self._source.topic_id(topic))
 
-    def type_hints(self, topic: str) -> str:
+    def column_configs(self, topic: str) -> ColumnConfigs:
         """See `Source`."""
-        return self._wait(self._source.type_hints(topic))
+        return self._wait(self._source.column_configs(topic))
 
     def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
         """See `Source`."""

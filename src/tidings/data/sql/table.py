@@ -63,7 +63,8 @@ class TopicTable:
         self._topic_id = reader.topic_id(topic)
         spans = {number: range(*span) for number, span in reader.spans(topic).items()}
         self._spans = {number: span for number, span in spans.items() if span}
-        self.converter = Converter(topic, schemas, ColumnPurpose.QUERY, reader.type_hints(topic))
+        hints, formats = reader.column_configs(topic)
+        self.converter = Converter(topic, schemas, ColumnPurpose.QUERY, hints, formats=formats)
         self.converter.learn(self._sample())
         self._is_surveyed = False
 

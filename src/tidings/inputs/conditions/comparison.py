@@ -21,6 +21,9 @@ BOOLEANS = {
 }
 """The strings that can be cast to a boolean, in lowercase."""
 
+_EXACT = frozenset((int, Decimal, str))
+"""Two strings, or two of these numbers, are compared without a cast."""
+
 _ENCODER = msgspec.json.Encoder(enc_hook=encodable)
 
 
@@ -30,6 +33,12 @@ def compare(left: object, right: object, zone: tzinfo | None) -> int | None:
     Returns None if neither value can be cast to the type of the other. Times without an offset
     are in `zone`.
     """
+    if (
+        type(left) in _EXACT
+        and type(right) in _EXACT
+        and isinstance(left, str) == isinstance(right, str)
+    ):
+        return (left > right) - (left < right)  # type: ignore[operator, no-any-return] # same kind
     try:
         first, second = _sort_key(left, right, zone), _sort_key(right, left, zone)
         return int(first > second) - int(first < second)

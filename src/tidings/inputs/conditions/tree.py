@@ -36,7 +36,10 @@ class FieldReference:
         """Return the value in a record, or None if it is missing."""
         value = record[self.column]
         for step in self.path:
-            value = _child(value, step, ignores_case=self.column != "headers")
+            if type(value) is dict and step in value:
+                value = value[step]
+            else:
+                value = _child(value, step, ignores_case=self.column != "headers")
         self.was_read = True
         self.was_present |= value is not None
         return value

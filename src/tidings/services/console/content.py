@@ -31,6 +31,8 @@ class Content(NamedTuple):
     subject: str = ""
     """The schema's subject."""
     version: int = 0
+    has_format: bool = False
+    """See `Registered`."""
 
 
 def shown(

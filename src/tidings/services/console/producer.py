@@ -12,8 +12,10 @@ from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.consumer import ConsumedRecord, consume
 from tidings.client.producer import Producer, first_failure
+from tidings.client.topic_source import formats_of
 from tidings.clock import SystemClock
 from tidings.data.schemas.decoding import header_name
+from tidings.data.schemas.lookup import Origin, origins_of
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields
 from tidings.services.console.schema_decoding import Schemas
@@ -29,13 +31,20 @@ class NewContent(msgspec.Struct, forbid_unknown_fields=True):
     subject: str = ""
     """If set, the text is JSON and is serialized with this subject's schema."""
     version: int = 0
+    has_format: bool = False
+    """If true, the text is JSON and is serialized as the topic config `record.formats` says."""
 
-    async def data(self, schemas: Schemas, old: bytes | None = None) -> bytes | None:
+    async def data(
+        self, schemas: Schemas, origin: Origin, old: bytes | None = None
+    ) -> bytes | None:
         """Return the serialized bytes, or None for null. `old` is the original content, if any."""
         if self.text is not None and self.base64 is not None:
             raise HTTPException(400, "text and base64 are mutually exclusive.")
         if self.subject and self.text is not None:
             encode = partial(schemas.encode, self.subject, self.version, self.text, old)
+            return await asyncio.get_running_loop().run_in_executor(None, encode)
+        if self.has_format and origin.format is not None and self.text is not None:
+            encode = partial(schemas.encode_format, origin, self.text)
             return await asyncio.get_running_loop().run_in_executor(None, encode)
         if self.base64 is not None:
             try:
@@ -78,11 +87,18 @@ async def append(cluster: Cluster, schemas: Schemas, topic: str, new_record: Con
     if new_record.copy_of is not None:
         original = new_record.copy_of.partition, new_record.copy_of.offset
         old = (await record_at(cluster, topic, *original)).fields
-    key = old.key if "key" in copies else await new_record.key.data(schemas, old.key)
-    value = old.value if "value" in copies else await new_record.value.data(schemas, old.value)
-    headers = [(name, await content.data(schemas)) for name, content in new_record.headers]
-    if "headers" in copies:
-        headers = list(old.headers)
+    formats = await formats_of(cluster, topic)
+    origins = origins_of(topic, formats)
+    key, value, headers = old.key, old.value, list(old.headers)
+    if "key" not in copies:
+        key = await new_record.key.data(schemas, origins["key"], old.key)
+    if "value" not in copies:
+        value = await new_record.value.data(schemas, origins["value"], old.value)
+    if "headers" not in copies:
+        headers = [
+            (name, await content.data(schemas, Origin(topic, "header", formats.headers.get(name))))
+            for name, content in new_record.headers
+        ]
     # A serialized value starts with its schema id, so no header may name another schema.
     written = [
         header_name(part)

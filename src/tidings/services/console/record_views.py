@@ -7,11 +7,12 @@ from typing import Generic, TypeVar
 import msgspec
 
 from tidings.client.consumer import ConsumedRecord
-from tidings.client.record_filter import RecordFilter
+from tidings.client.record_filter import RecordFilter, with_text_headers
 from tidings.client.record_lines import json_of
 from tidings.data.schemas.decoding import schema_header
-from tidings.data.schemas.lookup import Origin
+from tidings.data.schemas.lookup import Origin, origins_of
 from tidings.data.schemas.parsed_schema import JsonDialect
+from tidings.inputs.record_formats import RecordFormats
 from tidings.services.console.content import PREVIEW_CHARACTERS, shown
 from tidings.services.console.schema_decoding import Schemas
 
@@ -42,19 +43,18 @@ class View(Generic[T]):
 
 
 def for_page(
-    schemas: Schemas, topic: str, record: ConsumedRecord, characters: int = PREVIEW_CHARACTERS
+    schemas: Schemas,
+    topic: str,
+    formats: RecordFormats,
+    record: ConsumedRecord,
+    characters: int = PREVIEW_CHARACTERS,
 ) -> Line:
     """Format a record for the web page."""
-    fields = record.fields
+    fields = with_text_headers(record, formats).fields
     show = partial(shown, characters=characters)
     key, value = (
-        partial(
-            schemas.decode,
-            Origin(topic, part),
-            schema_header(fields.headers, part),
-            JsonDialect.EDITABLE,
-        )
-        for part in ("key", "value")
+        partial(schemas.decode, origin, schema_header(fields.headers, part), JsonDialect.EDITABLE)
+        for part, origin in origins_of(topic, formats).items()
     )
     in_header = partial(schemas.decode, Origin(topic, "value"), None, JsonDialect.EDITABLE)
     return {
@@ -70,13 +70,14 @@ def for_page(
     }
 
 
-def for_file(schemas: Schemas, topic: str, record: ConsumedRecord) -> bytes:
+def for_file(schemas: Schemas, topic: str, formats: RecordFormats, record: ConsumedRecord) -> bytes:
     """Format a record as a line of `tidings consume --json --decode` output."""
+    origins = origins_of(topic, formats)
 
     def decoded(part: str, data: bytes | None) -> object:
         header = schema_header(record.fields.headers, part)
-        registered = schemas.decode(Origin(topic, part), header, JsonDialect.PRINTED, data)
+        registered = schemas.decode(origins[part], header, JsonDialect.PRINTED, data)
         return msgspec.Raw(registered.text) if registered and registered.text else data
 
     key, value = decoded("key", record.fields.key), decoded("value", record.fields.value)
-    return msgspec.json.encode(json_of(record, key, value)) + b"\n"
+    return msgspec.json.encode(json_of(with_text_headers(record, formats), key, value)) + b"\n"

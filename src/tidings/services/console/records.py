@@ -18,9 +18,11 @@ from tidings.client.cluster import Cluster
 from tidings.client.consumer import ConsumedRecord
 from tidings.client.record_filter import SCOPES, RecordFilter
 from tidings.client.topic_search import Filter, Match, TopicSearch, follow
+from tidings.client.topic_source import formats_of
 from tidings.clock import SystemClock
-from tidings.data.schemas.lookup import PARTS, Origin
+from tidings.data.schemas.lookup import origins_of
 from tidings.inputs.conditions.parser import read_condition
+from tidings.inputs.record_formats import RecordFormats
 from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console.content import WHOLE_CHARACTERS
 from tidings.services.console.producer import ConsoleRecord, append, record_at
@@ -63,7 +65,7 @@ def routes(pool: ConnectionPool) -> list[Route]:
 
     async def whole(request: Request) -> Response:
         """Send all matching records as a JSON Lines download."""
-        _filter(schemas, request, for_file)  # Validate before the download starts.
+        _filter(schemas, RecordFormats(), request, for_file)  # Validate before the download starts.
         async with pool.cluster() as cluster:
             await _leaders(cluster, request)
         name = f"{request.path_params['topic']}.jsonl"
@@ -81,6 +83,7 @@ def routes(pool: ConnectionPool) -> list[Route]:
         async with pool.cluster() as cluster:
             record = await record_at(cluster, topic, partition, offset)
             visible_schemas = await schemas.visible(cluster)
+            formats = await formats_of(cluster, topic)
         if part := choice_of(request, "download", ("", "key", "value")):
             data = record.fields.key if part == "key" else record.fields.value
             name = f"{topic}-{partition}-{offset}-{part}"
@@ -90,15 +93,16 @@ def routes(pool: ConnectionPool) -> list[Route]:
                 headers={"Content-Disposition": f'attachment; filename="{name}"'},
             )
         loop = asyncio.get_running_loop()
-        render = partial(for_page, visible_schemas, topic, record, WHOLE_CHARACTERS)
+        render = partial(for_page, visible_schemas, topic, formats, record, WHOLE_CHARACTERS)
         return JsonResponse(await loop.run_in_executor(None, render))
 
     async def schemas_of(request: Request) -> Response:
         """Return the latest key and value schemas of a topic."""
+        topic = request.path_params["topic"]
         async with pool.cluster() as cluster:
             visible_schemas = await schemas.visible(cluster)
-        topic = request.path_params["topic"]
-        return JsonResponse({part: visible_schemas.latest(Origin(topic, part)) for part in PARTS})
+            origins = origins_of(topic, await formats_of(cluster, topic))
+        return JsonResponse({part: visible_schemas.latest(origins[part]) for part in origins})
 
     async def produce(request: Request) -> Response:
         """Append a record."""
@@ -139,7 +143,8 @@ def _failed(error: Exception) -> bytes:
 
 async def _search(cluster: Cluster, schemas: Schemas, request: Request) -> AsyncIterator[Line]:
     topic, query = request.path_params["topic"], request.query_params
-    record_filter = _filter(await schemas.visible(cluster), request, for_page)
+    formats = await formats_of(cluster, topic)
+    record_filter = _filter(await schemas.visible(cluster), formats, request, for_page)
     leaders = await _leaders(cluster, request)
     order = choice_of(request, "order", (_NEWEST, _OLDEST, _LIVE))
     if order == _LIVE:
@@ -185,7 +190,8 @@ async def _file(pool: ConnectionPool, schemas: Schemas, request: Request) -> Asy
             visible_schemas = await schemas.visible(cluster)
             starts = {number: span.start for number, span in spans.items()}
             ends = {number: span.stop for number, span in spans.items()}
-            record_filter = _filter(visible_schemas, request, for_file)
+            formats = await formats_of(cluster, topic)
+            record_filter = _filter(visible_schemas, formats, request, for_file)
             async for matches in follow(cluster, topic, leaders, starts, record_filter, ends=ends):
                 yield b"".join(match.kept for match in matches)
     except FAILURES as error:
@@ -194,7 +200,10 @@ async def _file(pool: ConnectionPool, schemas: Schemas, request: Request) -> Asy
 
 
 def _filter(
-    schemas: Schemas, request: Request, render: Callable[[Schemas, str, ConsumedRecord], T]
+    schemas: Schemas,
+    formats: RecordFormats,
+    request: Request,
+    render: Callable[[Schemas, str, RecordFormats, ConsumedRecord], T],
 ) -> View[T]:
     """Build the record filter for a request. It works like the filter of `tidings consume`."""
     topic, text = request.path_params["topic"], request.query_params.get("filter", "")
@@ -207,7 +216,8 @@ def _filter(
         conditions=[read_condition(text, now_ms, _time_zone(request))] if text.strip() else [],
         only_committed=choice_of(request, "committed", ("0", "1")) == "1",
     )
-    return View(selection, partial(render, schemas, topic))
+    selection.use_formats(formats)
+    return View(selection, partial(render, schemas, topic, formats))
 
 
 def _time_zone(request: Request) -> tzinfo:

@@ -1,5 +1,7 @@
 """Decodes keys and values with the schemas in the cluster's registry."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import NamedTuple
 
 from tidings.client.authorized_operations import may_read
@@ -21,6 +23,8 @@ class Registered(NamedTuple):
     """The schema's format, subject and version, for display."""
     subject: str = ""
     version: int = 0
+    has_format: bool = False
+    """Whether the topic config `record.formats` says how it is encoded."""
 
 
 class Schemas:
@@ -55,13 +59,15 @@ class Schemas:
             return None
         if decoded.is_ambiguous:
             return Registered("", f"a schema, but {decoded.reason}")
-        name = _name_of(decoded.schema)
+        name = _name_of(decoded.schema) if origin.format is None else _name_of_format(origin)
         if decoded.assumption:
             name += " (assumed: other contexts have the same schema id)"
         if decoded.loss:
             return Registered("", f"{name}, but JSON cannot show it: {decoded.loss}")
         if decoded.reason:
             return Registered("", f"{name}, which it does not fit: {decoded.reason}")
+        if origin.format is not None:
+            return Registered(decoded.value, name, has_format=True)
         return Registered(decoded.value, name, decoded.schema.subject, decoded.schema.version)
 
     def latest(self, origin: Origin) -> dict[str, object] | None:
@@ -69,6 +75,8 @@ class Schemas:
 
         Also returns None if the `registry` extra is not installed.
         """
+        if origin.format is not None:
+            return {"has_format": True, "schema": _name_of_format(origin)}
         subject = own_subject(self.registered.decoder.catalog, origin)
         version = self.registered.version(subject) if extras.REGISTRY.is_installed() else None
         if version is None:
@@ -81,14 +89,27 @@ class Schemas:
         Raises:
             InvalidRequest: The JSON does not match the schema, or required packages are missing.
         """
-        try:
+        with _encoding():
             return self.registered.decoder.encode(subject, version, text, like)
-        except ValueError as error:
-            raise InvalidRequest(str(error)) from error
-        except ImportError as error:
-            raise InvalidRequest(
-                extras.REGISTRY.missing_message("Producing with a schema")
-            ) from error
+
+    def encode_format(self, origin: Origin, text: str) -> bytes:
+        """Serialize JSON in the format of `origin`; see `encode`."""
+        with _encoding():
+            return self.registered.decoder.encode_format(origin, text)
+
+
+@contextmanager
+def _encoding() -> Iterator[None]:
+    try:
+        yield
+    except ValueError as error:
+        raise InvalidRequest(str(error)) from error
+    except ImportError as error:
+        raise InvalidRequest(extras.REGISTRY.missing_message("Producing with a schema")) from error
+
+
+def _name_of_format(origin: Origin) -> str:
+    return f"the format {origin.format}"
 
 
 def _name_of(schema: SchemaVersion) -> str:

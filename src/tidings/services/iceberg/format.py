@@ -13,6 +13,8 @@ class TopicInfo(msgspec.Struct, frozen=True, array_like=True):
     topic_id: bytes
     hints: str = ""
     """The topic's `table.types` config."""
+    formats: str = ""
+    """The topic's `record.formats` config."""
 
 
 class StoredBatch(msgspec.Struct, frozen=True, array_like=True, gc=False):

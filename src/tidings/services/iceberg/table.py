@@ -233,8 +233,8 @@ class Table:
 
     def _info(self) -> TopicInfo:
         self._check_topic()
-        hints = self._log.config_of(self._log.state.topics[self._topic]).table_types
-        return TopicInfo(self._topic, self.topic_id, hints)
+        config = self._log.config_of(self._log.state.topics[self._topic])
+        return TopicInfo(self._topic, self.topic_id, config.table_types, config.record_formats)
 
     async def drop(self, before_ms: int) -> None:
         """Drop the data files whose records are all older than `before_ms`.

@@ -80,7 +80,8 @@ def _framing(record: bytes, found: tuple[Layout, bytes] | None) -> tuple[Layout 
     elif layout.root is not None and layout.root.measure is not None:
         selector_bytes, start = layout.root.measure(payload)
     else:
-        return None, PREFIX_BYTES + 1, 0
+        # If the record has a prefix, its next byte may select an invalid type among valid ones.
+        return None, PREFIX_BYTES + 1 if before > 0 else 0, 0
     if before + start < 0:
         return None, 0, 0
     return layout, before + selector_bytes, before + start

@@ -10,6 +10,7 @@ import pyarrow as pa
 
 from tidings.data.columns import connect
 from tidings.data.columns.inference import TypeCounts
+from tidings.data.columns.registered import serdes
 from tidings.data.columns.registered.declared_types import declare, declare_json
 from tidings.data.columns.registered.parts import FieldBudget, Root
 from tidings.data.columns.registered.renames import renamed_profile
@@ -24,6 +25,7 @@ from tidings.data.schemas.lookup import Origin, WriterSchema, own_subject
 from tidings.data.schemas.parsed_schema import Losses
 from tidings.data.schemas.record_types import RecordType
 from tidings.data.schemas.renames import Renames
+from tidings.inputs.record_formats import SCHEMA, Format
 from tidings.system import extras
 
 PREFIX_BYTES = 5
@@ -48,7 +50,7 @@ class Layout(NamedTuple):
     labels: Mapping[str, object] = {}
     """See `labels_of`."""
     ambiguity: str = ""
-    """Why the schema is unknown, if several have the record's id."""
+    """Why the schema is unknown, if it cannot be determined."""
     assumption: str = ""
     """See `WriterSchema`."""
 
@@ -75,6 +77,7 @@ class Schemas:
         self._load = load
         self._keeps_former_names = keeps_former_names
         self._layouts: dict[tuple[str, int, bool, str, bool], Layout] = {}
+        self._serdes: dict[Origin, Layout] = {}
 
     @cached_property
     def _decoder(self) -> Decoder:
@@ -104,6 +107,10 @@ class Schemas:
             InvalidRequest: The packages needed for decoding are not installed.
             Unavailable: The schema cannot be parsed at the moment.
         """
+        if origin.format is not None and origin.format.name != SCHEMA:
+            return self._serde_layout(origin, origin.format), record
+        if origin.format is not None and not self._layouts:
+            extras.REGISTRY.require(f"The format {origin.format}")
         framed = self._decoder.unframe(origin, record, header)
         if framed is None:
             return None
@@ -128,6 +135,23 @@ class Schemas:
         return layout._replace(
             assumption=writer.assumption
         ) if writer.assumption else layout, payload
+
+    def _serde_layout(self, origin: Origin, format_: Format) -> Layout:
+        def decode(data: bytes, losses: Losses) -> object:
+            decoded = self._decoder.to_value(origin, data)
+            assert decoded is not None, "it has a format"
+            if decoded.reason:
+                raise ValueError(decoded.reason)
+            if decoded.loss:
+                losses[origin.part] = decoded.loss
+            return decoded.value
+
+        if origin not in self._serdes:
+            declared, root = TypeCounts(), serdes.root_of(format_.name)
+            if root is not None:
+                declare(declared, root.part)
+            self._serdes[origin] = Layout(declared, decode, root)
+        return self._serdes[origin]
 
     def _layout(
         self, writer: WriterSchema, record_type: RecordType, payload: bytes, *, names_types: bool

@@ -72,17 +72,18 @@ export async function produce(topic, partitionCount, record) {
 function header(line) {
   const colon = line.indexOf(":");
   if (colon < 1) throw new Error(`“${line}” is not a header. Use name: value.`);
-  return [line.slice(0, colon).trim(), { text: line.slice(colon + 1).trim() }];
+  return [line.slice(0, colon).trim(), { text: line.slice(colon + 1).trim(), has_format: true }];
 }
 
 /** An input for a key or value. One that is not text, or was not changed, is copied as it is. */
 function part(label, old, rows, known) {
   const isText = !old || (!old.is_cut && old.kind !== "hex" && old.kind !== "null");
   // With a schema the text is JSON, and the server writes it as a serializer does.
-  const usual = old?.subject ? old : known;
+  const isDecoded = Boolean(old?.subject || old?.has_format);
+  const usual = isDecoded ? old : known;
   let schema = usual;
   const text = isText && old ? old.text : "";
-  const first = old?.subject && rows > 1 ? prettyText(text) : text;
+  const first = isDecoded && rows > 1 ? prettyText(text) : text;
   const input =
     rows > 1
       ? h("textarea", { rows, spellcheck: "false", autofocus: true, value: first })
@@ -110,10 +111,8 @@ function part(label, old, rows, known) {
     isOld: () => Boolean(old) && input.value === shown && schema === usual,
     fields: () => {
       if (input.value === "" && rows === 1) return {};
-      return {
-        text: input.value,
-        ...(schema ? { subject: schema.subject, version: schema.version } : {}),
-      };
+      const { subject, version, has_format: hasFormat } = schema ?? {};
+      return { text: input.value, ...(hasFormat ? { has_format: true } : { subject, version }) };
     },
   };
 }

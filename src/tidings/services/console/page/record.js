@@ -121,12 +121,12 @@ async function whole(record, topic) {
 
 /** A record in JSON, as `tidings consume --json --decode` prints it. */
 function asJson(record) {
-  const of = ({ kind, text, subject, is_cut: isCut }) => {
+  const of = ({ kind, text, subject, has_format: hasFormat, is_cut: isCut }) => {
     if (isCut)
       throw new Error(`Record ${record.offset} is too large to copy. Download its value instead.`);
     if (kind === "null") return "null";
     // What a schema decoded is JSON already, and JavaScript would round its numbers.
-    if (kind !== "hex") return subject ? text : JSON.stringify(text);
+    if (kind !== "hex") return subject || hasFormat ? text : JSON.stringify(text);
     const bytes = text.split(" ").map((digits) => String.fromCharCode(Number.parseInt(digits, 16)));
     return JSON.stringify({ base64: btoa(bytes.join("")) });
   };

@@ -17,6 +17,7 @@ from tidings.data.columns.types import BINARY, LONG, STRING, List, Struct, Type
 from tidings.data.schemas.lookup import Origin
 from tidings.data.schemas.record_types import RecordType
 from tidings.data.schemas.renames import Renames
+from tidings.inputs.record_formats import parse_formats
 from tidings.services.iceberg.addresses import name_in
 from tidings.services.iceberg.format import Change, Names, StoredBatch, TopicInfo
 from tidings.services.iceberg.worker.data_files import read_rows, without_placeholders, write_rows
@@ -154,7 +155,8 @@ class Addition:
         """Return the new data files by name. Empty if there are no rows."""
         batches, self._batches = self._batches, []
         stored = columns_of(self._writer.schema)
-        if self._row_count and all(rows["key"].null_count == len(rows) for rows in batches):
+        has_no_keys = all(rows["key"].null_count == len(rows) for rows in batches)
+        if self._row_count and has_no_keys and parse_formats(self._topic.formats).key is None:
             # Readers expect the column, and most keys are strings.
             hint = types.hinted_type(types.hints_for("key", self._topic.hints))
             stored.setdefault("key", hint or STRING)
@@ -165,6 +167,7 @@ class Addition:
             ColumnPurpose.TABLE,
             self._topic.hints,
             stored,
+            formats=self._topic.formats,
             can_retype=is_small,
         )
         if not self._row_count:

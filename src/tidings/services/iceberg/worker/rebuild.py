@@ -22,7 +22,8 @@ from tidings.data.columns.converter import RAW_COLUMNS, Converter
 from tidings.data.columns.registered.groups import schema_headers
 from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.columns.types import BINARY, STRING, TEXT, List, Struct, Type, reopened
-from tidings.data.schemas.lookup import Origin
+from tidings.data.schemas.lookup import origins_of
+from tidings.inputs.record_formats import parse_formats
 from tidings.services.iceberg.addresses import name_in
 from tidings.services.iceberg.format import Change, Names, TopicInfo
 from tidings.services.iceberg.worker.append import FileWriter, current_schema
@@ -52,16 +53,24 @@ class Rebuild:
         self._old = [file.file_path for file in data_files(self._metadata, io)]
         self._new: list[DataFile] = []
         self._types = {name: reopened(type_) for name, type_ in self._old_types.items()}
-        self._histories = {
-            name: schemas.history(Origin(topic.name, name)) for name in ("key", "value")
-        }
+        origins = origins_of(topic.name, parse_formats(topic.formats))
+        self._histories = {name: schemas.history(origin) for name, origin in origins.items()}
+        for name, origin in origins.items():
+            # Such a column has the records' bytes, which were stored before they had a format.
+            if origin.format is not None and self._types.get(name) in (STRING, BINARY):
+                del self._types[name]
         # Iceberg cannot change the type of a field, so keys and values get new field ids.
         kept = [field for field in schema.fields if field.name not in ("key", "value")]
         self._writer = FileWriter(Schema(*kept), self._metadata.last_column_id)
 
     def _converter(self) -> Converter:
         return Converter(
-            self._topic.name, self._schemas, ColumnPurpose.TABLE, self._topic.hints, self._types
+            self._topic.name,
+            self._schemas,
+            ColumnPurpose.TABLE,
+            self._topic.hints,
+            self._types,
+            formats=self._topic.formats,
         )
 
     def next_file(self, names: Names) -> dict[str, bytes]:
