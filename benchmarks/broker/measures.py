@@ -153,8 +153,13 @@ def produce_synchronously(broker: RunningBroker, load: Load) -> Figures:
 
 
 def end_to_end(broker: RunningBroker, load: Load) -> Figures:
-    """End-to-end latency at a steady rate."""
-    return latencies("end to end at 1,000/s", _end_to_end(broker, load))
+    """End-to-end latency at a steady rate, and the disk traffic that could explain a stall."""
+    own_mb, all_mb = processes.written_mb(broker.process_id), processes.written_mb()
+    figures = latencies("end to end at 1,000/s", _end_to_end(broker, load))
+    return figures | {
+        "end to end, MB written by the broker": processes.written_mb(broker.process_id) - own_mb,
+        "end to end, MB written by the machine": processes.written_mb() - all_mb,
+    }
 
 
 def end_to_end_with_lagging_consumer(broker: RunningBroker, load: Load) -> Figures:

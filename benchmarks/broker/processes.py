@@ -31,6 +31,18 @@ def _memory_mb(process_id: int, field: str) -> float:
     raise AssertionError("/proc reports no memory use: the process has exited")
 
 
+def written_mb(process_id: int | None = None) -> float:
+    """Return the megabytes that a process, or else the whole machine, has written to disks."""
+    if process_id is None:
+        return _counter(Path("/proc/vmstat"), "pgpgout") / _KIB_PER_MB
+    return _counter(Path(f"/proc/{process_id}/io"), "write_bytes:") / 1e6
+
+
+def _counter(path: Path, name: str) -> int:
+    words = path.read_text().split()
+    return int(words[words.index(name) + 1])
+
+
 def idle_s() -> float:
     """Return the total idle time of all cores since boot, in seconds."""
     fields = Path("/proc/stat").read_text().splitlines()[0].split()

@@ -8,6 +8,7 @@ its downloads; see `tests/support/servers/dependencies.py`.
 
 import argparse
 import contextlib
+import os
 import platform
 import subprocess
 import sys
@@ -138,7 +139,11 @@ class Benchmark:
 
     def _peers_by_round(self, name: str) -> Iterator[Peer]:
         for number in range(self._rounds):
-            yield from self._peers
+            for peer in self._peers:
+                # Kafka leaves its records in the page cache. When the kernel writes them back,
+                # every sync on that disk waits, including those of the next broker.
+                os.sync()
+                yield peer
             average = processes.load_average()
             print(f"{name}: round {number + 1} of {self._rounds}, load {average:.1f}", flush=True)
 
