@@ -128,7 +128,7 @@ class BrokerSettings:
     fetch_bytes_max: int = 55 * 1024 * 1024
     """The maximum size of the records in a fetch response, unless its first batch is larger."""
 
-    pipelined_requests_max: int = 16
+    pipelined_requests_max: int = 64
     """The maximum number of in-flight requests per connection. At the limit, reading pauses."""
 
     pipelined_bytes_max: int = 16 * 1024 * 1024

@@ -80,16 +80,16 @@ def test_order_and_blobs_options_configure_a_cluster(command: Command) -> None:
 @pytest.mark.parametrize(
     ("options", "expected"),
     [
-        (["--memory"], 16),
-        (["--store", POSTGRES], 64),
-        (["--store", POSTGRES, "--pipelined-requests-max", "16"], 16),
+        (["--memory"], 16 * 2**20),
+        (["--store", POSTGRES], 32 * 2**20),
+        (["--store", POSTGRES, "--pipelined-bytes-max", "16"], 16),
     ],
 )
 def test_cluster_has_higher_default_pipelining_limit(
     command: Command, options: list[str], expected: int
 ) -> None:
     assert command(*options).exit_code == 0
-    assert command._started.pop().settings.pipelined_requests_max == expected
+    assert command._started.pop().settings.pipelined_bytes_max == expected
 
 
 def test_postgres_store_serves_as_order_and_blob_store(command: Command) -> None:

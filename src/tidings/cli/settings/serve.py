@@ -236,7 +236,6 @@ _FIELDS = [
         _COUNT,
         "Maximum number of in-flight requests per connection. The broker reads no further "
         "requests until one completes.",
-        default="16, or 64 in a cluster",
     ),
     _field(
         "pipelined_bytes_max",
