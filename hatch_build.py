@@ -22,6 +22,7 @@ from packaging.tags import sys_tags
 SOURCES = [
     Path("src/tidings/protocol/batches/_walk.c"),
     Path("src/tidings/core/_fold.c"),
+    Path("src/tidings/engine/read/_joining.c"),
     Path("src/tidings/kafka/handlers/_produce.c"),
     Path("src/tidings/data/columns/registered/_wire.c"),
 ]
