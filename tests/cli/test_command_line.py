@@ -359,8 +359,8 @@ def test_record_is_redelivered_after_output_failure(
     kafka.create_topic("news")
     kafka.append("news", [b"0", b"1"])
 
-    def print_to_a_full_disk(data: bytes) -> None:
-        if data == b"1":
+    def print_to_a_full_disk(data: bytes, **_options: bool) -> None:
+        if b"1" in data:
             raise OSError(errno.ENOSPC, "No space left on device")
 
     with monkeypatch.context() as patch:
