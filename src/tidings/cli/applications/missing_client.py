@@ -35,10 +35,14 @@ _VARIABLE = re.compile(
     r"""(?:(?i:env)\w{0,24}(?:::var|\.get|\.fetch)?[.(\[]\s?["']?|\$\{\??)"""
     r"([A-Z0-9_]{0,40}(?:KAFKA|BROKER|BOOTSTRAP|SEEDS)[A-Z0-9_]{0,40})\b"
 )
-_HOLDS_ADDRESS = re.compile(r"(?:KAFKA|BROKERS?|SERVERS?|SEEDS|ADDR(?:ESS)?|HOSTS|URL|LIST)$")
+_HOLDS_ADDRESS = re.compile(
+    r"(?:^|_)(?:KAFKA|BROKERS?|SEEDS|"
+    r"(?:KAFKA|BROKERS?|BOOTSTRAP)_(?:SERVERS?|ADDR(?:ESS)?|HOSTS?|UR[IL]|LIST))$"
+)
+_TEST_PATH = re.compile("test|spec|e2e", re.IGNORECASE)
 _BROKER_PORT = re.compile(r"(?:localhost|127\.0\.0\.1):([1-5]?909[2-4])\b")
 _REGISTRY_PORT = re.compile(
-    r"(?i:schema|registry)[^\n]{0,80}?http://(?:localhost|127\.0\.0\.1):([1-5]?808[0-9])\b"
+    r"(?i:schema|registry)[^\n]{0,80}?http://(?:localhost|127\.0\.0\.1):([1-5]?[0-9]{4})\b"
 )
 
 
@@ -71,11 +75,11 @@ def describe_missing_client(
     if not (has_failed or has_other):
         return ""
     names, ports, registry_ports = _search(Path())
-    fixed = next((int(text) for text, _ in ports.most_common()), KAFKA_PORT)
-    name = next((name for name, _ in names.most_common() if name not in variables), "NAME")
+    fixed = int(ports[0]) if ports else KAFKA_PORT
+    name = next((name for name in names if name not in variables), "NAME")
     registry = []
     if registry_ports and not any(word.startswith("--schema-registry-port") for word in arguments):
-        registry = ["--schema-registry-port", registry_ports.most_common(1)[0][0]]
+        registry = ["--schema-registry-port", registry_ports[0]]
 
     def line(*options: str) -> str:
         return "  " + shlex.join(["tidings", "run", *options, *registry, *arguments])
@@ -93,8 +97,8 @@ def describe_missing_client(
     return "\n".join(lines + (by_port + by_name if name == "NAME" else by_name + by_port))
 
 
-def _search(project: Path) -> tuple[Counter[str], Counter[str], Counter[str]]:
-    """Count the broker variables, the broker ports and the registry ports in a project's files."""
+def _search(project: Path) -> list[list[str]]:
+    """Return a project's broker variables, broker ports and registry ports, the likeliest first."""
     names, ports, registry_ports = Counter[str](), Counter[str](), Counter[str]()
     for path in islice(_source_files(project), FILES_MAX):
         try:
@@ -102,10 +106,16 @@ def _search(project: Path) -> tuple[Counter[str], Counter[str], Counter[str]]:
                 text = file.read(FILE_BYTES_MAX).decode(errors="replace")
         except OSError:
             continue
-        names.update(set(filter(_HOLDS_ADDRESS.search, _VARIABLE.findall(text))))
-        ports.update(_BROKER_PORT.findall(text))
-        registry_ports.update(_REGISTRY_PORT.findall(text))
-    return names, ports, registry_ports
+        # One test outweighs all other files.
+        weight = FILES_MAX if _TEST_PATH.search(str(path)) else 1
+        names.update(dict.fromkeys(filter(_HOLDS_ADDRESS.search, _VARIABLE.findall(text)), weight))
+        ports.update(dict.fromkeys(_BROKER_PORT.findall(text), weight))
+        registry_ports.update(dict.fromkeys(_REGISTRY_PORT.findall(text), weight))
+    return [_ranked(counts) for counts in (names, ports, registry_ports)]
+
+
+def _ranked(counts: Counter[str]) -> list[str]:
+    return sorted(counts, key=lambda text: (-counts[text], len(text), text))
 
 
 def _source_files(project: Path) -> Iterator[Path]:

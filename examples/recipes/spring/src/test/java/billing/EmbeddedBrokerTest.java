@@ -1,0 +1,34 @@
+package billing;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import org.junit.jupiter.api.Test;
+import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.boot.autoconfigure.kafka.KafkaAutoConfiguration;
+import org.springframework.boot.test.context.SpringBootTest;
+import org.springframework.kafka.core.DefaultKafkaConsumerFactory;
+import org.springframework.kafka.core.KafkaTemplate;
+import org.springframework.kafka.test.EmbeddedKafkaBroker;
+import org.springframework.kafka.test.utils.KafkaTestUtils;
+import tidings.EmbeddedKafka; // The only line that has changed.
+
+/** A test that injects the embedded broker, and expects it to be empty. */
+@SpringBootTest(classes = KafkaAutoConfiguration.class)
+@EmbeddedKafka(topics = "refunds", partitions = 1)
+class EmbeddedBrokerTest {
+  @Autowired EmbeddedKafkaBroker broker;
+  @Autowired KafkaTemplate<String, String> kafka;
+
+  @Test
+  void firstRefundHasOffsetZero() {
+    var settings = KafkaTestUtils.consumerProps("test", "false", broker);
+    try (var consumer = new DefaultKafkaConsumerFactory<Integer, String>(settings).createConsumer()) {
+      broker.consumeFromAnEmbeddedTopic(consumer, "refunds");
+      kafka.send("refunds", "apples");
+      assertEquals(0, KafkaTestUtils.getSingleRecord(consumer, "refunds").offset());
+    }
+  }
+}
+
+/** The same test once more, in a class of its own. */
+class SecondEmbeddedBrokerTest extends EmbeddedBrokerTest {}
