@@ -179,8 +179,11 @@ class BrokerThread:
 
     def has_clients(self, ports: Sequence[int] | None = None) -> bool:
         """Whether a client that is not quarantined is connected, to `ports` if given."""
-        connections = self._server.connections
-        return connections.count > 0 if ports is None else any(map(connections.count_at, ports))
+        return bool(self._server.connections.count if ports is None else self.count_at(ports))
+
+    def count_at(self, ports: Sequence[int]) -> int:
+        """Return the number of connections to some ports."""
+        return sum(map(self._server.connections.count_at, ports))
 
     def has_had_clients(self) -> bool:
         """Whether any client has connected since the last start, or before a client's reset."""
@@ -282,8 +285,9 @@ class BrokerThread:
                     failure = error
                 for server in self._servers:
                     await server.stop()
-                for service in filter(None, (self._registry, self._reset_endpoint)):
-                    service.stop()
+                for service in (self._registry, self._reset_endpoint):
+                    if service is not None:
+                        service.stop()
         if failure is not None:
             raise failure
 

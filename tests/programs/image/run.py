@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from tests import ROOT
-from tests.programs.image import engine
+from tests.programs.image import engine, shop_checks
 from tests.support.servers import dependencies
 
 IS_ISOLATED = "TIDINGS_IMAGE_IS_ISOLATED"
@@ -28,6 +28,7 @@ def main(image: str, *options: str) -> int:
         dependencies.testcontainers_programs()
         dependencies.load_generator()
         dependencies.kafka_jars()
+        shop_checks.programs()
         isolated = ["unshare", "--net", "--mount", *sys.orig_argv]
         return subprocess.call(isolated, env=os.environ | {IS_ISOLATED: "true"})
     with engine.private_engine(programs, base) as environment:

@@ -4,7 +4,7 @@ import signal
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
-from typing import Any, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 import click
 from click.decorators import FC
@@ -13,7 +13,9 @@ from tidings.cli.applications.temporary_broker import TemporaryBroker
 from tidings.cli.logs import logs
 from tidings.cli.settings.values import FilePath
 from tidings.testing.broker_thread import BrokerThread
-from tidings.testing.trouble.supervision.application import Application
+
+if TYPE_CHECKING:
+    from tidings.testing.trouble.supervision.commands import Task
 
 _EXIT_SIGNALS = [getattr(signal, name) for name in ("SIGTERM", "SIGHUP") if hasattr(signal, name)]
 
@@ -32,10 +34,8 @@ class System(Protocol):
             InvalidRequest: A service or a job has failed to start.
         """
 
-    def under_trouble(
-        self, thread: BrokerThread, application: Application, folder: Path
-    ) -> Application:
-        """Return the application with its services and their dependencies. Logs go to `folder`.
+    def under_trouble(self, thread: BrokerThread, task: "Task") -> "Task":
+        """Return a task whose application has the services and their dependencies.
 
         Raises:
             InvalidRequest: A service or a job has failed to start.
@@ -46,11 +46,14 @@ class SystemOptions(NamedTuple):
     """The values of `system_options`."""
 
     procfile: Path | None = None
+    compose: Sequence[Path] = ()
+    role: Sequence[str] = ()
+    no_build: bool = False
 
     @property
     def option(self) -> str:
         """The option that names the services; empty if there is only a command."""
-        return "--procfile" if self.procfile else ""
+        return "--compose" if self.compose else "--procfile" if self.procfile else ""
 
 
 def _remember(context: click.Context, parameter: click.Parameter, value: object) -> None:
@@ -66,6 +69,28 @@ def system_options(command: FC) -> FC:
     }
     options = [
         click.option(
+            "--compose",
+            type=FilePath(exists=True, dir_okay=False),
+            multiple=True,
+            help="Start a private copy of this compose file's services, with Tidings in place of "
+            "its Kafka. Can be repeated, to merge files.",
+            **shared,
+        ),
+        click.option(
+            "--role",
+            multiple=True,
+            metavar="NAME=ROLE",
+            help="Set the role of a compose service: service, dependency, job, kafka, zookeeper, "
+            "registry or off. Can be repeated.",
+            **shared,
+        ),
+        click.option(
+            "--no-build",
+            is_flag=True,
+            help="Use the images that Compose has built before, instead of building them.",
+            **shared,
+        ),
+        click.option(
             "--procfile",
             type=FilePath(exists=True, dir_okay=False),
             help="Start the services of this Procfile, which has a line NAME: COMMAND for each.",
@@ -78,8 +103,20 @@ def system_options(command: FC) -> FC:
 
 
 def chosen_system(context: click.Context) -> SystemOptions:
-    """Return the values of `system_options`."""
-    return SystemOptions(**context.meta.get(_OPTIONS, {}))
+    """Return the values of `system_options`.
+
+    Raises:
+        UsageError: They contradict each other.
+    """
+    options = SystemOptions(**context.meta.get(_OPTIONS, {}))
+    if options.compose and options.procfile:
+        raise click.UsageError("Use either --compose or --procfile, not both.")
+    if (options.role or options.no_build) and not options.compose:
+        raise click.UsageError("--role and --no-build need --compose.")
+    names = [choice.partition("=")[0] for choice in options.role if "=" in choice]
+    if len(set(names)) < len(options.role):
+        raise click.UsageError("Each --role needs NAME=ROLE, with a service of its own.")
+    return options
 
 
 class Launched(NamedTuple):
@@ -105,6 +142,13 @@ def launched(
             from tidings.cli.applications.procfile import Procfile  # noqa: PLC0415 -- for a faster start
 
             system = Procfile(options.procfile)
+        elif options.compose:
+            from tidings.cli.applications.compose.system import ComposeSystem  # noqa: PLC0415
+
+            roles = dict(choice.partition("=")[::2] for choice in options.role)
+            system = compose = ComposeSystem(options.compose, roles)
+            compose.configure(broker)
+            stack.enter_context(compose.opened(builds=not options.no_build))
         threads = [
             stack.enter_context(broker.running(has_trouble=has_trouble)) for _ in range(count)
         ]

@@ -16,7 +16,7 @@ from tidings.errors import InvalidRequest
 from tidings.system.foreground import LEFTOVER_TIMEOUT_S
 from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
-from tidings.testing.trouble.supervision.application import Application
+from tidings.testing.trouble.supervision.commands import Task
 from tidings.testing.trouble.supervision.services import Service, labelled
 from tidings.testing.trouble.supervision.shell import SHELL, run_shell
 
@@ -53,8 +53,7 @@ class Procfile:
             if match[1] in self._commands:
                 raise InvalidRequest(f"{file} has two lines for {match[1]}: rename one")
             self._commands[match[1]] = match[2]
-        self.release = self._in_folder(self._commands.pop(RELEASE, ""))
-        """The shell command that precedes the services; empty if there is none."""
+        self._release = self._in_folder(self._commands.pop(RELEASE, ""))
         if not 1 <= len(self._commands) <= SERVICES_MAX:
             raise InvalidRequest(f"{file} must have 1 to {SERVICES_MAX} services")
 
@@ -64,9 +63,9 @@ class Procfile:
     ) -> Iterator[Mapping[str, str]]:
         """See `System`."""
         del thread
-        if self.release:
+        if self._release:
             try:
-                run_shell(self.release, variables)
+                run_shell(self._release, variables)
             except InvalidRequest as error:
                 raise InvalidRequest(f"the Procfile's {RELEASE} failed: {error}") from error
         with log.open("wb") as output, ExitStack() as stack:
@@ -80,12 +79,15 @@ class Procfile:
                     say(f"The service {name} has exited with status {status}.", err=True)
                 process.terminate()
 
-    def under_trouble(
-        self, thread: BrokerThread, application: Application, folder: Path
-    ) -> Application:
+    def under_trouble(self, thread: BrokerThread, task: Task) -> Task:
         """See `System`."""
-        del thread, folder
-        return application._replace(services=list(self._services(application.instance_count)))
+        del thread
+        services = list(self._services(task.application.instance_count))
+        setup = " && ".join(f"({line}\n)" for line in (self._release, task.setup) if line)
+        return task._replace(
+            application=task.application._replace(services=services),
+            setup=setup if self._release else task.setup,
+        )
 
     def _services(self, instance_count: int) -> Iterator[Service]:
         base = os.environ.get("PORT", "")

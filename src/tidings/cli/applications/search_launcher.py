@@ -14,7 +14,6 @@ from itertools import islice
 import click
 
 from tidings.cli.applications.launcher import System, broker_logs, chosen_system, launched
-from tidings.cli.applications.procfile import Procfile
 from tidings.cli.applications.temporary_broker import (
     DEFAULTS,
     TemporaryBroker,
@@ -125,7 +124,8 @@ def _described_broker(words: list[str]) -> TemporaryBroker:
 
 
 def _with_services(task: Task, system: System, thread: BrokerThread) -> Task:
-    application = system.under_trouble(thread, task.application, task.folder)
+    task = system.under_trouble(thread, task)
+    application = task.application
     services = list(application.services)
     if application.command:
         start = partial(Process, application.command)
@@ -140,9 +140,6 @@ def _with_services(task: Task, system: System, thread: BrokerThread) -> Task:
         # Scaling out would start the services one after the other.
         inputs=[source._replace(may_scale=False) for source in application.inputs],
     )
-    if isinstance(system, Procfile) and system.release:
-        setup = " && ".join(f"({line}\n)" for line in (system.release, task.setup) if line)
-        task = task._replace(setup=setup)
     return task._replace(application=application)
 
 

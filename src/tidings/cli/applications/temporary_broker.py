@@ -13,8 +13,9 @@ from click.core import ParameterSource
 import tidings
 from tidings.cli.broker.serve import serve, validated_settings, web_parts
 from tidings.cli.broker.serve_output import prepare_files
-from tidings.cli.settings.resolution import is_given, variable_of
+from tidings.cli.settings.resolution import ResolvedValue, is_given, settings_of, variable_of
 from tidings.cli.settings.security_builder import secret_files
+from tidings.cli.settings.serve import FIELDS
 from tidings.inputs.addresses import write_address
 from tidings.inputs.file_permissions import warn_of_readable
 from tidings.inputs.paths import MEMORY_URL
@@ -123,6 +124,22 @@ class TemporaryBroker:
         self.settings = validated_settings(context, values, None)
         self.host_names: Sequence[str] = ()
         """Further names under which clients reach the HTTP services."""
+
+    def fall_back_to(self, defaults: Mapping[str, ResolvedValue]) -> None:
+        """Use values for the broker's settings that the user has not given, by key.
+
+        Raises:
+            UsageError: A value is invalid.
+        """
+        for setting in settings_of(self.context.command):
+            if setting.key in defaults and not is_given(self.context, setting.key):
+                place, text = defaults[setting.key]
+                try:
+                    value = setting.type_cast_value(self.context, text)
+                except click.BadParameter as error:
+                    error.param_hint = place
+                    raise
+                self.settings = replace(self.settings, **{FIELDS[setting.key]: value})
 
     def declare(self, topics: Mapping[str, int | None]) -> None:
         """Create topics with these partition counts at the start, and after each reset."""

@@ -5,8 +5,7 @@ from collections.abc import Sequence
 from pathlib import PurePath
 
 from tidings.errors import InvalidRequest
-
-_ENGINES = ("docker", "podman", "nerdctl", "docker-compose", "podman-compose")
+from tidings.testing.trouble.supervision.services import engine_arguments
 
 _HOST_NETWORK = re.compile(r"--net(?:work)?[= ](?:host|container:)")
 
@@ -19,10 +18,10 @@ def advice_on(command: Sequence[str], *, is_broker_local: bool) -> str:
     Raises:
         InvalidRequest: The command starts a container that cannot reach the broker.
     """
-    words = list(command[1:] if command[0] == "sudo" else command)
-    program = PurePath(words[0]).stem if words else ""
-    if program in _ENGINES:
-        is_plain_run = "compose" not in program and words[1:2] == ["run"]
+    words = engine_arguments(command) or command
+    program = PurePath(words[0]).stem
+    if engine_arguments(command):
+        is_plain_run = "compose" not in program and list(words[1:2]) == ["run"]
         if is_plain_run and is_broker_local and not _HOST_NETWORK.search(" ".join(words)):
             raise InvalidRequest(
                 "a container on a bridge network cannot reach the broker. Describe it in a compose "

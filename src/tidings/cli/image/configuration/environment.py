@@ -65,6 +65,16 @@ def add_environment(properties: Properties, environment: Mapping[str, str]) -> N
                 properties.add_file(file)
         except PermissionError as error:
             raise click.UsageError(f"Cannot read {file}: {error.strerror}.") from error
+    add_variables(properties, environment)
+    _reject_command_output(properties)
+    _add_unsupported(properties)
+    _add_jaas_file(properties)
+    _add_secrets(properties)
+    _add_bitnami_certificates(properties)
+
+
+def add_variables(properties: Properties, environment: Mapping[str, str]) -> None:
+    """Add the properties that the variables state themselves, without reading any file."""
     # Bitnami's KAFKA_CFG_ variables override the plain ones.
     for variable in sorted(environment, key=lambda name: name.startswith("KAFKA_CFG_")):
         value = without_quotes(environment[variable])
@@ -75,12 +85,7 @@ def add_environment(properties: Properties, environment: Mapping[str, str]) -> N
         ):
             name = variable.removeprefix("KAFKA_").removeprefix("CFG_")
             properties.add(re.sub("_+", "_", name), value, variable)
-    _reject_command_output(properties)
     _split_topics(properties, environment)
-    _add_unsupported(properties)
-    _add_jaas_file(properties)
-    _add_secrets(properties)
-    _add_bitnami_certificates(properties)
 
 
 def _reject_command_output(properties: Properties) -> None:

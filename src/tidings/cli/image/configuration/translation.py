@@ -55,13 +55,11 @@ def translate(properties: Properties) -> Translation:
     declarations, topics = properties.get(CREATE_TOPICS), translate_topics(properties)
     if declarations and any(topic.replication_factor > 1 for topic in topics):
         signs.certain.append(declarations)
-    _convert_units(properties)
     settings = {
         **listeners.settings,
         **translate_tls_and_sasl(properties, listeners),
         **translate_acls(properties),
-        **_broker_configs(properties),
-        **_topic_defaults(properties),
+        **translate_configs(properties),
     }
     node_id = properties.get("node.id") or properties.get("broker.id")
     # -1 asks Kafka to generate an id.
@@ -74,6 +72,16 @@ def translate(properties: Properties) -> Translation:
     log_dirs = properties.take("log.dirs", "log.dir")
     reject_unused(properties, listeners)
     return Translation(settings, users, log_dirs, topics, signs, sort_unused(properties))
+
+
+def translate_configs(properties: Properties) -> dict[str, ResolvedValue]:
+    """Consume the broker configs and topic defaults, and return them as settings.
+
+    Raises:
+        UsageError: A value is invalid.
+    """
+    _convert_units(properties)
+    return {**_broker_configs(properties), **_topic_defaults(properties)}
 
 
 def _convert_units(properties: Properties) -> None:

@@ -12,7 +12,7 @@ from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.trouble.cluster.model import Interruption
 from tidings.testing.trouble.history import Event, What
 from tidings.testing.trouble.supervision.application import Application
-from tidings.testing.trouble.supervision.services import Running, Service
+from tidings.testing.trouble.supervision.services import Running, Service, engine_arguments
 
 PAUSE_MAX_S = 6.0
 """The longest pause. Other instances learn of a rebalance within 3 s, but may wait for a lock."""
@@ -32,6 +32,10 @@ FIRST_FETCH_WAIT_S = 15.0
 
 _POLL_S = 0.02
 
+_OUT_OF_REACH = (
+    "trouble cannot kill or pause a container through the engine's client. Describe the service in "
+    "a compose file, and use --compose. To test it without kills, add --no-restart."
+)
 _SURVIVED = (
     "{name} was killed, but its connections to the broker stayed open, so no verdict would be "
     "true. The command has handed the service to another process, which may still be running: "
@@ -50,6 +54,10 @@ class Instance:
         self.started_s = time.perf_counter()
         self.is_interrupted = False
         """Whether trouble has ended the process."""
+        self.killed_with: int | None = None
+        """The number of connections at its ports when trouble killed it."""
+        self.is_out_of_reach = False
+        """Whether trouble had to kill or pause it, but could only have reached a client."""
         self.paused_s: float | None = None
         self.is_expired = False
         self.is_starting = is_starting
@@ -82,14 +90,16 @@ class Deployment:
         # The instances that wait for the services which they depend on.
         self._waiting: list[int] = []
         self._has_unfinished_jobs = application.stack is not None
-        # The instances that trouble has killed in this run.
-        self._killed: set[int] = set()
+        self._is_out_of_reach = not application.services and bool(
+            engine_arguments(application.command)
+        )
         if application.services:
             thread.call(self._introduce_services)
 
     def _introduce_services(self) -> None:
         for number, service in enumerate(self._services):
             self._cluster.nodes.hosts[number] = service.broker_host
+            self._cluster.instances.names[number] = service.name
             if not service.is_consumer:
                 self._cluster.instances.expect_no_join(number)
 
@@ -109,6 +119,9 @@ class Deployment:
         instance = self.instances.get(number)
         if instance is None or instance.is_interrupted:
             return
+        if self._is_out_of_reach and how in (Interruption.KILL, Interruption.PAUSE):
+            # The client passes on only this signal. The container must not outlive the search.
+            instance.is_out_of_reach, how = True, Interruption.STOP
         if how is Interruption.PAUSE:
             if all(other.paused_s is None for other in list(self.instances.values())):
                 instance.process.pause(is_paused=True)
@@ -118,7 +131,7 @@ class Deployment:
             self._rolling += [other for other in list(self.instances) if other != number]
         instance.is_interrupted = True
         if how is Interruption.KILL:
-            self._killed.add(number)
+            instance.killed_with = self._connection_count(number)
             instance.process.kill()
         else:
             instance.process.terminate()
@@ -187,23 +200,35 @@ class Deployment:
         for other in self.instances.values():
             if other.paused_s is not None:
                 self._resume(other)  # It may hold a lock that the stopping process needs.
-        self.was_killed |= not instance.process.stop(self._application.stop_timeout_s)
+        count = self._connection_count(instance.number)
+        if not instance.process.stop(self._application.stop_timeout_s):
+            self.was_killed = True
+            if self._application.is_restarted and instance.killed_with is None:
+                instance.killed_with = count
         del self.instances[instance.number]
-        if not self._await_disconnect(instance.number) and instance.number in self._killed:
+        if instance.is_out_of_reach:
+            raise InvalidRequest(_OUT_OF_REACH)
+        left_count = self._await_disconnect(instance)
+        # Trouble may have cut one connection itself. Others may belong to a test or its set-up.
+        if left_count and instance.killed_with and left_count >= instance.killed_with - 1:
             name = self._name(instance.number) or "The application"
             raise InvalidRequest(_SURVIVED.format(name=name))
         if self._services[instance.number].is_suite and not instance.is_interrupted:
             self.stop_all()
 
-    def _await_disconnect(self, number: int) -> bool:
-        ports, started_s = self._cluster.nodes.ports_of(number), time.perf_counter()
-        while self._thread.has_clients(ports):
-            is_delayed = number in self._killed and self._cluster.is_busy
+    def _connection_count(self, number: int) -> int:
+        return self._thread.count_at(self._cluster.nodes.ports_of(number))
+
+    def _await_disconnect(self, instance: Instance) -> int:
+        """Return the number of connections that have stayed open."""
+        started_s = time.perf_counter()
+        while count := self._connection_count(instance.number):
+            is_delayed = instance.killed_with and self._cluster.is_busy
             timeout_s = BUSY_DISCONNECT_TIMEOUT_S if is_delayed else DISCONNECT_TIMEOUT_S
             if time.perf_counter() > started_s + timeout_s:
-                return False
+                break
             time.sleep(_POLL_S)
-        return True
+        return count
 
     def stop_all(self) -> None:
         """Stop all instances gracefully."""
@@ -215,6 +240,7 @@ class Deployment:
 
     def kill_all(self) -> None:
         """Kill all remaining processes."""
+        self._cluster.nodes.hosts.clear()  # A check uses the first instance's ports.
         while self.instances:
             _, instance = self.instances.popitem()
             instance.process.kill()

@@ -2,16 +2,24 @@
 
 import os
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
-from pathlib import Path
+from pathlib import Path, PurePath
 from typing import IO, Protocol
 
 from tidings.testing.broker_thread import BrokerThread
 
 LINE_BYTES_MAX = 64 * 1024
 """A longer line of output is split."""
+
+_ENGINES = ("docker", "podman", "nerdctl", "docker-compose", "podman-compose")
+
+
+def engine_arguments(command: Sequence[str]) -> Sequence[str]:
+    """Return a command without `sudo` if it is a container engine's client; otherwise nothing."""
+    words = command[1:] if command and command[0] == "sudo" else command
+    return words if words and PurePath(words[0]).stem in _ENGINES else ()
 
 
 class Running(Protocol):

@@ -1,0 +1,1 @@
+"""Programs that run in containers: `tunnel` and `mirror`. They import only the standard library."""

@@ -1,0 +1,251 @@
+"""A private copy of a compose project, with a stand-in for its Kafka."""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import NamedTuple
+
+from tidings.cli.applications.compose.containers import Container
+from tidings.cli.applications.compose.engine import (
+    BUILD_TIMEOUT_S,
+    Compose,
+    EngineError,
+    docker,
+    inspect,
+    succeeds,
+)
+from tidings.cli.applications.compose.gateway import HOST, Gateway, StandIn
+from tidings.cli.applications.compose.isolation import Isolation
+from tidings.cli.applications.compose.model import Definition, Model, Spec, write_document
+from tidings.cli.applications.compose.replaced import Replaced
+from tidings.cli.applications.compose.roles import Role
+from tidings.cli.applications.compose.sandbox import Mirror, Sandbox, mount_option
+from tidings.cli.output import say
+from tidings.errors import InvalidRequest
+
+_NAME_CHARS_MAX = 30
+"""How much of a service's name is in a container's name, which must be a valid host name."""
+
+
+class Planned(NamedTuple):
+    """A container that can be created."""
+
+    definition: Definition
+    label: str
+    spec: Spec
+
+
+class Routes:
+    """Where the connections to the replaced services lead."""
+
+    def __init__(self, replaced: Replaced) -> None:
+        self._ports = replaced.ports
+        self.outside_port = 0
+        """The broker's listener for containers that get no trouble."""
+        self.instance_ports: dict[str, int] = {}
+        """The broker's port for each container that does."""
+        self.node_host = HOST
+        self.registry: tuple[str, int] | None = None
+        self.clients: set[str] = set()
+        """The containers that have connected to the broker."""
+
+    def __call__(self, container: str, port: int) -> tuple[str, int] | None:
+        """See `Route`. ZooKeeper only accepts connections, for the scripts that wait for it."""
+        role = self._ports.get(port)
+        if role in (Role.REGISTRY, Role.ZOOKEEPER):
+            return self.registry if role is Role.REGISTRY else None
+        self.clients.add(container)
+        # Any other port is one that the broker has advertised.
+        port = self.instance_ports.get(container, self.outside_port) if role else port
+        return HOST if port == self.outside_port else self.node_host, port
+
+
+class Project:
+    """Creates the containers of a compose file. Enter `opened` first."""
+
+    def __init__(
+        self, compose: Compose, model: Model, started: Sequence[Definition], replaced: Replaced
+    ) -> None:
+        self.model = model
+        self.started = started
+        """The services that get containers."""
+        self.replaced = replaced
+        self.routes = Routes(replaced)
+        self.images: dict[str, str] = {}
+        self._compose = compose
+        self._volumes: list[str] = []
+        self._copier: Mirror | None = None
+        self.sandbox: Sandbox
+        self.isolation: Isolation
+        self.gateway: Gateway
+        self.front: StandIn
+        """The stand-in for the replaced services, which is in all networks."""
+
+    @contextmanager
+    def opened(self, *, builds: bool) -> Iterator[None]:
+        """Provide images, networks and copies of files. Remove everything when the block ends.
+
+        Raises:
+            InvalidRequest: A service cannot be isolated, or the engine has failed.
+        """
+        with ExitStack() as stack:
+            sandbox = self.sandbox = Sandbox()
+            stack.callback(sandbox.close)
+            isolation = Isolation(self.model, self.started, sandbox.project, sandbox.folder)
+            self.isolation = isolation
+            if abandoned := sandbox.open():
+                say(f"Removed what an earlier command had left: {', '.join(abandoned)}.", err=True)
+            self._provide_images(builds=builds)
+            networks = isolation.networks
+            sandbox.create_networks({networks[key]: isolation.is_internal(key) for key in networks})
+            self.gateway = Gateway(sandbox)
+            stack.callback(self.gateway.close)
+            self.front = self.gateway.add_stand_in(
+                list(networks.values()), list(dict.fromkeys(self.replaced.host_names)), self.routes
+            )
+            self.copy_files()
+            yield
+
+    def _provide_images(self, *, builds: bool) -> None:
+        built = [entry for entry in self.started if "build" in entry.spec]
+        for definition in self.started:
+            default = f"{self.model.document['name']}-{definition.name}".lower()
+            self.images[definition.name] = definition.spec.get("image") or default
+        if builds and built:
+            self._build(built)
+        for definition in self.started:
+            image = self.images[definition.name]
+            if succeeds("image", "inspect", image):
+                continue
+            if definition in built:
+                raise InvalidRequest(f"the image {image} does not exist: omit --no-build")
+            say(f"Pulling {image}.", err=True)
+            platform = [f"--platform={name}" for name in [definition.spec.get("platform")] if name]
+            try:
+                docker("pull", *platform, "--", image, timeout_s=BUILD_TIMEOUT_S)
+            except EngineError as error:
+                advice = f"If the test does not need it, add --role {definition.name}=off."
+                raise InvalidRequest(f"{error}\n{advice}") from error
+
+    def _build(self, built: Sequence[Definition]) -> None:
+        """Build under names of our own, since the user's stack may run the present images."""
+        say(f"Building {', '.join(definition.name for definition in built)}.", err=True)
+        names = {
+            self.images[definition.name]: f"{self.sandbox.project}-build-{index}"
+            for index, definition in enumerate(built)
+        }
+        self.images = {service: names.get(image, image) for service, image in self.images.items()}
+        services = {
+            definition.name: {
+                "image": self.images[definition.name],
+                "build": self.isolation.build_of(definition),
+                "platform": definition.spec.get("platform", ""),
+            }
+            for definition in built
+        }
+        document = {"services": services, "secrets": self.model.document.get("secrets", {})}
+        try:
+            self._run(document, "build", timeout_s=BUILD_TIMEOUT_S)
+        except EngineError as error:
+            advice = "To use the images of an earlier build, add --no-build."
+            raise InvalidRequest(f"{error}\n{advice}") from error
+
+    def _run(self, document: Spec, *arguments: str, timeout_s: float = BUILD_TIMEOUT_S) -> None:
+        file = self.sandbox.folder / "compose.json"
+        write_document(document, file)
+        options = [f"--project-name={self.sandbox.project}", f"--file={file}"]
+        self._compose.run(options, *arguments, timeout_s=timeout_s)
+
+    def copy_files(self) -> None:
+        """Make the copies of the user's files equal to the originals."""
+        copies, folder = self.isolation.copies, self.isolation.copies_folder
+        if not copies:
+            return
+        if self._copier is None:
+            folder.mkdir()
+            sources = [
+                mount_option("bind", source, f"/sources/{copy.name}", is_read_only=True)
+                for source, copy in copies.items()
+                if source.exists()
+            ]
+            options = [*sources, mount_option("bind", folder, "/copies")]
+            self._copier = self.sandbox.start_mirror(f"{self.sandbox.project}-copier", options)
+        for source, copy in copies.items():
+            if not source.exists():
+                copy.mkdir(exist_ok=True)
+            original = f"/sources/{copy.name}" if source.exists() else ""
+            # Our own folder may be among the user's files.
+            if problem := self._copier.copy(original, f"/copies/{copy.name}", self.sandbox.project):
+                raise InvalidRequest(
+                    f"cannot copy {source}, which a service may write to: {problem}. If it only "
+                    "reads there, mount it with :ro in a second --compose file."
+                )
+
+    def plan(
+        self, definition: Definition, count: int = 0, *, is_saved: bool = False
+    ) -> list[Planned]:
+        """Describe a service's containers, by default as many as the file has.
+
+        The files of a container that `is_saved` are all in its own layer or in `volumes`.
+        """
+        image, count = self.images[definition.name], count or definition.replica_count or 1
+        saved = None
+        if is_saved:
+            saved = list(inspect("image", image)[0]["Config"].get("Volumes") or ())
+        index = list(self.model.services).index(definition.name)
+        word = re.sub("[^a-z0-9]+", "-", definition.name.lower())[:_NAME_CHARS_MAX]
+        return [
+            Planned(
+                definition,
+                f"{definition.name} {number}" if count > 1 else definition.name,
+                self.isolation.container(
+                    definition, f"{self.sandbox.project}-{index}-{word}-{number}", image, saved
+                ),
+            )
+            for number in range(1, count + 1)
+        ]
+
+    def volumes(self) -> Sequence[str]:
+        """Return the volumes of all containers that were planned, and create the missing ones."""
+        missing = [name for name in self.isolation.volumes.values() if name not in self._volumes]
+        self.sandbox.create_volumes(missing)
+        self._volumes += missing
+        return self._volumes
+
+    def remove_volumes(self) -> None:
+        """Remove all volumes. No container may use them."""
+        if self._volumes:
+            docker("volume", "rm", *self._volumes)
+        self._volumes = []
+
+    @contextmanager
+    def created(self, plans: Sequence[Planned]) -> Iterator[list[Container]]:
+        """Yield new containers that are not started, and remove them when the block ends."""
+        specs: Mapping[str, Spec] = {plan.spec["container_name"]: plan.spec for plan in plans}
+        containers: list[Container] = []
+        try:
+            if specs:
+                self.volumes()
+                self._run(self.isolation.document(specs), "create")
+            containers = [
+                Container(plan.definition, plan.label, description, self.gateway)
+                for plan, description in zip(plans, inspect("container", *specs), strict=True)
+            ]
+            yield containers
+        finally:
+            if specs:
+                succeeds("rm", "--force", "--volumes", *specs)
+            for container in containers:
+                container.release()
+                self.routes.clients.discard(container.name)
+                self.gateway.drop(container.name)
+
+
+def log_end(log: Path, label: str, line_count: int = 15) -> str:
+    """Return a container's last lines in a log, as the end of an error message."""
+    with log.open("rb") as file:
+        file.seek(max(0, log.stat().st_size - 1024 * 1024))
+        lines = file.read().decode(errors="replace").splitlines()
+    own = [line for line in lines if line.startswith(f"{label} | ")][-line_count:]
+    return "\n".join((f"The output is in {log}.", *own))

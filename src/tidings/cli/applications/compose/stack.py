@@ -1,0 +1,255 @@
+"""Gives every run of a search new containers, in the same state.
+
+Databases are initialized once, together with the jobs that need only them and Kafka. Their files,
+all volumes and the broker's topics are saved then, and restored for each run. Other dependencies
+may keep their state in memory, so they start anew in each run, and so do the jobs that use them.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import IO, NamedTuple
+
+from tidings.cli.applications.compose.containers import Container
+from tidings.cli.applications.compose.databases import keeps_state_in_files, protocol_of
+from tidings.cli.applications.compose.engine import BUILD_TIMEOUT_S, EngineError, docker, inspect
+from tidings.cli.applications.compose.gateway import HOST, StandIn
+from tidings.cli.applications.compose.model import Definition
+from tidings.cli.applications.compose.project import Planned, Project
+from tidings.cli.applications.compose.roles import Role, with_role
+from tidings.cli.applications.compose.sandbox import Mirror, mount_option
+from tidings.cli.applications.compose.startup import Startup, needs_of, reached_from
+from tidings.cli.applications.compose.survey import Survey
+from tidings.embedded import EmbeddedLog, NewRecord, Record, TopicInfo
+from tidings.errors import InvalidRequest
+from tidings.inputs.addresses import read_address
+from tidings.testing.broker_thread import BrokerThread
+from tidings.testing.trouble.relays.addresses import Dependency, read_dependency
+from tidings.testing.trouble.supervision.services import Service
+
+SHUTDOWN_TIMEOUT_S = 60.0
+"""How long a database may take to stop before its files are saved."""
+
+RECORDS_MAX = 10_000
+"""How many records the jobs may write."""
+
+
+class Relayed(NamedTuple):
+    """A port of a dependency, and how this machine reaches it."""
+
+    server: Definition
+    port: int
+    dependency: Dependency
+
+
+def variable_for(definition: Definition, port: int) -> str:
+    """Return the variable in which commands find a service's port, such as DB_5432."""
+    name = "".join(c if c.isalnum() else "_" for c in definition.name.upper())
+    return f"{'_' * name[0].isdigit()}{name}_{port}"
+
+
+class ComposeStack:
+    """A `Stack` of containers."""
+
+    def __init__(self, project: Project, survey: Survey, instance_count: int) -> None:
+        """Put stand-ins before the dependencies, and plan the containers of a run."""
+        self._project = project
+        self._survey = survey
+        self._needs = needs_of(project, survey.roles)
+        self._stand_ins: dict[str, StandIn] = {}
+        # The relay's port for a container and a variable.
+        self._relay_ports: dict[tuple[str, str], int] = {}
+        self.relayed: list[Relayed] = []
+        for definition in self._with_role(Role.DEPENDENCY):
+            self._add_stand_in(definition)
+        self._tested = [
+            self._behind_relays(plan)
+            for definition in self._with_role(Role.SERVICE)
+            for plan in project.plan(definition, max(instance_count, definition.replica_count))
+        ]
+        self._databases = [
+            definition.name
+            for definition in self._with_role(Role.DEPENDENCY)
+            if keeps_state_in_files(definition, survey.ports[definition.name])
+        ]
+        self._others = [
+            plan
+            for definition in self._with_role(Role.DEPENDENCY, Role.JOB)
+            for plan in project.plan(definition, is_saved=definition.name in self._databases)
+        ]
+        self._topics: dict[str, tuple[TopicInfo, list[Record]]] = {}
+        self._keeper: Mirror | None = None
+        # Set for each run.
+        self._thread: BrokerThread
+        self._startup: Startup
+        self._late: list[Container] = []
+
+    def _with_role(self, *roles: Role) -> list[Definition]:
+        return with_role(self._project.model, self._survey.roles, *roles)
+
+    # Relays -------------------------------------------------------------------------------------
+
+    def _add_stand_in(self, server: Definition) -> None:
+        project, clients = self._project, self._with_role(Role.SERVICE)
+        named = [port for client in clients for port in client.ports_named(server)]
+        ports = sorted({*self._survey.ports[server.name], *named})
+        if not ports or not server.networks:
+            return
+        for port in ports:
+            address = f"{HOST}:{project.gateway.publish(project.front, server.name, port)}"
+            dependency = read_dependency(variable_for(server, port), address)
+            protocol = protocol_of(server, port, clients)
+            self.relayed.append(Relayed(server, port, dependency._replace(protocol=protocol)))
+
+        def route(container: str, port: int) -> tuple[str, int] | None:
+            relay_port = self._relay_ports.get((container, variable_for(server, port)))
+            return (HOST, relay_port) if relay_port else None
+
+        networks = [project.isolation.networks[name] for name in server.networks]
+        self._stand_ins[server.name] = project.gateway.add_stand_in(networks, (), route)
+        self._stand_ins[server.name].listen(ports)
+
+    def _behind_relays(self, plan: Planned) -> Planned:
+        """Let the names of dependencies lead to their stand-ins, in this container only."""
+        hosts = list(plan.spec["extra_hosts"])
+        for name, stand_in in self._stand_ins.items():
+            networks = inspect("container", stand_in.name)[0]["NetworkSettings"]["Networks"]
+            if shared := [key for key in plan.spec.get("networks", ()) if key in networks]:
+                address = networks[shared[0]]["IPAddress"]
+                hosts += [
+                    f"{host}:{address}" for host in self._project.model.services[name].host_names
+                ]
+        return plan._replace(spec=plan.spec | {"extra_hosts": hosts})
+
+    # The state at the start ---------------------------------------------------------------------
+
+    def prepare(self, thread: BrokerThread, log: Path) -> None:
+        """Initialize the databases, run the jobs that need nothing else, and save the result.
+
+        Raises:
+            InvalidRequest: One of them has failed.
+        """
+        lasting = [*self._databases, *(job.name for job in self._with_role(Role.JOB))]
+        once = [name for name in lasting if set(reached_from(name, self._needs)) <= set(lasting)]
+        plans = [plan for plan in self._others if plan.definition.name in once]
+        self._others = [plan for plan in self._others if plan not in plans]
+        with log.open("wb") as output, self._project.created(plans) as containers:
+            startup = self._new_startup(containers, output)
+            databases = [entry for entry in containers if entry.definition.name in self._databases]
+            startup.complete(containers)
+            self._topics = thread.with_log(_read_topics)
+            for plan, container in zip(plans, containers, strict=True):
+                if container in databases:
+                    container.stop(SHUTDOWN_TIMEOUT_S)
+                    image = f"{container.name}-saved"
+                    docker("commit", container.name, image, timeout_s=BUILD_TIMEOUT_S)
+                    self._others.append(plan._replace(spec=plan.spec | {"image": image}))
+        self._start_keeper()
+        self._mirror("/live", "/saved")
+
+    def _start_keeper(self) -> None:
+        project = self._project
+        mounts = [mount_option("volume", name, f"/live/{name}") for name in project.volumes()]
+        if project.isolation.copies:
+            mounts.append(mount_option("bind", project.isolation.copies_folder, "/live/copies"))
+        if mounts:
+            self._keeper = project.sandbox.start_mirror(f"{project.sandbox.project}-keeper", mounts)
+
+    def _mirror(self, source: str, target: str) -> None:
+        if self._keeper is not None and (problem := self._keeper.copy(source, target)):
+            raise EngineError(f"cannot copy the volumes: {problem}")
+
+    def _new_startup(self, containers: Sequence[Container], output: IO[bytes]) -> Startup:
+        return Startup(self._project, containers, self._survey.roles, output, self._survey.ports)
+
+    # Runs ---------------------------------------------------------------------------------------
+
+    def services(self) -> list[Service]:
+        """Return the instances under test."""
+        return [
+            Service(
+                plan.label,
+                partial(self._start, number),
+                partial(self._may_start, number),
+                self._project.replaced.host,
+                start_s=self._survey.start_s[plan.definition.name],
+            )
+            for number, plan in enumerate(self._tested)
+        ]
+
+    @contextmanager
+    def running(self, thread: BrokerThread, log: Path) -> Iterator[None]:
+        """See `Stack`."""
+        project, nodes = self._project, thread.trouble.cluster.nodes
+        self._thread = thread
+        nodes.outside_ports.add(project.routes.outside_port)
+        advertised = [
+            port for number in range(len(self._tested)) for port in nodes.ports_of(number)
+        ]
+        project.front.listen([*project.replaced.ports, project.routes.outside_port, *advertised])
+        self._mirror("/saved", "/live")
+        thread.with_log(partial(_write_topics, topics=self._topics))
+        with (
+            log.open("wb") as output,
+            project.created([*self._tested, *self._others]) as containers,
+        ):
+            self._startup = self._new_startup(containers, output)
+            tested = {plan.definition.name for plan in self._tested}
+            others = containers[len(self._tested) :]
+            self._late = [
+                container
+                for container in others
+                if not tested.isdisjoint(reached_from(container.definition.name, self._needs))
+            ]
+            self._startup.complete([entry for entry in others if entry not in self._late])
+            yield
+
+    def _may_start(self, number: int) -> bool:
+        return self._startup.may_start(self._startup.containers[number])
+
+    def _start(self, number: int, variables: Mapping[str, str], output: IO[bytes]) -> Container:
+        container = self._startup.containers[number]
+        container.ignores_stop = container.definition.name in self._survey.ignoring_stop
+        port = self._thread.trouble.cluster.nodes.ports_of(number)[0]
+        self._project.routes.instance_ports[container.name] = port
+        for variable in (entry.dependency.variable for entry in self.relayed):
+            self._relay_ports[container.name, variable] = read_address(variables[variable])[1]
+        return container.start(output)
+
+    def advance(self) -> bool:
+        """See `Stack`."""
+        try:
+            return not self._startup.advance(self._late)
+        except InvalidRequest:
+            if not self._thread.trouble.events:
+                raise
+            return False  # The job has met a service that trouble had killed.
+
+    def is_ready(self) -> bool:
+        """See `Stack`."""
+        return all(map(self._startup.is_ready, self._startup.containers))
+
+
+async def _read_topics(log: EmbeddedLog) -> dict[str, tuple[TopicInfo, list[Record]]]:
+    topics: dict[str, tuple[TopicInfo, list[Record]]] = {}
+    count = 0
+    for name, info in (await log.topics()).items():
+        topics[name] = info, []
+        async for record in log.read(name, committed=True):
+            topics[name][1].append(record)
+            if (count := count + 1) > RECORDS_MAX:
+                raise InvalidRequest(f"the jobs wrote too many records (limit: {RECORDS_MAX:,})")
+    return topics
+
+
+async def _write_topics(
+    log: EmbeddedLog, topics: Mapping[str, tuple[TopicInfo, list[Record]]]
+) -> None:
+    for name, (info, records) in topics.items():
+        if name in await log.topics():  # A job may have changed a declared topic.
+            await log.delete_topic(name)
+        await log.create_topic(name, info.partitions, configs=info.configs)
+        for record in records:
+            copy = NewRecord(record.value, record.key, record.headers, record.timestamp_ms)
+            await log.append_many(name, [copy], partition=record.partition)

@@ -1,0 +1,206 @@
+"""Tests for reading and isolating a compose file. `make image` runs such files on an engine."""
+
+import json
+import re
+import socket
+from pathlib import Path
+
+import pytest
+
+from tests.support.cli.compose_files import COMPOSE_FILES
+from tidings.cli.applications.compose.databases import database_urls, protocol_of
+from tidings.cli.applications.compose.isolation import LABEL, Isolation
+from tidings.cli.applications.compose.model import Model, write_document
+from tidings.cli.applications.compose.replaced import describe_replaced
+from tidings.cli.applications.compose.roles import Role, declared_roles, seems_client
+from tidings.errors import InvalidRequest
+
+KAFKA = {"image": "apache/kafka:4.1.0"}
+
+
+def model_of(volumes=None, **services) -> Model:
+    """Return a model, given services in the long syntax of `docker compose config`."""
+    specs = {name: {"networks": {"default": None}, **spec} for name, spec in services.items()}
+    return Model({"services": specs, "networks": {"default": {}}, "volumes": volumes or {}})
+
+
+def tool(script: str) -> dict:
+    return {"image": "confluentinc/cp-kafka:7.6.0", "command": ["sh", "-c", script]}
+
+
+@pytest.mark.parametrize(
+    ("spec", "role"),
+    [
+        ({"image": "docker.io/bitnami/kafka@sha256:00"}, Role.KAFKA),
+        ({"image": "redpandadata/redpanda", "command": ["redpanda start", "--smp 1"]}, Role.KAFKA),
+        (tool("/etc/confluent/docker/run & kafka-topics --create; wait"), Role.KAFKA),
+        (tool("kafka-topics --create --topic orders"), Role.JOB),
+        (tool("sleep infinity"), Role.OFF),
+        (tool("connect-distributed worker.properties"), Role.SERVICE),
+        (tool("zookeeper-server-start.sh z.properties"), Role.ZOOKEEPER),
+        ({"image": "localhost:5000/zookeeper"}, Role.ZOOKEEPER),
+        ({"image": "confluentinc/cp-schema-registry"}, Role.REGISTRY),
+        ({"image": "redpandadata/console"}, Role.OFF),
+        ({"image": "shop/console"}, None),
+        ({"image": "shop/billing", "deploy": {"replicas": 0}}, Role.OFF),
+        ({"build": {}, "environment": {"KAFKA_LISTENERS": "from a shared env_file"}}, None),
+    ],
+)
+def test_role_follows_from_image_and_command(spec, role):
+    assert declared_roles(model_of(kafka=KAFKA, other=spec), {})["other"] == role
+
+
+@pytest.mark.parametrize(
+    ("chosen", "message"),
+    [
+        ({"x": "job"}, "services are kafka"),
+        ({"kafka": "y"}, "roles are"),
+        ({"kafka": "off"}, "no Kafka"),
+    ],
+)
+def test_invalid_role_is_refused(chosen, message):
+    with pytest.raises(InvalidRequest, match=message):
+        declared_roles(model_of(kafka=KAFKA), chosen)
+
+
+@pytest.mark.parametrize(
+    ("value", "is_client"),
+    [
+        ("kafka:9092", True),
+        ("a:1,broker:1", True),
+        ("/opt/kafka/bin", False),
+        ("my-kafka:1", False),
+    ],
+)
+def test_service_with_the_address_of_kafka_is_its_client(value, is_client):
+    model = model_of(kafka=KAFKA | {"container_name": "broker"}, app={"environment": {"A": value}})
+    assert seems_client(model.services["app"], model, declared_roles(model, {})) is is_client
+
+
+PLAINTEXT_FILES = [
+    case
+    for case in COMPOSE_FILES
+    if not re.search("SSL|SASL", str(case.values[0].get("environment")).upper())
+]
+
+
+@pytest.mark.parametrize("case", PLAINTEXT_FILES)
+def test_broker_of_a_public_file_is_replaced_at_its_ports(case):
+    environment = case.get("environment") or {}
+    model = model_of(**{case["service"]: {"image": case["image"], "environment": environment}})
+    roles = declared_roles(model, {})
+    replaced = describe_replaced(model, roles)
+    assert set(case["expected"].get("listeners", ())) <= set(replaced.ports)
+    topics = {topic.name: topic.partition_count for topic in replaced.topics}
+    assert topics.items() >= case["expected"].get("topics", {}).items()
+
+
+def test_clients_of_a_secure_listener_are_refused():
+    listeners = {"KAFKA_LISTENERS": "PLAINTEXT://:9092,SASL_SSL://:9094,CONTROLLER://:9093"}
+
+    def replaced(port):
+        app = {"environment": {"BROKER": f"kafka:{port}"}}
+        model = model_of(kafka=KAFKA | {"environment": listeners}, app=app)
+        return describe_replaced(model, declared_roles(model, {}))
+
+    assert list(replaced(9092).ports) == [9092]
+    with pytest.raises(InvalidRequest, match="TLS or SASL"):
+        replaced(9094)
+
+
+def bind(source, target, **options) -> dict:
+    return {"type": "bind", "source": str(source), "target": target, **options}
+
+
+def isolated(tmp_path: Path, model: Model) -> tuple[Isolation, dict]:
+    isolation = Isolation(model, list(model.services.values()), "ours", tmp_path / "ours")
+    specs = {n: isolation.container(d, f"ours-{n}", "image") for n, d in model.services.items()}
+    return isolation, specs
+
+
+def test_nothing_of_the_users_is_named_or_writable(tmp_path):
+    for name in ("app/config", "readable", "pgdata"):
+        (tmp_path / name).mkdir(parents=True)
+    (tmp_path / "link").symlink_to("app")
+    volume = {"type": "volume", "source": "rows", "target": "/rows"}
+    model = model_of(
+        {"rows": {"external": True, "name": "theirs"}},
+        app={
+            "container_name": "theirs",
+            "ports": [{"target": 80, "published": "8080"}],
+            "labels": {"traefik.enable": "true"},
+            "restart": "always",
+            "extra_hosts": ["host.docker.internal=host-gateway"],
+            "volumes": [bind(tmp_path / "link", "/app"), volume],
+        },
+        db={
+            "volumes": [
+                bind(tmp_path / "app/config", "/config", read_only=True),
+                bind(tmp_path / "readable", "/readable", read_only=True),
+                bind(tmp_path / "missing", "/missing", read_only=True),
+                bind(tmp_path / "pgdata", "/var/lib/postgresql/data/"),
+                volume,
+            ]
+        },
+    )
+    isolation, specs = isolated(tmp_path, model)
+    app = specs["app"]
+    assert (app["container_name"], app["labels"], app["extra_hosts"]) == (
+        "ours-app",
+        {LABEL: "ours"},
+        [],
+    )
+    assert app["networks"] == {"ours-net-0": {"aliases": ["app", "theirs"]}}
+    assert app.keys().isdisjoint({"ports", "restart"})
+    sources = [mount["source"] for spec in specs.values() for mount in spec["volumes"]]
+    assert [source.removeprefix(f"{tmp_path}/") for source in sources] == [
+        *("ours/copies/0", "ours-vol-0"),
+        *("ours/copies/0/config", "readable", "ours/copies/1", "ours-vol-1", "ours-vol-0"),
+    ]
+    assert len(isolation.notes) == 2
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        {"network_mode": "host"},
+        {"network_mode": "container:theirs"},
+        {"privileged": True},
+        {"pid": "host"},
+        {"volumes_from": ["container:theirs"]},
+        {"external_links": ["theirs"]},
+        {"setting_of_a_future_compose": 1},
+        {"networks": {"default": {"ipv4_address": "10.0.0.2"}}},
+        {"environment": {"DB": "host.docker.internal:5432"}},
+        {"extra_hosts": ["db=host-gateway"]},
+        {"volumes": [bind("/var/run/docker.sock", "/s", read_only=True)]},
+        {"volumes": [bind("/", "/host", read_only=True)]},
+        {"volumes": [bind("server.sock", "/s", read_only=True)]},
+    ],
+    ids=json.dumps,
+)
+def test_service_that_cannot_be_isolated_is_refused(spec, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with socket.socket(socket.AF_UNIX) as server:
+        server.bind("server.sock")
+        with pytest.raises(InvalidRequest, match=r"app cannot be isolated.*--role app=off"):
+            isolated(tmp_path, model_of(app=spec))
+
+
+def test_values_are_not_interpolated_again(tmp_path):
+    write_document({"password": "pa$word"}, tmp_path / "file")
+    assert (tmp_path / "file").read_text() == '{"password": "pa$$word"}'
+
+
+def test_databases_are_those_that_services_name():
+    model = model_of(
+        db={"environment": {"POSTGRES_PASSWORD": "p@ss", "POSTGRES_DB": "default"}},
+        app={"environment": {"A": "jdbc:postgresql://db:5432/one?a=b", "B": "postgres://u@db/two"}},
+        caller={"environment": {"URL": "http://app:8080/orders"}},
+    )
+    db, app, caller = model.services.values()
+    assert list(database_urls(db, 5432, "here:1", [app])) == ["one", "two"]
+    assert database_urls(db, 5432, "here:1", [caller]) == {
+        "default": "postgresql://postgres:p%40ss@here:1/default"
+    }
+    assert [protocol_of(app, port, [caller]) for port in (8080, 80)] == ["http", ""]

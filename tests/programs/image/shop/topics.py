@@ -1,0 +1,13 @@
+"""A job that creates the shop's topics, and registers a schema."""
+
+import sys
+import urllib.request
+
+from confluent_kafka.admin import AdminClient, NewTopic
+
+broker, registry = sys.argv[1:]
+admin = AdminClient({"bootstrap.servers": broker})
+for creation in admin.create_topics([NewTopic("orders", 2), NewTopic("invoices", 3)]).values():
+    creation.result()
+body, headers = b'{"schema": "\\"int\\""}', {"Content-Type": "application/json"}
+urllib.request.urlopen(urllib.request.Request(f"{registry}/subjects/total/versions", body, headers))
