@@ -269,7 +269,7 @@ def _without_unnamed(settings: BrokerSettings) -> BrokerSettings:
 _SOURCES = (ParameterSource.COMMANDLINE, ParameterSource.ENVIRONMENT, ParameterSource.DEFAULT_MAP)
 """The sources of settings, in order of precedence."""
 
-CLUSTER_DEFAULTS = {"pipelined_requests_max": 64, "pipelined_bytes_max": 32 * 1024 * 1024}
+CLUSTER_DEFAULTS = {"pipelined_bytes_max": 32 * 1024 * 1024}
 """Remote stores respond later, so a producer needs more in flight for the same throughput."""
 
 
