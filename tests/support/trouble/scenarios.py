@@ -38,7 +38,8 @@ from tidings.testing.trouble.injection.plan import Plan
 from tidings.testing.trouble.injection.scope import Scope
 from tidings.testing.trouble.promises import promise
 from tidings.testing.trouble.supervision.application import Application
-from tidings.testing.trouble.supervision.commands import CommandRunner, Task
+from tidings.testing.trouble.supervision.commands import CommandRunner
+from tidings.testing.trouble.supervision.task import Task
 
 SERVICE = """
 import os, signal

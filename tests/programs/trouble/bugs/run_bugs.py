@@ -23,7 +23,7 @@ from tidings.testing.trouble.injection.scope import Scope
 from tidings.testing.trouble.kinds import excluded_kinds
 from tidings.testing.trouble.promises import promise
 from tidings.testing.trouble.supervision.application import Application
-from tidings.testing.trouble.supervision.commands import Task
+from tidings.testing.trouble.supervision.task import Task
 
 ORDERS = [(b"customer %d" % (number % 5), b'{"order_id": %d}' % number) for number in range(24)]
 

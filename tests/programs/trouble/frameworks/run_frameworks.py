@@ -14,7 +14,7 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -41,17 +41,16 @@ class Search(NamedTuple):
         return self.verdicts[-1] != "passed"
 
 
-def saved_search(service: Service, variant: str) -> Search | None:
-    path = FOLDER / f"{service.name}-{variant}" / "search.json"
+def saved_search(folder: Path) -> Search | None:
+    path = folder / "search.json"
     return Search(**json.loads(path.read_text())) if path.exists() else None
 
 
-def search(name: str, arguments: Sequence[str]) -> Search:
+def search(folder: Path, inputs: Mapping[str, str], arguments: Sequence[str]) -> Search:
     """Run `tidings trouble` in a new folder, until it ends or starts to shrink a failure."""
-    folder = FOLDER / name
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
-    for file, text in INPUTS.items():
+    for file, text in inputs.items():
         (folder / file).write_text(text)
     command = ["tidings", "trouble", "--output=runs", *arguments]
     verdicts, started_s = [], time.perf_counter()
@@ -70,7 +69,7 @@ def search(name: str, arguments: Sequence[str]) -> Search:
             if run := _RUN_LINE.match(line):
                 verdicts.append(run["verdict"])
     if process.returncode and set(verdicts) <= {"passed"}:
-        sys.exit(f"{name}: the search ended without a verdict; see {folder / 'output.txt'}")
+        sys.exit(f"The search ended without a verdict; see {folder / 'output.txt'}")
     result = Search(verdicts, time.perf_counter() - started_s)
     (folder / "search.json").write_text(json.dumps(result._asdict()))
     return result
@@ -81,9 +80,11 @@ def search_variant(service: Service, variant: str, run_count: int, jdbc_url: str
     archive = class_archive(service)
     if archive is not None and not archive.exists():
         training = command_of(service, SOUND, f"-XX:ArchiveClassesAtExit={archive}")
-        search("training", ["--runs=1", "--stop-timeout=10m", *options, "--", *training])
+        arguments = ["--runs=1", "--stop-timeout=10m", *options, "--", *training]
+        search(FOLDER / "training", INPUTS, arguments)
     command = command_of(service, variant, f"-XX:SharedArchiveFile={archive}")
-    return search(f"{service.name}-{variant}", [f"--runs={run_count}", *options, "--", *command])
+    arguments = [f"--runs={run_count}", *options, "--", *command]
+    return search(FOLDER / f"{service.name}-{variant}", INPUTS, arguments)
 
 
 def summary(result: Search | None, variant: str) -> str:
@@ -100,11 +101,12 @@ def table() -> Iterator[str]:
     for service in SERVICES:
         for variant, text in {SOUND: SOUND, **service.bugs}.items():
             title = service.title if variant == SOUND else ""
-            yield f"| {title} | {text} | {summary(saved_search(service, variant), variant)} |"
+            result = saved_search(FOLDER / f"{service.name}-{variant}")
+            yield f"| {title} | {text} | {summary(result, variant)} |"
 
 
-def parse_options() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(description=__doc__)
+def parse_options(description: str | None) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=description)
     parser.add_argument("--runs", type=int, default=20, help="runs of each sound variant")
     parser.add_argument("--mistake-runs", type=int, default=20, help="maximum for a faulty one")
     parser.add_argument("--jobs", help="ignored, because the services share a database")
@@ -114,7 +116,7 @@ def parse_options() -> argparse.Namespace:
 
 
 def main() -> int:
-    options, has_alarm = parse_options(), False
+    options, has_alarm = parse_options(__doc__), False
     with databases.postgres("fsync=off") as server:
         # Debian's /usr/bin/psql is a script, which takes longer to start than the client itself.
         folders = Path(sys.executable).parent, databases.postgres_bin_folder(), os.environ["PATH"]
@@ -126,7 +128,7 @@ def main() -> int:
             run_count = options.runs if variant == SOUND else options.mistake_runs
             if not run_count or not re.search(options.only, f"{service.name} {variant}"):
                 continue
-            result = saved_search(service, variant) if options.resume else None
+            result = saved_search(FOLDER / f"{service.name}-{variant}") if options.resume else None
             if result is None or not (result.has_failed or len(result.verdicts) >= run_count):
                 result = search_variant(service, variant, run_count, jdbc_url)
             has_alarm |= variant == SOUND and result.has_failed

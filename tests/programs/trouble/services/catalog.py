@@ -12,7 +12,7 @@ create table wallet (balance int);
 
 ORDER_COUNT = 12
 
-_RESET = (
+RESET = (
     "delete from invoices; delete from handled; delete from claims; delete from outbox; "
     "delete from wallet; insert into wallet values (0); "
     f"insert into outbox select generate_series(1, {ORDER_COUNT}), 'pending'"
@@ -21,7 +21,7 @@ _RESET = (
 # These options describe a service without selecting kinds of trouble.
 # PGHOST and others locate the database.
 _ORDERS = ("--source=orders", "--input={orders}", "--input-key=customer", "--key=order_id")
-_DATABASE = ("--relay=DATABASE_URL={url}", f'--setup=psql -c "{_RESET}"')
+_DATABASE = ("--relay=DATABASE_URL={url}", f'--setup=psql -c "{RESET}"')
 _TO_TABLE = (*_ORDERS, *_DATABASE, '--sink-command=psql -Atc "select order_id from invoices"')
 _TO_TABLE_ONCE = (*_TO_TABLE, "--once")
 _TO_WALLET = (

@@ -4,6 +4,7 @@ import os
 import sys
 import tempfile
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,14 @@ from tidings.cli.applications.search_launcher import TakesBrokerSettings, launch
 from tidings.cli.applications.trouble.fault_options import FaultOptions, fault_options, repeatable
 from tidings.cli.applications.trouble.input_files import InputOptions, input_options
 from tidings.cli.applications.trouble.session import Session
+from tidings.cli.applications.trouble.short_form import (
+    ResultOptions,
+    learned_promise,
+    result_options,
+    sources_of,
+    stand_ins,
+    with_sources,
+)
 from tidings.cli.client_options import INTERRUPTED
 from tidings.cli.options import POSITIVE, SECONDS_ABOVE_ZERO
 from tidings.cli.output import say
@@ -26,6 +35,7 @@ from tidings.system.process import STOP_TIMEOUT_S
 from tidings.testing.environment import BROKER_VARIABLES, REGISTRY_VARIABLES
 from tidings.testing.trouble.injection.input_writer import Input
 from tidings.testing.trouble.injection.plan import Plan, read_plan
+from tidings.testing.trouble.promises.learning import Rules
 from tidings.testing.trouble.relays.addresses import Dependency, read_dependency
 from tidings.testing.trouble.runs.idle_detection import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S
 from tidings.testing.trouble.supervision.application import (
@@ -33,7 +43,8 @@ from tidings.testing.trouble.supervision.application import (
     TIME_LIMIT_S,
     Application,
 )
-from tidings.testing.trouble.supervision.commands import CommandRunner, Task
+from tidings.testing.trouble.supervision.commands import CommandRunner
+from tidings.testing.trouble.supervision.task import Task, UnknownSources
 
 _ARGUMENTS = "tidings.trouble.arguments"
 
@@ -89,6 +100,7 @@ class _Replayable(TakesBrokerSettings):
     help="Report a failure with all of its events, without repeating it to find a minimal set.",
 )
 @click.option("--junit", type=FilePath(dir_okay=False), help="Write the results as JUnit XML.")
+@result_options
 @promise_options
 @click.option(
     "--any-sink",
@@ -177,7 +189,12 @@ def trouble(
 ) -> None:
     """Find an application's bugs: run COMMAND with the trouble that real Kafka clusters cause.
 
-    Options go before the command: tidings trouble --runs 20 -- npm test
+    \b
+    A service must end with the same results under trouble as without it:
+      tidings trouble --input orders.jsonl \\
+        --database DATABASE_URL=postgres://localhost/shop -- ./billing
+    A test suite must pass:
+      tidings trouble --runs 20 -- npm test
 
     The settings of `tidings serve` apply too, except those of stored data. With --compose or
     --procfile, COMMAND is optional.
@@ -186,21 +203,22 @@ def trouble(
     SPRING_KAFKA_BOOTSTRAP_SERVERS, KAFKA_BROKERS and other variables. SCHEMA_REGISTRY_URL has its
     schema registry, TROUBLE_RUN the run's number, and TROUBLE_FOLDER a new folder for its state.
 
-    A run fails if the command fails, exceeds the time limit, or breaks the promise given by its
-    sources and sinks. With a promise, the command is stopped when it has nothing left to do. A
+    A run fails if the command fails, exceeds the time limit, ends with other results, or breaks the
+    promise given by its sources and sinks. A service is stopped when it has nothing left to do. A
     failing run is repeated with fewer events, until a minimal set remains.
 
     The exit status is 0 if all runs pass, and 1 if one fails or nothing was tested.
-    """
+    """  # noqa: D301 -- click's \b keeps the lines of a paragraph
     if port and max(jobs, options["instances"]) > 1:
         raise click.UsageError("--jobs and --instances need free ports: omit --port.")
     try:
         task = task_of(**options)
         arguments = click.get_current_context().meta[_ARGUMENTS]
         replayed = _replay_options(arguments[: len(arguments) - len(task.application.command)])
-        with launched_search(
+        search = launched_search(
             task, broker_count=1 if plan else jobs, port=port, partitions=options["partitions"]
-        ) as (task, brokers):
+        )
+        with search as (task, brokers), task.opened():
             session = Session(CommandRunner(task, *brokers), replayed, junit, shrinks=not no_shrink)
             status = session.replay(plan) if plan else session.explore(runs, keep_going=keep_going)
         sys.exit(status)
@@ -219,6 +237,7 @@ def task_of(
     *,
     time_limit: float,
     promised: PromiseOptions,
+    results: ResultOptions,
     any_sink: bool,
     sink_command: tuple[str, ...],
     source_command: tuple[str, ...],
@@ -244,15 +263,23 @@ def task_of(
         click.UsageError, InvalidRequest: The options are invalid.
     """
     sources, sinks = _named("source", source_command), _named("sink", sink_command)
-    promised = promised._replace(source=(*promised.source, *sources), sink=(*promised.sink, *sinks))
+    named = (*promised.source, *sources_of(files, has_sources=bool(promised.source)))
     is_supervised = bool(files.input_paths or input_command or sources)
+    if results.database and not (is_supervised or (named and setup)):
+        raise click.UsageError("--database needs --input, --input-command or --source-command.")
     # Earlier releases refused these command lines, so none of them has to keep its verdict.
-    is_short_form = is_supervised and not promised.source
-    promise = promised.promise(needs_sink=not is_supervised and not check)
+    is_short_form = bool(results.database) or (is_supervised and not (promised.source or sources))
+    finds_sources = is_short_form and not (named or sources)
+    promised = promised._replace(
+        source=stand_ins(files) if finds_sources else (*named, *sources),
+        sink=(*promised.sink, *sinks),
+    )
+    promise = learned_promise(promised, any_sink=any_sink) if is_short_form else None
+    promise = promise or promised.promise(needs_sink=not is_supervised and not check)
     origins = [name for name in promise.origins if name not in sources] if promise else []
     sink_count = len(promise.destinations) if promise else 0
     for is_invalid, message in (
-        (input_command and not promise, "--input-command needs --source or --source-command."),
+        (results.ignore and not promise, "--ignore needs --input or --source."),
         (idle_timeout and not promise, "--idle-timeout needs --source and --sink."),
         (any_sink and promised.each_sink, "Use either --any-sink or --each-sink, not both."),
         (any_sink and sink_count < 2, "--any-sink needs several sinks."),
@@ -263,6 +290,17 @@ def task_of(
     ):
         if is_invalid:
             raise click.UsageError(message)
+    dependencies = _read_dependencies(relay)
+    databases = results.databases([server.variable for server in dependencies], setup)
+    rules = Rules(
+        is_strict=is_short_form or not promised.sink,
+        topics=promised.sink if promise and promise.is_learned else (),
+        ignored=results.ignore,
+        has_fixed_input=len(files.input_paths) == len(origins) and not (input_command or sources),
+    )
+    # With --any-sink, or with a check instead of a sink, the user has said what is enough.
+    is_stated = any_sink or (check and not promised.sink)
+    is_compared = is_short_form or (promise and (is_supervised or setup) and not is_stated)
     contents = files.read(origins)
     # Every instance needs a partition.
     partition_count = partitions or instances
@@ -287,10 +325,10 @@ def task_of(
         (*BROKER_VARIABLES, "TIDINGS_BROKER", *variables),
         inputs=inputs,
         input_command=input_command or "",
-        dependencies=_read_dependencies(relay),
+        dependencies=dependencies,
         instance_count=instances,
         is_restarted=is_supervised and not no_restart,
-        allows_duplicates=not promised.once and not check,
+        allows_duplicates=not (promised.once or check or is_short_form),
         time_limit_s=time_limit,
         idle_timeout_s=idle_timeout,
         stop_timeout_s=stop_timeout,
@@ -305,6 +343,10 @@ def task_of(
     )
     folder = output or Path(tempfile.mkdtemp(prefix="tidings-trouble-"))
     folder.mkdir(parents=True, exist_ok=True)
+    unknown = UnknownSources(
+        [file.path.stem for file in files.input_paths],
+        partial(with_sources, files=files, counts=topics),
+    )
     return Task(
         application,
         folder,
@@ -319,6 +361,9 @@ def task_of(
         learns_sinks=sink_count > 1 and not any_sink and not promised.each_sink,
         restarts_if_set_up=bool(setup) and not no_restart,
         is_short_form=is_short_form,
+        databases=databases,
+        rules=rules if is_compared else None,
+        unknown_sources=unknown if finds_sources else None,
     )
 
 

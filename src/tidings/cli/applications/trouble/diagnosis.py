@@ -9,8 +9,9 @@ from collections.abc import Iterator, Sequence
 
 from tidings.cli.output import counted
 from tidings.testing.trouble.history.events import Event, What, is_empty_fetch
-from tidings.testing.trouble.history.keys import fields_of
+from tidings.testing.trouble.history.keys import fields_of, is_missing
 from tidings.testing.trouble.promises.flow import Flow
+from tidings.testing.trouble.promises.matching import key_of_output
 from tidings.testing.trouble.promises.verdict import Breach
 from tidings.testing.trouble.supervision.result import Result
 
@@ -23,6 +24,8 @@ def diagnose_baseline(result: Result) -> list[str]:
     if not result.breaches:
         return []
     flows = _flows(result)
+    if not flows:
+        return []
     advice = dict.fromkeys(line for flow in flows for line in _advice(flow, result))
     return [
         f"The application read {_listed(_records_read(result.history))}.",
@@ -34,7 +37,11 @@ def diagnose_baseline(result: Result) -> list[str]:
 
 def diagnose_trouble(result: Result) -> list[str]:
     """Return advice on topics that the application writes only after trouble."""
-    return list(dict.fromkeys(line for flow in _flows(result) for line in _unnamed_sinks(flow)))
+    flows = [flow for flow in _flows(result) if flow.promise.sinks]
+    advice = [line for flow in flows for line in (*_unnamed_sinks(flow), *_unmatched_sinks(flow))]
+    if Breach.DIFFERENT in result.breaches:
+        advice.append("If a column or an output may differ, add --ignore NAME or NAME.COLUMN.")
+    return list(dict.fromkeys(advice))
 
 
 def _flows(result: Result) -> list[Flow]:
@@ -71,7 +78,7 @@ def _listed(counts: dict[str, int]) -> str:
 def _advice(flow: Flow, result: Result) -> Iterator[str]:
     breaches, missing = result.breaches, list(flow.missing())
     if missing and flow.promise.sinks:
-        yield from (list(_unnamed_sinks(flow)) or _on_missing_outputs(flow))
+        yield from ([*_unnamed_sinks(flow), *_unmatched_sinks(flow)] or _on_missing_outputs(flow))
     if Breach.EARLY in breaches:
         yield (
             "If it keeps a record in an outbox or in another service between the commit and the "
@@ -97,6 +104,19 @@ def _unnamed_sinks(flow: Flow) -> Iterator[str]:
             f"Records without an output ended in {topic}. If that counts as an output, as a "
             f"dead-letter topic does, add --sink {topic}."
         )
+
+
+def _unmatched_sinks(flow: Flow) -> Iterator[str]:
+    """Yield advice for a sink in which outputs may be, but under a name that was not given."""
+    promise = flow.promise
+    keyless = {
+        output.topic: list(fields_of(output.content))[:TOPICS_MAX]
+        for output in flow.outputs
+        if is_missing(key_of_output(promise, output.content))
+    }
+    for topic, fields in keyless.items() if any(flow.missing()) else ():
+        examples = f" Their fields are {', '.join(fields)}." if fields else ""
+        yield f"Records in {topic} lack the key: name its field there with --sink-key.{examples}"
 
 
 def _on_missing_outputs(flow: Flow) -> Iterator[str]:

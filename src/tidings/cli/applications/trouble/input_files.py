@@ -22,14 +22,36 @@ from tidings.errors import InvalidRequest
 from tidings.inputs.rows.model import RowOptions
 from tidings.inputs.text import read_separator
 from tidings.system import extras
+from tidings.topics.names import name_refusal
 
 _FILE = FilePath(exists=True, dir_okay=False)
+
+
+class InputFile(NamedTuple):
+    """A value of `--input`."""
+
+    path: Path
+    topic: str = ""
+
+
+class _InputFileType(click.ParamType):
+    """`FILE`, or `TOPIC=FILE` unless a file has that whole name."""
+
+    name = "[topic=]file"
+
+    def convert(
+        self, value: str, param: click.Parameter | None, ctx: click.Context | None
+    ) -> InputFile:
+        topic, _, name = value.partition("=")
+        if not name or name_refusal(topic) or os.path.lexists(value):
+            topic, name = "", value
+        return InputFile(Path(os.fsdecode(_FILE.convert(name, param, ctx))), topic)
 
 
 class InputOptions(NamedTuple):
     """The values of `--input` and related options."""
 
-    input_paths: tuple[Path, ...]
+    input_paths: tuple[InputFile, ...]
     input_key: str | None
     key_separator: str | None
     input_json: bool
@@ -46,20 +68,33 @@ class InputOptions(NamedTuple):
         """
         self._check(len(topics))
         schemas = _Schemas()
-        records = {}
-        for topic, path, schema, message, key_schema in zip_longest(
-            topics[: len(self.input_paths)],
-            self.input_paths,
-            self.input_schema,
-            self.input_message,
-            self.input_key_schema,
-        ):
-            encoders = Encoders(
+        records = {
+            topic: self._read_file(file.path, encoders)
+            for file, topic, encoders in zip(
+                self.input_paths, topics, self._register(topics, schemas), strict=False
+            )
+        }
+        return InputFiles(records, schemas.records)
+
+    def schemas_of(self, topics: Sequence[str]) -> list[NewRecord]:
+        """Return the schemas that `read` would return for other topics, with the same ids."""
+        schemas = _Schemas()
+        self._register(topics, schemas)
+        return schemas.records
+
+    def _register(self, topics: Sequence[str], schemas: "_Schemas") -> list[Encoders]:
+        return [
+            Encoders(
                 schemas.register(f"{topic}-key", key_schema, None) if key_schema else None,
                 schemas.register(f"{topic}-value", schema, message) if schema else None,
             )
-            records[topic] = self._read_file(path, encoders)
-        return InputFiles(records, schemas.records)
+            for topic, schema, message, key_schema in zip_longest(
+                topics[: len(self.input_paths)],
+                self.input_schema,
+                self.input_message,
+                self.input_key_schema,
+            )
+        ]
 
     def _check(self, source_count: int) -> None:
         file_count = len(self.input_paths)
@@ -165,9 +200,10 @@ def input_options(command: Callable[..., Any]) -> Callable[..., Any]:
             "--input",
             "input_paths",
             multiple=True,
-            type=_FILE,
-            help="Write this file's lines to --source before each run, and restart the command if "
-            "it exits before processing them all. Can be repeated, once for each source.",
+            type=_InputFileType(),
+            help="Write this file's lines to the topic that the application reads, or to TOPIC or "
+            "--source. The command is restarted if it exits before processing them all. Can be "
+            "repeated, once for each source.",
         ),
         click.option(
             "--input-key",

@@ -10,12 +10,14 @@ from pathlib import Path
 
 from tidings.cli.applications.trouble.coverage import describe_coverage
 from tidings.cli.applications.trouble.diagnosis import diagnose_baseline, diagnose_trouble
+from tidings.cli.applications.trouble.learned import describe_learned
 from tidings.cli.output import counted, say, say_text
 from tidings.testing.environment import BROKER_VARIABLES
 from tidings.testing.trouble.history import What
 from tidings.testing.trouble.injection.injector import TroubleEvent
 from tidings.testing.trouble.injection.plan import BASELINE, Plan
 from tidings.testing.trouble.promises.judge import topics_with
+from tidings.testing.trouble.promises.losses import SHARED_ROWS
 from tidings.testing.trouble.promises.order import UNSORTED_LISTING
 from tidings.testing.trouble.promises.uncommitted import NEVER_COMMITTED
 from tidings.testing.trouble.report import write_report
@@ -25,6 +27,7 @@ from tidings.testing.trouble.runs.search import Finding, Run, plans_after, shrin
 from tidings.testing.trouble.runs.summary import describe_finding, describe_kinds, describe_run
 from tidings.testing.trouble.supervision.commands import CommandRunner
 from tidings.testing.trouble.supervision.result import TESTED_NOTHING, End, Result
+from tidings.testing.trouble.supervision.task import Task
 
 PASSED = 0
 FAILED = 1
@@ -60,8 +63,9 @@ class Session:
         shrinks: bool = True,
     ) -> None:
         """`options` are the command-line options that a replay needs besides the seed."""
-        self._task = runner.task
         self._runner = runner
+        self._learns_sinks = runner.task.learns_sinks
+        runner.learner.announce = say
         self._junit = junit
         self._shrinks = shrinks
         self._has_saved_failure = False
@@ -69,9 +73,15 @@ class Session:
         self._has_selected_kinds = any(o.startswith(("--only", "--exclude")) for o in options)
         self._events: list[TroubleEvent] = []
         self._warnings: set[str] = set()
+        self._learned = ""
+        self._differences: dict[str, str] = {}
         self._logs_with_exits: list[str] = []
         # The result of each seed, not counting repeats.
         self._cases: dict[int, Case] = {}
+
+    @property
+    def _task(self) -> Task:
+        return self._runner.task
 
     def explore(self, run_count: int, *, keep_going: bool) -> int:
         """Run a baseline, then seeds chosen from its results, by default until one fails."""
@@ -108,14 +118,17 @@ class Session:
 
     def _print(self, run: Run[Result]) -> Run[Result]:
         result = run.details
-        if self._runner.starts_at_end:
+        if self._runner.learner.starts_at_end:
             self._warn_once(_POSITIONED)
-        if self._task.learns_sinks and result.promises and result.promises[0].required_sinks:
+        if self._learns_sinks and result.promises and result.promises[0].required_sinks:
             sinks = " and ".join(result.promises[0].required_sinks)
             self._warn_once(
                 f"Without trouble, records have an output in {sinks}, so each of these is "
                 "required. If one is enough, add --any-sink."
             )
+        if (learned := describe_learned(self._runner.learner)) != self._learned:
+            self._learned = learned
+            say_text(learned)
         facts = [
             f"seed {run.plan}",
             counted(len(run.events), "event") if run.events else "no trouble",
@@ -123,6 +136,8 @@ class Session:
             f"{result.seconds:.1f} s",
         ]
         say(f"{', '.join(facts)}: {result.failure or 'passed'}")
+        for verdict in result.verdicts:
+            self._differences = verdict.warnings | self._differences
         if result.exits:
             self._logs_with_exits.append(result.output.name)
         if result.was_killed:
@@ -155,6 +170,8 @@ class Session:
     def _report_success(self, run: Run[Result]) -> int:
         for note in dict.fromkeys(chain(*(verdict.notes for verdict in run.details.verdicts))):
             say(f"Not judged: {note}. {self._remedy(note)}".strip())
+        for warning in self._differences.values():
+            say(f"Warning: {warning}")
         for hint in run.details.hints:
             say(hint)
         if self._logs_with_exits:
@@ -181,6 +198,8 @@ class Session:
             return "Add --listed-in-order or --any-order."
         if note.startswith("order") and self._task.application.inputs:
             return "Add --input-key or --any-order."
+        if note == SHARED_ROWS:
+            return "Print each row as a JSON object, or use --database, to compare its values."
         if note == NEVER_COMMITTED:
             return "If it commits rarely, raise --idle-timeout."
         if note.startswith("outputs") and not self._task.check:

@@ -5,6 +5,11 @@ from a history, `matching` pairs inputs with outputs, `transit` finds their copi
 `positions` tells how far groups have read, and `flow` puts these together. `judge` combines the
 checks in `losses`, `order`, `commits` and `uncommitted` into a `verdict`. `progress` tells whether
 the application has work left, and `parallel_sinks` which sinks go together.
+
+A promise may also have a `baseline`, which `learning` derives from runs without trouble. `rows`
+flattens the outputs, `views` finds what is stable in them, and `columns` interprets their names.
+`differences` is the check against that baseline, `dead_letters` finds the inputs that it excuses,
+and `traces` attributes outputs to inputs if no key was stated.
 """
 
 from tidings.testing.trouble.promises.judge import judge

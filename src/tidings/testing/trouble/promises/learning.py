@@ -21,6 +21,7 @@ from tidings.testing.trouble.promises.judge import verdict_of
 from tidings.testing.trouble.promises.losses import name_of
 from tidings.testing.trouble.promises.order import judge_order
 from tidings.testing.trouble.promises.promise import Promise
+from tidings.testing.trouble.promises.records import LoggedRecord
 from tidings.testing.trouble.promises.rows import KEY, rows_of
 from tidings.testing.trouble.promises.verdict import Breach, Verdict
 from tidings.testing.trouble.promises.views import BY_OPTION, Conflict, Inputs, OutputLearner
@@ -125,6 +126,23 @@ def compared_columns(lesson: Lesson) -> set[tuple[str, str]]:
         for column in (*view.columns, *[view.reduction.name] * (view.reduction is Reduction.LAST))
         if not columns.is_id(column)
     }
+
+
+def in_order_of_processing(flow: Flow, records: Sequence[LoggedRecord]) -> list[LoggedRecord]:
+    """Sort inputs as the application has most likely processed them: by commit, then by fetch."""
+    steps = [
+        (index, event)
+        for index, event in enumerate(flow.events)
+        if event.what in (What.COMMITTED, What.FETCHED) and event.topic in flow.promise.origins
+    ]
+
+    def first_steps(record: LoggedRecord) -> tuple[int, int]:
+        own = [(i, e) for i, e in steps if (e.topic, e.partition) == record.location[:2]]
+        commits = (i for i, e in own if e.what is What.COMMITTED and e.first > record.offset)
+        fetches = (i for i, e in own if e.what is What.FETCHED and e.last >= record.offset)
+        return next(commits, len(flow.events)), next(fetches, len(flow.events))
+
+    return sorted(records, key=first_steps)
 
 
 def _before_stop(history: History) -> History:

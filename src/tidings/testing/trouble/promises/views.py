@@ -125,15 +125,15 @@ class OutputLearner:
 
     def _has_same_name(self, column: str, field: str) -> bool:
         """Whether the names agree. A table's own `id` may count from 1 like that of the input."""
-        is_number = all(value.isdecimal() for value in self._inputs.values[field])
-        leaf = leaf_of(column).replace("_", "")
-        return leaf == leaf_of(field).replace("_", "") and not (leaf == "id" and is_number)
+        leaf, known = leaf_of(column).replace("_", ""), self._inputs.values[field]
+        may_be_serial = leaf == "id" and not self._is_stream and all(map(str.isdecimal, known))
+        is_plausible = not may_be_serial or self._values[column][0] == known
+        return leaf == leaf_of(field).replace("_", "") and is_plausible
 
     def _find_link(self) -> Link | None:
         """Return the column that best tells which input records a row is about."""
         ranked = []
         for column in self._candidates():
-            distinct_count = max(map(len, self._values[column]))
             for field in self._copied_fields(column):
                 known = self._inputs.values[field]
                 is_named = self._has_same_name(column, field)
@@ -142,20 +142,40 @@ class OutputLearner:
                     self._values[column][0] == known or not all(map(str.isdecimal, known))
                 )
                 if is_named or (is_evident and self._has_stable_values(column)):
-                    is_unique = self._inputs.is_unique(field)
-                    is_complete = all(column in row for row in chain(*self._samples))
+                    link = Link(column, field, self._inputs.is_unique(field))
                     rank = (
                         field in self._inputs.preferred,
-                        is_complete,
-                        is_named or not self._is_surrogate(column) or self._is_stream,
-                        is_unique,
-                        distinct_count,
-                        is_named,
+                        all(column in row for row in chain(*self._samples)),
+                        self._is_consistent(link),
+                        link.is_unique,
+                        max(map(len, self._values[column])),
                         columns.is_id(field),
+                        self._is_stream or leaf_of(column) != "id",
+                        is_named,
                     )
-                    ranked.append((rank, Link(column, field, is_unique)))
+                    ranked.append((rank, link))
         ranked.sort(key=lambda entry: entry[0], reverse=True)
         return next((link for _, link in ranked if not self._is_sampled(link.column)), None)
+
+    def _is_consistent(self, link: Link) -> bool:
+        """Whether the rows agree with the linked input records in the other fields of both."""
+        shared = [
+            (column, field)
+            for column in self._candidates()
+            for field in self._copied_fields(column)
+            if leaf_of(column) == leaf_of(field) != "id"
+        ]
+        inputs = {
+            (row.get(link.field), field, row.get(field))
+            for row in chain(*self._inputs.records)
+            for _, field in shared
+        }
+        return all(
+            (row.get(link.column), field, row[column]) in inputs
+            for row in chain(*self._samples)
+            for column, field in shared
+            if column in row
+        )
 
     def _is_sampled(self, column: str) -> bool:
         """Whether a column has other values of the input in each baseline, as the latest id has."""
@@ -166,7 +186,9 @@ class OutputLearner:
         values = self._values[column][0]
         if self._link is None or column == self._link.column or len(values) < COUNTER_VALUES_MIN:
             return False
-        is_copy = any(self._has_same_name(column, field) for field in self._copied_fields(column))
+        is_copy = leaf_of(column) != "id" and any(
+            self._has_same_name(column, field) for field in self._copied_fields(column)
+        )
         if is_copy or not all(value.isdecimal() and len(value) < 20 for value in values):
             return False
         numbers = sorted(map(int, values))

@@ -7,11 +7,14 @@ gets the same verdict as a fast one.
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from itertools import takewhile
 
 from tidings.errors import InvalidRequest
 from tidings.testing.trouble.history import Event, Recorder, What
 from tidings.testing.trouble.history.events import is_empty_fetch
+from tidings.testing.trouble.history.outputs import output_of
 from tidings.testing.trouble.promises import Promise
+from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.promises.progress import Progress, progress_of
 
 WORK_TIMEOUT_S = 60.0
@@ -30,6 +33,14 @@ LISTING_INTERVAL_S = 0.2
 """The shortest interval between readings of the listings. It grows with their cost, and while the
 application is idle."""
 
+SETTLE_S = 6.0
+"""How long a baseline waits for further outputs. An outbox may be polled every 5 s."""
+
+RESTLESS_S = 20.0
+"""An output that still changes this long after the last commit is a heartbeat, or the like."""
+
+_WRITES = (What.PRODUCED, What.APPEARED, What.REQUESTED)
+
 _CHECK_COST_S = 20e-6
 """Roughly what a check costs per event. Checks are spaced so that the application gets as much."""
 
@@ -37,9 +48,10 @@ _CHECK_COST_S = 20e-6
 def longest_pause_s(promises: Sequence[Promise], events: Sequence[Event]) -> float:
     """Return the longest time that the application needed for an output, without trouble."""
     origins = {name for promise in promises for name in promise.origins}
+    writes = _WRITES if any(promise.is_learned for promise in promises) else _WRITES[:2]
     longest_s, since_s = 0.0, None
-    for event in events:
-        is_output = event.what in (What.PRODUCED, What.APPEARED) and event.topic not in origins
+    for event in takewhile(lambda event: event.what is not What.STOPPED, events):
+        is_output = event.what in writes and event.topic not in origins
         if since_s is not None and (is_output or event.what is What.TROUBLE):
             longest_s = max(longest_s, event.at - since_s)
         if event.what in (What.TROUBLE, What.REFUSED, What.RESTARTED):
@@ -47,6 +59,24 @@ def longest_pause_s(promises: Sequence[Promise], events: Sequence[Event]) -> flo
         elif is_output or (event.what is What.FETCHED and not is_empty_fetch(event)):
             since_s = event.at
     return longest_s
+
+
+def restless_outputs(promise: Promise, events: Sequence[Event], now_s: float) -> list[str]:
+    """Return the outputs that keep changing, although the application has no input left."""
+    first_times_s = {
+        (event.what, event.topic, event.partition, event.first): event.at
+        for event in reversed(events)
+        if event.topic in promise.origins and not is_empty_fetch(event)
+    }
+    idle_s = now_s - max(first_times_s.values(), default=now_s)
+    if idle_s < RESTLESS_S:
+        return []
+    flow = Flow(promise, events)
+    # Without commits, it may be working through a large batch.
+    if idle_s < 2 * WORK_TIMEOUT_S and not all(map(flow.has_passed, flow.inputs)):
+        return []
+    recent = (e for e in events if e.what in _WRITES and e.at > now_s - RESTLESS_S / 2)
+    return list(dict.fromkeys(map(output_of, recent)))
 
 
 class Waiter:

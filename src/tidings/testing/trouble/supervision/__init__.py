@@ -1,9 +1,8 @@
-"""Runs an application's processes with trouble, and restarts them as Kubernetes would.
+"""Runs an application under trouble, and judges it.
 
-An `application` describes them. The `supervisor` watches the `deployment`, which has a `process`
-for each instance. It has the `feeder` or an `input_command` write the input, observes
-`readiness` and `fatal_errors`, and ends the run with a `result`.
-
-`commands` does this for each plan of `tidings trouble`, with the user's `shell` commands around it.
-`in_test` does it for a test.
+`commands` runs a `task` once for each plan. `baselines` adds the runs without trouble from which
+its `sources` and results are learned, in several `variations`. `in_test` runs an application from
+within a test instead. The `supervisor` leads one run to its `result`: the `deployment` starts one
+of the `services` for each instance, `readiness` tells when they have started, the `feeder` or an
+`input_command` writes the input, and the `database_guard` checks that they use their copies.
 """

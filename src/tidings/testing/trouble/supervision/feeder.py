@@ -1,8 +1,10 @@
 """Writes an application's input: most of it before the start, and the rest while it runs."""
 
 import time
+from collections import deque
 from collections.abc import Sequence
 from functools import partial
+from itertools import chain
 
 from tidings.embedded import EmbeddedLog
 from tidings.testing.broker_thread import BrokerThread
@@ -11,44 +13,83 @@ from tidings.testing.trouble.injection.input_writer import (
     Input,
     PendingRecord,
     partition_count_of,
+    partitions_of,
     write_input,
 )
 from tidings.testing.trouble.kinds import Kind
-from tidings.testing.trouble.kinds.inputs import IdleRestart, ReturningPartition
+from tidings.testing.trouble.kinds.inputs import (
+    IdleRestart,
+    MorePartitions,
+    ReturningPartition,
+    TransactionalInput,
+)
+from tidings.testing.trouble.supervision.variations import Variation
+from tidings.types import TopicPartition
 
 PACE_S = 0.1
 """The interval between two writes of paced input."""
 
 PACED_WRITES_MAX = 12
-"""A larger input is paced in groups of records."""
+BASELINE_WRITES_MAX = 40
+"""A larger input is paced in groups of records. A baseline paces all of its input."""
 
 
 class Feeder:
     """The input of one run."""
 
-    def __init__(self, thread: BrokerThread, sources: Sequence[Input]) -> None:
-        """Create the topics, and write the input in the layout that the run's plan draws."""
+    def __init__(
+        self, thread: BrokerThread, sources: Sequence[Input], variation: Variation | None = None
+    ) -> None:
+        """Create the topics, and write the input in a variation, or as the run's plan draws it."""
         self._thread = thread
         self._paced: list[PendingRecord] = []
         self._late: list[PendingRecord] = []
         self._scaled_out: list[PendingRecord] = []
         self._next_write_s = 0.0
         layout: list[Kind] = []
-        if sources:
+        sources = [thread.with_log(partial(_as_created, source=source)) for source in sources]
+        if variation is not None:
+            layout += [MorePartitions()] * variation.has_more_partitions
+            layout += [TransactionalInput()] * variation.has_offset_gaps
+        elif sources:
             thread.call(lambda: layout.extend(thread.trouble.draw_layout(sources)))
         self.is_scaling = any(isinstance(kind, ReturningPartition) for kind in layout)
         """Whether the application starts with one instance, and scales out and back in."""
         self.is_split_by_restart = any(isinstance(kind, IdleRestart) for kind in layout)
         """Whether the application is killed before it gets the late records."""
-        for source in sources:
-            self._write_initial(source, layout)
-        self._group_size = -(-len(self._paced) // PACED_WRITES_MAX)
+        writes_max = PACED_WRITES_MAX
+        if variation is not None and variation.is_paced:
+            self._hold_back(sources, layout, variation)
+            writes_max = BASELINE_WRITES_MAX
+        else:
+            for source in sources:
+                self._write_initial(source, layout)
+        self._group_size = -(-len(self._paced) // writes_max)
         if (recorder := thread.recorder) is not None:
             recorder.note(*thread.with_log(lambda log: stored_events(log, recorder.events)))
 
+    def _hold_back(
+        self, sources: Sequence[Input], layout: Sequence[Kind], variation: Variation
+    ) -> None:
+        # Without more partitions, the order is the one that it would be with them.
+        queues: dict[tuple[str, int], deque[PendingRecord]] = {}
+        for source in sources:
+            count = partition_count_of(source, layout)
+            self._thread.with_log(partial(_create_topic, topic=source.topic, count=count))
+            spread = partitions_of(source, partition_count_of(source, [MorePartitions()]))
+            for number, turn, record in zip(
+                partitions_of(source, count), spread, source.records, strict=True
+            ):
+                name = source.topic, turn * variation.is_reordered
+                queues[name] = queues.pop(name, deque())  # The latest record's queue is the last.
+                queues[name].append(PendingRecord(TopicPartition(source.topic, number), record))
+        self._paced += [queues[name].popleft() for name in variation.turns if queues.get(name)]
+        rest = list(queues.values())
+        self._paced += chain(*(reversed(rest) if variation.is_reordered else rest))
+
     def _write_initial(self, source: Input, layout: Sequence[Kind]) -> None:
         thread, partition_count = self._thread, partition_count_of(source, layout)
-        thread.with_log(lambda log: log.create_topic(source.topic, partition_count))
+        thread.with_log(partial(_create_topic, topic=source.topic, count=partition_count))
         known_bugs = thread.trouble.setup.scope.triggers_known_bugs
         pending = thread.with_broker(
             partial(write_input, source=source, layout=layout, triggers_known_bugs=known_bugs)
@@ -62,12 +103,13 @@ class Feeder:
         """Whether paced records have yet to be written."""
         return bool(self._paced)
 
-    def pace(self) -> None:
-        """Write the next paced records, if they are due."""
+    def pace(self, *, is_cautious: bool = False) -> None:
+        """Write the next paced records, or if `is_cautious` only one, when they are due."""
         if self._paced and time.perf_counter() >= self._next_write_s:
             self._next_write_s = time.perf_counter() + PACE_S
-            self._write(self._paced[: self._group_size])
-            del self._paced[: self._group_size]
+            size = 1 if is_cautious else self._group_size
+            self._write(self._paced[:size])
+            del self._paced[:size]
 
     def scale_out(self) -> None:
         """Write the records for the time when all instances run."""
@@ -88,3 +130,15 @@ class Feeder:
                     self._thread.recorder.note_appended(appended)
 
         self._thread.with_log(write)
+
+
+async def _create_topic(log: EmbeddedLog, topic: str, count: int) -> None:
+    await log.create_topic(topic, count)
+
+
+async def _as_created(log: EmbeddedLog, source: Input) -> Input:
+    """Return the input with its topic's partition count, if a set-up has created the topic."""
+    if source.topic not in await log.topics():
+        return source
+    partition_count = len(await log.offsets(source.topic))
+    return source._replace(partition_count=partition_count, may_add_partitions=False)

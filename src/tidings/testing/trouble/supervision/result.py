@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tidings.testing.trouble.history import Event
-from tidings.testing.trouble.promises import Promise, Verdict
+from tidings.testing.trouble.promises import Promise, Verdict, judge
 from tidings.testing.trouble.promises.verdict import Breach
 from tidings.testing.trouble.report.log_excerpts import Excerpt, read_excerpt
 
@@ -73,6 +73,33 @@ class Result(NamedTuple):
     promises: Sequence[Promise] = ()
     """As they were judged, with the sinks that a baseline has shown to be required."""
     timing: Timing = Timing()
+    judged_history: Sequence[Event] = ()
+    """The history before the stop, if the verdicts ignore what the application wrote then."""
+    restless: Sequence[str] = ()
+    """The outputs that kept changing without input."""
+    conflicts: Sequence[str] = ()
+    """How the results of a baseline are incomplete, or contradict those of others."""
+
+    @property
+    def has_only_differences(self) -> bool:
+        """Whether the run has failed for no other reason than the comparison with a baseline."""
+        violation_count = sum(sum(verdict.counts.values()) for verdict in self.verdicts)
+        difference_count = sum(verdict.difference_count for verdict in self.verdicts)
+        has_ended = self.end in (End.FINISHED, End.IDLE, End.EXITED) and not self.status
+        return has_ended and violation_count == difference_count > 0
+
+    @property
+    def has_only_repeats(self) -> bool:
+        """Whether the run has failed only by repeats. In a baseline, they may be by design."""
+        return self.symptoms == {Breach.REPEATED.value}
+
+    def verdicts_by(self, promise: Promise) -> list[Verdict]:
+        """Judge the run again, by a promise with another baseline."""
+        verdicts = [judge(part, self.judged_history or self.history) for part in promise.parts]
+        for verdict, earlier in zip(verdicts, self.verdicts, strict=False):
+            if not verdict.is_kept:
+                verdict.remarks = list(dict.fromkeys((*verdict.remarks, *earlier.remarks)))
+        return verdicts
 
     @property
     def breaches(self) -> list[Breach]:
@@ -92,6 +119,8 @@ class Result(NamedTuple):
             )
         if self.error:
             return "could not be judged"
+        if self.conflicts:
+            return "has incomplete results"
         if self.end is End.STALLED and not breaches:
             return "hung in a rebalance"
         if self.end is End.NOT_RESTARTED and not breaches:
@@ -130,4 +159,5 @@ class Result(NamedTuple):
         heading = f"{'Around the trouble in' if is_around_trouble else 'The end of'} {self.output}:"
         lines = [heading, *(f"  {line}" for line in log)] if log else []
         lines += [str(verdict) for verdict in self.verdicts if verdict.inputs]
+        lines += self.conflicts
         return "\n".join(filter(None, (*lines, self.error, self.failed_check, *self.hints)))

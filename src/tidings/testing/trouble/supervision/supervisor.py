@@ -24,8 +24,10 @@ from tidings.inputs.addresses import write_address
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.judging import judge_all
 from tidings.testing.trouble.cluster.model import Interruption
+from tidings.testing.trouble.databases import RunDatabase
 from tidings.testing.trouble.history import Event, What
 from tidings.testing.trouble.history.listings import UnreadableListing
+from tidings.testing.trouble.history.outputs import output_of
 from tidings.testing.trouble.injection.moments import At
 from tidings.testing.trouble.injection.plan import BASELINE
 from tidings.testing.trouble.promises import Promise, Verdict
@@ -37,17 +39,21 @@ from tidings.testing.trouble.report.log_excerpts import mark_end, mark_trouble
 from tidings.testing.trouble.runs.idle_detection import (
     COMMIT_TIMEOUT_S,
     PAUSES_PER_TIMEOUT,
+    SETTLE_S,
     WORK_TIMEOUT_S,
     Waiter,
     longest_pause_s,
+    restless_outputs,
 )
 from tidings.testing.trouble.supervision.application import INSTANCE_VARIABLE, Application
+from tidings.testing.trouble.supervision.database_guard import DatabaseGuard
 from tidings.testing.trouble.supervision.deployment import Deployment, Instance
 from tidings.testing.trouble.supervision.fatal_errors import FatalErrors
 from tidings.testing.trouble.supervision.feeder import Feeder
 from tidings.testing.trouble.supervision.input_command import InputCommand
 from tidings.testing.trouble.supervision.readiness import STARTS_PER_TIMEOUT, Readiness
 from tidings.testing.trouble.supervision.result import End, Result, Timing
+from tidings.testing.trouble.supervision.variations import Role
 
 POLL_S = 0.04
 """How often a running application is checked."""
@@ -62,8 +68,8 @@ PAUSE_TIMEOUT_S = 2.0
 
 A second member may visit during the application's first pause. Late input is written after it."""
 
-SINK_WAIT_S = 6.0
-"""How long a baseline waits for outputs in a further sink. An outbox may be polled every 5 s."""
+SEQUENCE_STEP = 1000
+"""How many generated ids a baseline skips, so that no column with such ids seems to be stable."""
 
 FUTILE_EXITS_MAX = 3
 """Restarts end after this many consecutive exits of each instance without progress or trouble."""
@@ -82,6 +88,8 @@ _NOT_RESTARTED = (
     "After its restart, the application did not read its source again, so it had no chance to "
     "repeat its uncommitted records. If it needs longer, use {option}."
 )
+_PLAIN_ROLE = Role()
+
 _WRITTEN_AT_STOP = "The application wrote these outputs only when it was stopped."
 
 
@@ -101,8 +109,8 @@ class Supervisor:
         *,
         host: str,
         idle_option: str,
-        watches_start: bool = False,
-        learns_sinks: bool = False,
+        role: Role = _PLAIN_ROLE,
+        databases: Sequence[RunDatabase] = (),
         cancelled: threading.Event | None = None,
     ) -> None:
         """Prepare a run on a broker that has a plan.
@@ -113,26 +121,28 @@ class Supervisor:
             promises: What the application has to do.
             host: The broker's host name.
             idle_option: How the user sets the idle timeout, for remarks.
-            watches_start: Whether to end the run if the application skips its input.
-            learns_sinks: Whether to require an output in each of the sinks that go together.
+            role: What the run has to show besides the verdicts.
+            databases: The run's databases. Their servers must be among the dependencies.
             cancelled: Ends the run at once when it is set.
         """
         self._application = application
         self._thread = thread
         self._cluster = thread.trouble.cluster
         self._promises = promises
-        self._learns_sinks = learns_sinks
+        self._role = role
+        self._learns_sinks = role.learns_sinks
+        self._databases = databases
         self._host = host
         self._idle_option = idle_option
-        self._watches_start = watches_start
         self._cancelled = cancelled or threading.Event()
         self._started_s = time.perf_counter()
-        self._feeder = Feeder(thread, application.inputs)
+        self._feeder = Feeder(thread, application.inputs, role.variation)
         # The sources that are topics, and that exist before the application starts.
         topics = thread.with_log(lambda log: log.topics())
         self._topics = [name for promise in promises for name in promise.sources if name in topics]
         origins = [name for promise in promises for name in promise.origins if name in topics]
-        filled = [name for name in origins if thread.with_log(partial(has_records, topic=name))]
+        fed = [source.topic for source in application.inputs if source.records]
+        filled = [n for n in origins if n in fed or thread.with_log(partial(has_records, topic=n))]
         self._awaited_topics = filled or (origins if application.input_command else [])
         self._readiness = None
         if promises:
@@ -152,6 +162,13 @@ class Supervisor:
         self._status: int | None = None
         self._timed_out: Waiter | None = None
         self._verdicts_at_timeout: Sequence[Verdict] = ()
+        self._history_at_timeout: Sequence[Event] = ()
+        self._restless = dict.fromkeys(role.restless)
+        self._next_restless_check_s = 0.0
+        self._guard = DatabaseGuard(databases if role.guards_databases else (), self._is_connected)
+        self._has_begun_input = False
+        if any(promise.is_learned for promise in promises):
+            thread.record().shows_progress = lambda event: output_of(event) not in self._restless
         self._deployment: Deployment
 
     def run(self, log: Path) -> Result:
@@ -167,6 +184,8 @@ class Supervisor:
             end = self._watch(log, fatal_errors)
             if end is End.IDLE:
                 self._judge_before_stop()
+                if self._role.variation is not None:
+                    self._feeder.finish()  # The verdict then shows which input was never read.
             # A test suite exits when it has seen the outputs, whether or not they are committed.
             has_exited = end is End.EXITED and not self._status and self._application.is_restarted
             if end in (End.FINISHED, End.IDLE) or has_exited:
@@ -187,7 +206,12 @@ class Supervisor:
             is_restarted=self._application.is_restarted,
             concurrent_requests=max((r.concurrent_requests for r in self._relays), default=0),
         )
-        result = self._with_verdicts(result) if self._promises else result
+        if self._promises:
+            result = self._with_verdicts(result)
+        elif self._role.until is not None:
+            result = result._replace(history=self._thread.history())
+        if not result.failure and end is not End.CANCELLED:
+            self._guard.finish()
         for bug in self._cluster.libraries.known_bugs(result.history) if result.failure else ():
             hints.append(f"This may be a known bug of the client library: {bug}.")
         return result
@@ -239,11 +263,19 @@ class Supervisor:
         self._thread.with_log(add_relays)
         return variables | {INSTANCE_VARIABLE: str(number + 1)}
 
+    def _is_connected(self, variable: str) -> bool:
+        return any(r.connection_count for r in self._relays if r.dependency.variable == variable)
+
     def _relay_hints(self) -> list[str]:
-        return [
+        hints = [
             f"The relay for {relay.dependency.variable} {relay.error or 'got no connection'}."
             for relay in self._relays
-            if relay.error or not relay.connection_count
+            if relay.error or not (relay.connection_count or self._role.until)
+        ]
+        return hints + [
+            f"Not judged: requests to {relay.dependency.variable}, because {relay.unread_requests}."
+            for relay in self._relays
+            if relay.unread_requests and any(promise.is_learned for promise in self._promises)
         ]
 
     # Watching -----------------------------------------------------------------------------------
@@ -266,11 +298,34 @@ class Supervisor:
             if self._readiness is not None:
                 self._readiness.update()
                 if not self._readiness.is_starting:
-                    self._feeder.pace()
+                    self._feed()
+            if self._role.settles:
+                self._find_restless_outputs()
             self._deployment.continue_interruptions(lambda: self._progress() is Progress.DONE)
             if end := next(steps):
                 return end
         return End.TIME_LIMIT
+
+    def _feed(self) -> None:
+        """Pace the input of an application that is ready."""
+        variation = self._role.variation
+        if variation is not None and variation.is_paced and not self._has_begun_input:
+            self._has_begun_input = True
+            # Its migrations have run by now. What it has written so far is no result of its input.
+            with suppress(InvalidRequest):
+                self._thread.record().read_listings()
+            for database in self._databases:
+                database.advance_sequences(SEQUENCE_STEP * (1 + variation.is_reordered))
+        if self._guard.allows_record(self._committed_count):
+            self._feeder.pace(is_cautious=not self._guard.is_satisfied)
+
+    def _find_restless_outputs(self) -> None:
+        recorder = self._thread.record()
+        if recorder.now() > self._next_restless_check_s:
+            self._next_restless_check_s = recorder.now() + QUIET_S
+            for promise in self._promises:
+                names = restless_outputs(promise, recorder.events, recorder.now())
+                self._restless |= dict.fromkeys(names)
 
     def _is_overdue(self) -> bool:
         """Whether the time limit has passed. Completed restarts do not count."""
@@ -341,6 +396,11 @@ class Supervisor:
 
     def _steps(self) -> Iterator[End | None]:
         """Yield None for as long as the application must keep running, then the reason to stop."""
+        if (until := self._role.until) is not None:
+            recorder = self._thread.record()
+            while not until(recorder.events, recorder.now()):
+                yield None
+            yield End.FINISHED
         if not self._promises:
             yield from repeat(None)
         if self._input_command is not None:
@@ -348,8 +408,8 @@ class Supervisor:
         if self._awaited_topics:
             yield from self._use_first_pause()
         yield from self._await_work()
-        if self._learns_sinks:
-            yield from self._await_parallel_sinks()
+        if self._learns_sinks or self._role.settles:
+            yield from self._await_further_outputs()
         recorder = self._thread.record()
         timeout_s = self._application.idle_timeout_s or self._application.work_timeout_s
         deadline_s = recorder.now() + (timeout_s or WORK_TIMEOUT_S)
@@ -413,7 +473,7 @@ class Supervisor:
     def _use_first_pause(self) -> Iterator[End | None]:
         """Let a second member visit when the application is first idle, then write late input."""
         yield from self._wait(PAUSE_QUIET_S, PAUSE_TIMEOUT_S)
-        if self._watches_start and self._has_skipped_input():
+        if self._role.watches_start and self._has_skipped_input():
             yield End.SKIPPED_INPUT
         yield from self._offer_pause(At.IDLE)
         if self._feeder.is_scaling:
@@ -464,15 +524,17 @@ class Supervisor:
         if not application.allows_duplicates and repeat_s > QUIET_S:
             yield from self._wait(repeat_s, repeat_s, until=self._has_committed_all)
 
-    def _await_parallel_sinks(self) -> Iterator[End | None]:
-        """Give sinks time to catch up, if the work has seemed done with one output per record."""
+    def _await_further_outputs(self) -> Iterator[End | None]:
+        """Give outputs time to catch up, if it is unknown which ones a record has."""
         recorder, (promise,) = self._thread.record(), self._promises
-        wait_s = max(SINK_WAIT_S, PAUSES_PER_TIMEOUT * self._timing().pause_s)
+        wait_s = max(SETTLE_S, PAUSES_PER_TIMEOUT * self._timing().pause_s)
+        if self._role.settles:
+            wait_s = self._application.idle_timeout_s or wait_s
 
         def are_all_parallel() -> bool:
             return find_parallel_sinks(promise, recorder.events) == promise.destinations
 
-        yield from self._wait(wait_s, wait_s, until=are_all_parallel)
+        yield from self._wait(wait_s, wait_s, bool if self._role.settles else are_all_parallel)
 
     def _timing(self) -> Timing:
         assert self._readiness is not None
@@ -482,6 +544,10 @@ class Supervisor:
     def _has_committed_all(self) -> bool:
         flows = [Flow(promise, self._thread.record().events) for promise in self._promises]
         return all(flow.has_passed(r) or r.is_withdrawn for flow in flows for r in flow.inputs)
+
+    def _committed_count(self) -> int:
+        flows = [Flow(promise, self._thread.record().events) for promise in self._promises]
+        return sum(flow.has_passed(record) for flow in flows for record in flow.inputs)
 
     def _has_skipped_input(self) -> bool:
         flows = [Flow(promise, self._thread.record().events) for promise in self._promises]
@@ -510,13 +576,16 @@ class Supervisor:
     def _judge_before_stop(self) -> None:
         """Keep the verdicts of an idle application, which may write its outputs when it stops."""
         assert self._timed_out is not None
-        has_sinks = any(promise.sinks for promise in self._promises)
-        if has_sinks or self._timed_out.progress is Progress.WORKING:
+        baselines = [promise.baseline for promise in self._promises if promise.baseline]
+        has_sinks = any(p.sinks for p in self._promises) or any(b.outputs for b in baselines)
+        is_due = has_sinks or self._timed_out.progress is Progress.WORKING
+        if is_due and not any(baseline.ends_at_stop for baseline in baselines):
             with suppress(InvalidRequest):  # The final verdict reports an error that lasts.
                 self._verdicts_at_timeout = self._judge()
+                self._history_at_timeout = self._thread.history()
 
     def _with_verdicts(self, result: Result) -> Result:
-        result = result._replace(timing=self._timing())
+        result = result._replace(timing=self._timing(), restless=list(self._restless))
         try:
             verdicts, history = list(self._judge()), self._thread.history()
         except UnreadableListing as error:
@@ -525,6 +594,7 @@ class Supervisor:
             if verdicts[index].is_kept and earlier.has_missing_outputs:
                 earlier.remarks.append(_WRITTEN_AT_STOP)
                 verdicts[index] = earlier
+                result = result._replace(judged_history=self._history_at_timeout)
         for verdict in verdicts:
             if self._timed_out is not None and self._timed_out.timed_out_after_s is not None:
                 verdict.note_timeout(self._timed_out.timed_out_after_s, self._idle_option)

@@ -1,0 +1,118 @@
+"""The options of `tidings trouble` that leave a service's description to its baselines."""
+
+from collections.abc import Callable, Mapping, Sequence
+from functools import wraps
+from typing import Any, NamedTuple
+
+import click
+import msgspec
+
+from tidings.cli.applications.trouble.fault_options import repeatable
+from tidings.cli.applications.trouble.input_files import InputOptions
+from tidings.cli.promise_options import PromiseOptions
+from tidings.testing.trouble.databases import Database
+from tidings.testing.trouble.promises import Promise
+from tidings.testing.trouble.supervision.task import Task
+
+
+class ResultOptions(NamedTuple):
+    """The values of `--database` and `--ignore`."""
+
+    database: tuple[str, ...]
+    ignore: tuple[str, ...]
+
+    def databases(self, relayed: Sequence[str], setup: str | None) -> list[Database]:
+        """Return the databases. `relayed` are the variables of `--relay`.
+
+        Raises:
+            click.UsageError, InvalidRequest: One is invalid, or `setup` might write it.
+        """
+        pairs = [option.partition("=")[::2] for option in self.database]
+        variables = [*relayed, *(variable for variable, _ in pairs)]
+        is_valid = all(variable.isidentifier() and address for variable, address in pairs)
+        if not is_valid or len(set(variables)) < len(variables):
+            raise click.UsageError(
+                "Each --database needs NAME=ADDRESS, with a variable that no other --database or "
+                "--relay has, as in DATABASE_URL=postgres://localhost/shop."
+            )
+        databases = [Database(*pair) for pair in pairs]
+        for index, database in enumerate(databases if setup else ()):
+            database.check_setup(setup or "", is_first=not index)
+        return databases
+
+
+def result_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Add the options. The command receives them as `results`, a `ResultOptions`."""
+
+    @wraps(command)
+    def with_results(**arguments: Any) -> Any:  # noqa: ANN401 -- those of the command
+        results = ResultOptions(*map(arguments.pop, ResultOptions._fields))
+        return command(results=results, **arguments)
+
+    options: list[Callable[[Any], Any]] = [
+        repeatable(
+            "--database",
+            "NAME=ADDRESS",
+            "Give each run a scratch copy of this PostgreSQL, MySQL or SQLite database in the "
+            "variable NAME, and compare its tables with those of runs without trouble.",
+        ),
+        repeatable(
+            "--ignore",
+            "NAME[.COLUMN]",
+            "Do not compare this table or topic, or this column of it. Wildcards are allowed.",
+        ),
+    ]
+    for option in reversed(options):
+        with_results = option(with_results)
+    return with_results
+
+
+def sources_of(files: InputOptions, *, has_sources: bool) -> tuple[str, ...]:
+    """Return the topics in `--input TOPIC=FILE`. Raises click.UsageError if only some have one."""
+    topics = tuple(file.topic for file in files.input_paths if file.topic)
+    if topics and (has_sources or len(set(topics)) < len(files.input_paths)):
+        raise click.UsageError(
+            "With --input TOPIC=FILE, give each file a topic of its own, and omit --source."
+        )
+    return topics
+
+
+def stand_ins(files: InputOptions) -> tuple[str, ...]:
+    """Return names for the sources, until the application has shown them."""
+    return tuple(f"input-{number + 1}" for number in range(len(files.input_paths) or 1))
+
+
+def learned_promise(promised: PromiseOptions, *, any_sink: bool) -> Promise | None:
+    """Return a promise whose outputs are learned; None if the options say how to match them."""
+    has_keyed_sinks = promised.sink and (promised.key or promised.each_sink or any_sink)
+    if has_keyed_sinks or promised.sink_key or promised.listed_in_order or promised.each_sink:
+        return None
+    promise = promised._replace(sink=(), once=False).promise(needs_sink=False)
+    assert promise is not None
+    return msgspec.structs.replace(promise, once=promised.once, is_learned=True)
+
+
+def with_sources(
+    task: Task, sources: Sequence[str], *, files: InputOptions, counts: Mapping[str, int | None]
+) -> Task:
+    """Replace the `stand_ins` of a task. `counts` are the partition counts of `--topic`."""
+    assert task.promise is not None
+    names = dict(zip(task.promise.sources, sources, strict=True))
+    inputs = [
+        source._replace(
+            topic=(name := names[source.topic]),
+            partition_count=counts.get(name) or source.partition_count,
+            may_add_partitions=source.may_add_partitions and not counts.get(name),
+        )
+        for source in task.application.inputs
+    ]
+    # A count from --topic comes first in the task, and so has the last word here.
+    topics = {names.get(name, name): count for name, count in reversed(list(task.topics.items()))}
+    return task._replace(
+        application=task.application._replace(inputs=inputs),
+        promise=msgspec.structs.replace(
+            task.promise, source=sources[0], other_sources=tuple(sources[1:])
+        ),
+        topics={name: count for name, count in topics.items() if not (inputs and name in sources)},
+        schemas=files.schemas_of(sources),
+    )

@@ -1,0 +1,14 @@
+"""Gives each run a scratch copy of the user's database, and reads the copy's tables.
+
+`database` has what a search needs, whichever way it starts the application. `engine` describes what
+`postgres`, `mysql` and `sqlite` each provide for it.
+
+Invariants:
+    S1  The original is only read, and none of its sessions is ended.
+    S2  A database is dropped only by the search that has created it, or if it is marked as a
+        scratch copy and its search has ended.
+"""
+
+from tidings.testing.trouble.databases.database import Database, RunDatabase, changes_of
+
+__all__ = ["Database", "RunDatabase", "changes_of"]

@@ -1,0 +1,88 @@
+"""What a database engine provides: copies of the original, and the rows of a database."""
+
+import re
+import secrets
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import AbstractContextManager
+from pathlib import Path
+from typing import NamedTuple, Protocol
+
+from tidings.errors import InvalidRequest
+from tidings.testing.trouble.history.listings import ROWS_MAX
+from tidings.testing.trouble.relays.addresses import Dependency
+
+PREFIX = "tidings_trouble_"
+
+COPY_NAME = re.compile(rf"(?P<search>{PREFIX}[0-9a-f]{{12}})(_[0-9]+)?")
+"""Matches a search's own copy of the original, and the copies of that one for its runs."""
+
+MARK = "A scratch copy of tidings trouble. It may be dropped once that command has ended."
+
+CONNECT_TIMEOUT_S = 10
+
+READ_TIMEOUT_S = 30
+
+
+class Table(NamedTuple):
+    """The contents of a table."""
+
+    primary_key: Sequence[str]
+    rows: Sequence[str]
+    """Each is a JSON object."""
+
+
+Tables = Mapping[str, Table]
+
+IsIgnored = Callable[[str], bool]
+"""Tells the tables that need not be read."""
+
+
+class Location(NamedTuple):
+    """Where a database is."""
+
+    address: str
+    """In the syntax that the user chose."""
+    name: str
+    """Its name on the server, or its file."""
+    dependency: Dependency | None = None
+    """For a relay; None if it has no server."""
+    variables: Mapping[str, str] = {}
+    """What leads the engine's own command-line client to it."""
+
+
+class Engine(Protocol):
+    """The server or file of the user's database. Methods raise `InvalidRequest` if they fail."""
+
+    @property
+    def original(self) -> Location:
+        """The user's database."""
+
+    def snapshot(self) -> AbstractContextManager[None]:
+        """Copy the original for a search, after removing the copies of searches that have ended."""
+
+    def copy(self, number: int, folder: Path) -> AbstractContextManager[Location]:
+        """Copy the snapshot for a run, whose files belong in `folder`."""
+
+    def reader(self, location: Location) -> AbstractContextManager[Callable[[IsIgnored], Tables]]:
+        """Provide a function that reads all tables at one point in time, in any one thread."""
+
+    def advance_sequences(self, location: Location, step: int) -> None:
+        """Make a copy skip some generated ids, as rollbacks do."""
+
+    def sessions(self) -> Collection[int]:
+        """Return the ids of the other clients' sessions on the original, as far as visible."""
+
+
+def new_search_name() -> str:
+    """Return the name of a search's snapshot, which no other search has."""
+    return PREFIX + secrets.token_hex(6)
+
+
+def check_size(tables: Tables) -> None:
+    """Raise InvalidRequest if a database has too many rows to be read after each commit."""
+    if sum(len(table.rows) for table in tables.values()) > ROWS_MAX:
+        largest = max(tables, key=lambda name: len(tables[name].rows))
+        raise InvalidRequest(
+            f"it has too many rows (limit: {ROWS_MAX:,}). Use a smaller database, or leave out "
+            f"large tables, as with --ignore {largest}."
+        )

@@ -1,0 +1,192 @@
+"""Runs services in the short form of `tidings trouble`, and updates trouble-results.md.
+
+This is part of `make trouble`. The services are those of `service.py`, which tempt a false alarm,
+and those of the other catalogs, with only the options that cannot be learned. The output of each
+search is in build/trouble/short-form. The exit status is 1 after a false alarm.
+"""
+
+import http.server
+import json
+import os
+import re
+import subprocess
+import sys
+import threading
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+import pymysql
+
+from tests.programs.trouble.frameworks import builds
+from tests.programs.trouble.frameworks import catalog as frameworks
+from tests.programs.trouble.frameworks.catalog import SOUND
+from tests.programs.trouble.frameworks.run_frameworks import (
+    parse_options,
+    saved_search,
+    search,
+    summary,
+)
+from tests.programs.trouble.series import RESULTS, write_section
+from tests.programs.trouble.services import catalog as services
+from tests.programs.trouble.services.run_services import command_of
+from tests.support.servers import databases
+from tests.support.servers.dependencies import Missing
+from tests.support.servers.mysql import mysql
+
+FOLDER = RESULTS / "short-form"
+
+ORDERS = [
+    {"order_id": n, "customer": n % 5, "product": n % 4, "amount": 10 + 7 * n % 23, "time": 17 * n}
+    for n in range(20)
+]
+INPUTS = dict.fromkeys(
+    ("orders.jsonl", "payments.jsonl"), "".join(json.dumps(order) + "\n" for order in ORDERS)
+)
+
+_INPUT = "--input=orders.jsonl"
+_POSTGRES = "--database=DATABASE_URL=postgres://tidings@{postgres}/postgres"
+_MYSQL = "--database=DATABASE_URL=mysql://root@{mysql}/shop"
+_SQLITE = "--database=DATABASE_URL=shop.db"
+
+TEMPTING = {
+    "random-ids": (_POSTGRES,),
+    "batch-inserts": (_MYSQL,),
+    "balances": (_SQLITE,),
+    "invoice-numbers": (_MYSQL,),
+    "windows": (_SQLITE,),
+    "join": (_SQLITE, "--input=payments.jsonl"),
+    "soft-deletes": (_POSTGRES,),
+    "outbox": (_SQLITE,),
+    "dead-letters": (_POSTGRES,),
+    "requests": ("--relay=API_URL=http://{api}",),
+    "heartbeats": (_POSTGRES,),
+}
+
+_UNLEARNABLE = (
+    "--input=",
+    "--input-schema",
+    "--input-header",
+    "--once",
+    "--instances",
+    "--source-",
+)
+"""The options that describe the input or a requirement, rather than what a baseline shows."""
+
+
+class Case(NamedTuple):
+    """A service, with its short command line."""
+
+    name: str
+    options: Sequence[str]
+    command: Callable[[str], Sequence[str]]
+    """Returns the command of a variant."""
+    bugs: Sequence[str] = ("faulty",)
+    inputs: Mapping[str, str] = INPUTS
+
+    def folder(self, variant: str) -> Path:
+        return FOLDER / f"{self.name}-{variant}"
+
+
+def _own_command(name: str, variant: str) -> list[str]:
+    return [sys.executable, str(Path(__file__).with_name("service.py")), name, variant]
+
+
+def _bug_command(bug: services.Bug, variant: str) -> list[str]:
+    return [*command_of(bug.language), bug.service, "fixed" if variant == SOUND else variant]
+
+
+def _framework_command(service: frameworks.Service, variant: str) -> Sequence[str]:
+    return builds.command_of(service, variant, "-Xshare:auto")
+
+
+def cases() -> Iterator[Case]:
+    for name, options in TEMPTING.items():
+        yield Case(name, (_INPUT, *options), partial(_own_command, name))
+    for bug in services.BUGS:
+        options = [o.replace("{orders}", "orders.jsonl") for o in _unlearnable(bug.options)]
+        shop = "--database=DATABASE_URL=postgres://tidings@{postgres}/shop?sslmode=disable"
+        yield Case(bug.service, options + [shop] * bug.uses_database, partial(_bug_command, bug))
+    for service in frameworks.SERVICES:
+        relays = [o for o in service.options if o.startswith("--relay")]
+        url = "jdbc:postgresql://{postgres}/postgres"
+        copies = [o.replace("relay", "database").replace("{jdbc_url}", url) for o in relays]
+        options = [*_unlearnable(service.options), *copies]
+        command = partial(_framework_command, service)
+        yield Case(service.name, options, command, list(service.bugs), frameworks.INPUTS)
+
+
+def _unlearnable(options: Sequence[str]) -> list[str]:
+    return [option for option in options if option.startswith(_UNLEARNABLE)]
+
+
+def table() -> Iterator[str]:
+    yield from ("| service | options | sound | with a bug |", "|---|---|---|---|")
+    for case in cases():
+        options = ", ".join(f"`{option.partition('=')[0]}`" for option in case.options)
+        sound, *bugs = (summary(saved_search(case.folder(v)), v) for v in (SOUND, *case.bugs))
+        yield f"| {case.name} | {options} | {sound} | {'; '.join(dict.fromkeys(bugs))} |"
+
+
+class _Api(http.server.BaseHTTPRequestHandler):
+    """Accepts every request."""
+
+    def do_POST(self) -> None:
+        self.rfile.read(int(self.headers["content-length"]))
+        self.send_response(204)
+        self.end_headers()
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+@contextmanager
+def dependencies() -> Iterator[dict[str, str]]:
+    """Run the servers that the services need, and yield their addresses."""
+    with ExitStack() as stack:
+        postgres = stack.enter_context(databases.postgres("fsync=off")).address
+        folders = Path(sys.executable).parent, databases.postgres_bin_folder(), os.environ["PATH"]
+        os.environ.update(PATH=os.pathsep.join(map(str, folders)), PGUSER="tidings")
+        for database, statements in (
+            ("postgres", "create database shop"),
+            ("shop", services.SCHEMA + services.RESET),
+        ):
+            url = f"postgres://{postgres}/{database}"
+            subprocess.run(["psql", "-q", "-c", statements, url], check=True)
+        server = stack.enter_context(mysql()).address
+        host, _, port = server.rpartition(":")
+        with pymysql.connect(host=host, port=int(port), user="root") as connection:
+            connection.cursor().execute("create database shop")
+        api = stack.enter_context(http.server.ThreadingHTTPServer(("127.0.0.1", 0), _Api))
+        threading.Thread(target=api.serve_forever, daemon=True).start()
+        stack.callback(api.shutdown)
+        yield {"postgres": postgres, "mysql": server, "api": f"127.0.0.1:{api.server_port}"}
+
+
+def main() -> int:
+    options, has_alarm = parse_options(__doc__), False
+    with dependencies() as addresses:
+        for case, variant in [(c, variant) for c in cases() for variant in (SOUND, *c.bugs)]:
+            run_count = options.runs if variant == SOUND else options.mistake_runs
+            if not run_count or not re.search(options.only, f"{case.name} {variant}"):
+                continue
+            result = saved_search(case.folder(variant)) if options.resume else None
+            arguments = [f"--runs={run_count}", *(o.format(**addresses) for o in case.options)]
+            try:
+                command = case.command(variant)
+            except Missing as error:
+                print(f"{case.name}: {error}")  # noqa: T201
+                continue
+            result = result or search(
+                case.folder(variant), case.inputs, [*arguments, "--", *command]
+            )
+            has_alarm |= variant == SOUND and result.has_failed
+            print(f"{case.name} {variant}: {summary(result, variant)}", flush=True)  # noqa: T201
+    write_section("short form", list(table()))
+    return has_alarm
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,194 @@
+"""`tidings trouble` learns a service's source, outputs and results from its baselines."""
+
+import json
+import sqlite3
+import sys
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner, Result
+
+from tests.support.trouble.forced_trouble import forced, kind_named
+from tests.support.trouble.table_service import (
+    CORRECT_STEP,
+    expect_no_delayed_outputs,
+    run_trouble,
+    service,
+    shorten_runs,
+)
+from tidings.cli import main
+from tidings.errors import InvalidRequest
+from tidings.testing.trouble.history import Content, Event, What
+from tidings.testing.trouble.injection.moments import At
+from tidings.testing.trouble.promises import Promise
+from tidings.testing.trouble.runs import idle_detection
+from tidings.testing.trouble.supervision import database_guard, feeder, sources, supervisor
+
+pytestmark = pytest.mark.real
+
+KILL_BEFORE_COMMIT = kind_named("killed application", "before", At.COMMIT)
+
+DATABASE = "--database=SHOP=shop.db"
+
+FILE = "os.environ['SHOP']"
+
+
+@pytest.fixture(autouse=True)
+def short_runs(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    shorten_runs(monkeypatch, tmp_path)
+    expect_no_delayed_outputs(monkeypatch)
+    monkeypatch.setattr(supervisor, "SETTLE_S", 0)
+    monkeypatch.setattr(sources, "SUBSCRIPTION_WAIT_S", 0)
+    monkeypatch.setattr(feeder, "PACE_S", 0)
+    monkeypatch.setattr(database_guard, "CHECK_INTERVAL_S", 0.3)
+    with closing(sqlite3.connect("shop.db")) as shop:
+        shop.executescript("create table wallet (balance int); insert into wallet values (0)")
+
+
+def updating(value: str, file: str = FILE) -> str:
+    """Return a step that sets the balance to an SQL expression of the record's `:id`."""
+    return (
+        f"import sqlite3; shop = sqlite3.connect({file}, isolation_level=None); "
+        f"shop.execute('update wallet set balance = {value}', json.loads(order.value())); "
+    )
+
+
+def short_form(*options: str, step: str, source: str = "") -> Result:
+    Path("input").write_text("".join(json.dumps({"id": id_}) + "\n" for id_ in range(1, 5)))
+    arguments = [f"--input={source}input", "--output=runs", "--no-shrink", *options]
+    return CliRunner().invoke(main, ["trouble", *arguments, "--", *service(step)])
+
+
+def balance() -> int:
+    with closing(sqlite3.connect("shop.db")) as shop:
+        return shop.execute("select balance from wallet").fetchone()[0]
+
+
+def test_replay_learns_again_and_shows_a_different_balance() -> None:
+    with forced(KILL_BEFORE_COMMIT):
+        step = updating("balance + :id") + "commit(order)"
+        result = short_form(DATABASE, "--seed=1", "--partitions=1", "--idle-timeout=2", step=step)
+    assert "source: orders\n  table wallet: 1 row, compared by balance\n" in result.output
+    assert "different: table wallet has {balance: 11} instead of {balance: 10}" in result.output
+    assert (result.exit_code, balance()) == (1, 0)
+
+
+def test_input_without_keys_stays_in_order_if_the_results_depend_on_that() -> None:
+    step = updating("100 * :id") + "commit(order)"
+    result = short_form(DATABASE, "--runs=1", step=step, source="orders=")
+    assert "compared by balance\n  one partition only" in result.output
+    assert "1 run passed" in result.output
+
+
+def test_service_that_writes_the_original_is_stopped_after_one_record() -> None:
+    step = updating("balance + 1", "'shop.db'") + "commit(order)"
+    result = short_form(DATABASE, step=step, source="orders=")
+    assert "has not used the scratch copy in SHOP" in result.output
+    assert (result.exit_code, balance()) == (2, 1)
+
+
+def test_service_without_a_stable_output_fails() -> None:
+    result = short_form("--partitions=1", step=CORRECT_STEP, source="orders=")
+    assert "Nothing is left to compare" in result.output
+    assert result.exit_code == 1
+
+
+def test_rows_that_are_lost_only_with_several_partitions_are_not_learned() -> None:
+    step = (
+        "mark = f'{folder}/{order.offset()}'; os.path.exists(mark) or send(order); "
+        "open(mark, 'w').close(); commit(order)"
+    )
+    result = short_form(step=step, source="orders=")
+    assert "With partitions in another order, invoices lacks {id: " in result.output
+    assert result.exit_code == 1
+
+
+def test_dead_letter_is_judged_by_a_baseline_without_it() -> None:
+    step = (
+        "if order.offset() == 1 and os.environ['TROUBLE_RUN'] == '1':\n"
+        "            producer = Producer(common); producer.list_topics('orders.dlq')\n"
+        "            producer.produce('orders.dlq', order.value()); producer.flush()\n"
+        f"        else: {updating('balance + :id')}\n"
+        "        commit(order)"
+    )
+    options = DATABASE, "--seed=1:", "--partitions=1"
+    result = short_form(*options, step=step, source="orders=")
+    assert "Running a baseline with fewer records." in result.output
+    assert "Trouble sent valid records to orders.dlq" in result.output
+    assert result.exit_code == 0
+
+
+def test_stated_promise_fails_when_a_record_has_fewer_outputs_than_in_the_baseline() -> None:
+    step = (
+        "mark = f'{folder}/{order.offset()}'; producer = Producer(common)\n"
+        "        for line in () if os.path.exists(mark) else range(2):\n"
+        "            open(mark, 'w').close(); producer.list_topics('invoices')\n"
+        "            value = {**json.loads(order.value()), 'line': line, 'at': time.time()}\n"
+        "            producer.produce('invoices', json.dumps(value)); producer.flush()\n"
+        "        commit(order)"
+    )
+    options = "--sink=invoices", "--seed=1", "--no-shrink", "--partitions=1"
+    with forced(kind_named("killed application", "before", At.PRODUCE), position=2):
+        result = run_trouble(*options, step=step)
+    assert "lost: invoices lacks {id: 0, line: 1} (input: orders/0 offset 0)" in result.output
+    assert "--idle-timeout" not in result.output
+
+
+def test_advice_names_the_option_for_a_sink_without_the_key() -> None:
+    step = (
+        "producer = Producer(common); topic = 'dead' if order.offset() else 'invoices'; "
+        "value = json.dumps({'for': order.offset()}) if order.offset() else order.value(); "
+        "producer.list_topics(topic); producer.produce(topic, value); producer.flush(); "
+        "commit(order)"
+    )
+    result = run_trouble("--sink=invoices", "--sink=dead", step=step)
+    assert "Records in dead lack the key: name its field there with --sink-key" in result.output
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        (["--database=shop.db"], "needs NAME=ADDRESS"),
+        ([DATABASE, "--relay=SHOP=1"], "needs NAME=ADDRESS"),
+        ([DATABASE, "--setup=./seed"], "--setup does not mention $SHOP"),
+        (["--input=payments=input"], "give each file a topic of its own"),
+    ],
+)
+def test_invalid_short_form_is_refused_before_any_run(options: list[str], message: str) -> None:
+    result = short_form(*options, step=CORRECT_STEP)
+    assert (result.exit_code, message in result.output) == (2, True), result.output
+    assert not list(Path().glob("runs/*"))
+
+
+def test_database_needs_an_input() -> None:
+    result = CliRunner().invoke(main, ["trouble", DATABASE, "--", sys.executable])
+    assert "--database needs --input" in result.output
+
+
+def test_sources_exclude_the_topics_that_serve_the_application() -> None:
+    read = ["orders", "orders-retry-0", "orders-dlt", "app-x-repartition", "connect-status"]
+    events = [Event(at=0, what=What.FETCHED, topic=topic) for topic in read]
+    events.append(Event(at=0, what=What.PRODUCED, client="worker", topic="connect-status"))
+    assert sources.topics_read(events) == ["orders"]
+
+
+def test_files_go_to_the_topics_with_their_names_or_else_the_user_is_asked() -> None:
+    assert sources.choose_sources(["orders"], ["input"]) == ["orders"]
+    assert sources.choose_sources(["a", "b"], ["b", "a"]) == ["b", "a"]
+    for topics, files in ((["a", "b"], ["input"]), (["a"], ["a", "b"]), ([], ["a"])):
+        with pytest.raises(InvalidRequest, match="--input TOPIC=FILE, or use --source"):
+            sources.choose_sources(topics, files)
+
+
+def test_output_that_keeps_changing_after_the_last_commit_is_restless() -> None:
+    events = [
+        Event(at=0, what=What.PRODUCED, topic="orders", first=0, records=(Content(),)),
+        Event(at=1, what=What.PRODUCED, topic="invoices"),
+        Event(at=2, what=What.COMMITTED, group="g", topic="orders", first=1),
+        *(Event(at=at, what=What.PRODUCED, topic="pulse") for at in range(30)),
+    ]
+    promise = Promise(source="orders", sink="", is_learned=True)
+    assert idle_detection.restless_outputs(promise, events, 30) == ["pulse"]
+    assert not idle_detection.restless_outputs(promise, events[:10], 7)
+    assert not idle_detection.restless_outputs(promise, [*events[:2], *events[3:]], 30)
