@@ -14,7 +14,8 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer
 
-database = sqlite3.connect(Path(os.environ.get("TROUBLE_FOLDER", "."), "shop.db"))
+default_file = Path(os.environ.get("TROUBLE_FOLDER", "."), "shop.db")
+database = sqlite3.connect(os.environ.get("DATABASE_FILE", default_file))
 database.execute("create table if not exists orders (order_id primary key, total)")
 
 broker = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]}

@@ -17,11 +17,11 @@ from tests.support.servers import databases
 from tests.support.servers.dependencies import Missing
 from tests.support.servers.ports import free_port
 from tests.support.trouble.forced_trouble import forced, kind_named
-from tests.support.trouble.table_service import expect_no_delayed_outputs
 from tests.testing.trouble.test_plugin import run_pytest
 from tidings.cli import main
 from tidings.testing.trouble.injection.moments import At
 from tidings.testing.trouble.runs import search
+from tidings.testing.trouble.supervision import feeder
 
 pytestmark = pytest.mark.real
 
@@ -89,19 +89,21 @@ def test_promise_example_passes(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("has_bug", [True, False])
 def test_billing_example_loses_an_invoice_only_with_its_bug(tmp_path, monkeypatch, has_bug) -> None:
-    page = (ROOT / "docs" / "guides" / "trouble.md").read_text().replace("\\\n", "")
+    page = (ROOT / "docs" / "guides" / "trouble.md").read_text().replace("\n   ", "\n")
     (line,) = re.findall(r"^tidings trouble (.* billing.py) --skip-known", page, re.MULTILINE)
     monkeypatch.chdir(EXAMPLE)
     monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}")
     monkeypatch.setattr(search, "REPEATS", 0)
-    expect_no_delayed_outputs(monkeypatch)
-    options = ["--seed=1:268e4111", f"--output={tmp_path}"]
+    monkeypatch.setattr(feeder, "PACE_S", 0)
+    options = ["--seed=1:268e4111", "--idle-timeout=2", f"--output={tmp_path}"]
     arguments = [*options, *shlex.split(line), *["--skip-known"] * has_bug]
     result = CliRunner().invoke(main, ["trouble", *arguments])
     assert result.exit_code == has_bug, result.output
     assert "failed delivery" in result.output
-    shown = re.search(r"```text\n(.*?)```", page, re.DOTALL)[1].split("...\n")
-    assert [part in result.output for part in shown] == [has_bug] * 2
+    learned, failure = re.findall(r"```text\n(.*?)```", page, re.DOTALL)
+    assert learned in result.output
+    assert [part in result.output for part in failure.split("...\n")] == [has_bug] * 2
+    assert not Path("shop.db").exists()
 
 
 def test_compose_example_passes_with_trouble(tmp_path: Path, monkeypatch) -> None:
@@ -120,7 +122,7 @@ def test_compose_example_passes_with_trouble(tmp_path: Path, monkeypatch) -> Non
 
 
 def test_database_example_detects_marker_written_before_invoice(tmp_path, monkeypatch) -> None:
-    page = (ROOT / "docs" / "guides" / "trouble.md").read_text().replace("\\\n", "")
+    page = (ROOT / "docs" / "reference" / "trouble-command.md").read_text().replace("\\\n", "")
     (line,) = re.findall(r"^tidings trouble (.* --relay DATABASE_URL.*)", page, re.MULTILINE)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(search, "REPEATS", 0)
