@@ -24,12 +24,14 @@ from tests.support.servers.dependencies import Missing
 from tidings.cli.applications.trouble.command import task_of, trouble
 from tidings.cli.applications.trouble.fault_options import FaultOptions
 from tidings.cli.applications.trouble.input_files import InputOptions
+from tidings.cli.applications.trouble.short_form import ResultOptions
 from tidings.cli.promise_options import PromiseOptions
 from tidings.testing.real_broker import RunningBroker
 from tidings.testing.trouble.history import Event, save_events
 from tidings.testing.trouble.injection.plan import BASELINE, Plan, read_plan
 from tidings.testing.trouble.runs.search import Run, plans_after
-from tidings.testing.trouble.supervision.commands import CommandRunner, Task
+from tidings.testing.trouble.supervision.commands import CommandRunner
+from tidings.testing.trouble.supervision.task import Task
 
 PAGE = ROOT / "docs" / "explanation" / "trouble-results.md"
 RESULTS = ROOT / "build" / "trouble"
@@ -102,9 +104,10 @@ def task_of_arguments(arguments: list[str]) -> Task:
     promised = PromiseOptions(*map(values.pop, PromiseOptions._fields))
     files = InputOptions(*map(values.pop, InputOptions._fields))
     faults = FaultOptions(*map(values.pop, FaultOptions._fields))
+    results = ResultOptions(*map(values.pop, ResultOptions._fields))
     for name in ("runs", "plan", "jobs", "keep_going", "no_shrink", "junit", "port"):
         del values[name]
-    return task_of(promised=promised, files=files, faults=faults, **values)
+    return task_of(promised=promised, files=files, faults=faults, results=results, **values)
 
 
 def runner_of(task: Task, kafka: RunningBroker) -> Runner:

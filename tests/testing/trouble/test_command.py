@@ -311,7 +311,7 @@ PROMISE = ["--source", "order", "--sink", "invoices"]
         (["--", "/no/such/command"], 2, "cannot run"),
         (["--seed", "x", "--", "true"], 2, "not a valid seed"),
         (["--exclude", "rebalanse", "--", "true"], 2, "did you mean 'rebalance'?"),
-        (["--input", __file__, "--", "true"], 2, "needs --source"),
+        (["--input", __file__, "--", "true"], 1, "No client has connected"),
         (
             [*PROMISE, "--input", __file__, "--input-key", "id", "true"],
             2,

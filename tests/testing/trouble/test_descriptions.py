@@ -139,7 +139,7 @@ def test_shell_commands_reach_the_relayed_server_directly(monkeypatch) -> None:
 
 def test_row_does_not_hide_the_loss_of_its_event(monkeypatch) -> None:
     expect_no_delayed_outputs(monkeypatch)
-    monkeypatch.setattr(supervisor, "SINK_WAIT_S", 60)
+    monkeypatch.setattr(supervisor, "SETTLE_S", 60)
     step = (
         "is_new = str(order.offset()) not in open(f'{folder}/invoices').read(); "
         "is_new and (insert(order), send(order)); commit(order)"
@@ -189,7 +189,7 @@ def test_partitions_leave_an_instance_and_return_to_it(monkeypatch) -> None:
         result = trouble(*TABLE_OPTIONS, *options, step=step)
     assert result.exit_code == 0, result.output
     first, second = (
-        set(map(int, next(Path().glob(f"runs/*/{n}")).read_text().split())) for n in "12"
+        set(map(int, next(Path().glob(f"runs/run-1-*/{n}")).read_text().split())) for n in "12"
     )
     assert second in ({4, 6}, {5, 7})
     assert first >= set(range(12)) - second

@@ -16,8 +16,8 @@ from tidings.testing.trouble.relays.addresses import MYSQL, POSTGRESQL
 from tidings.testing.trouble.runs.moment_classes import describe_step
 from tidings.testing.trouble.runs.pairs import Pair, pairs_of
 from tidings.testing.trouble.runs.search import Run
-from tidings.testing.trouble.supervision.commands import Task
 from tidings.testing.trouble.supervision.result import Result
+from tidings.testing.trouble.supervision.task import Task
 
 PAIRS_SHOWN_MAX = 5
 
@@ -97,7 +97,8 @@ def _reasons(task: Task, baseline: Run[Result]) -> Iterator[tuple[str, str, str]
     if has_written:
         reason = "not every service checks its writes. Add --failed-deliveries"
         yield FailedDelivery.name, "No write failed permanently", reason
-    if application.dependencies:
+    servers = [*application.dependencies, *(db.server for db in task.databases if db.server)]
+    if servers:
         yield CutDependency.name, "No dependency failed", "no relay saw a request for a record"
         if task.scope.excluded_kinds >= OPTIONAL_KINDS - BAD_RECORD_KINDS:
             yield (
@@ -105,12 +106,10 @@ def _reasons(task: Task, baseline: Run[Result]) -> Iterator[tuple[str, str, str]
                 "No deadlocks, server errors or hangs",
                 "--all-faults is not set",
             )
-        is_database = any(
-            server.protocol in (POSTGRESQL, MYSQL) for server in application.dependencies
-        )
+        is_database = any(server.protocol in (POSTGRESQL, MYSQL) for server in servers)
         if is_database and Deadlock.name not in task.scope.excluded_kinds:
             yield Deadlock.name, "No deadlocks", "no relay could read a write, as with TLS"
-    elif task.listings or task.check:
+    elif (task.listings or task.check) and not task.databases:
         yield CutDependency.name, "No dependency failed", "there is no --relay"
     if any(event.what is What.FETCHED for event in result.history):
         yield SecondMemberJoins.name, "No rebalances", "no consumer group reads its input"
