@@ -113,6 +113,7 @@ trouble: setup  ## Run `tidings trouble` on known bugs, and update docs/explanat
 	$(BIN)/python -m tests.programs.trouble.applications.run_collection $(OPTIONS)
 	$(BIN)/python -m tests.programs.trouble.bugs.run_bugs $(OPTIONS)
 	$(BIN)/python -m tests.programs.trouble.frameworks.run_frameworks $(OPTIONS)
+	$(BIN)/python -m tests.programs.trouble.short_form.run_short_form $(OPTIONS)
 	$(BIN)/python -m tests.programs.trouble.run_spring_example
 
 recipes: setup  ## Run the recipes for Spring, Go, Node.js and CI; OPTIONS=node selects one.
