@@ -27,7 +27,7 @@ BATCH_OVERHEAD_BYTES: Final = 500
 
 class _Read(NamedTuple, Generic[T]):
     offset: Offset
-    index: list[IndexEntry]
+    entries: list[IndexEntry]
     batches: list[T]
     is_current: Callable[[], bool]
     size_bytes: int
@@ -52,7 +52,7 @@ class Surplus(Generic[T]):
         """
         if not 0 < 2 * fetch_bytes <= self._read_bytes:
             return False
-        self._keep(name, lambda read: read.index[-1].last_offset + 1 != offset)
+        self._keep(name, lambda read: read.entries[-1].last_offset + 1 != offset)
         now_s = asyncio.get_running_loop().time()
         while self._reads:
             oldest, reads = next(iter(self._reads.items()))
@@ -90,7 +90,7 @@ class Surplus(Generic[T]):
     def get(self, name: TopicPartition, offset: Offset, size_bytes_max: int) -> list[T] | None:
         """Return the batches for a fetch, or None. They end with the read that found them."""
         for read in self._reads.get(name, ()):
-            if read.offset <= offset <= read.index[-1].last_offset and read.is_current():
-                first = bisect_left(read.index, offset, key=last_offset_of)
-                return read.batches[first : end_within(read.index, first, size_bytes_max)]
+            if read.offset <= offset <= read.entries[-1].last_offset and read.is_current():
+                first = bisect_left(read.entries, offset, key=last_offset_of)
+                return read.batches[first : end_within(read.entries, first, size_bytes_max)]
         return None
