@@ -7,7 +7,7 @@ and `trace` records what happens. `runs` lists the kinds of runs:
 - `cluster_simulation` runs Kafka brokers with groups, from a `cluster_plan`.
 - `delivery_simulation` runs brokers with pipelining producers and waiting consumers.
 - `liveness_simulation` runs them under faults that never end.
-- `resend_simulation` runs brokers with non-idempotent producers that lose their connections.
+- `resend_simulation` runs brokers with producers that lose their connections, and resend or abort.
 - `group_simulation` runs consumer and share groups on a single broker.
 - `failover_simulation` lets a lagging replica take over under running nodes.
 - `mistake_simulation` restores, mixes up and damages the stores between runs of nodes.

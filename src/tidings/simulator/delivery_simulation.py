@@ -22,6 +22,7 @@ from tidings.simulator.clients.pipelining_producer import (
 from tidings.simulator.clients.recording import within
 from tidings.simulator.clients.waiting_consumer import MAX_WAIT_S, FetchOptions, WaitingConsumer
 from tidings.simulator.cluster_plan import ClusterPlan, draw_cluster
+from tidings.simulator.faults.tiny_steps import draw_pause_s
 from tidings.simulator.judges.delivery_judge import DeliveryJudge
 from tidings.simulator.plan import REJECTIONS
 from tidings.simulator.simulation import QUIET_S, Outcome, converge, trouble
@@ -92,6 +93,7 @@ def draw_delivery(seed: int) -> ClusterPlan:
     rng = Random(f"{seed}/delivery plan")
     plan = draw_cluster(seed)
     plan.focus = DELIVERY
+    plan.pause_s = draw_pause_s(seed)
     plan.is_standalone = rng.random() < 0.5
     plan.node_count = 1 if plan.is_standalone else rng.choice((1, 2, 3))
     plan.client_count = rng.choice((2, 4))

@@ -5,6 +5,7 @@ from random import Random
 from typing import Final
 
 from tidings.engine.settings import Settings
+from tidings.simulator.faults.tiny_steps import draw_pause_s
 from tidings.simulator.plan import HARDSHIPS, Plan
 
 UPKEEP: Final = "upkeep"
@@ -63,6 +64,7 @@ def draw_upkeep(seed: int) -> Plan:
         },
         intervals_s={"pause": 0.5, rng.choice(("alone", "crash", "store-away")): 1.0},
         trouble_s=0.4,
+        pause_s=draw_pause_s(seed),
         hardship=hardship,
         slow_reads=rng.choice((0.02, 0.3)),
         settings=settings,

@@ -125,6 +125,8 @@ class Plan:
     """The mean interval of each enabled fault in `TROUBLES`."""
     trouble_s: float = 1.0
     """The mean duration of a lasting fault."""
+    pause_s: float = 0.0
+    """If set, long tasks take tiny steps, and pause for up to this time between them."""
     failing_call: FailingCall | None = None
     """Set only by `tidings.simulator.faults.sweep`, never by a seed."""
     # Only for `journal`

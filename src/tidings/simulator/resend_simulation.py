@@ -1,38 +1,51 @@
-"""Simulates non-idempotent producers with one request in flight that lose their connections.
+"""Simulates producers with one request in flight that lose their connections, or give up on them.
 
-Such a producer may store a record twice, but never after a newer one (A24). Its only protection is
-the broker's order, so the stores are slow, and the network is not: a request that the network
-delays until its successor is stored would come late in Kafka too.
+A non-idempotent one may store a record twice, but never after a newer one (A24). A transactional
+one aborts and begins again, and `read_committed` must return exactly its committed records (A12).
+Their only protection is the broker's order, so the stores are slow, and the network is not: a
+request that the network delays until its successor is stored would come late in Kafka too.
 """
 
 import asyncio
 from dataclasses import replace
+from itertools import count
 from random import Random
 from typing import Final
 
 from tidings.kafka.cluster.settings import PresenceSettings
 from tidings.simulator.brokers.cluster_world import ClusterWorld
+from tidings.simulator.clients.aborting_producer import AbortingProducer
 from tidings.simulator.clients.cluster_clients import create_topic
+from tidings.simulator.clients.pipelining_producer import Mode
 from tidings.simulator.clients.recording import within
 from tidings.simulator.clients.serial_producer import SerialProducer
 from tidings.simulator.clients.waiting_consumer import FetchOptions, WaitingConsumer
 from tidings.simulator.cluster_plan import ClusterPlan, draw_cluster
-from tidings.simulator.delivery_simulation import RECOVERY_S, await_consumers
-from tidings.simulator.judges.delivery_judge import DeliveryJudge
+from tidings.simulator.delivery_simulation import RECOVERY_S, WIDE_PARTITIONS, await_consumers
+from tidings.simulator.faults.tiny_steps import draw_pause_s
+from tidings.simulator.judges.delivery_judge import DeliveryJudge, Received
 from tidings.simulator.simulation import QUIET_S, Outcome, converge, trouble
 
 RESENDS: Final = "resends"
 """The name of these runs for `tidings sim --design`."""
 
 RESENDS_EXPECTED: Final = (
+    "batch given up",
     "closed while waiting",
     "closed without acks",
     "consumer judged",
     "left half open",
     "record stored twice",
+    "request for all partitions",
+    "sequence reused",
+    "transaction aborted",
+    "transaction committed",
     "upload overtaken",
 )
 """The events that a batch must contain."""
+
+SERIAL_PRODUCERS: Final = 3
+"""The number of non-idempotent producers. The other clients are transactional."""
 
 
 def draw_resends(seed: int) -> ClusterPlan:
@@ -41,9 +54,11 @@ def draw_resends(seed: int) -> ClusterPlan:
     plan = draw_cluster(seed)
     plan.focus = RESENDS
     plan.is_standalone = rng.random() < 0.3
-    plan.node_count = 1 if plan.is_standalone else rng.choice((1, 2))
-    plan.client_count, plan.consumer_count, plan.sharer_count = 3, 1, 0
-    plan.partition_count = 2
+    plan.node_count = 1 if plan.is_standalone else rng.choice((1, 2, 2))
+    plan.client_count, plan.consumer_count, plan.sharer_count = SERIAL_PRODUCERS + 3, 1, 0
+    plan.partition_count = rng.choice((2, 2, WIDE_PARTITIONS))
+    plan.pause_s = draw_pause_s(seed)
+    plan.client_timeout_s = RECOVERY_S
     plan.time_limit_s = 4.0
     plan.latency, plan.latency_s = "constant", 0.001
     plan.call_timeout_s = 2.0
@@ -60,14 +75,20 @@ async def run_resends(plan: ClusterPlan, outcome: Outcome) -> None:
     """Execute a run."""
     async with asyncio.TaskGroup() as tasks:
         world = ClusterWorld(plan, tasks, outcome.trace)
-        judge = DeliveryJudge(outcome.trace)
+        judge, transactions_judge = DeliveryJudge(outcome.trace), DeliveryJudge(outcome.trace)
         world.start_all()
         await tasks.create_task(create_topic(world), context=world.context("operator"))
+        hosts = world.client_hosts[: plan.client_count]
+        serial_hosts = hosts[:SERIAL_PRODUCERS]
         producing = [
             tasks.create_task(
-                SerialProducer(world, judge, host).run(), name=host, context=world.context(host)
+                SerialProducer(world, judge, host).run()
+                if host in serial_hosts
+                else _transact(world, transactions_judge, host),
+                name=host,
+                context=world.context(host),
             )
-            for host in world.client_hosts[: plan.client_count]
+            for host in hosts
         ]
         await trouble(world)
         async with within(RECOVERY_S, "producers deliver all their records"):
@@ -77,7 +98,31 @@ async def run_resends(plan: ClusterPlan, outcome: Outcome) -> None:
         auditor = WaitingConsumer(world, "auditor", range(plan.partition_count), FetchOptions())
         consuming = tasks.create_task(auditor.run(), context=world.context(auditor.name))
         await await_consumers(world, [auditor], RECOVERY_S)
-        judge.check_with_duplicates(auditor.received)
+        serial, transactional = _divided(auditor.received, serial_hosts)
+        judge.check_with_duplicates(serial)
+        transactions_judge.check(auditor.name, transactional, is_committed=True)
         consuming.cancel()
         await converge(world)
         world.end()
+
+
+async def _transact(world: ClusterWorld, judge: DeliveryJudge, host: str) -> None:
+    """Run one transactional producer after another, until the faults end."""
+    rng = Random(f"{world.plan.seed}/{host}")
+    for number in count():
+        if world.is_healed:
+            return
+        mode = rng.choice((Mode.TRANSACTIONS_V1, Mode.TRANSACTIONS_V1, Mode.TRANSACTIONS_V2))
+        await AbortingProducer(world, judge, f"{host}.{number}", mode).run_until_healed()
+
+
+def _divided(received: Received, producers: list[str]) -> tuple[Received, Received]:
+    """Return the records of these producers, and those of all others."""
+    theirs, others = (
+        {
+            partition: [item for item in records if (item[1].producer in producers) is is_theirs]
+            for partition, records in received.items()
+        }
+        for is_theirs in (True, False)
+    )
+    return theirs, others

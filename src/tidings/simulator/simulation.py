@@ -25,6 +25,7 @@ from tidings.challenge.checker.kafka import check
 from tidings.simulator.clients.clients import Clients, Records
 from tidings.simulator.clients.recording import within
 from tidings.simulator.faults.nemesis import inject_faults
+from tidings.simulator.faults.tiny_steps import tiny_steps
 from tidings.simulator.judges.audit import digest
 from tidings.simulator.judges.reference import NodeState, Reference
 from tidings.simulator.plan import Plan
@@ -77,7 +78,7 @@ def execute(
 ) -> Outcome:
     """Execute a plan and judge the history. Failures are reported in the outcome, not raised."""
     outcome = Outcome(plan, Trace(is_kept=keep_trace))
-    with _without_collector():
+    with _without_collector(), tiny_steps(plan):
         _execute(outcome, make_loop, run)
     return outcome
 

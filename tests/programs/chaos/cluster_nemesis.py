@@ -19,6 +19,9 @@ from tests.support.servers.hosts import Host
 S3_LATENCY_S = 0.1
 HANGING_SHARE = 0.3
 
+SLOW_S3_LATENCY_S = 1.5
+"""Longer than the request timeout of `aborter`."""
+
 CHECK_INTERVAL_S = 0.2
 """The interval between checks for brokers that have exited."""
 
@@ -50,6 +53,7 @@ class Nemesis:
             kinds.KILL_BLOBS: self._kill_blobs,
             kinds.PAUSE_BLOBS: self._pause_blobs,
             kinds.HANG_PUTS: self._hang_puts,
+            kinds.SLOW_BLOBS: self._slow_blobs,
         }
 
     def run(self, plan: Sequence[Fault]) -> None:
@@ -224,6 +228,13 @@ class Nemesis:
         set_conditions(conditions, latency_s=S3_LATENCY_S, hanging_share=HANGING_SHARE)
         yield f"{HANGING_SHARE:.0%} of PUTs, and the others take {S3_LATENCY_S} s"
         set_conditions(conditions)
+
+    @contextmanager
+    def _slow_blobs(self, fault: Fault) -> Iterator[str]:
+        del fault
+        set_conditions(self._cluster.s3_conditions, latency_s=SLOW_S3_LATENCY_S)
+        yield f"each request takes {SLOW_S3_LATENCY_S} s"
+        set_conditions(self._cluster.s3_conditions)
 
 
 @contextmanager

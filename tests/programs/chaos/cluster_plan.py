@@ -22,6 +22,7 @@ ISOLATE_ORDER = "cut the order store's leader from all others"
 KILL_BLOBS = "kill the blob store"
 PAUSE_BLOBS = "pause the blob store"
 HANG_PUTS = "let requests to the blob store hang"
+SLOW_BLOBS = "slow down the blob store"
 
 _SCOPES = {
     KILL_BROKERS: "processes",
@@ -39,6 +40,7 @@ _SCOPES = {
     KILL_BLOBS: "blob store",
     PAUSE_BLOBS: "blob store",
     HANG_PUTS: "blob requests",
+    SLOW_BLOBS: "blob requests",
 }
 
 KINDS = tuple(_SCOPES)
@@ -46,9 +48,12 @@ KINDS = tuple(_SCOPES)
 SINGLE_STORE_KINDS = tuple(
     kind
     for kind in KINDS
-    if kind not in (ISOLATE_ORDER, CUT_BLOBS, KILL_BLOBS, PAUSE_BLOBS, HANG_PUTS)
+    if kind not in (ISOLATE_ORDER, CUT_BLOBS, KILL_BLOBS, PAUSE_BLOBS, HANG_PUTS, SLOW_BLOBS)
 )
 """The faults that apply when a single server stores both order and blobs."""
+
+UPLOAD_KINDS = (HANG_PUTS, SLOW_BLOBS, SLOW_BLOBS, PAUSE_BLOBS, KILL_BROKERS)
+"""The faults that keep batches waiting in a broker, but delay no request on its way there."""
 
 FAULT_S = (1.0, 12.0)
 """The range of fault durations, which spans the session timeouts of members and brokers."""

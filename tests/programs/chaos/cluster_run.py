@@ -1,7 +1,7 @@
 """Runs real clients on a cluster under faults, and checks their history.
 
     python -m tests.programs.chaos.cluster_run [--minutes 60] [--store etcd|postgres] [--seed 1]
-        [--rate 15] [--no-java] [--never-heal] [--keep FOLDER]
+        [--rate 15] [--no-java] [--never-heal | --slow-uploads] [--keep FOLDER]
 
 Three brokers run on a three-member etcd and an S3 server, or on PostgreSQL, each process on its own
 host (`hosts`). A seed determines the kills, pauses, partitions and clock skews (`cluster_plan`).
@@ -9,7 +9,8 @@ Meanwhile confluent-kafka and Java clients produce and consume. Finally all faul
 every broker must return all records. The project's checker and `judge` check the history. On a
 violation the exit status is 1, and the folder with the history and logs is kept.
 
-With --never-heal, the faults are instead small and permanent (`lasting_faults`).
+With --never-heal, the faults are instead small and permanent (`lasting_faults`). With
+--slow-uploads, they are only those that keep batches waiting, so that applications often abort.
 """
 
 import argparse
@@ -25,6 +26,8 @@ from confluent_kafka import KafkaException
 
 from tests.programs.chaos import cluster_figures
 from tests.programs.chaos import copies as chaos_copies
+from tests.programs.chaos.aborter import ORDERS
+from tests.programs.chaos.aborts import PYTHON_ABORTER, AborterClient, check_transactions
 from tests.programs.chaos.clients import (
     PARTITIONS,
     TOPICS,
@@ -33,7 +36,7 @@ from tests.programs.chaos.clients import (
     read_all_partitions,
 )
 from tests.programs.chaos.cluster_nemesis import Nemesis
-from tests.programs.chaos.cluster_plan import KINDS, SINGLE_STORE_KINDS, plan
+from tests.programs.chaos.cluster_plan import KINDS, SINGLE_STORE_KINDS, UPLOAD_KINDS, plan
 from tests.programs.chaos.cluster_reads import read_through_broker
 from tests.programs.chaos.cluster_servers import (
     ETCD,
@@ -46,7 +49,7 @@ from tests.programs.chaos.command import CANNOT_RUN, outcomes, print_line, run_i
 from tests.programs.chaos.copier import COPIES
 from tests.programs.chaos.copies import PYTHON_COPIER, copiers, finish
 from tests.programs.chaos.history import Recorder
-from tests.programs.chaos.java_clients import java_clients, java_command, java_copier
+from tests.programs.chaos.java_clients import java_aborter, java_clients, java_command, java_copier
 from tests.programs.chaos.judge import Judgement, judge
 from tests.programs.chaos.lasting_faults import LastingFaults
 from tests.programs.chaos.load import Load, running_clients, wait_for_commit
@@ -80,10 +83,14 @@ class Settings:
     """Whether to run the Java client and franz-go too."""
     never_heals: bool = False
     """Whether to inject `lasting_faults` instead of a plan."""
+    has_slow_uploads: bool = False
+    """Whether to inject only `UPLOAD_KINDS`."""
 
     @property
     def kinds(self) -> Sequence[str]:
         """The faults that apply to this kind of cluster."""
+        if self.has_slow_uploads:
+            return UPLOAD_KINDS
         return KINDS if self.store == ETCD else SINGLE_STORE_KINDS
 
 
@@ -134,7 +141,7 @@ class ClusterChaos:
         for member in servers.members:
             member.broker.start()
         nemesis.await_all()
-        create_topics(servers.address, [*TOPICS, COPIES], PARTITIONS)
+        create_topics(servers.address, [*TOPICS, COPIES, ORDERS], PARTITIONS)
         context = ClientContext(
             servers.address, self._recorder, threading.Event(), REQUEST_TIMEOUT_MS
         )
@@ -143,9 +150,12 @@ class ClusterChaos:
         extra_clients = java if self._settings.has_java else []
         compiled = [java_copier(), go_copier()] if self._settings.has_java else [PYTHON_COPIER]
         copier_clients = copiers(context, load.seed, COPIER_LIFETIME_S, [PYTHON_COPIER, *compiled])
+        aborters = [AborterClient(context, "librdkafka", PYTHON_ABORTER, keeps_epoch=True)]
+        if self._settings.has_java:
+            aborters.append(AborterClient(context, "java", java_aborter(), keeps_epoch=False))
         rng = Random(f"{load.seed}/faults")
         lasting = LastingFaults(servers, self._recorder, self._print_progress, rng)
-        with running_clients(context, load, [*extra_clients, *copier_clients]):
+        with running_clients(context, load, [*extra_clients, *copier_clients, *aborters]):
             try:
                 if self._settings.never_heals:
                     lasting.run(self._settings.seconds)
@@ -158,6 +168,8 @@ class ClusterChaos:
             wait_for_commit(self._recorder)
         self._print_progress("reading all records from every broker")
         finish(context, copier_clients)
+        for line in check_transactions(context, aborters):
+            self._print_line(line)
         try:
             read_all_partitions(context)
         except KafkaException as error:
@@ -165,7 +177,7 @@ class ClusterChaos:
         for member in servers.members:
             read_through_broker(member.name, member.broker.address, self._recorder)
         if self._settings.never_heals:
-            lasting.finish([*TOPICS, COPIES])
+            lasting.finish([*TOPICS, COPIES, ORDERS])
 
     def _print_progress(self, line: str) -> None:
         events = self._recorder.events()
@@ -204,12 +216,14 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("--seed", type=int, default=1, help="seed of the fault plan")
     parser.add_argument("--rate", type=float, default=15, help="records/s per producer")
     parser.add_argument("--no-java", action="store_true", help="skip the Java and Go clients")
-    parser.add_argument("--never-heal", action="store_true", help="small, permanent faults")
+    faults = parser.add_mutually_exclusive_group()
+    faults.add_argument("--never-heal", action="store_true", help="small, permanent faults")
+    faults.add_argument("--slow-uploads", action="store_true", help="mostly faults of S3")
     parser.add_argument("--keep", type=Path, help="run in this new folder and keep it")
     parser.add_argument(_ISOLATED_FLAG, action="store_true", help=argparse.SUPPRESS)
     arguments = parser.parse_args()
-    if arguments.never_heal and arguments.store != ETCD:
-        parser.error("--never-heal needs an S3 server: use --store etcd")
+    if (arguments.never_heal or arguments.slow_uploads) and arguments.store != ETCD:
+        parser.error("these faults need an S3 server: use --store etcd")
     return arguments
 
 
@@ -234,6 +248,7 @@ def main() -> int:
             store=arguments.store,
             has_java=not arguments.no_java,
             never_heals=arguments.never_heal,
+            has_slow_uploads=arguments.slow_uploads,
         )
         return ClusterChaos(settings, print_line).run()
 

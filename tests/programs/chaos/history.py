@@ -44,6 +44,10 @@ class Recorder:
         """Return a new message number."""
         return next(self._messages)
 
+    def now_ns(self) -> int:
+        """Return the time that an event would get."""
+        return self._now_ns() - self._start_ns
+
     def record_event(
         self,
         type_: EventType,
@@ -57,7 +61,7 @@ class Recorder:
             self._events.append(
                 Event(
                     index=len(self._events),
-                    time=self._now_ns() - self._start_ns,
+                    time=self.now_ns(),
                     type=type_,
                     process=process,
                     f=f,

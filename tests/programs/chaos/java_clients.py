@@ -59,6 +59,11 @@ def java_copier() -> list[str]:
     return [*java_command()[:-1], "Copier"]
 
 
+def java_aborter() -> list[str]:
+    """Return the command of the Java aborter. Raises the same errors as `java_command`."""
+    return [*java_command()[:-1], "Aborter"]
+
+
 class JavaRecord(NamedTuple):
     """A record or an error, with confluent-kafka's interface."""
 

@@ -73,6 +73,20 @@ HISTORY_MUTANTS = [
         RESENDS,
     ),
     Mutant(
+        "a batch is not bound to its transaction",
+        "topics/transactions/transaction_coordinator.py",
+        "claim.epoch, claim.joins, number",
+        "claim.epoch, claim.joins",
+        RESENDS,
+    ),
+    Mutant(
+        "a batch counts as the duplicate of one from an aborted transaction",
+        "core/fold/appends.py",
+        "if reuses_sequence(state, operation, partition):",
+        "if False:",
+        RESENDS,
+    ),
+    Mutant(
         "a batch for a deleted topic counts as a duplicate in its successor",
         "engine/write/uploader.py",
         " or batch.topic_id not in state.topic_ids",

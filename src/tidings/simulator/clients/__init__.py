@@ -6,5 +6,6 @@
   `loop_producer` and `steady_producers` use the rest of the engine's API.
 - `kafka_process`, `group_member`, `consumer_member`, `streams_member` and `share_member` speak
   Kafka's protocol through `kafka_caller`, with one request in flight.
-- `pipelining_producer`, `serial_producer` and `waiting_consumer` speak it through a `pipeline`.
+- `pipelining_producer`, `aborting_producer`, `serial_producer` and `waiting_consumer` speak it
+  through a `pipeline`.
 """

@@ -5,7 +5,7 @@ producer are the most vulnerable ones. Each producer therefore sends only a few.
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from enum import Enum
 from random import Random
 from typing import Final, NamedTuple
@@ -77,7 +77,9 @@ class Library(Enum):
     """Retries each batch until that batch is acknowledged."""
 
 
-class _Batch(NamedTuple):
+class Batch(NamedTuple):
+    """A batch with one record."""
+
     record: RecordId
     data: bytes
 
@@ -98,7 +100,7 @@ class PipeliningProducer:
         self._record_count = 0
         self._sequences: dict[int, int] = {}
         # The batches that are not delivered yet, by partition, in sequence order.
-        self._pending: dict[int, list[_Batch]] = {}
+        self._pending: dict[int, list[Batch]] = {}
 
     async def run(self, rounds: Sequence[Sequence[int]], *, may_abort: bool = True) -> None:
         """Send one batch for each partition number in `rounds`; a round is one transaction."""
@@ -167,10 +169,13 @@ class PipeliningProducer:
 
     async def _transact(self, partitions: Sequence[int], *, is_commit: bool) -> bool:
         """Run one transaction; return whether the producer can safely begin another."""
-        is_v2 = self._mode is Mode.TRANSACTIONS_V2
-        if not is_v2:
+        if self._mode is Mode.TRANSACTIONS_V1:
             await self._add_partitions(partitions)
-        records = await self._deliver(partitions)
+        return await self._end(await self._deliver(partitions), is_commit=is_commit)
+
+    async def _end(self, records: Sequence[RecordId], *, is_commit: bool) -> bool:
+        """End the transaction with these records; return what `_transact` returns."""
+        is_v2 = self._mode is Mode.TRANSACTIONS_V2
         was_retried = False
         while True:
             response = await self._call(
@@ -231,7 +236,7 @@ class PipeliningProducer:
             self._world.trace.count("batch sent again")
             await self._back_off()
 
-    def _new_batch(self, partition: int) -> _Batch:
+    def _new_batch(self, partition: int) -> Batch:
         self._record_count += 1
         record = RecordId(self._name, partition, self._record_count)
         value = record.encode(LARGE_BYTES if self._rng.random() < LARGE_SHARE else 0)
@@ -243,7 +248,7 @@ class PipeliningProducer:
             NO_PRODUCER if self._mode is Mode.PLAIN else (self._producer_id, self._epoch, sequence),
             TRANSACTIONAL if self._transactional_id else 0,
         )
-        return _Batch(record, data)
+        return Batch(record, data)
 
     async def _attempt(self) -> None:
         """Fill the pipeline with the oldest batches of each partition, and read all responses."""
@@ -255,15 +260,7 @@ class PipeliningProducer:
         ]
         gap_s = 0.0 if self._world.is_healed else self._rng.choice(SEND_GAPS_S)
         for request in requests:
-            data = [{"index": number, "records": batch.data} for number, batch in request.items()]
-            pipeline.send(
-                "produce",
-                12 if self._mode is Mode.TRANSACTIONS_V2 else 9,
-                transactional_id=self._transactional_id,
-                acks=-1,
-                timeout=PRODUCE_TIMEOUT_MS,
-                topic_data=[{"name": TOPIC, "partition_data": data}],
-            )
+            self._send_request(pipeline, request)
             if gap_s and request is not requests[-1]:
                 await asyncio.sleep(self._rng.uniform(0, gap_s))
         for request in requests:
@@ -273,7 +270,18 @@ class PipeliningProducer:
                     request[result.index], ErrorCode(result.error_code), result.base_offset
                 )
 
-    def _handle(self, batch: _Batch, code: ErrorCode, offset: int) -> None:
+    def _send_request(self, pipeline: Pipeline, batches: Mapping[int, Batch]) -> None:
+        data = [{"index": number, "records": batch.data} for number, batch in batches.items()]
+        pipeline.send(
+            "produce",
+            12 if self._mode is Mode.TRANSACTIONS_V2 else 9,
+            transactional_id=self._transactional_id,
+            acks=-1,
+            timeout=PRODUCE_TIMEOUT_MS,
+            topic_data=[{"name": TOPIC, "partition_data": data}],
+        )
+
+    def _handle(self, batch: Batch, code: ErrorCode, offset: int) -> None:
         """Handle the response for one batch as the imitated client library would."""
         queue = self._pending[batch.record.partition]
         earlier = queue[: queue.index(batch)]

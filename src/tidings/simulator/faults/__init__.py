@@ -3,6 +3,7 @@
 - `nemesis` injects the plan's lasting faults. `fault_model` and `tcp_fault_model` delay and drop
   messages.
 - `hardship` has faults that last until the nodes have made progress.
+- `tiny_steps` makes long tasks pause often, and for some time.
 - `sweep` fails each call of a run in turn.
 - `damage` makes a page unreadable, and `rollback` rolls the order store back.
 - `copy_faults` fails the store calls of `tidings copy`, and kills it.
