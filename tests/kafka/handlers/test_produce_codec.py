@@ -69,7 +69,8 @@ def test_codecs_agree_on_all_request_shapes(version):
         full + MULTI_TOPIC,
     ):
         assert not takes_fast_path(produce_frame(version, topics))
-    for acks in (0, 2, -2):
+    assert takes_fast_path(produce_frame(version, MULTI_TOPIC, acks=0))
+    for acks in (2, -2):
         assert not takes_fast_path(produce_frame(version, MULTI_TOPIC, acks=acks))
 
 

@@ -355,3 +355,44 @@ async def test_reading_pauses_while_requests_in_a_round_fill_the_memory():
         assert [transport.is_paused() for transport in transports] == [False, False]
         assert [results(transport) for transport in transports] == [[0], [1]]
         assert clients.rounds == [2]
+
+
+@pytest.mark.parametrize("is_compiled", [True, False])
+@on_virtual_time
+async def test_requests_without_acks_share_a_round_and_keep_their_order(is_compiled, monkeypatch):
+    if not is_compiled:
+        monkeypatch.setattr(produce_codec, "read", produce_codec.read_in_python)
+    async with connected_clients() as clients:
+        transport = clients.send(*[produce_request(acks=acks) for acks in (0, 0, 0, 1, 0, -1)])
+        await asyncio.sleep(1)
+        assert (results(transport), clients.rounds) == ([3, 5], [3, 1, 1, 1])
+        assert clients.connections.held_bytes == 0
+
+
+@on_virtual_time
+async def test_refused_batch_without_acks_closes_only_its_own_connection():
+    async with connected_clients() as clients:
+        clients.send(produce_request(producer=(7, 0, 0)))
+        await asyncio.sleep(1)
+        refused = clients.send(produce_request(producer=(7, 0, 5), acks=0))
+        accepted = clients.send(produce_request(producer=(8, 0, 0), acks=0))
+        await asyncio.sleep(60)
+        assert (refused.is_closing(), accepted.is_closing()) == (True, False)
+        assert (refused.sent, accepted.sent, sum(clients.rounds)) == (b"", b"", 3)
+        assert clients.broker.log.state.end_offset(A0) == 2
+
+
+@on_virtual_time
+async def test_requests_without_acks_outlive_their_timeout_and_their_connection():
+    order = GatedStore()
+    async with connected_clients(single_broker(order=order)) as clients:
+        order.gate.clear()
+        for _ in range(3):
+            transport = clients.send(produce_request(acks=0))
+            await asyncio.sleep(1)
+        await asyncio.sleep(120)
+        transport.abort()
+        await asyncio.sleep(1)
+        order.gate.set()
+        await asyncio.sleep(120)
+        assert (clients.broker.log.state.end_offset(A0), sum(clients.rounds)) == (3, 3)

@@ -51,7 +51,7 @@ NAMES(AS_VARIABLE)
  * longer than most of these calls. */
 #define CALL(function, ...) \
     call_with(function, (PyObject *[ARGUMENTS_MAX]){__VA_ARGS__}, sizeof((PyObject *[]){__VA_ARGS__}) / sizeof(PyObject *))
-#define ARGUMENTS_MAX 6
+#define ARGUMENTS_MAX 7
 
 static inline PyObject *call_with(PyObject *function, PyObject **args, size_t count)
 {
@@ -59,7 +59,7 @@ static inline PyObject *call_with(PyObject *function, PyObject **args, size_t co
     for (size_t i = 0; i < count; i++)
         is_complete &= args[i] != NULL;
     PyObject *result = is_complete
-        ? PyObject_CallFunctionObjArgs(function, args[0], args[1], args[2], args[3], args[4], args[5], NULL)
+        ? PyObject_CallFunctionObjArgs(function, args[0], args[1], args[2], args[3], args[4], args[5], args[6], NULL)
         : NULL;
     for (size_t i = 0; i < count; i++)
         Py_XDECREF(args[i]);
@@ -265,12 +265,13 @@ static PyObject *read_request(Reader *in, PyObject *plans)
     PyObject *appends = transactional_id == NULL ? NULL : PyList_New(0), *request = NULL;
     bool has_producer = false;
     bool is_usual = appends != NULL && options != NULL && topics >= 1
-        && (number_at(options, 2) == -1 || number_at(options, 2) == 1);
+        && number_at(options, 2) >= -1 && number_at(options, 2) <= 1;
     while (is_usual && topics--)
         is_usual = read_topic(in, plans, transactional_id, appends, &has_producer);
     if (is_usual && has_no_tags(in))
         request = CALL(ValidatedProduce, PyLong_FromLong(in->version), integer_at(header + 4, 4), Py_NewRef(client_id),
-            integer_at(options + 2, 4), PyBool_FromLong(has_producer), Py_NewRef(appends));
+            integer_at(options + 2, 4), PyBool_FromLong(has_producer), Py_NewRef(appends),
+            PyBool_FromLong(number_at(options, 2) != 0));
     Py_XDECREF(client_id);
     Py_XDECREF(transactional_id);
     Py_XDECREF(appends);

@@ -517,6 +517,14 @@ def _refusal_code(error: TidingsError, version: int) -> ErrorCode:
     return code_of(error)
 
 
+def unacknowledged_error(results: Iterable[ProducedPartition]) -> InvalidRequest | None:
+    """Return the error that closes the connection if a request with `acks=0` has failed."""
+    for result in results:
+        if result.error_code != ErrorCode.none:
+            return InvalidRequest(f"a batch with acks=0 was not appended: {result.error_text}")
+    return None
+
+
 def result_of(
     broker: Broker,
     version: int,
@@ -562,9 +570,8 @@ def _body(
         InvalidRequest: A batch was not appended and acks=0.
     """
     if request.acks == 0:
-        for result in results:
-            if result.error_code != ErrorCode.none:
-                raise InvalidRequest(f"a batch with acks=0 was not appended: {result.error_text}")
+        if error := unacknowledged_error(results):
+            raise error
         return None
     grouped = by_topic(topics, results)
     produced_topics = [ProducedTopic(topic.name, topic.topic_id, parts) for topic, parts in grouped]

@@ -17,7 +17,7 @@ from tidings.core.partition import Partition
 from tidings.crc import crc32c
 from tidings.errors import InvalidRequest
 from tidings.kafka.handlers.pending_append import BatchOutcome
-from tidings.kafka.handlers.produce import PARTITIONS_ON_LOOP_MAX
+from tidings.kafka.handlers.produce import ACKS, PARTITIONS_ON_LOOP_MAX
 from tidings.kafka.partitions import partition_name
 from tidings.protocol.batches.walk import WalkLimits, walk_records
 from tidings.protocol.wire.codec import PRODUCE_KEY, decode, read_prefix, response_head
@@ -35,9 +35,6 @@ VERSIONS: Final = range(3, 14)
 
 _NATIVE_VERSION: Final = 2
 """The version of `_produce.c` that this module requires."""
-
-_WANTS_RESPONSE: Final = (-1, 1)
-"""The `acks` values that require a response."""
 
 
 class TopicPlan(NamedTuple):
@@ -74,6 +71,8 @@ class ValidatedProduce(msgspec.Struct, frozen=True, gc=False):
     has_producer: bool
     """Whether any batch is from an idempotent producer."""
     appends: list[Append]
+    wants_response: bool = True
+    """False with `acks=0`."""
 
 
 def read_in_python(frame: bytes | memoryview, plans: Plans, /) -> ValidatedProduce | None:
@@ -92,7 +91,7 @@ def read_in_python(frame: bytes | memoryview, plans: Plans, /) -> ValidatedProdu
     except InvalidRequest:
         return None
     body = request.body
-    if body.acks not in _WANTS_RESPONSE or not body.topic_data:
+    if body.acks not in ACKS or not body.topic_data:
         return None
     appends: list[Append] = []
     for topic in body.topic_data:
@@ -114,7 +113,13 @@ def read_in_python(frame: bytes | memoryview, plans: Plans, /) -> ValidatedProdu
     timeout_ms = round(body.timeout.total_seconds() * 1000)
     has_producer = any(append.producer for append in appends)
     return ValidatedProduce(
-        version, prefix.correlation_id, request.client_id, timeout_ms, has_producer, appends
+        version,
+        prefix.correlation_id,
+        request.client_id,
+        timeout_ms,
+        has_producer,
+        appends,
+        body.acks != 0,
     )
 
 

@@ -7,6 +7,7 @@ by one, and would give the same responses to typical (*usual*) requests.
 `tidings.kafka.state.fast_paths` lists the configs that rounds handle.
 """
 
+import math
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import accumulate, starmap
@@ -17,6 +18,7 @@ import msgspec
 from tidings.core.entry import Append, Inline
 from tidings.engine.calls.outcomes import outcome
 from tidings.engine.write.request import Outcome
+from tidings.errors import InvalidRequest
 from tidings.kafka.apis import API_OF_KEY
 from tidings.kafka.broker import Broker, Turn
 from tidings.kafka.handlers import produce_codec
@@ -27,6 +29,7 @@ from tidings.kafka.handlers.produce import (
     TIMEOUT_S_MIN,
     refuse_topic,
     result_of,
+    unacknowledged_error,
 )
 from tidings.kafka.handlers.produce_codec import TopicPlan, ValidatedProduce
 from tidings.kafka.security.rights import WRITE_TRANSACTIONAL_ID
@@ -162,10 +165,12 @@ class _Round(msgspec.Struct):
     timeout_ms: int
     has_producer: bool
     """Batches of idempotent producers are kept when all others are recalled."""
+    wants_response: bool
+    """Requests with `acks=0` have rounds of their own."""
     begun_s: float
     members: list[_Member] = []
     appends: list[Append] = []
-    senders: list[Turn] = []
+    senders: list[Turn | None] = []
     size_bytes: int = 0
     """The size of the requests, until it is reported to the metrics."""
     waiting: list[tuple[_Member, int]] | None = None
@@ -233,7 +238,7 @@ class ProduceRounds:
             request = produce_codec.read(frame, plans)
         except TooSlowForLoop:
             return False
-        if request is None:
+        if request is None or (plans.has_quotas and not request.wants_response):
             return False
         current = self._round
         if (
@@ -241,17 +246,23 @@ class ProduceRounds:
             or is_large
             or request.timeout_ms != current.timeout_ms
             or request.has_producer is not current.has_producer
+            or request.wants_response is not current.wants_response
         ):
             if current is not None:
                 self.end_round()
-            current = _Round(request.timeout_ms, request.has_producer, broker.holds.now_s())
+            current = _Round(
+                request.timeout_ms,
+                request.has_producer,
+                request.wants_response,
+                broker.holds.now_s(),
+            )
             self._round = current
         charging = None
         if plans.has_quotas:
             charging = _charging(broker, peer, request, size_bytes, broker.holds.now_s() - begun_s)
         current.members.append((request, requester, ticket, charging))
         current.appends += request.appends
-        current.senders += (peer.turn,) * len(request.appends)
+        current.senders += (peer.turn if request.wants_response else None,) * len(request.appends)
         current.size_bytes += size_bytes
         if is_large:
             broker.holds.note(_PRODUCE.module, broker.holds.now_s() - begun_s)
@@ -284,7 +295,8 @@ class ProduceRounds:
         if current is None or broker is None:
             return
         self._round = None
-        timeout_s = current.timeout_ms / 1000
+        # Batches with `acks=0` are never sent again, so they outlive their timeout.
+        timeout_s = current.timeout_ms / 1000 if current.wants_response else math.inf
         if timeout_s < TIMEOUT_S_MIN:  # noqa: PLR1730 -- `max` is a slow call
             timeout_s = TIMEOUT_S_MIN
         try:
@@ -347,7 +359,8 @@ class ProduceRounds:
         holds = broker.holds
         begun_s = holds.now_s()
         try:
-            responses, sent_bytes = _responses(broker, members, outcomes)
+            respond = _responses if done.wants_response else _errors
+            responses, sent_bytes = respond(broker, members, outcomes)
         except Exception as error:  # noqa: BLE001 -- a bug; it ends only these connections
             _fail(members, error)
             return
@@ -360,12 +373,15 @@ class ProduceRounds:
             )
             done.size_bytes = 0
         for (_, requester, ticket, _), buffers in zip(members, responses, strict=True):
-            requester.respond(ticket, buffers)
+            if isinstance(buffers, InvalidRequest):
+                requester.fail(ticket, buffers)
+            else:
+                requester.respond(ticket, buffers)
 
 
 def _responses(
     broker: Broker, members: Sequence[_Member], outcomes: list[BatchOutcome]
-) -> tuple[list[Buffers], int]:
+) -> tuple[Sequence[Buffers | InvalidRequest], int]:
     """Return each member's response, and the size of all responses."""
     respond, partitions = produce_codec.respond, broker.log.state.partitions
     responses: list[Buffers] = []
@@ -386,6 +402,20 @@ def _responses(
         size_bytes += len(data)
         start += len(request.appends)
     return responses, size_bytes
+
+
+def _errors(
+    broker: Broker, members: Sequence[_Member], outcomes: list[BatchOutcome]
+) -> tuple[Sequence[Buffers | InvalidRequest], int]:
+    """Like `_responses`, for `acks=0`: each member gets nothing, or else is disconnected."""
+    if all(type(outcome) is int for outcome in outcomes):
+        return [()] * len(members), 0
+    remaining = iter(outcomes)
+    results = [
+        [result_of(broker, request.version, append, next(remaining)) for append in request.appends]
+        for request, *_ in members
+    ]
+    return [unacknowledged_error(of_member) or () for of_member in results], 0
 
 
 def _charging(
