@@ -53,6 +53,9 @@ from tidings.protocol.wire.framing import SIZE_BYTES, FrameReader
 
 logger = logging.getLogger(__name__)
 
+STUCK_TIMEOUT_S = 3.0
+"""The idle timeout of a client that waits for a disconnect; see `Turn.is_stuck`."""
+
 DISCONNECTED_TIMEOUT_S = 60.0
 """How long requests may run after their client has disconnected, before they are cancelled."""
 
@@ -303,6 +306,8 @@ class Connection(asyncio.Protocol):
             return
         elif self.has_partial_request():
             timeout_s += self._frames.wanted_bytes / settings.stall_bytes_per_s
+        elif self._turn.is_stuck is not None and self._turn.is_stuck():
+            timeout_s = STUCK_TIMEOUT_S
         elif settings.idle_patience_s < 0:
             return
         else:
