@@ -142,8 +142,9 @@ class Gossip:
         """Send a `Ping` to a node."""
         self._peers.send(name, _encoder.encode(Ping()))
 
-    def spread_blob(self, name: str, data: bytes) -> None:
+    def spread_blob(self, name: str, data: bytes, *, stays_in_zone: bool = False) -> None:
         """Send a newly stored blob to all peers, and cache it locally."""
+        del stays_in_zone
         self._fresh.hold(name, data)
         if self.has_peers and len(data) <= self._settings.gossip_blob_bytes_max:
             self._broadcast(Blob(name, data))
