@@ -86,7 +86,7 @@ _MUTANTS = [
     Mutant(
         "an extent is deleted while part of it is readable",
         PARTITION,
-        "        count = bisect_left(self.extents, self.log_start_offset, key=_last_offset)\n",
+        "        count = bisect_left(self.extents, self.log_start_offset, key=last_offset_of)\n",
         "        count = len(self.extents)\n",
     ),
     Mutant(
