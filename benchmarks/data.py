@@ -3,8 +3,8 @@
     python benchmarks/data.py [--rows N] [--note-bytes N] [--no-queries]
     python benchmarks/data.py --schemas [NAME ...] [--rows N]
 
-The second form compares topics with realistic schemas. It needs Linux. The results cover the whole
-command, and exclude the broker.
+The second form compares topics with realistic schemas. It needs Linux. The results of
+commands include their start, and exclude the broker.
 """
 
 import argparse
@@ -28,9 +28,12 @@ from google.protobuf.json_format import MessageToDict
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
-from tables import TABLE_CONFIGS, Broker
+from tables import Broker
 
+from tests.support.iceberg.in_memory_table import NOW_MS, InMemoryTable, batch_of
 from tests.support.realistic_records import TOPICS
+from tests.support.schema_catalogs import catalog_of, framed
+from tidings.protocol.batches.records import RecordFields
 
 TIDINGS = [sys.executable, "-m", "tidings"]
 
@@ -100,6 +103,21 @@ def value_count(value: object) -> int:
     return 1
 
 
+def table_cpu_s(name: str, payloads: Sequence[bytes], rows: int) -> float:
+    """Return the CPU seconds that the table writer's code needs, with its files in memory."""
+    topic, table = TOPICS[name], InMemoryTable()
+    if topic.schema:
+        schema = json.loads(topic.schema) if topic.schema_type == "AVRO" else topic.schema
+        table.catalog = catalog_of(schema, subject="orders-value")
+        payloads = [*map(framed, payloads)]
+    records = [RecordFields(NOW_MS, None, payload, ()) for payload in payloads]
+    batches = [batch_of(records[at : at + 1000], at) for at in range(0, len(records), 1000)]
+    start_s = time.process_time()
+    for _ in range(-(-rows // len(records))):
+        table.append_batches(batches)
+    return time.process_time() - start_s
+
+
 def library_cpu_s(name: str, payloads: Sequence[bytes], rows: int) -> float:
     """Return the CPU seconds that a format's own library needs to decode and print records."""
     topic = TOPICS[name]
@@ -115,11 +133,11 @@ def library_cpu_s(name: str, payloads: Sequence[bytes], rows: int) -> float:
             return MessageToDict(kind.FromString(payload[1:]))
     else:
         decode = json.loads
-    start_s = time.process_time()
+    start_s = time.thread_time()
     with Path(os.devnull).open("w") as output:
         for payload in payloads:
             print(json.dumps(decode(payload), default=str), file=output)
-    return (time.process_time() - start_s) * rows / len(payloads)
+    return (time.thread_time() - start_s) * rows / len(payloads)
 
 
 def compare_schemas(names: Sequence[str], rows: int, folder: str) -> None:
@@ -127,12 +145,7 @@ def compare_schemas(names: Sequence[str], rows: int, folder: str) -> None:
     print(f"{'topic':16}", *(f"{title:>8}" for title in TITLES))
     with Broker(folder) as broker:
         address = f"--broker={broker.address}"
-        # The first table loads the writer's modules.
-        broker.create("first", TABLE_CONFIGS)
-        producer = Producer({"bootstrap.servers": broker.address})
-        producer.produce("first", b"{}")
-        producer.flush()
-        broker.wait_for_rows("first", 1)
+        table_cpu_s(names[0], [*TOPICS[names[0]].payloads(1)], 1)  # Load the writer's modules.
         for name in names:
             topic = TOPICS[name]
             payloads = [*topic.payloads(min(rows, DISTINCT_MAX))]
@@ -140,13 +153,10 @@ def compare_schemas(names: Sequence[str], rows: int, folder: str) -> None:
             rng = Random(0)
             values = mean(value_count(topic.value(rng, number)) for number in range(1000))
             query = f"select count(distinct value.{topic.field}) from {name}"  # noqa: S608
-            before_s = broker.writer_cpu_s()
-            broker.enable(name)
-            broker.wait_for_rows(name, rows)
             consume = [*TIDINGS, "consume", name, "--decode", address]
             costs = [
                 cost_of(*TIDINGS, "sql", query, address)[0],
-                broker.writer_cpu_s() - before_s,
+                table_cpu_s(name, payloads, rows),
                 cost_of(*consume)[0],
                 cost_of(*consume, "--where", f"value.{topic.field} = 'PAID'")[0],
                 library_cpu_s(name, payloads, rows),
