@@ -11,8 +11,10 @@ shows a valid form.
 - `lines`: the lines of a file or pipe, with any line endings.
 - `paths`: files, folders and `memory:`.
 - `file_permissions`: files that other users of the machine must not read.
+- `float32`: numbers that a schema declares as 32-bit floats.
 - `properties`: Java's properties files.
 - `quantities`: `64MiB`, `7d`.
+- `record_formats`: `key:long`.
 - `rows`: CSV, JSON and Parquet files.
 - `text`: files with a byte-order mark, or in UTF-16.
 - `times`: `2026-01-31T12:00`.

@@ -88,11 +88,11 @@ def test_float_column_becomes_double_with_its_schema():
     assert table.column("value") == [{"a": 4.5}, {"a": 0.1}]
 
 
-def test_existing_double_column_is_kept_until_a_rebuild_with_the_hint_float():
+def test_table_begun_beside_older_brokers_keeps_double_until_a_rebuild_with_a_hint():
     table = table_of(record("R", a="float"))
-    table.hints = "value.a:double"
+    table.has_floats = False
     table.append([framed(struct.pack("<f", 4.1))])
-    table.hints = ""
+    table.has_floats = True
     table.append([framed(struct.pack("<f", 4.1))])
     assert table.read().schema.field("value").type[0].type == pa.float64()
     for hints in "value.a:float", "":

@@ -36,6 +36,7 @@ class InMemoryTable:
         self.schemas = Schemas(lambda: self.catalog, keeps_former_names=False)
         self.store = Store(Addresses(*BROKER_ONLY), lambda name: self.files[name])
         self.hints = self.formats = ""
+        self.has_floats = True
         self.end = 0
         self.now_ms = NOW_MS
 
@@ -45,7 +46,7 @@ class InMemoryTable:
 
     @property
     def topic(self) -> TopicInfo:
-        return TopicInfo("orders", bytes(16), self.hints, self.formats)
+        return TopicInfo("orders", bytes(16), self.hints, self.formats, self.has_floats)
 
     def _names(self) -> Names:
         return Names("table/a/", len(self.files))

@@ -104,11 +104,13 @@ class Column:
         stored: Type = None,
         *,
         can_retype: bool = False,
+        has_floats: bool = True,
     ) -> None:
         """`stored` is the column's type in an existing table.
 
         With `can_retype`, the placeholders in `stored` can take any type, because the caller
-        rewrites the table.
+        rewrites the table. Without `has_floats`, and in exports, only a hint gives a field the type
+        `FLOAT`.
         """
         self.name = origin.part
         self.record_types = TopicTypes()
@@ -120,6 +122,7 @@ class Column:
         self._schemas = schemas
         self._target = target
         self._hints = hints
+        self._has_floats = has_floats and target is not ColumnPurpose.EXPORT
         self._applies_connect = any(hint.type == CONNECT for hint in hints)
         self._needs_logical = any(hint.type in (CONNECT, *TIMES, types.DECIMAL) for hint in hints)
         self._connect_hints = connect.ConnectHints(can_widen=target is not ColumnPurpose.TABLE)
@@ -188,6 +191,7 @@ class Column:
             self.hint if fits_all else self._inferred,
             fits_all=fits_all,
             is_permanent=self._target is ColumnPurpose.TABLE,
+            has_floats=self._has_floats,
         )
         if inferred != self._inferred:
             self._adopt(inferred)
@@ -324,8 +328,8 @@ class Column:
         is_counted = records.is_null()
         groups = [*self._registered_groups(records, headers)]
         declared = TypeCounts()
-        for layout in filter(None, (group.layout for group in groups)):
-            declared.merge(layout.declared)
+        for group in groups:
+            declared.merge(group.layout.declared if group.layout else TypeCounts())
         is_settled = self._inferred not in (BINARY, TEXT) and not has_conflicts(declared)
         for mask, layout, start in groups if is_settled else ():
             if layout is None or layout.root is None:

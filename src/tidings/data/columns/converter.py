@@ -50,10 +50,11 @@ class Converter:
         *,
         formats: str = "",
         can_retype: bool = False,
+        has_floats: bool = True,
     ) -> None:
         """`hints` and `formats` are the configs `table.types` and `record.formats`.
 
-        For `stored` and `can_retype`, see `Column`.
+        For the other arguments, see `Column`.
         """
         stored = stored or {}
         self._formats = parse_formats(formats)
@@ -65,6 +66,7 @@ class Converter:
                 hints_for(name, hints),
                 stored.get(name),
                 can_retype=can_retype,
+                has_floats=has_floats,
             )
             for name, origin in origins_of(topic, self._formats).items()
         ]

@@ -192,16 +192,24 @@ class TypeCounts:
 
 
 def infer(
-    profile: TypeCounts, current: Type, *, fits_all: bool, is_permanent: bool = False
+    profile: TypeCounts,
+    current: Type,
+    *,
+    fits_all: bool,
+    is_permanent: bool = False,
+    has_floats: bool = True,
 ) -> Type:
     """Infer the type of a column from its profile and its current type.
 
     With `fits_all`, a field that has values of several types becomes a string. Otherwise the most
     common type is chosen and then kept: later values can only add fields or widen numeric types.
-    With `is_permanent`, unsigned integers get their full range before a value needs it.
+    With `is_permanent`, unsigned integers get their full range before a value needs it. Without
+    `has_floats`, 32-bit floats become doubles.
     """
     fields_left = FIELDS_MAX - types.width(current)
-    inference = _Inference(fields_left, fits_all=fits_all, is_permanent=is_permanent)
+    inference = _Inference(
+        fields_left, fits_all=fits_all, is_permanent=is_permanent, has_floats=has_floats
+    )
     kinds = candidates(profile)
     if current is None and len(kinds) > 1:
         # A whole record can be stored as a string or as binary without conversion.
@@ -283,9 +291,12 @@ def has_conflicts(profile: TypeCounts) -> bool:
 
 
 class _Inference:
-    def __init__(self, fields_left: int, *, fits_all: bool, is_permanent: bool) -> None:
+    def __init__(
+        self, fields_left: int, *, fits_all: bool, is_permanent: bool, has_floats: bool
+    ) -> None:
         self._fields_left = fields_left
         self._is_permanent = is_permanent
+        self._has_floats = has_floats
         self._fits_all = fits_all
 
     def type_of(self, profile: TypeCounts | None, current: Type) -> Type:
@@ -312,15 +323,16 @@ class _Inference:
 
     def _choose(self, profile: TypeCounts) -> Scalar | Struct | List:
         kinds = candidates(profile)
-        if self._fits_all and (len(kinds) > 1 or FLOAT in kinds):
-            # Exports are documented to have doubles.
-            return JSON if len(kinds) > 1 else DOUBLE
+        if self._fits_all and len(kinds) > 1:
+            return JSON
         if profile.is_unsigned and LONG in kinds:
             kinds[LONG] += kinds.pop(JSON, 0)
         # A string wins a tie, because it can also represent the other values.
         kind = max(kinds, key=lambda kind: (kinds[kind], kind == STRING, kind.name))
         if kind == OBJECT:
             return Struct({}) if len(profile.fields) <= self._fields_left else JSON
+        if kind == FLOAT and not self._has_floats:
+            return DOUBLE
         return List(None) if kind == ARRAY else kind
 
     def _struct(self, profile: TypeCounts, fields: dict[str, Type]) -> Struct:
