@@ -62,7 +62,7 @@ class FaultOptions(NamedTuple):
         if outage_s is None:
             # A test suite may rightly give up sooner than an outage ends.
             is_requested = bool(self.only) and Outage.name not in excluded
-            outage_s = OUTAGE_S if has_promise or has_all or is_requested else 0.0
+            outage_s = OUTAGE_S if has_promise or is_short_form or is_requested else 0.0
         exemptions = self.exempt_client, self.exempt_topic, self.exempt_group
         return Scope(*exemptions, excluded, self.known_bugs, outage_s)
 
