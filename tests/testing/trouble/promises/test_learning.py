@@ -167,6 +167,21 @@ def test_running_total_is_compared_by_its_last_value() -> None:
     assert "by its last value" in violations(lesson, {"totals": totals(10, 36, 50)})[0]
 
 
+def test_updates_may_be_fewer_than_in_any_baseline_if_batches_merge_them() -> None:
+    def totals(*values: int) -> list[dict]:
+        return [{"customer": "c0", "total": 100 + value} for value in values]
+
+    lesson = lesson_of("totals", totals(10, 22, 36), totals(14, 36))
+    assert not violations(lesson, {"totals": totals(36)})
+
+
+def test_updated_row_is_identified_by_its_entity_rather_than_by_its_last_record() -> None:
+    lesson = lesson_of(TABLE, ORDERS[4:], ORDERS[4:])
+    assert violations(lesson, {TABLE: [ORDERS[2], ORDERS[5]]})[0].startswith(
+        f"different: {TABLE} has {{customer: c0, order_id: 2, amount: 12}} instead of"
+    )
+
+
 def test_final_value_is_compared_although_the_baselines_emit_nothing_else() -> None:
     lesson = lesson_of("totals", balances(36, 39), balances(36, 39))
     assert not violations(lesson, {"totals": balances(10, 11) + balances(36, 39)})
@@ -365,7 +380,7 @@ class TestStatedPromise:
         learned = lesson_of("invoices", lines(), lines(), stated=self.TO_TOPIC, rules=rules).promise
         verdict = verdict_of(learned, run({"invoices": lines()[:6]}, ORDERS[:2]))
         assert verdict.is_kept
-        assert "because the input differs" in str(verdict)
+        assert "were not compared" in verdict.warnings["input"]
 
     @pytest.mark.parametrize("original", [ORDERS[5], json.dumps(ORDERS[5])])
     def test_wrapped_dead_letter_is_an_output(self, original: object) -> None:

@@ -26,6 +26,8 @@ def describe_learned(learner: Learner) -> str:
     if len(baseline.outputs) > OUTPUTS_SHOWN_MAX:
         lines.append(f"and {counted(len(baseline.outputs) - OUTPUTS_SHOWN_MAX, 'more output')}")
     lines += [f"ignored: {entry}" for entry in _by_reason(baseline.ignored)]
+    if learner.task.rules is not None and learner.task.rules.ignored:
+        lines.append(f"ignored: whatever matches {_listed(learner.task.rules.ignored)} (--ignore)")
     if promise.is_learned:
         lines += _describe_commits(baseline, is_judged=promise.offsets)
     if learner.needs_one_partition:

@@ -258,8 +258,10 @@ def _read(session: _Session, is_ignored: IsIgnored) -> Tables:
                     [msgspec.json.encode(row, enc_hook=str).decode() for row in objects],
                 )
                 check_size(tables)
-    finally:
+    except InvalidRequest:  # After Ctrl-C, the connection is in no state for a rollback.
         session.fetch("rollback")
+        raise
+    session.fetch("rollback")
     return tables
 
 

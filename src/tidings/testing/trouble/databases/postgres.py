@@ -267,8 +267,10 @@ def _read(session: _Session, is_ignored: IsIgnored) -> Tables:
                 query = f"select to_jsonb(t.*)::text from {identifier} t limit {ROWS_MAX + 1}"  # noqa: S608 -- quoted by the server
                 tables[name] = Table(primary_key, session.column(query))
                 check_size(tables)
-    finally:
+    except InvalidRequest:  # After Ctrl-C, the connection is in no state for a rollback.
         session.fetch("rollback")
+        raise
+    session.fetch("rollback")
     return tables
 
 

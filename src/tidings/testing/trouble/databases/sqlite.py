@@ -35,7 +35,8 @@ _ADDRESSES = (
 
 def is_sqlite(address: str) -> bool:
     """Whether an address is a file, rather than a server."""
-    return not address.isdecimal() and any(pattern.fullmatch(address) for pattern in _ADDRESSES)
+    is_server = address.isdecimal() or re.search(r"(^|@)(tcp[46]?|unix)\(", address)
+    return not is_server and any(pattern.fullmatch(address) for pattern in _ADDRESSES)
 
 
 class Sqlite:

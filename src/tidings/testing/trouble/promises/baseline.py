@@ -7,6 +7,7 @@ creates them, and `differences` applies them.
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from enum import Enum
+from math import inf
 
 import msgspec
 
@@ -83,10 +84,12 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     def expecting(self, samples: Sequence[Sequence[Row]]) -> "View":
         """Return the view with the rows that some baselines have."""
         counts = [self.apply(rows) for rows in samples]
-        rows = [
-            ExpectedRow(values, min(c[values] for c in counts), max(c[values] for c in counts))
-            for values in dict.fromkeys(values for count in counts for values in count)
-        ]
+        # If the number of equal rows depends on the batches, no baseline shows its minimum.
+        least_max = inf if all(count == counts[0] for count in counts) else 1
+        rows = []
+        for values in dict.fromkeys(values for count in counts for values in count):
+            least, most = min(c[values] for c in counts), max(c[values] for c in counts)
+            rows.append(ExpectedRow(values, int(min(least, least_max)), most))
         first, *others = (dict.fromkeys(map(self.group_of, count)) for count in counts)
         groups = [group for group in first if all(group in other for other in others)]
         return msgspec.structs.replace(self, rows=tuple(rows), groups=tuple(groups))

@@ -2,7 +2,8 @@
 
 import base64
 import hashlib
-from collections.abc import Iterable
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Sequence
 
 import msgspec
 
@@ -13,6 +14,9 @@ from tidings.testing.trouble.promises import columns
 from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.promises.records import LoggedRecord
 from tidings.testing.trouble.promises.rows import KEY, leaf_of, rows_of
+
+_Fact = tuple[str, str]
+"""The last part of a column's name, which wrapping does not change, and its value."""
 
 
 def digest_of(contents: Iterable[Content]) -> str:
@@ -58,26 +62,31 @@ def dead_letters(flow: Flow) -> list[tuple[LoggedRecord, str]]:
     has_key = promise.sinks or (promise.baseline and promise.baseline.key)
     keys = [leaf_of(name.removeprefix(FIELD) or KEY) for name in promise.key] if has_key else []
     inputs = [(record, _facts(record)) for record in flow.inputs] if letters else []
-    found = []
-    for name, letter in letters:
-        values = {value for _, value in letter}
-        copied = [
-            record
-            for record, facts in inputs
-            if _is_part({fact for fact in facts if fact[0] != KEY}, letter)
-            or values.intersection(_encodings(record.content))
-        ]
-        named = (
-            record
-            for record, facts in inputs
-            if _is_part({fact for fact in facts if fact[0] in keys}, letter)
-        )
-        found += [(record, name) for record in copied or named]
-    return found
+    by_value = _Index([(r, {fact for fact in facts if fact[0] != KEY}) for r, facts in inputs])
+    by_key = _Index([(r, {fact for fact in facts if fact[0] in keys}) for r, facts in inputs])
+    by_text = _Index([(r, {("", text)}) for r, _ in inputs for text in _encodings(r.content)])
+    return [
+        (record, name)
+        for name, letter in letters
+        for record in by_value.parts_of(letter)
+        or by_text.parts_of({("", value) for _, value in letter})
+        or by_key.parts_of(letter)
+    ]
 
 
-def _is_part(facts: set[tuple[str, str]], letter: set[tuple[str, str]]) -> bool:
-    return bool(facts) and facts <= letter
+class _Index:
+    """Finds the records whose facts are all among those of a dead letter."""
+
+    def __init__(self, entries: Sequence[tuple[LoggedRecord, set[_Fact]]]) -> None:
+        counts = Counter(fact for _, facts in entries for fact in facts)
+        self._by_rarest: dict[_Fact, list[tuple[LoggedRecord, set[_Fact]]]] = defaultdict(list)
+        for record, facts in entries:
+            if facts:
+                self._by_rarest[min(facts, key=counts.__getitem__)].append((record, facts))
+
+    def parts_of(self, letter: set[_Fact]) -> list[LoggedRecord]:
+        candidates = (entry for fact in sorted(letter) for entry in self._by_rarest.get(fact, ()))
+        return [record for record, facts in candidates if facts <= letter]
 
 
 def new_dead_letters(flow: Flow) -> list[tuple[LoggedRecord, str]]:
@@ -95,8 +104,7 @@ def dead_letter_id(record: LoggedRecord, output: str) -> str:
     return f"{output} {digest_of([record.content])}"
 
 
-def _facts(record: LoggedRecord) -> set[tuple[str, str]]:
-    """Return a record's values by the last part of their names, which wrapping does not change."""
+def _facts(record: LoggedRecord) -> set[_Fact]:
     return {
         (leaf_of(column), value)
         for row in rows_of(record)

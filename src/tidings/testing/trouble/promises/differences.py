@@ -22,7 +22,7 @@ from tidings.testing.trouble.promises.records import LoggedRecord
 from tidings.testing.trouble.promises.rows import Row, describe_row, rows_of
 from tidings.testing.trouble.promises.verdict import Breach, Verdict, Violation
 
-OTHER_INPUT = "the results, because the input differs from that of the baseline"
+_OTHER_INPUT = "The results of some runs were not compared, since their input was different."
 
 _IDEMPOTENCY_KEY = f"{HEADER}idempotency-key"
 
@@ -73,13 +73,13 @@ def find_differences(flow: Flow) -> list[Difference]:
     baseline = flow.promise.baseline
     if baseline is None or not baseline.outputs or _has_other_input(flow, baseline):
         return []
-    given_up = {record.location for record, _ in new_dead_letters(flow)}
-    return [
+    differences = [
         difference
         for output in baseline.outputs
         for difference in _Comparison(flow, baseline, output).differences()
-        if len(difference.inputs) != 1 or difference.inputs[0].location not in given_up
     ]
+    given_up = {record.location for record, _ in new_dead_letters(flow)} if differences else ()
+    return [d for d in differences if len(d.inputs) != 1 or d.inputs[0].location not in given_up]
 
 
 def judge_results(flow: Flow, verdict: Verdict) -> None:
@@ -87,10 +87,11 @@ def judge_results(flow: Flow, verdict: Verdict) -> None:
     baseline = flow.promise.baseline
     assert baseline is not None
     if _has_other_input(flow, baseline):
-        verdict.notes.append(OTHER_INPUT)
+        verdict.warnings["input"] = _OTHER_INPUT
         return
     missing = {record.location for _, record in flow.missing()}
-    sinks = flow.promise.sinks
+    pending = {record.location for record in flow.inputs if not flow.is_settled(record)}
+    sinks, last_trouble = flow.promise.sinks, _last_trouble(flow)
     repeats: list[str] = []
     for kind, sentence, inputs, record in find_differences(flow):
         if kind is Breach.REPEATED and flow.promise.once and record and record.topic in sinks:
@@ -98,36 +99,41 @@ def judge_results(flow: Flow, verdict: Verdict) -> None:
         if kind is Breach.REPEATED and not baseline.once:
             repeats.append(sentence)
             continue
-        causes = inputs or flow.inputs
-        if flow.promise.sinks and any(cause.location in missing for cause in causes):
+        causes = {cause.location for cause in inputs}
+        if sinks and (causes & missing if inputs else missing):
             continue
-        is_pending = kind is not Breach.REPEATED and not all(map(flow.is_settled, causes))
+        is_pending = kind is not Breach.REPEATED and bool(causes & pending if inputs else pending)
         is_lost = kind is Breach.LOST
         shown = [*inputs[-1:], *filter(None, [record])]
         violation = Violation(
             kind=Breach.UNPROCESSED if is_pending and (is_lost or missing) else kind,
             sentence=sentence + (f" (input: {location_of(inputs[0])})" if len(inputs) == 1 else ""),
             locations=tuple(entry.location for entry in shown),
-            events=tuple(entry.event for entry in shown) or (_last_trouble(flow),),
+            events=tuple(entry.event for entry in shown) or (last_trouble,),
         )
         verdict.add(violation, is_difference=True)
-    if repeats and not flow.promise.sinks:
+    if not sinks:  # A stated promise allows all this.
+        _warn(flow, baseline, repeats, verdict)
+
+
+def _warn(flow: Flow, baseline: Baseline, repeats: Sequence[str], verdict: Verdict) -> None:
+    if repeats:
         verdict.warnings["repeats"] = (
             f"Trouble caused repeats, which --once would make a failure. For example, {repeats[0]}."
         )
-    if letters := new_dead_letters(flow):
+    explained = [name for _, name in new_dead_letters(flow)]
+    if explained:
         verdict.warnings["dead letters"] = (
-            f"Trouble sent valid records to {letters[0][1]}. They count as handled."
+            f"Trouble sent valid records to {explained[0]}. They count as handled."
         )
-    if not flow.promise.sinks and baseline.outputs:
-        _warn_of_new_outputs(flow, baseline, [name for _, name in letters], verdict)
-
-
-def _warn_of_new_outputs(
-    flow: Flow, baseline: Baseline, explained: Sequence[str], verdict: Verdict
-) -> None:
     read = {event.topic for event in flow.events if event.what is What.FETCHED}
-    known = {*explained, *read, *dict(baseline.ignored), *(o.name for o in baseline.outputs)}
+    known = {
+        *explained,
+        *read,
+        *flow.promise.sources,
+        *dict(baseline.ignored),
+        *(o.name for o in baseline.outputs),
+    }
     for name in flow.topics.names:
         if name not in known and not columns.is_internal(name) and output_rows(flow, name):
             verdict.warnings[name] = f"Only runs with trouble wrote {name}, which is not judged."

@@ -1,10 +1,13 @@
 """Learns an application's specification from the histories of its runs without trouble."""
 
+from bisect import bisect
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from fnmatch import fnmatchcase
 from functools import partial
 from itertools import chain
+from operator import itemgetter
 from typing import NamedTuple
 
 import msgspec
@@ -130,17 +133,21 @@ def compared_columns(lesson: Lesson) -> set[tuple[str, str]]:
 
 def in_order_of_processing(flow: Flow, records: Sequence[LoggedRecord]) -> list[LoggedRecord]:
     """Sort inputs as the application has most likely processed them: by commit, then by fetch."""
-    steps = [
-        (index, event)
-        for index, event in enumerate(flow.events)
-        if event.what in (What.COMMITTED, What.FETCHED) and event.topic in flow.promise.origins
-    ]
+    # For each type of event and each partition: the growing end offsets, and when each was reached.
+    ends: dict[tuple[What, str, int], list[tuple[int, int]]] = defaultdict(lambda: [(0, -1)])
+    for index, event in enumerate(flow.events):
+        if event.what in (What.COMMITTED, What.FETCHED):
+            end = event.first if event.what is What.COMMITTED else event.last + 1
+            reached = ends[event.what, event.topic, event.partition]
+            reached += [(end, index)] * (end > reached[-1][0])
 
-    def first_steps(record: LoggedRecord) -> tuple[int, int]:
-        own = [(i, e) for i, e in steps if (e.topic, e.partition) == record.location[:2]]
-        commits = (i for i, e in own if e.what is What.COMMITTED and e.first > record.offset)
-        fetches = (i for i, e in own if e.what is What.FETCHED and e.last >= record.offset)
-        return next(commits, len(flow.events)), next(fetches, len(flow.events))
+    def first_steps(record: LoggedRecord) -> list[int]:
+        steps = []
+        for what in (What.COMMITTED, What.FETCHED):
+            reached = ends[what, record.topic, record.partition]
+            position = bisect(reached, record.offset, key=itemgetter(0))
+            steps.append(reached[position][1] if position < len(reached) else len(flow.events))
+        return steps
 
     return sorted(records, key=first_steps)
 

@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 
+from tidings.data.schemas.topic_records import TOPIC as SCHEMAS_TOPIC
 from tidings.testing.trouble.history.keys import Key
 from tidings.testing.trouble.promises import columns
 from tidings.testing.trouble.promises.promise import Promise
@@ -24,7 +25,7 @@ class Traces:
         usual = {*links, *dict(baseline.ignored), *promise.origins}
         for name in topics.names:
             records = [record for record in topics.records_of(name) if not record.is_withdrawn]
-            if name not in usual or columns.is_internal(name):
+            if name != SCHEMAS_TOPIC and (name not in usual or columns.is_internal(name)):
                 self._unknown += sorted(records, key=lambda record: record.event)[:1]
             link = links.get(name)
             for record in records if name not in promise.origins else ():

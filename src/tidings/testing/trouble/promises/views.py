@@ -28,6 +28,9 @@ _BOOKKEEPING = "bookkeeping: its rows vary, and are not about the input"
 COUNTER_VALUES_MIN = 3
 """A column with fewer distinct values may be stable by chance."""
 
+CHECKED_ROWS_MAX = 100
+"""How many rows of each baseline decide among several links."""
+
 
 class Inputs:
     """The fields of the input records."""
@@ -92,6 +95,15 @@ class OutputLearner:
             column: [{row[column] for row in rows if column in row} for rows in samples]
             for column in names
         }
+        # The fields of the input that have all values of a column.
+        self._copied = {
+            column: [
+                field
+                for field, known in inputs.values.items()
+                if all(values <= known for values in self._values[column])
+            ]
+            for column in names
+        }
         self._ignored = {column: BY_OPTION for column in names if is_ignored(column)}
         for column in names:
             if leaf_of(column) not in inputs.leaves:
@@ -118,11 +130,6 @@ class OutputLearner:
 
     # Links to the input -------------------------------------------------------------------------
 
-    def _copied_fields(self, column: str) -> list[str]:
-        """Return the fields of the input that have all values of a column."""
-        values = set().union(*self._values[column])
-        return [field for field, known in self._inputs.values.items() if values <= known]
-
     def _has_same_name(self, column: str, field: str) -> bool:
         """Whether the names agree. A table's own `id` may count from 1 like that of the input."""
         leaf, known = leaf_of(column).replace("_", ""), self._inputs.values[field]
@@ -134,7 +141,7 @@ class OutputLearner:
         """Return the column that best tells which input records a row is about."""
         ranked = []
         for column in self._candidates():
-            for field in self._copied_fields(column):
+            for field in self._copied[column]:
                 known = self._inputs.values[field]
                 is_named = self._has_same_name(column, field)
                 # Small numbers of different meaning often coincide.
@@ -147,6 +154,8 @@ class OutputLearner:
                         field in self._inputs.preferred,
                         all(column in row for row in chain(*self._samples)),
                         self._is_consistent(link),
+                        # One row for each customer is about that, whichever order updated it last.
+                        self._values[column][0] == known and len(known) == len(self._samples[0]),
                         link.is_unique,
                         max(map(len, self._values[column])),
                         columns.is_id(field),
@@ -162,17 +171,16 @@ class OutputLearner:
         shared = [
             (column, field)
             for column in self._candidates()
-            for field in self._copied_fields(column)
+            for field in self._copied[column]
             if leaf_of(column) == leaf_of(field) != "id"
         ]
-        inputs = {
-            (row.get(link.field), field, row.get(field))
-            for row in chain(*self._inputs.records)
-            for _, field in shared
-        }
+        inputs = defaultdict(list)
+        for row in chain(*self._inputs.records):
+            inputs[row.get(link.field)].append(row)
         return all(
-            (row.get(link.column), field, row[column]) in inputs
-            for row in chain(*self._samples)
+            any(row[column] == other.get(field) for other in inputs[row.get(link.column)])
+            for rows in self._samples
+            for row in rows[:CHECKED_ROWS_MAX]
             for column, field in shared
             if column in row
         )
@@ -187,7 +195,7 @@ class OutputLearner:
         if self._link is None or column == self._link.column or len(values) < COUNTER_VALUES_MIN:
             return False
         is_copy = leaf_of(column) != "id" and any(
-            self._has_same_name(column, field) for field in self._copied_fields(column)
+            self._has_same_name(column, field) for field in self._copied[column]
         )
         if is_copy or not all(value.isdecimal() and len(value) < 20 for value in values):
             return False
@@ -250,7 +258,7 @@ class OutputLearner:
 
     def _is_growing(self, column: str) -> bool:
         numbers = [number_of(row.get(column)) for row in self._samples[0]]
-        return not self._copied_fields(column) and all(
+        return not self._copied[column] and all(
             earlier is not None and later is not None and earlier < later
             for earlier, later in pairwise(numbers)
         )
@@ -275,7 +283,9 @@ class OutputLearner:
             is_positional = _POSITION in ignored.values()
             if is_positional or not all(self._samples) or not self._has_stable_rows():
                 return _BOOKKEEPING
-        if self._is_strict and is_ordered and (final := self._final_view()):
+        final = self._final_view() if self._is_strict and is_ordered else None
+        has_last = any(view.reduction is Reduction.LAST for view in views)
+        if final is not None and not has_last:
             views.append(final)
         has_effects = self._link is not None or 2 * len(self._samples[0]) >= len(
             self._inputs.records
@@ -311,7 +321,7 @@ class OutputLearner:
             and set.intersection(*filter(None, self._values[column]))
         ]
         group, input_count = self._rows.group, len(self._inputs.records)
-        lines = [c for c in shared if c in self._rows.columns or self._copied_fields(c)]
+        lines = [c for c in shared if c in self._rows.columns or self._copied[c]]
         for view in (View(group=group), View(group=group, columns=tuple(lines or shared))):
             counts = [view.apply(rows) for rows in self._samples]
             complete = max(counts, key=len)

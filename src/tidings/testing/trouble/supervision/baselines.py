@@ -279,6 +279,8 @@ class Learner:
             if is_complete and self._depends_on_order(in_order, lesson, execute):
                 self._keep_one_partition()
                 lesson = in_order
+        if not is_complete:
+            self.announce("That baseline failed, so only the stated promise is judged.")
         self._adopt(lesson if is_complete else Lesson(self._stated))
         return lesson
 
@@ -410,6 +412,8 @@ class Learner:
             if len(self._partial) >= PARTIAL_BASELINES_MAX:
                 self._partial.clear()
             run = self._sample(PLAIN, execute, task) if has_records else None
+            if run is not None and not _is_usable(run):
+                run = self.samples[0][1]  # Its incomplete results must not excuse anything.
             self._partial[omitted] = run.details.history if run else ()
         return self._partial[omitted]
 
