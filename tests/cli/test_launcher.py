@@ -114,6 +114,7 @@ def test_broker_with_stored_data_offers_no_reset_and_notices_a_missing_client():
         ("--idle-timeout 5 true", "--idle-timeout needs"),
         ("--setup --data --runs 0 true", "--runs"),
         ("--runs 2", "Missing COMMAND"),
+        ("--procfile stored.toml", "--procfile needs --input"),
         ("--role a=job true", "need --compose"),
         ("docker run --rm billing", "use --compose FILE"),
     ],

@@ -15,7 +15,7 @@ from tidings.cli.settings.values import FilePath
 from tidings.testing.broker_thread import BrokerThread
 
 if TYPE_CHECKING:
-    from tidings.testing.trouble.supervision.commands import Task
+    from tidings.testing.trouble.supervision.task import Task
 
 _EXIT_SIGNALS = [getattr(signal, name) for name in ("SIGTERM", "SIGHUP") if hasattr(signal, name)]
 

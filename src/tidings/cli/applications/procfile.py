@@ -16,9 +16,9 @@ from tidings.errors import InvalidRequest
 from tidings.system.foreground import LEFTOVER_TIMEOUT_S
 from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
-from tidings.testing.trouble.supervision.commands import Task
 from tidings.testing.trouble.supervision.services import Service, labelled
 from tidings.testing.trouble.supervision.shell import SHELL, run_shell
+from tidings.testing.trouble.supervision.task import Task
 
 SERVICES_MAX = 32
 

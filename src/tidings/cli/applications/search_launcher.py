@@ -29,8 +29,8 @@ from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.environment import BROKER_VARIABLES
 from tidings.testing.real_broker import TEST_SETTINGS, RunningBroker
-from tidings.testing.trouble.supervision.commands import Task
 from tidings.testing.trouble.supervision.services import Service
+from tidings.testing.trouble.supervision.task import Task
 
 SILENCE_NOTICE_S = 20.0
 """After this time without any client, the user is told. A slow start may still succeed."""
@@ -67,6 +67,12 @@ class TakesBrokerSettings(click.Command):
         return rest
 
 
+def has_compose_file() -> bool:
+    """Whether the current command line has --compose."""
+    context = click.get_current_context(silent=True)
+    return context is not None and bool(chosen_system(context).compose)
+
+
 def _value_counts(parameters: Sequence[click.Parameter]) -> dict[str, int]:
     return {
         name: 0 if option.is_flag else option.nargs
@@ -89,6 +95,8 @@ def launched_search(
     options, command = chosen_system(context), task.application.command
     if options.option and (port or broker_count > 1):
         raise click.UsageError(f"{options.option} cannot be combined with --port or --jobs.")
+    if options.option and not (command or task.promise):
+        raise click.UsageError(f"{options.option} needs --input, or a COMMAND that runs tests.")
     words = [f"--port={port}"] * bool(port) + [f"--partitions={partitions}"] * bool(partitions)
     broker = _described_broker([*words, *context.meta[_BROKER_WORDS]])
     if task.promise is None:

@@ -7,9 +7,10 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from tidings.cli.applications.compose.databases import database_urls
 from tidings.cli.applications.compose.engine import Compose
 from tidings.cli.applications.compose.gateway import HOST
-from tidings.cli.applications.compose.model import read_model
+from tidings.cli.applications.compose.model import Definition, read_model
 from tidings.cli.applications.compose.project import Project
 from tidings.cli.applications.compose.replaced import describe_replaced
 from tidings.cli.applications.compose.roles import Role, declared_roles, with_role
@@ -25,7 +26,8 @@ from tidings.services.registry.web_part import NAME as REGISTRY_PART
 from tidings.system import extras
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.environment import BROKER_VARIABLES, REGISTRY_VARIABLES, reachable_host
-from tidings.testing.trouble.supervision.commands import Task
+from tidings.testing.trouble.databases import Database
+from tidings.testing.trouble.supervision.task import Task
 
 LISTENER = "CONTAINERS"
 """The broker's listener for the containers that get no trouble."""
@@ -128,7 +130,7 @@ class ComposeSystem:
     def under_trouble(self, thread: BrokerThread, task: Task) -> Task:
         """See `System`."""
         project, application = self._project, task.application
-        if application.dependencies:
+        if application.dependencies or task.databases:
             raise InvalidRequest(
                 "--compose finds the dependencies itself: omit --relay and --database"
             )
@@ -145,7 +147,7 @@ class ComposeSystem:
         thread.restart(clear_data=True, quarantine_clients=False)
         stack = ComposeStack(project, survey, application.instance_count)
         stack.prepare(thread, task.folder / "preparation.log")
-        services = stack.services()
+        services, tested = stack.services(), with_role(project.model, survey.roles, Role.SERVICE)
 
         def broker_for_commands() -> tuple[str, int]:
             ports = thread.trouble.cluster.nodes.ports_of(len(services))
@@ -160,6 +162,7 @@ class ComposeSystem:
                 dependencies=[entry.dependency for entry in stack.relayed],
                 environment=self._publish(broker_for_commands) if has_commands else {},
             ),
+            databases=list(_databases(stack, tested)) if task.is_short_form else (),
         )
 
 
@@ -176,3 +179,13 @@ def _claim(port: int, variable: str, listen: Callable[[int], object]) -> None:
         listen(port)
     except OSError as error:
         say(f"Cannot listen on port {port}: {error.strerror}. Use ${variable}.", err=True)
+
+
+def _databases(stack: ComposeStack, clients: Sequence[Definition]) -> Iterator[Database]:
+    for server, port, dependency in stack.relayed:
+        urls = database_urls(server, port, f"{HOST}:{dependency.port}", clients)
+        for name, url in urls.items():
+            variable = dependency.variable
+            if len(urls) > 1:
+                variable += f"_{name.upper().replace('-', '_')}"
+            yield Database(variable, url, is_disposable=True)
