@@ -11,7 +11,7 @@ from tidings.simulator.runs import draw_plan, simulate
 
 @pytest.mark.parametrize(
     ("design", "seeds", "expected"),
-    [(MISTAKES, range(16), MISTAKES_EXPECTED), (CLONES, (0, 11, 24), CLONES_EXPECTED)],
+    [(MISTAKES, range(16), MISTAKES_EXPECTED), (CLONES, (1, 5, 16), CLONES_EXPECTED)],
     ids=[MISTAKES, CLONES],
 )
 def test_reads_return_the_acknowledged_bytes_or_an_error(design, seeds, expected) -> None:

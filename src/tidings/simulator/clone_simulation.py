@@ -35,10 +35,11 @@ from tidings.protocol.batches.records import RecordFields, encode_batch
 from tidings.simulator.brokers.cluster_world import BROKER_PORT, CLIENT_PORT
 from tidings.simulator.brokers.process import ProcessLoop, SimulatedProcess
 from tidings.simulator.brokers.tcp import TcpNetwork
+from tidings.simulator.faults.bucket import Bucket
 from tidings.simulator.faults.tcp_fault_model import TcpFaultModel
 from tidings.simulator.plan import Plan
 from tidings.simulator.simulation import Outcome
-from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
+from tidings.stores.memory import MemoryOrderStore
 from tidings.testing.clock import SimClock
 from tidings.topics.workers import NoThreads
 from tidings.types import Offset, TopicPartition
@@ -54,7 +55,6 @@ CLONES_EXPECTED: Final = (
 
 STEPS_PER_RUN: Final = 2
 JOIN_S_MAX: Final = 2.0
-CALL_S_MAX: Final = 0.02
 
 SHARED_BUCKET_S: Final = 50.0
 """How long a clone runs on the original's bucket: longer than any wait before deletions."""
@@ -87,41 +87,13 @@ class _Order(MemoryOrderStore):
         await asyncio.Event().wait()
 
 
-class _Bucket(MemoryBlobStore):
-    """A blob store as in S3. Its contents are in the order in which they were written."""
-
-    def __init__(self, rng: Random, contents: dict[str, bytes]) -> None:
-        super().__init__()
-        self._rng = rng
-        self.contents = self._blobs = contents
-        self.deleted: list[str] = []
-        self.retained: dict[str, bytes] = {}
-        """Blobs that stay readable after another cluster has deleted them."""
-
-    async def get(self, name: str) -> bytes | None:
-        return self.contents.get(name, self.retained.get(name))
-
-    async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
-        data = await self.get(name)
-        return None if data is None else data[position : position + size_bytes]
-
-    async def put(self, name: str, data: bytes) -> None:
-        await asyncio.sleep(self._rng.uniform(0, CALL_S_MAX))
-        self.contents.pop(name, None)
-        self.contents[name] = data
-
-    async def delete(self, name: str) -> None:
-        self.deleted.append(name)
-        await super().delete(name)
-
-
 @dataclass(slots=True)
 class _Cluster:
     """The stores with which brokers are started, and the records that they have acknowledged."""
 
     name: bytes
     order: _Order
-    bucket: _Bucket
+    bucket: Bucket
     location: ClusterLocation
     acknowledged: dict[int, bytes] = field(default_factory=dict)
 
@@ -153,7 +125,7 @@ class _Operator:
         self._network = TcpNetwork(self._loop, TcpFaultModel(plan, self._trace), self._trace)
         location = ClusterLocation(order=ORDER_URL, blobs="s3://first/log", gossip_port=BROKER_PORT)
         order = _Order(inline_bytes_max=plan.inline_bytes_max)
-        self._production = _Cluster(b"production", order, _Bucket(self._rng, {}), location)
+        self._production = _Cluster(b"production", order, Bucket(self._rng, {}), location)
         self._brokers: list[_Broker] = []
 
     async def run(self) -> None:
@@ -167,7 +139,8 @@ class _Operator:
         }
         for _ in range(self._plan.node_count):
             await self._add_broker(self._production)
-        for name in self._rng.choices(list(steps), k=STEPS_PER_RUN):
+        # Drawn apart, so that a seed keeps its steps when the brokers' timing changes.
+        for name in Random(f"{self._plan.seed}/steps").choices(list(steps), k=STEPS_PER_RUN):
             await asyncio.sleep(self._plan.time_limit_s)
             self._trace.count(name)
             self._trace.add("operator", name)
@@ -268,7 +241,7 @@ class _Operator:
 
     def _with_bucket(self, contents: dict[str, bytes], url: str) -> _Cluster:
         location = replace(self._production.location, blobs=url)
-        return replace(self._production, bucket=_Bucket(self._rng, contents), location=location)
+        return replace(self._production, bucket=Bucket(self._rng, contents), location=location)
 
     async def _run_clone(self, *, shares_bucket: bool) -> None:
         production, order_url = self._production, self._rng.choice((ORDER_URL, "postgres://x/copy"))
@@ -276,7 +249,7 @@ class _Operator:
         clone = _Cluster(
             b"clone",
             deepcopy(production.order),
-            _Bucket(self._rng, contents if shares_bucket else dict(contents)),
+            Bucket(self._rng, contents if shares_bucket else dict(contents)),
             replace(production.location, order=order_url),
         )
         before = {name: data for name, data in contents.items() if not is_admission_blob(name)}

@@ -31,9 +31,10 @@ from tidings.maintenance.verify.cluster import verify_cluster
 from tidings.maintenance.verify.index import Checks
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
+from tidings.simulator.faults.bucket import CALL_S_MAX, Bucket
 from tidings.simulator.plan import Plan, draw_settings
 from tidings.simulator.simulation import Outcome
-from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
+from tidings.stores.memory import MemoryOrderStore
 from tidings.testing.clock import SimClock
 from tidings.topics.compaction_keys import KeyedBatches
 from tidings.types import Offset, TopicPartition
@@ -58,7 +59,6 @@ TOPIC_CONFIGS: Final[dict[str, dict[str, str]]] = {
 PARTITIONS: Final = tuple(TopicPartition(topic, 0) for topic in TOPIC_CONFIGS)
 
 MISTAKES_PER_RUN: Final = 3
-CALL_S_MAX: Final = 0.01
 
 UNCHECKED_BYTES: Final = 16
 """The start of a batch that is not compared. Kafka's CRC omits it, and a fetch overwrites it."""
@@ -93,32 +93,6 @@ def draw_mistakes(seed: int) -> Plan:
     )
 
 
-class _Bucket(MemoryBlobStore):
-    """A blob store that verifies nothing, and keeps the deleted versions of its blobs."""
-
-    def __init__(self, rng: Random, *, overwrites: bool) -> None:
-        """A second put replaces the blob as in S3, or has no effect as in PostgreSQL."""
-        super().__init__()
-        self._rng = rng
-        self._overwrites = overwrites
-        self.contents = self._blobs
-        self.deleted: dict[str, bytes] = {}
-
-    async def put(self, name: str, data: bytes) -> None:
-        await asyncio.sleep(self._rng.uniform(0, CALL_S_MAX))
-        if self._overwrites or name not in self.contents:
-            self.contents[name] = data
-
-    async def delete(self, name: str) -> None:
-        await asyncio.sleep(self._rng.uniform(0, CALL_S_MAX))
-        if name in self.contents:
-            self.deleted[name] = self.contents.pop(name)
-
-    def restore(self, contents: dict[str, bytes]) -> None:
-        self.contents.clear()
-        self.contents.update(contents)
-
-
 @dataclass(slots=True)
 class _History:
     """An order store, and what clients know about the records in it."""
@@ -150,8 +124,8 @@ class _Operator:
     def _new_history(self) -> _History:
         return _History(MemoryOrderStore(inline_bytes_max=self._plan.inline_bytes_max))
 
-    def _new_bucket(self) -> _Bucket:
-        return _Bucket(self._rng, overwrites=self._rng.random() < 0.5)
+    def _new_bucket(self) -> Bucket:
+        return Bucket(self._rng, {}, overwrites=self._rng.random() < 0.5)
 
     async def run(self) -> None:
         await self._serve_and_back_up()
@@ -196,13 +170,13 @@ class _Operator:
             await self._serve(self._history, self._bucket, self._owner)
         assert await self._judge(), "A17: no node can start, although the last ones could"
 
-    async def _admit(self, history: _History, bucket: _Bucket, user: Owner) -> Admission:
+    async def _admit(self, history: _History, bucket: Bucket, user: Owner) -> Admission:
         stores = StorePair(history.order, bucket, user, user.store)
         admission = Admission(stores, self._rng, page_format=self._plan.page_format)
         await admission.start()
         return admission
 
-    async def _serve(self, history: _History, bucket: _Bucket, user: Owner) -> None:
+    async def _serve(self, history: _History, bucket: Bucket, user: Owner) -> None:
         """Run nodes and their clients for the plan's time limit, then kill them."""
         admission = await self._admit(history, bucket, user)
         async with asyncio.TaskGroup() as tasks:
@@ -270,7 +244,7 @@ class _Operator:
     async def _start_second_cluster(self) -> None:
         await self._check_refused(self._new_history(), self._bucket, _staging())
 
-    async def _check_refused(self, history: _History, bucket: _Bucket, user: Owner) -> None:
+    async def _check_refused(self, history: _History, bucket: Bucket, user: Owner) -> None:
         before = dict(bucket.contents)
         with suppress(WrongBlobStore):
             await self._serve(history, bucket, user)
