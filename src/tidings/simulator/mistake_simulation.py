@@ -120,6 +120,7 @@ class _Operator:
         self._history = self._new_history()
         self._bucket = self._new_bucket()
         self._backups: list[tuple[_History, dict[str, bytes]]] = []
+        self._has_gone_back = False
 
     def _new_history(self) -> _History:
         return _History(MemoryOrderStore(inline_bytes_max=self._plan.inline_bytes_max))
@@ -155,6 +156,9 @@ class _Operator:
             # Earlier levels cannot tell one intact blob from another.
             mistakes["clone"] = self._start_clone
             mistakes["blob replaced"] = lambda: self._damage(self._another_blob)
+        elif self._has_gone_back:
+            # A backup then has blobs of the lost history, under names that the new one has reused.
+            del mistakes["blobs restored"]
         return mistakes
 
     # Serving ------------------------------------------------------------------------------------
@@ -217,7 +221,7 @@ class _Operator:
 
     def _backup(self) -> tuple[_History, dict[str, bytes]]:
         number = self._rng.randrange(len(self._backups))
-        backup = deepcopy(self._backups[number])
+        backup, self._has_gone_back = deepcopy(self._backups[number]), True
         if self._plan.former_level < NEWEST_LEVEL:
             # The new history takes the blob names of the later backups.
             del self._backups[number + 1 :]
