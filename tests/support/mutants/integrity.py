@@ -70,6 +70,20 @@ INTEGRITY_MUTANTS = [
         test="tests/deployment/test_takeover.py::test_upload_at_any_moment_is_never_left_behind",
     ),
     Mutant(
+        "only a broker's own address shows that its order store is the original",
+        "deployment/deletion_guard.py",
+        "self.generation.is_original or any(",
+        "any(",
+        test="tests/deployment/test_deletion_guard.py::test_brokers_that_start_together_under_three_names_all_delete",
+    ),
+    Mutant(
+        "garbage keeps its age after a jump to a checkpoint",
+        "engine/upkeep/delete_delay.py",
+        "self._since_s.clear()",
+        "pass",
+        test="tests/engine/upkeep/test_delete_delay.py::test_v6_delay_starts_again_after_a_jump_to_a_checkpoint",
+    ),
+    Mutant(
         "a paused broker keeps its membership",
         "deployment/admission.py",
         "self._confirmed_at <= LEASE_S",
