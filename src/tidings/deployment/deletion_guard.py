@@ -88,10 +88,10 @@ class DeletionGuard:
             await self.look()
             if self.may_delete:
                 return
-            if decide(evidence := self._evidence()) is not WATCHING:
+            if decide(self._evidence()) is not WATCHING:
                 break
             await asyncio.sleep(self._marker_due_at - asyncio.get_running_loop().time())
-        raise AccessDenied(_refusal(evidence))
+        raise AccessDenied(_refusal(self._evidence()))
 
     async def look(self) -> None:
         """Read the owner and the marker, if they are due. Raises `Unavailable` if a store fails."""

@@ -261,12 +261,13 @@ class Presence:
 
     async def _beat(self) -> None:
         could_beat, beaten_at = self._can_beat, self._beaten_at
-        own, previous = self.own, None
+        own = self.own
+        previous: Sequence[Registration] | None = None
 
         def with_beat(brokers: Sequence[Registration]) -> Sequence[Registration]:
             nonlocal own, previous, beaten_at
             self._check_own(brokers)
-            if previous not in (None, brokers):
+            if previous is not None and brokers != previous:
                 # Some swap has won, so the store does accept writes.
                 self._can_beat = could_beat
             self._note(brokers)
