@@ -21,7 +21,7 @@ WriteTxnMarkers v1 and v2: in Kafka, brokers send this request to each other, an
 it to abort a transaction.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from kio.schema.errors import ErrorCode
@@ -201,7 +201,28 @@ async def add_offsets_to_txn(broker: Broker, context: Context, request: Entity) 
     transaction = InTransaction(
         request.transactional_id, request.producer_id, request.producer_epoch, joins=True
     )
-    return {"error_code": await _add(broker, context, transaction, groups=[request.group_id])}
+    code = await _add(broker, context, transaction, groups=[request.group_id])
+    if code == ErrorCode.none:
+        context.turn.is_stuck = _awaits_offsets(broker, transaction, request.group_id)
+    return {"error_code": code}
+
+
+def _awaits_offsets(broker: Broker, claim: InTransaction, group_id: str) -> Callable[[], bool]:
+    """Return a check for whether the TxnOffsetCommit that follows AddOffsetsToTxn is still missing.
+
+    If the group's coordinator has left the cluster, librdkafka does not look for the next one until
+    one of its connections opens or closes (its issue 5511). So this connection is closed.
+    """
+
+    def progress() -> object:
+        state = broker.log.state
+        producer = state.transactions.by_id.get(claim.transactional_id)
+        group = state.groups.get(group_id)
+        pending = {} if group is None else dict(group.pending.get(claim.producer_id, {}))
+        return producer and (producer.status, producer.number, pending)
+
+    before = progress()
+    return lambda: progress() == before
 
 
 def _refuse_offsets(context: Context, request: Entity) -> ErrorCode | None:
