@@ -12,7 +12,11 @@ import click
 
 from tidings.cli.applications.command_options import TopicCounts, topic_option, variable_option
 from tidings.cli.applications.launcher import system_options
-from tidings.cli.applications.search_launcher import TakesBrokerSettings, launched_search
+from tidings.cli.applications.search_launcher import (
+    TakesBrokerSettings,
+    has_compose_file,
+    launched_search,
+)
 from tidings.cli.applications.trouble.fault_options import FaultOptions, fault_options, repeatable
 from tidings.cli.applications.trouble.input_files import InputOptions, input_options
 from tidings.cli.applications.trouble.session import Session
@@ -269,6 +273,7 @@ def task_of(
         raise click.UsageError("--database needs --input, --input-command or --source-command.")
     # Earlier releases refused these command lines, so none of them has to keep its verdict.
     is_short_form = bool(results.database) or (is_supervised and not (promised.source or sources))
+    is_short_form |= is_supervised and has_compose_file()  # It brings its own databases.
     finds_sources = is_short_form and not (named or sources)
     promised = promised._replace(
         source=stand_ins(files) if finds_sources else (*named, *sources),
