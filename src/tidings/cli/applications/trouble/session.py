@@ -196,7 +196,7 @@ class Session:
     def _remedy(self, note: str) -> str:
         if note == UNSORTED_LISTING:
             return "Add --listed-in-order or --any-order."
-        if note.startswith("order") and self._task.application.inputs:
+        if note.startswith("order") and not all(s.has_keys for s in self._task.application.inputs):
             return "Add --input-key or --any-order."
         if note == SHARED_ROWS:
             return "Print each row as a JSON object, or use --database, to compare its values."
