@@ -77,6 +77,10 @@ growth: setup  ## Measure growth over a million batches; OPTIONS="--batches 1000
 scale: setup  ## Compare with Apache Kafka at ten times the usual size; OPTIONS=--quick is shorter.
 	$(BIN)/python benchmarks/scale $(OPTIONS)
 
+starts: setup  ## Start brokers on real stores, and cut the connection at each request in turn.
+	tests/support/servers/install_from_debian
+	$(BIN)/python -m tests.programs.starts
+
 lakehouse: setup  ## Read a table with Spark and Trino after broker kills; OPTIONS="--records 200000 --kills 8" takes minutes.
 	$(BIN)/python -m tests.programs.lakehouse.run $(OPTIONS)
 
