@@ -33,6 +33,8 @@ class Topics:
         self.by_name = by_name or {}
         # The name of each topic, by its id.
         self.names = {topic.topic_id: name for name, topic in self.by_name.items()}
+        self.config_names = {name for topic in self.by_name.values() for name in topic.configs}
+        """The configs that some topic sets, and perhaps some that are no longer set."""
 
     def has_partition(self, name: TopicPartition) -> bool:
         """Whether the topic exists and has this partition."""
@@ -49,6 +51,7 @@ class Topics:
             operation.topic_id, operation.partition_count, operation.configs, slot, page
         )
         self.names[operation.topic_id] = operation.topic
+        self.config_names.update(operation.configs)
         return Done()
 
     def delete(self, name: str) -> Topic | None:
@@ -78,4 +81,5 @@ class Topics:
         merged = {**topic.configs, **operation.configs}
         configs = {key: value for key, value in merged.items() if value is not None}
         self.by_name[operation.topic] = msgspec.structs.replace(topic, configs=configs)
+        self.config_names.update(configs)
         return Done(configs != topic.configs)

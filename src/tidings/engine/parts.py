@@ -97,6 +97,12 @@ class Parts:
         rewriting_lane, compaction_lane = lane(f".{len(lanes)}"), lane(f".{len(lanes) + 1}")
         reserve = self.reserve = Reserve(store)
         self.refused_batches = RefusedBatches(journal, clock)
+        topic_defaults = self.topic_defaults = TopicDefaults(
+            {
+                "retention.ms": str(settings.retention_ms),
+                "retention.bytes": str(settings.retention_bytes),
+            }
+        )
         submitter = self.submitter = Submitter(
             journal,
             lanes,
@@ -104,16 +110,11 @@ class Parts:
             writer=blob_writer,
             reserve=reserve,
             refused_batches=self.refused_batches,
+            topic_defaults=topic_defaults,
             settings=settings,
         )
 
         # Upkeep.
-        topic_defaults = self.topic_defaults = TopicDefaults(
-            {
-                "retention.ms": str(settings.retention_ms),
-                "retention.bytes": str(settings.retention_bytes),
-            }
-        )
         delay = self.delete_delay = DeleteDelay(journal, reserve)
         orphans = Orphans(journal, blobs, clock, settings, incarnation, delay=delay)
         self.trimming = Upkeep(

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from tidings.simulator.brokers.cluster_world import ClusterWorld
 from tidings.simulator.clients.cluster_clients import create_topic
+from tidings.simulator.clients.linger_churn import draw_blob_linger_ms
 from tidings.simulator.clients.pipelining_producer import (
     IN_FLIGHT_MAX,
     Mode,
@@ -93,7 +94,7 @@ def draw_delivery(seed: int) -> ClusterPlan:
     rng = Random(f"{seed}/delivery plan")
     plan = draw_cluster(seed)
     plan.focus = DELIVERY
-    plan.pause_s = draw_pause_s(seed)
+    plan.pause_s, plan.blob_linger_ms = draw_pause_s(seed), draw_blob_linger_ms(seed)
     plan.is_standalone = rng.random() < 0.5
     plan.node_count = 1 if plan.is_standalone else rng.choice((1, 2, 3))
     plan.client_count = rng.choice((2, 4))

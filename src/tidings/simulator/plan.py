@@ -127,6 +127,8 @@ class Plan:
     """The mean duration of a lasting fault."""
     pause_s: float = 0.0
     """If set, long tasks take tiny steps, and pause for up to this time between them."""
+    blob_linger_ms: int = 0
+    """If set, topics have this `blob.linger.ms` for a part of the run."""
     failing_call: FailingCall | None = None
     """Set only by `tidings.simulator.faults.sweep`, never by a seed."""
     # Only for `journal`

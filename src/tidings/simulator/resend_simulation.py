@@ -16,6 +16,7 @@ from tidings.kafka.cluster.settings import PresenceSettings
 from tidings.simulator.brokers.cluster_world import ClusterWorld
 from tidings.simulator.clients.aborting_producer import AbortingProducer
 from tidings.simulator.clients.cluster_clients import create_topic
+from tidings.simulator.clients.linger_churn import draw_blob_linger_ms
 from tidings.simulator.clients.pipelining_producer import Mode
 from tidings.simulator.clients.recording import within
 from tidings.simulator.clients.serial_producer import SerialProducer
@@ -35,6 +36,7 @@ RESENDS_EXPECTED: Final = (
     "closed without acks",
     "consumer judged",
     "left half open",
+    "linger changed",
     "record stored twice",
     "request for all partitions",
     "sequence reused",
@@ -57,7 +59,7 @@ def draw_resends(seed: int) -> ClusterPlan:
     plan.node_count = 1 if plan.is_standalone else rng.choice((1, 2, 2))
     plan.client_count, plan.consumer_count, plan.sharer_count = SERIAL_PRODUCERS + 3, 1, 0
     plan.partition_count = rng.choice((2, 2, WIDE_PARTITIONS))
-    plan.pause_s = draw_pause_s(seed)
+    plan.pause_s, plan.blob_linger_ms = draw_pause_s(seed), draw_blob_linger_ms(seed)
     plan.client_timeout_s = RECOVERY_S
     plan.time_limit_s = 4.0
     plan.latency, plan.latency_s = "constant", 0.001

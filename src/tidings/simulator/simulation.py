@@ -23,6 +23,7 @@ from typing import Any, Final
 from tidings.challenge.checker.history import Event
 from tidings.challenge.checker.kafka import check
 from tidings.simulator.clients.clients import Clients, Records
+from tidings.simulator.clients.linger_churn import switch_lingering
 from tidings.simulator.clients.recording import within
 from tidings.simulator.faults.nemesis import inject_faults
 from tidings.simulator.faults.tiny_steps import tiny_steps
@@ -179,6 +180,8 @@ async def trouble(world: World[N], extra_tasks: ExtraTasks = lambda _: ()) -> No
             for kind, interval_s in plan.intervals_s.items()
         ]
         happening += extra_tasks(tasks)
+        if plan.blob_linger_ms:
+            happening.append(tasks.create_task(switch_lingering(world), name="linger"))
         if plan.trims:
             happening.append(tasks.create_task(world.backups.watch(), name="backups"))
         await asyncio.sleep(plan.time_limit_s)

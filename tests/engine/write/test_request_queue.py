@@ -61,6 +61,8 @@ class QueueModel:
         ]
         request = request_of(*batches, arrival=len(self.batches), may_split=rng.random() < 0.8)
         self.batches += batches
+        if rng.random() < 0.3:
+            request.due_s, request.needs_blob = 1.0, True
         if rng.random() < 0.9:
             self.queue.add(request)
             return
@@ -91,9 +93,12 @@ class QueueModel:
         return is_dismissed
 
     def start_upload(self) -> None:
-        self.takeover_count += len(self.queue.take_over_uploads())
+        lingers = self.rng.random() < 0.4
+        self.takeover_count += len(self.queue.take_over_uploads(lingers=lingers))
         room_bytes = self.rng.choice([4000, 50_000])
-        if upload := self.queue.take_upload(None, room_bytes, self.dismiss, may_exceed=False):
+        if upload := self.queue.take_upload(
+            None, room_bytes, self.dismiss, may_exceed=False, lingers=lingers
+        ):
             assert upload.size_bytes <= room_bytes
             assert operation_count(upload.requests[:-1]) < SETTINGS.submission_operations_max
             upload.contents = upload.fix_contents()
@@ -135,6 +140,7 @@ class QueueModel:
             return
         self.uploads.remove(item)
         for request in item.requests:
+            assert (request.due_s is not None) is item.lingers, "B8"
             assert item.stored(request) == [self.batches[n] for n in request.arrivals]
             self.submitted += request.arrivals
 
@@ -145,7 +151,10 @@ class QueueModel:
         queued = [batch for n, batch in enumerate(self.batches) if n not in elsewhere]
         size_bytes = sizes_of(queued, LIMITS.batch_bytes_max).total
         assert self.queue.operation_count == len(queued)
-        assert self.queue.small_bytes + self.queue.large_bytes == size_bytes
+        assert (
+            self.queue.small_bytes + self.queue.large_bytes + self.queue.lingering_bytes
+            == size_bytes
+        )
         assert 0 <= self.queue.large_bytes <= self.queue.upload_bytes <= size_bytes
 
 
@@ -154,7 +163,7 @@ def test_b6_every_batch_leaves_once_and_in_the_order_of_its_partition(seed: int)
     model = QueueModel(rng := Random(seed))
     draining = [model.validate, model.start_upload, model.finish_upload, model.submit]
     steps = [*draining, *draining, model.add, model.add, model.drop, model.hang_upload]
-    for step in rng.choices(steps, k=1200) + draining * 150:
+    for step in rng.choices(steps, k=1200) + draining * 400:
         step()
         model.check_totals()
 

@@ -10,7 +10,12 @@ import pytest
 from kio.schema.errors import ErrorCode
 
 from tests.kafka.handlers.test_produce_large import SlowWorkers
-from tests.kafka.server.test_produce_rounds import connected_clients, responses, results
+from tests.kafka.server.test_produce_rounds import (
+    connected_clients,
+    produce_request,
+    responses,
+    results,
+)
 from tests.support.batch_builders import SampleRecord, batch_of
 from tests.support.engine.distant_blobs import DistantBlobs
 from tests.support.engine.single_node import read_all
@@ -99,6 +104,18 @@ async def test_round_answers_the_requests_that_follow_no_upload():
         assert [results(transport) for transport in sent] == [[0], [], [2]]
         await asyncio.sleep(PUT_S)
         assert [results(transport) for transport in sent] == [[0], [1], [2]]
+
+
+@on_virtual_time
+async def test_round_answers_other_topics_before_lingering_ones():
+    async with connected_clients() as clients:
+        await clients.broker.log.create_topic("wide", configs={"blob.linger.ms": "250"})
+        sent = clients.send(request({0: OLD}, timeout=5000)), clients.send(produce_request())
+        await asyncio.sleep(0.2)
+        assert [results(transport) for transport in sent] == [[], [0]]
+        await asyncio.sleep(0.1)
+        assert [results(transport) for transport in sent] == [[0], [0]]
+        assert clients.rounds == [1, 1]
 
 
 @pytest.mark.parametrize("width", [2, WIDE])

@@ -7,6 +7,7 @@ numbers the submission. `preference` chooses the node that should publish it, an
 there. `publisher` fills a slot.
 
 - `early_entries` buffers entries that arrive out of order.
+- `linger` lets the batches of some topics wait for a shared blob.
 - `lost_blobs` decides what to publish when a replica lacks a submission's blobs.
 - `refused_batches` keeps a producer's later batch from overtaking a rejected one.
 - `reachability` tracks whether the order store is reachable, and `backoff` paces retries.

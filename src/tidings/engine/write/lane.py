@@ -143,10 +143,13 @@ class Lane:
         operations: list[Operation],
         inline_bytes_max: int,
         is_urgent: Callable[[], bool] = lambda: False,
+        *,
+        stays_in_zone: bool = False,
     ) -> StoredBlob:
         """Store rewritten pages, extents and record batches above `inline_bytes_max` in a new blob.
 
-        Settle or discard the blob before storing the next. For `is_urgent`, see `BlobWriter.put`.
+        Settle or discard the blob before storing the next. For `is_urgent`, see `BlobWriter.put`,
+        and for `stays_in_zone`, `Gossip.spread_blob`.
 
         Raises:
             NotStored: The blob could not be stored.
@@ -158,7 +161,7 @@ class Lane:
         await self._writer.put(name, data, is_urgent)
         if any(isinstance(operation, Append) for operation in operations):
             # Consumers may be waiting for these records.
-            self._gossip.spread_blob(name, data)
+            self._gossip.spread_blob(name, data, stays_in_zone=stays_in_zone)
         return StoredBlob(name, number if self._reserves else 0, moved)
 
     async def settle(

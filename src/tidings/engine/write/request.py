@@ -54,7 +54,7 @@ class Request(msgspec.Struct, eq=False):
     """The future that receives the outcomes of all parts. The caller cancels it on timeout."""
     sizes: Sizes
     needs_blob: bool
-    """Whether the operations fit in an entry only if their data is moved to a blob."""
+    """Whether the request lingers, or fits in an entry only if its data is moved to a blob."""
     arrivals: Sequence[int]
     """The position of each operation among all that have arrived at this node."""
     senders: Sequence[Sender | None]
@@ -63,6 +63,8 @@ class Request(msgspec.Struct, eq=False):
     """The loop time after which an upload would not finish before the caller's timeout."""
     limits: InlineLimits
     on_progress: OnProgress | None = None
+    due_s: float | None = None
+    """If the request lingers, the loop time at which its upload should begin (B8)."""
     has_waited: bool = False
     """Whether the request has waited for an upload or another request, or was submitted in vain."""
     _whole: _Whole | None = None
@@ -113,11 +115,12 @@ class Request(msgspec.Struct, eq=False):
     def _part(self, is_chosen: Sequence[bool]) -> "Request":
         operations = list(compress(self.operations, is_chosen))
         sizes = sizes_of(operations, self.limits.batch_bytes_max)
+        is_large = sizes.has_large_batch or sizes.inline > self.limits.entry_bytes_max
         return msgspec.structs.replace(
             self,
             operations=operations,
             sizes=sizes,
-            needs_blob=sizes.has_large_batch or sizes.inline > self.limits.entry_bytes_max,
+            needs_blob=is_large or self.due_s is not None,
             arrivals=list(compress(self.arrivals, is_chosen)),
             senders=list(compress(self.senders, is_chosen)),
             _order_keys=list(compress(self.order_keys, is_chosen)),

@@ -13,13 +13,16 @@ Uploads finish in any order. A blob is submitted as a whole, so it would pass th
 its batches on to the others. Batches that follow an overdue upload therefore wait in the tail.
 """
 
+import math
 from collections import deque
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Hashable, Iterable, Iterator
+from contextlib import contextmanager, nullcontext
 from itertools import chain, islice
 from typing import Any, Final
 
 from tidings.engine.settings import Settings
 from tidings.engine.write.lane import Lane
+from tidings.engine.write.linger import Lingering
 from tidings.engine.write.request import Request
 from tidings.engine.write.upload import Upload
 
@@ -50,6 +53,8 @@ class Places:
 
 Waiting = Request | Upload
 
+_InTail = Request | Places | Lingering
+
 
 class RequestQueue:
     """A node's pending requests."""
@@ -61,7 +66,7 @@ class RequestQueue:
         self._bulk_bytes_min = BULK_SHARE * submission_bytes_max if spills else float("inf")
         # The queue up to its last upload, and the requests from which the next upload is taken.
         self._head: deque[Waiting] = deque()
-        self._tail: deque[Request | Places] = deque()
+        self._tail: deque[_InTail] = deque()
         # The size of the requests in the tail that could be spilled.
         self._bulk_bytes = 0
         self.spare_uploads: list[Upload] = []
@@ -69,7 +74,11 @@ class RequestQueue:
         self.operation_count = 0
         self.small_bytes = 0
         self.large_bytes = 0
-        """The totals of the requests outside of uploads. Large requests need a blob."""
+        self.lingering_bytes = 0
+        """The totals of the requests outside of uploads. Large and lingering ones need a blob."""
+        self._lingering_count = 0
+        self.lingering_due_s = math.inf
+        """The loop time at which the first lingering request outside of an upload is due."""
         self.may_spill = True
         """Whether small batches may go into a blob, if the settings allow that."""
         self.is_accumulating = False
@@ -87,6 +96,14 @@ class RequestQueue:
         return self.large_bytes + (bulk_bytes if bulk_bytes and self.is_spilling else 0)
 
     @property
+    def is_lingering_full(self) -> bool:
+        """Whether the lingering requests fill a blob, or half of the queue."""
+        settings = self._settings
+        bytes_max = min(settings.submission_blob_bytes_max, settings.queued_bytes_max // 2)
+        count_max = min(settings.submission_operations_max, settings.queued_operations_max // 2)
+        return self.lingering_bytes > bytes_max or self._lingering_count > count_max
+
+    @property
     def is_upload_ready(self) -> bool:
         """Whether the first upload is stored, and waits only for its turn to be submitted."""
         first = next((item for item in self._head if type(item) is Upload), None)
@@ -101,7 +118,7 @@ class RequestQueue:
             if isinstance(item, Upload):
                 if not all(request.needs_blob for request in item.requests):
                     return True
-            elif not item.needs_blob:
+            elif isinstance(item, Request) and not item.needs_blob:
                 if blocked.isdisjoint(item.order_keys):
                     continue
                 return True
@@ -112,11 +129,46 @@ class RequestQueue:
 
     def add(self, request: Request, places: Places | None = None) -> None:
         """Append a request, or put it into the places that were held for it."""
-        if places is None:
+        if request.due_s is None and places is None:
             self._tail.append(request)
         else:
-            self._tail.insert(self._tail.index(places), request)
+            self._insert(request, len(self._tail) if places is None else self._tail.index(places))
         self._count(request, 1, is_in_tail=True)
+
+    def _insert(self, request: Request, position: int) -> None:
+        """Put a request into the tail. A lingering one joins earlier ones, if B6 allows that."""
+        tail = self._tail
+        if request.due_s is None:
+            tail.insert(position, request)
+            return
+        self.lingering_due_s = min(self.lingering_due_s, request.due_s)
+        keys = set(request.order_keys)
+        for item in islice(reversed(tail), len(tail) - position, None):
+            if isinstance(item, Lingering):
+                item.add(request)
+                return
+            if not keys.isdisjoint(item.order_keys):
+                break
+        tail.insert(position, Lingering(request))
+
+    @contextmanager
+    def _ungrouped(self) -> Iterator[None]:
+        """Give each lingering request its own position in the tail, for the time of a block."""
+        if self._lingering_count:
+            self._tail = deque(
+                member
+                for item in self._tail
+                for member in (item.requests if isinstance(item, Lingering) else (item,))
+            )
+        yield
+        self.lingering_due_s = math.inf
+        if self._lingering_count:
+            items, self._tail = self._tail, deque()
+            for item in items:
+                if isinstance(item, Request):
+                    self._insert(item, len(self._tail))
+                else:
+                    self._tail.append(item)
 
     def add_places(self, places: Places) -> None:
         """Append places, which later requests with their keys do not pass."""
@@ -143,7 +195,7 @@ class RequestQueue:
         for section in sections:
             if not section:
                 continue
-            staying: list[Waiting | Places] = []
+            staying: list[Upload | _InTail] = []
             is_tail = section is self._tail
             while section and not is_full:
                 item = section[0]
@@ -195,19 +247,39 @@ class RequestQueue:
         dismiss: Callable[[Request, bool], bool],
         *,
         may_exceed: bool,
+        lingers: bool = False,
     ) -> Upload | None:
-        """Form the next upload, which stays in the queue.
+        """Form the next upload of lingering requests or of others, which stays in the queue.
 
         It has at most `room_bytes`, unless it is a single request and `may_exceed` is set.
         `dismiss` may complete a request instead, and returns whether it did. Its second argument
         says whether the outcome of everything that the request must follow is known.
         """
-        spills = self.is_spilling
+        with self._ungrouped() if lingers else nullcontext():
+            spills = self.is_spilling and not lingers
+            members = self._take_members(
+                room_bytes, dismiss, may_exceed=may_exceed, spills=spills, lingers=lingers
+            )
+        if not members:
+            return None
+        upload = Upload(members, lane, spills=spills)
+        self._head.append(upload)
+        return upload
+
+    def _take_members(
+        self,
+        room_bytes: int,
+        dismiss: Callable[[Request, bool], bool],
+        *,
+        may_exceed: bool,
+        spills: bool,
+        lingers: bool,
+    ) -> list[Request]:
         settings, tail = self._settings, self._tail
         bytes_max = min(room_bytes, settings.submission_blob_bytes_max)
         pending = _keys_of(self._head)
         stalled = _keys_of(self._overdue_uploads())
-        staying: list[Request | Places] = []
+        staying: list[_InTail] = []
         members: list[Request] = []
         member_keys: set[Hashable] = set()
         total = inline = bare = count = 0
@@ -215,7 +287,11 @@ class RequestQueue:
             request = tail[0]
             if stalled and isinstance(request, Request):
                 request = self._split_first(tail, stalled)
-            if isinstance(request, Places) or not stalled.isdisjoint(request.order_keys):
+            if (
+                not isinstance(request, Request)
+                or (request.due_s is not None) is not lingers
+                or not stalled.isdisjoint(request.order_keys)
+            ):
                 stalled.update(request.order_keys)
                 staying.append(tail.popleft())
                 continue
@@ -229,7 +305,11 @@ class RequestQueue:
                 continue
             if is_uploaded or not member_keys.isdisjoint(keys):
                 total, inline, bare = total + sizes.total, inline + sizes.inline, bare + sizes.bare
-                is_over = total > bytes_max or not self._fits(inline, bare, spills=spills)
+                is_over = total > bytes_max or (
+                    bare > request.limits.entry_bytes_max
+                    if lingers
+                    else not self._fits(inline, bare, spills=spills)
+                )
                 if is_over and (members or (total > room_bytes and not may_exceed)):
                     break
                 request.has_waited = True
@@ -243,16 +323,16 @@ class RequestQueue:
             self._count(request, -1, is_in_tail=True)
             pending.update(keys)
         tail.extendleft(reversed(staying))
-        if not members:
-            return None
-        upload = Upload(members, lane, spills=spills)
-        self._head.append(upload)
-        return upload
+        return members
 
-    def take_over_uploads(self) -> list[Request]:
+    def take_over_uploads(self, *, lingers: bool = False) -> list[Request]:
         """Move resends into the uploads of their first attempts. Return those that moved."""
         uploads = [*self._uploads(), *self.spare_uploads]
-        if not (uploads := [upload for upload in uploads if upload.vacancies]):
+        if not (
+            uploads := [
+                upload for upload in uploads if upload.vacancies and upload.lingers is lingers
+            ]
+        ):
             return []
         spills = self.is_spilling
         moved: list[Request] = []
@@ -261,7 +341,7 @@ class RequestQueue:
         def remaining_part(request: Request) -> Request | None:
             is_uploaded = request.needs_blob or (spills and self._is_bulk(request))
             rest: Request | None = request
-            for upload in uploads if is_uploaded else ():
+            for upload in uploads if is_uploaded and (request.due_s is not None) is lingers else ():
                 if rest is None or earlier.issuperset(rest.order_keys):
                     break
                 if upload.has_vacancy_for(rest.operations[0]):
@@ -270,12 +350,13 @@ class RequestQueue:
                     moved.extend(upload.requests[count:])
             return rest
 
-        tail, self._tail = self._tail, deque()
-        for item in tail:
-            rest = item if isinstance(item, Places) else self._reduce(item, remaining_part)
-            if rest is not None:
-                self._tail.append(rest)
-                earlier.update(rest.order_keys)
+        with self._ungrouped() if lingers else nullcontext():
+            tail, self._tail = self._tail, deque()
+            for item in tail:
+                rest = self._reduce(item, remaining_part) if isinstance(item, Request) else item
+                if rest is not None:
+                    self._tail.append(rest)
+                    earlier.update(rest.order_keys)
         return moved
 
     def _take_over(
@@ -315,9 +396,10 @@ class RequestQueue:
                 self._keep_in_head(item, free_part)
             if isinstance(item, Upload) and item.is_overdue:
                 stalled.update(item.order_keys)
-        self._tail.extendleft(reversed(moved))
-        for request in moved:
-            self._count(request, 1, is_in_tail=True)
+        with self._ungrouped():
+            self._tail.extendleft(reversed(moved))
+            for request in moved:
+                self._count(request, 1, is_in_tail=True)
 
     def dissolve(self, upload: Upload, staying: list[Request]) -> None:
         """Replace an upload by those of its requests that can do without a blob."""
@@ -347,10 +429,12 @@ class RequestQueue:
 
     def retain_in_tail(self, part_of: Callable[[Request], Request | None]) -> None:
         """Like `retain`, for the requests that have not been considered for an upload."""
-        parts = [
-            item if isinstance(item, Places) else self._reduce(item, part_of) for item in self._tail
-        ]
-        self._tail = deque(part for part in parts if part is not None)
+        with self._ungrouped():
+            parts = [
+                self._reduce(item, part_of) if isinstance(item, Request) else item
+                for item in self._tail
+            ]
+            self._tail = deque(part for part in parts if part is not None)
 
     def _keep_in_head(self, item: Waiting, part_of: Callable[[Request], Request | None]) -> None:
         if isinstance(item, Upload):
@@ -411,7 +495,10 @@ class RequestQueue:
         total = request.sizes.total
         size_bytes = sign * total
         self.operation_count += sign * len(request.operations)
-        if request.needs_blob:
+        if request.due_s is not None:
+            self.lingering_bytes += size_bytes
+            self._lingering_count += sign * len(request.operations)
+        elif request.needs_blob:
             self.large_bytes += size_bytes
         else:
             self.small_bytes += size_bytes

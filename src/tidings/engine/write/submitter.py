@@ -27,6 +27,7 @@ from tidings.engine.settings import Settings
 from tidings.engine.wakeup import Wakeup
 from tidings.engine.write.blob_writer import BlobWriter
 from tidings.engine.write.lane import Abandoned, BlobDoomed, Lane
+from tidings.engine.write.linger import TIMEOUT_SHARE, LingerTimes
 from tidings.engine.write.link import UPLOAD_S
 from tidings.engine.write.refused_batches import HELD_BACK, RefusedBatches
 from tidings.engine.write.request import OnProgress, Outcome, Request, Sender
@@ -36,6 +37,7 @@ from tidings.engine.write.sizes import ENVELOPE_BYTES, InlineLimits, sizes_of
 from tidings.engine.write.upload import Fate, Upload
 from tidings.engine.write.uploader import Uploader
 from tidings.errors import Indeterminate, InvalidRequest, TidingsError, Unavailable
+from tidings.inputs.topic_configs import TopicDefaults
 
 UPLOAD_MARGIN_S = 4 * UPLOAD_S
 """A request is not uploaded in this last part of its timeout, or in the last half if that is
@@ -55,12 +57,14 @@ class Submitter:
         writer: BlobWriter,
         reserve: Reserve,
         refused_batches: RefusedBatches,
+        topic_defaults: TopicDefaults,
         settings: Settings,
     ) -> None:
         self._journal = journal
         self._lanes = lanes
         self._reserve = reserve
         self._refused_batches = refused_batches
+        self._linger_times = LingerTimes(journal, topic_defaults)
         self._settings = settings
         self._entry_bytes_max = journal.store.entry_bytes_max - ENVELOPE_BYTES
         self._limits = InlineLimits(journal.store.inline_bytes_max, self._entry_bytes_max)
@@ -103,7 +107,7 @@ class Submitter:
                 "at once"
             )
         # Only a request that is split can have errors among its outcomes.
-        return cast("list[Result]", await self._enqueue(request, None))
+        return cast("list[Result]", await self._enqueue(request, math.inf, None))
 
     def submit_soon(
         self,
@@ -123,7 +127,8 @@ class Submitter:
             InvalidRequest, Unavailable: See `submit`. Raised only if the failure is known
                 immediately.
         """
-        return self._enqueue(self._request_of(operations, senders, timeout_s, on_progress), places)
+        request = self._request_of(operations, senders, timeout_s, on_progress)
+        return self._enqueue(request, timeout_s, places)
 
     @contextmanager
     def holding_places(self) -> Iterator[Places]:
@@ -144,12 +149,20 @@ class Submitter:
         """Drop the waiting batches of senders that have left (B7)."""
         self._uploader.drop_abandoned_soon()
 
-    def _enqueue(self, request: Request, places: Places | None) -> asyncio.Future[list[Outcome]]:
+    def _enqueue(
+        self, request: Request, timeout_s: float, places: Places | None
+    ) -> asyncio.Future[list[Outcome]]:
+        linger_times_s = self._linger_times.of(request.operations)
         try:
-            self._check(request)
+            self._check(request, lingers=bool(linger_times_s))
         except TidingsError:
             self._refused_batches.note_request(request)
             raise
+        if linger_times_s:
+            prompt = self._let_linger(request, linger_times_s, timeout_s, places)
+            if prompt is None:
+                return request.results
+            request = prompt
         if request.needs_blob:
             for part in self._small_and_large(request):
                 self._queue.add(part, places)
@@ -159,6 +172,22 @@ class Submitter:
         if self._queue.upload_bytes or not self._queue.may_spill:
             self._uploader.wake()
         return request.results
+
+    def _let_linger(
+        self, request: Request, times_s: Sequence[float], timeout_s: float, places: Places | None
+    ) -> Request | None:
+        """Queue the part of a request that lingers (B8), and return the other part, if any."""
+        lingering, prompt = request.split(
+            [bool(time_s) or not request.senders for time_s in times_s]
+        )
+        assert lingering is not None
+        now_s = self._loop.time()
+        lingering.due_s = now_s + min(TIMEOUT_SHARE * timeout_s, *filter(None, times_s))
+        lingering.deadline_s = _deadline_s(now_s, timeout_s)
+        lingering.needs_blob = lingering.has_waited = True
+        self._queue.add(lingering, places)
+        self._uploader.note_lingering()
+        return prompt
 
     def _small_and_large(self, request: Request) -> list[Request]:
         """Split off the batches of the partitions that have no large one."""
@@ -183,9 +212,7 @@ class Submitter:
         limits = self._limits
         sizes = sizes_of(operations, limits.batch_bytes_max)
         needs_blob = sizes.has_large_batch or sizes.inline > self._entry_bytes_max
-        deadline_s = math.inf
-        if needs_blob:
-            deadline_s = self._loop.time() + max(timeout_s / 2, timeout_s - UPLOAD_MARGIN_S)
+        deadline_s = _deadline_s(self._loop.time(), timeout_s) if needs_blob else math.inf
         arrivals = self._refused_batches.arrive(len(operations))
         results = self._loop.create_future()
         return Request(
@@ -200,7 +227,7 @@ class Submitter:
             on_progress,
         )
 
-    def _check(self, request: Request) -> None:
+    def _check(self, request: Request, *, lingers: bool) -> None:
         """Raise InvalidRequest or Unavailable if a request cannot be queued."""
         settings, operations, sizes = self._settings, request.operations, request.sizes
         level = self._journal.state.level
@@ -212,9 +239,8 @@ class Submitter:
                 "this operation: upgrade it, or try again"
             )
         if (
-            sizes.inline > self._entry_bytes_max < sizes.bare
-            or len(operations) > settings.queued_operations_max
-        ):
+            sizes.bare > self._entry_bytes_max and (lingers or sizes.inline > self._entry_bytes_max)
+        ) or len(operations) > settings.queued_operations_max:
             raise InvalidRequest(
                 f"the request is too large: send at most {settings.queued_operations_max} "
                 f"operations and {self._entry_bytes_max} bytes at once, not counting record batches"
@@ -222,6 +248,8 @@ class Submitter:
         queue = self._queue
         # A backlog of uploads must not lock out the requests that need none.
         queued_bytes = queue.small_bytes + (queue.large_bytes if request.needs_blob else 0)
+        if lingers:
+            queued_bytes += queue.lingering_bytes
         if queue.operation_count and (
             queue.operation_count + len(operations) > settings.queued_operations_max
             or queued_bytes + sizes.total > settings.queued_bytes_max
@@ -366,6 +394,11 @@ class Submitter:
             else:
                 self._refused_batches.refuse(request, refusal)
         return admitted
+
+
+def _deadline_s(now_s: float, timeout_s: float) -> float:
+    """Return `Request.deadline_s` for a request that has just arrived."""
+    return now_s + max(timeout_s / 2, timeout_s - UPLOAD_MARGIN_S)
 
 
 def _is_wanted(requests: list[Request]) -> bool:

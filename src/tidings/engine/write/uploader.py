@@ -7,6 +7,8 @@ are bounded by the window of the link.
 A lane's blobs must be named in the order of their numbers (X1), but uploads finish in any order. So
 each pending upload has a lane of its own.
 
+Lingering requests have uploads of their own, which begin when they are due (B8).
+
 An upload that all requests have left is *spare*. It is kept for a while, for their resends.
 """
 
@@ -35,6 +37,9 @@ SPILL_PAUSE_S = 30.0
 
 SPARE_S = 10.0
 """How long a stored blob waits for the resends of its batches. Clients retry within a second."""
+
+LINGER_RETRY_S = 0.025
+"""The interval between attempts while lingering requests are due, but cannot all be uploaded."""
 
 DELETIONS_MAX = 1000
 """The number of unused blobs that may wait for their deletion before uploads wait too."""
@@ -89,6 +94,9 @@ class Uploader:
         self._overdue_count = 0
         self._is_drop_due = False
         self._wakeup = asyncio.Event()
+        # The loop time until which the task for lingering requests sleeps, and its alarm.
+        self._lingers_until_s = math.inf
+        self._lingering_wakeup = asyncio.Event()
         self._unused: asyncio.Queue[str] = asyncio.Queue(DELETIONS_MAX)
 
     def wake(self) -> None:
@@ -100,7 +108,13 @@ class Uploader:
     def notify(self) -> None:
         """Check whether an upload or a submission can begin."""
         self.wake()
+        self.note_lingering()
         self._wake_submitter()
+
+    def note_lingering(self) -> None:
+        """Check whether the upload of lingering requests must begin earlier than planned."""
+        if self._queue.lingering_due_s < self._lingers_until_s or self._queue.is_lingering_full:
+            self._lingering_wakeup.set()
 
     def drop_abandoned_soon(self) -> None:
         """Drop the batches that nobody waits for (B7), so that they delay no others."""
@@ -126,21 +140,45 @@ class Uploader:
         """Begin uploads until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._delete_unused())
+            tasks.create_task(self._upload_lingering(tasks))
             while True:
                 await self._until_due()
                 self._watch(self._queue.take_over_uploads())
-                upload = self._next_upload() if self._has_room() else None
+                upload = self._next_upload(lingers=False) if self._queue.upload_bytes else None
                 self._queue.is_accumulating = upload is not None and upload.spills
                 self._wake_submitter()
                 if upload is None:
                     await self._until_woken()
                 else:
-                    self._limit_spares()
-                    self._watch(upload.requests)
-                    self._pending[upload.lane] = upload
-                    self._flying_bytes += upload.size_bytes
                     self._begun_s = self._loop.time()
-                    tasks.create_task(self._carry_out(upload))
+                    self._begin(upload, tasks)
+
+    async def _upload_lingering(self, tasks: asyncio.TaskGroup) -> None:
+        queue = self._queue
+        while True:
+            self._lingers_until_s = due_s = queue.lingering_due_s
+            self._lingering_wakeup.clear()
+            if not queue.is_lingering_full:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout_at(None if due_s == math.inf else due_s):
+                        await self._lingering_wakeup.wait()
+                        continue
+            self._watch(queue.take_over_uploads(lingers=True))
+            upload = self._next_upload(lingers=True)
+            self.notify()
+            if upload is not None:
+                self._begin(upload, tasks)
+            is_blocked = queue.lingering_due_s <= self._loop.time() or (
+                upload is None and queue.lingering_bytes
+            )
+            await asyncio.sleep(LINGER_RETRY_S if is_blocked else 0)
+
+    def _begin(self, upload: Upload, tasks: asyncio.TaskGroup) -> None:
+        self._limit_spares()
+        self._watch(upload.requests)
+        self._pending[upload.lane] = upload
+        self._flying_bytes += upload.size_bytes
+        tasks.create_task(self._carry_out(upload))
 
     async def _delete_unused(self) -> None:
         """Delete blobs apart from the uploads: after a crash, deletions wait for half a minute."""
@@ -157,18 +195,17 @@ class Uploader:
         interval_s = upload_interval_s(settings, self._writer.link.typical_s)
         with suppress(TimeoutError):
             async with asyncio.timeout_at(self._begun_s + interval_s):
-                while (
-                    self._pending and self._queue.upload_bytes < settings.submission_blob_bytes_max
+                while self._queue.upload_bytes < settings.submission_blob_bytes_max and not all(
+                    upload.lingers for upload in self._pending.values()
                 ):
                     await self._until_woken()
 
     def _has_room(self) -> bool:
-        """Whether requests are waiting, and the number and size of uploads allow another."""
+        """Whether the number and size of uploads allow another."""
         settings, spares = self._settings, self._stored_spares()
         pending = [upload for upload in self._pending.values() if upload not in spares]
         return (
-            self._queue.upload_bytes > 0
-            and len(pending) < settings.uploads_max
+            len(pending) < settings.uploads_max
             and sum(upload.size_bytes for upload in pending) < settings.uploading_bytes_max
             # Each upload needs its own submission, so the order store must keep up too.
             and not self._queue.is_upload_ready
@@ -189,11 +226,17 @@ class Uploader:
         self._queue.spare_uploads.remove(spare)
         spare.end(Fate.UNUSED)
 
-    def _next_upload(self) -> Upload | None:
-        """Form an upload. Return None if the window has no room for the next request."""
+    def _next_upload(self, *, lingers: bool) -> Upload | None:
+        """Form an upload. Return None if there is no room for the next request."""
+        if not self._has_room():
+            return None
         room_bytes = self._writer.link.window_bytes(self._loop.time()) - self._flying_bytes
         return self._queue.take_upload(
-            self._free_lane(), room_bytes, self._dismiss, may_exceed=not self._flying_bytes
+            self._free_lane(),
+            room_bytes,
+            self._dismiss,
+            may_exceed=not self._flying_bytes,
+            lingers=lingers,
         )
 
     def _free_lane(self) -> Lane:
@@ -278,7 +321,10 @@ class Uploader:
         timer = self._loop.call_later(self._writer.link.hedge_s, self._note_overdue, upload)
         try:
             return await upload.lane.store(
-                upload.fix_contents(), inline_bytes_max, self._queue.delays_small_requests
+                upload.fix_contents(),
+                inline_bytes_max,
+                self._queue.delays_small_requests,
+                stays_in_zone=upload.lingers,
             )
         finally:
             timer.cancel()
@@ -301,7 +347,8 @@ class Uploader:
         entry_bytes_max = store.entry_bytes_max - ENVELOPE_BYTES
         inline_bytes = sum(request.sizes.inline for request in requests)
         bare_bytes = sum(request.sizes.bare for request in requests)
-        if bare_bytes < inline_bytes and (upload.spills or inline_bytes > entry_bytes_max):
+        is_too_large = upload.spills or inline_bytes > entry_bytes_max
+        if (upload.lingers and requests) or (is_too_large and bare_bytes < inline_bytes):
             upload.entry_bytes = bare_bytes
             return ALL_IN_BLOB
         upload.entry_bytes = inline_bytes

@@ -19,6 +19,7 @@ from tidings.engine.settings import Settings
 from tidings.errors import Corrupt, OffsetOutOfRange, TidingsError
 from tidings.protocol.batches.record_batch import TRANSACTIONAL, Compression, read_header
 from tidings.protocol.batches.records import NO_PRODUCER, RecordFields, decode_batch, encode_batch
+from tidings.simulator.clients.linger_churn import draw_blob_linger_ms
 from tidings.simulator.faults.tiny_steps import draw_pause_s
 from tidings.simulator.judges.compacted_topic import (
     COMPACTED,
@@ -74,7 +75,7 @@ def draw_compaction(seed: int) -> Plan:
     while not (plan := draw_nodes("journal", seed)).trims:
         seed += 2**32
     plan.focus = COMPACTION
-    plan.pause_s = draw_pause_s(seed)
+    plan.pause_s, plan.blob_linger_ms = draw_pause_s(seed), draw_blob_linger_ms(seed)
     rng = Random(f"{seed}/{COMPACTION}")
     plan.node_count = 3
     plan.client_count = 1

@@ -17,6 +17,7 @@ from tidings.core.levels import TRANSACTIONS_LEVEL
 from tidings.engine.log import Log
 from tidings.engine.settings import Settings
 from tidings.errors import Corrupt, ProducerFenced, TidingsError, UnknownProducer
+from tidings.simulator.clients.linger_churn import draw_blob_linger_ms
 from tidings.simulator.clients.loop_producer import LoopProducer, committed_number
 from tidings.simulator.faults.tiny_steps import draw_pause_s
 from tidings.simulator.nodes.node_world import EngineNode, NodeWorld
@@ -55,7 +56,7 @@ def draw_transactions(seed: int) -> Plan:
     while not (plan := draw_nodes("journal", seed)).trims:
         seed += 2**32
     plan.focus = TRANSACTIONS
-    plan.pause_s = draw_pause_s(seed)
+    plan.pause_s, plan.blob_linger_ms = draw_pause_s(seed), draw_blob_linger_ms(seed)
     usual = Settings()
     plan.client_count = 2
     plan.time_limit_s = 5.0
