@@ -6,5 +6,6 @@
 - `tiny_steps` makes long tasks pause often, and for some time.
 - `sweep` fails each call of a run in turn.
 - `damage` makes a page unreadable, and `rollback` rolls the order store back.
+- `bucket` is a blob store that an operator copies, damages and restores.
 - `copy_faults` fails the store calls of `tidings copy`, and kills it.
 """
