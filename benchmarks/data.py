@@ -47,8 +47,10 @@ QUERIES = [
 
 TITLES = ("values", "sql", "table", "consume", "--where", "library")
 
-DISTINCT_MAX = 50_000
+DISTINCT_MAX = 10_000
 """The number of different records in a topic with a schema. Generating them is slow."""
+
+COMMIT_ROWS = 100_000
 
 
 def write_orders(file: Path, rows: int, note_bytes: int) -> None:
@@ -113,8 +115,8 @@ def table_cpu_s(name: str, payloads: Sequence[bytes], rows: int) -> float:
     records = [RecordFields(NOW_MS, None, payload, ()) for payload in payloads]
     batches = [batch_of(records[at : at + 1000], at) for at in range(0, len(records), 1000)]
     start_s = time.process_time()
-    for _ in range(-(-rows // len(records))):
-        table.append_batches(batches)
+    for start in range(0, rows, COMMIT_ROWS):
+        table.append_batches(batches * (min(rows - start, COMMIT_ROWS) // len(records)))
     return time.process_time() - start_s
 
 
