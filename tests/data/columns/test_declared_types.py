@@ -215,3 +215,8 @@ def test_avro_logical_type_accepts_its_usual_string(kind, text, payload):
     assert encoded(catalog_of(record("R", a=kind)), {"a": text}) == [framed(payload)]
     optional = catalog_of(record("R", a=["null", kind]))
     assert encoded(optional, {"a": text}) == [framed(b"\2" + payload)]
+
+
+def test_own_field_named_like_a_label_is_not_declared_a_string():
+    rows = converted(Schemas(catalog_of), batch_of([b'{"@type": ["Person"]}']), EXPORT)
+    assert rows["value"].to_pylist() == [{"@type": ["Person"]}]

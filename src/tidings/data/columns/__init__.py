@@ -5,8 +5,11 @@ into rows. The key and the value each have a `column`, which works in three step
 
 1. It decodes records, with `json_records` or with the schemas in `registered`.
 2. `inference` derives a type from them. `types` is the type model.
-3. `coercion` fits one value into the type, and notes the fields that do not fit. Regular records
-   take a faster bulk path through `arrays`, with the same result.
+3. `coercion` fits one value into the type, and notes the fields that do not fit. Regular JSON
+   takes a faster bulk path through `arrays`, with the same result.
+
+Avro and Protobuf skip these steps where their schema declares the type: `registered` builds their
+columns directly.
 
 `connect` reads the logical types of Kafka Connect, `units` decodes their values, and `envelopes`
 handles its embedded schemas. `export` creates an Arrow table or a Parquet file, and `cells` turns

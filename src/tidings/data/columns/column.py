@@ -176,7 +176,7 @@ class Column:
         return True
 
     def _declare_labels(self) -> None:
-        if self._labels and isinstance(self._inferred, Struct):
+        if self._labels and self.record_types.seen and isinstance(self._inferred, Struct):
             for name in filter(self._labels.__contains__, _LABELS):
                 self._profile.field(name).add(_LABELS[name])
             self._infer()

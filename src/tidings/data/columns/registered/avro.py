@@ -128,13 +128,22 @@ class _Mapping:
 
     def _outline(self, schema: AvroType) -> Node:
         """Return the plan that skips a value. It is a cycle if the type is recursive."""
-        if id(schema) not in self._outlines:
-            size = _SIZES.get(schema.kind, schema.size)
-            node = self._outlines[id(schema)] = Node(_OPS[schema.kind], size=size)
-            children = [*map(self._outline, schema.parts)]
-            is_map = schema.kind == "map"
-            node.children = [Node(Op.RECORD, [Node(Op.BYTES), *children])] if is_map else children
-        return self._outlines[id(schema)]
+        # A chain of named types can be longer than Python's stack allows.
+        added: list[AvroType] = []
+
+        def node_of(part: AvroType) -> Node:
+            if id(part) not in self._outlines:
+                size = _SIZES.get(part.kind, part.size)
+                self._outlines[id(part)] = Node(_OPS[part.kind], size=size)
+                added.append(part)
+            return self._outlines[id(part)]
+
+        root = node_of(schema)
+        for part in added:
+            children = [*map(node_of, part.parts)]
+            entry = Node(Op.RECORD, [Node(Op.BYTES), *children])
+            node_of(part).children = [entry] if part.kind == "map" else children
+        return root
 
 
 def _kind_of(member: AvroType) -> Scalar | str:
