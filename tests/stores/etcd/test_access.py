@@ -115,7 +115,7 @@ def test_renewed_tls_files_are_used_for_the_next_connection(tmp_path, monkeypatc
 
     issue()
     options = [f"--cert-file={own}", f"--key-file={own}", f"--trusted-ca-file={own_ca}"]
-    options += ["--client-cert-auth", *databases.QUICK_ELECTIONS]
+    options.append("--client-cert-auth")
     with start_or_skip(lambda: databases.etcd(*options, scheme="https")) as server:
         run_real(main(server))
 

@@ -19,12 +19,14 @@ from tests.support.stores.remote_stores import (
     etcd_stores,
     etcd_url,
     fill_first,
+    hang_member,
     new_journal,
     with_retries,
 )
 from tidings.errors import Indeterminate, Unavailable
 from tidings.ports import Appended, Occupied, Unsettled
 from tidings.stores.etcd import EtcdAddress, EtcdOrderStore
+from tidings.stores.etcd.channels import CHANNEL_OPTIONS
 from tidings.stores.etcd.client import ROUNDS, EtcdClient
 from tidings.types import Slot
 
@@ -67,6 +69,7 @@ async def open_store(
         assert await append_until_settled(store, Slot(0), b"a") in (Appended(), Occupied(b"a"))
         # Repeat if the client has moved away from a briefly slow member.
         while client.pop_calls()[-1:] != [first]:
+            client._members.note_response(first, 0)
             client._members.move_to(first)
             await with_retries(lambda: store.read_cell("any"))
         yield store, client
@@ -111,7 +114,7 @@ def test_hung_member_is_called_once_and_then_avoided(
 ) -> None:
     async def main() -> None:
         async with open_store(cluster, first=index) as (store, client):
-            cluster[index].pause()
+            hang_member(store, cluster, index)
             try:
                 assert await store.read(Slot(0), 9) == [b"a"]
                 called = client.pop_calls()
@@ -135,7 +138,7 @@ def test_append_to_a_hung_member_is_indeterminate_and_sent_once(
 ) -> None:
     async def main() -> None:
         async with open_store(cluster, first=index) as (store, client):
-            cluster[index].pause()
+            hang_member(store, cluster, index)
             try:
                 assert isinstance(await store.append(Slot(1), b"b"), Unsettled)
                 assert client.pop_calls() == [index]
@@ -151,6 +154,7 @@ def test_append_to_a_hung_member_is_indeterminate_and_sent_once(
                 assert client.pop_calls()[0] != index
             finally:
                 cluster[index].resume()
+                del client._members.timeout_s
             # The resumed member processes the delayed request, which must have no effect.
             assert await store.append(Slot(1), b"c") == Occupied(b"b")
             assert await store.append(Slot(2), b"d") == Appended()
@@ -192,11 +196,11 @@ def test_member_that_hangs_during_handshake_is_skipped(
     cluster: list[databases.Server],
 ) -> None:
     async def main() -> None:
-        cluster[0].pause()
+        client = RecordingClient(EtcdAddress.parse(etcd_url(cluster)))
+        store = EtcdOrderStore(client, new_journal())
+        hang_member(store, cluster, 0)
         try:
             # The paused member never completes the handshake, so no request reaches it.
-            client = RecordingClient(EtcdAddress.parse(etcd_url(cluster)))
-            store = EtcdOrderStore(client, new_journal())
             await store.prepare()
             assert await append_until_settled(store, Slot(0), b"a") in (Appended(), Occupied(b"a"))
             assert 0 not in client.pop_calls()
@@ -208,12 +212,15 @@ def test_member_that_hangs_during_handshake_is_skipped(
 
 
 def test_silently_lost_connection_to_the_only_address_is_replaced(
-    cluster: list[databases.Server],
+    cluster: list[databases.Server], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    for name in ("grpc.keepalive_timeout_ms", "grpc.http2.ping_timeout_ms"):
+        monkeypatch.setitem(CHANNEL_OPTIONS, name, CHANNEL_OPTIONS[name] // 5)
+
     async def main() -> None:
         async with (
             gateway(cluster[0].address) as balancer,
-            etcd_stores(f"etcd://{balancer.address}", 1, timeout_s=5.0) as (store,),
+            etcd_stores(f"etcd://{balancer.address}", 1, timeout_s=2.0) as (store,),
         ):
             await fill_first(store)
             balancer.lose_connections()

@@ -13,6 +13,7 @@ from tests.support.stores.remote_stores import (
     append_with_retries,
     etcd_stores,
     etcd_url,
+    hang_member,
 )
 from tidings.stores.etcd import EtcdOrderStore
 from tidings.stores.etcd.messages import RANGE, RangeResponse, _number, range_request
@@ -127,7 +128,7 @@ def test_follower_switches_member_when_a_call_times_out(
                 following = tasks.create_task(follower.run())
                 await listener.wait_for(0)
                 assert reader._client._members.current == index
-                cluster[index].pause()
+                hang_member(reader, cluster, index)
                 try:
                     await reader.read_cell("any")
                     for slot in (1, 2):
@@ -156,7 +157,7 @@ def test_follower_detects_hung_member_by_health_check(
             async with asyncio.TaskGroup() as tasks:
                 following = tasks.create_task(follower.run())
                 await listener.wait_for(0)
-                cluster[0].pause()
+                hang_member(reader, cluster, 0)
                 try:
                     for slot in (1, 2):
                         await append_with_retries(writer, slot)

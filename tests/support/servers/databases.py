@@ -334,10 +334,6 @@ default_pool_size = {size}
 # etcd ---------------------------------------------------------------------------------------------
 
 
-QUICK_ELECTIONS = ("--heartbeat-interval=30", "--election-timeout=300")
-"""Options for tests that wait for many elections. The default timeout is one second."""
-
-
 @contextlib.contextmanager
 def etcd(*options: str, scheme: str = "http", is_current: bool = False) -> Iterator[Server]:
     """Run a single etcd member with its default durability, which syncs each commit.

@@ -146,6 +146,14 @@ def etcd_url(members: Sequence[databases.Server]) -> str:
     return "etcd://" + ",".join(member.address for member in members)
 
 
+def hang_member(store: EtcdOrderStore, cluster: Sequence[databases.Server], index: int) -> None:
+    """Pause a member, and shorten the store's wait for it. The others keep their long timeout."""
+    members = store._client._members
+    timeout_s = members.timeout_s
+    members.timeout_s = lambda other: timeout_s(other) / (20 if other == index else 1)  # type: ignore[method-assign,assignment]
+    cluster[index].pause()
+
+
 # Calls under faults -------------------------------------------------------------------------------
 
 
