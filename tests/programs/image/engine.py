@@ -9,7 +9,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from tests import ROOT
@@ -45,11 +45,16 @@ def prepare() -> tuple[Path, Path]:
     return programs, base / "root.tar"
 
 
-def _unpack_engine(folder: Path) -> None:
-    dependencies.run([dependencies.find_program("apt-get"), "download", *_ENGINE_PACKAGES], folder)
+def unpack_packages(packages: Sequence[str], folder: Path) -> None:
+    """Download Debian packages into a folder, without installing them."""
+    dependencies.run([dependencies.find_program("apt-get"), "download", *packages], folder)
     for package in folder.glob("*.deb"):
         dependencies.run(["dpkg", "--extract", str(package), str(folder)])
         package.unlink()
+
+
+def _unpack_engine(folder: Path) -> None:
+    unpack_packages(_ENGINE_PACKAGES, folder)
     (folder / "usr/sbin/iptables").symlink_to("xtables-legacy-multi")
 
 
@@ -90,18 +95,10 @@ def private_engine(programs: Path, base: Path) -> Iterator[dict[str, str]]:
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     # The engine and containerd write to fixed paths. Keep those changes in this namespace.
     subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)
-    for directory in ("etc", "opt"):
-        for layer in ("upper", "work"):
-            Path(f"/run/{directory}-{layer}").mkdir()
-        layers = (
-            f"lowerdir=/{directory},upperdir=/run/{directory}-upper,workdir=/run/{directory}-work"
-        )
-        subprocess.run(
-            ["mount", "-t", "overlay", "-o", layers, "overlay", f"/{directory}"], check=True
-        )
+    for directory in ("/etc", "/opt"):
+        make_private(directory)
     with tempfile.TemporaryDirectory() as folder:
         compose = dependencies.conda_programs("docker-compose")
-        libraries = next(programs.glob("usr/lib/*/xtables"))
         environment = os.environ | {
             "DOCKER_HOST": f"unix://{folder}/docker.sock",
             "DOCKER_CONFIG": folder,
@@ -113,8 +110,7 @@ def private_engine(programs: Path, base: Path) -> Iterator[dict[str, str]]:
             *(f"--data-root={base.parent}/engine", "--exec-root=/run/engine"),
             *("--default-ulimit=nofile=4096:4096", "--log-level=error"),
         ]
-        library_paths = {"LD_LIBRARY_PATH": str(libraries.parent), "XTABLES_LIBDIR": str(libraries)}
-        with subprocess.Popen(command, env=environment | library_paths) as engine:
+        with subprocess.Popen(command, env=environment | library_paths(programs)) as engine:
             try:
                 _wait_for(engine, environment)
                 _add_images(base, environment)
@@ -123,20 +119,36 @@ def private_engine(programs: Path, base: Path) -> Iterator[dict[str, str]]:
                 engine.terminate()
 
 
-def _succeeds(environment: dict[str, str], *command: str) -> bool:
+def make_private(directory: str) -> None:
+    """Keep this mount namespace's changes to a directory in its private /run."""
+    layers = Path("/run/layers", directory.lstrip("/"))
+    for layer in ("upper", "work"):
+        (layers / layer).mkdir(parents=True)
+    options = f"lowerdir={directory},upperdir={layers}/upper,workdir={layers}/work"
+    subprocess.run(["mount", "-t", "overlay", "-o", options, "overlay", directory], check=True)
+
+
+def library_paths(programs: Path) -> dict[str, str]:
+    """Return the variables with which iptables finds its libraries."""
+    libraries = next(programs.glob("usr/lib/*/xtables"))
+    return {"LD_LIBRARY_PATH": str(libraries.parent), "XTABLES_LIBDIR": str(libraries)}
+
+
+def succeeds(environment: dict[str, str], *command: str) -> bool:
+    """Run a command silently, and return whether its exit status is 0."""
     return not subprocess.run(command, env=environment, capture_output=True, check=False).returncode
 
 
 def _wait_for(engine: subprocess.Popen[bytes], environment: dict[str, str]) -> None:
     deadline_s = time.perf_counter() + START_TIMEOUT_S
-    while not _succeeds(environment, "docker", "version"):
+    while not succeeds(environment, "docker", "version"):
         if engine.poll() is not None or time.perf_counter() > deadline_s:
             raise dependencies.Missing("the Docker engine did not start")
         time.sleep(0.2)
 
 
 def _add_images(base: Path, environment: dict[str, str]) -> None:
-    if not _succeeds(environment, "docker", "image", "inspect", BASE_IMAGE):
+    if not succeeds(environment, "docker", "image", "inspect", BASE_IMAGE):
         subprocess.run(["docker", "import", str(base), BASE_IMAGE], env=environment, check=True)
     # Tag our substitute with the name that examples/compose.yaml uses. No other engine sees it.
     build = ["docker", "build", "--quiet", "--tag=postgres:17", "-"]

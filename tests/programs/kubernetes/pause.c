@@ -1,0 +1,10 @@
+/* The first process of a pod, which only keeps its namespaces alive. */
+#include <signal.h>
+#include <unistd.h>
+
+static void leave(int number) { _exit(0); }
+
+int main(void) {
+  signal(SIGTERM, leave);
+  for (;;) pause();
+}
