@@ -182,8 +182,9 @@ def test_files_go_to_the_topics_with_their_names_or_else_the_user_is_asked() -> 
 
 
 def test_output_that_keeps_changing_after_the_last_commit_is_restless() -> None:
+    order = Content(value='{"id": 1}')
     events = [
-        Event(at=0, what=What.PRODUCED, topic="orders", first=0, records=(Content(),)),
+        Event(at=0, what=What.PRODUCED, topic="orders", first=0, records=(order,)),
         Event(at=1, what=What.PRODUCED, topic="invoices"),
         Event(at=2, what=What.COMMITTED, group="g", topic="orders", first=1),
         *(Event(at=at, what=What.PRODUCED, topic="pulse") for at in range(30)),
@@ -192,3 +193,5 @@ def test_output_that_keeps_changing_after_the_last_commit_is_restless() -> None:
     assert idle_detection.restless_outputs(promise, events, 30) == ["pulse"]
     assert not idle_detection.restless_outputs(promise, events[:10], 7)
     assert not idle_detection.restless_outputs(promise, [*events[:2], *events[3:]], 30)
+    from_outbox = Event(at=29, what=What.PRODUCED, topic="invoices", first=0, records=(order,))
+    assert not idle_detection.restless_outputs(promise, [*events, from_outbox], 30)

@@ -8,15 +8,12 @@ from collections.abc import Iterable, Sequence
 import msgspec
 
 from tidings.testing.trouble.history.events import Binary, Content, What
-from tidings.testing.trouble.history.keys import FIELD, HEADER
+from tidings.testing.trouble.history.keys import FIELD
 from tidings.testing.trouble.history.outputs import Medium, medium_of
 from tidings.testing.trouble.promises import columns
 from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.promises.records import LoggedRecord
-from tidings.testing.trouble.promises.rows import KEY, leaf_of, rows_of
-
-_Fact = tuple[str, str]
-"""The last part of a column's name, which wrapping does not change, and its value."""
+from tidings.testing.trouble.promises.rows import KEY, Fact, facts_of, leaf_of
 
 
 def digest_of(contents: Iterable[Content]) -> str:
@@ -53,7 +50,7 @@ def dead_letter_outputs(flow: Flow) -> list[str]:
 def dead_letters(flow: Flow) -> list[tuple[LoggedRecord, str]]:
     """Return the inputs that are in an output for dead letters, each with the output's name."""
     letters = [
-        (name, _facts(letter))
+        (name, facts_of(letter))
         for name in dead_letter_outputs(flow)
         for letter in flow.topics.records_of(name)
         if not letter.is_withdrawn and letter.removed is None
@@ -61,7 +58,7 @@ def dead_letters(flow: Flow) -> list[tuple[LoggedRecord, str]]:
     promise = flow.promise
     has_key = promise.sinks or (promise.baseline and promise.baseline.key)
     keys = [leaf_of(name.removeprefix(FIELD) or KEY) for name in promise.key] if has_key else []
-    inputs = [(record, _facts(record)) for record in flow.inputs] if letters else []
+    inputs = [(record, facts_of(record)) for record in flow.inputs] if letters else []
     by_value = _Index([(r, {fact for fact in facts if fact[0] != KEY}) for r, facts in inputs])
     by_key = _Index([(r, {fact for fact in facts if fact[0] in keys}) for r, facts in inputs])
     by_text = _Index([(r, {("", text)}) for r, _ in inputs for text in _encodings(r.content)])
@@ -77,14 +74,14 @@ def dead_letters(flow: Flow) -> list[tuple[LoggedRecord, str]]:
 class _Index:
     """Finds the records whose facts are all among those of a dead letter."""
 
-    def __init__(self, entries: Sequence[tuple[LoggedRecord, set[_Fact]]]) -> None:
+    def __init__(self, entries: Sequence[tuple[LoggedRecord, set[Fact]]]) -> None:
         counts = Counter(fact for _, facts in entries for fact in facts)
-        self._by_rarest: dict[_Fact, list[tuple[LoggedRecord, set[_Fact]]]] = defaultdict(list)
+        self._by_rarest: dict[Fact, list[tuple[LoggedRecord, set[Fact]]]] = defaultdict(list)
         for record, facts in entries:
             if facts:
                 self._by_rarest[min(facts, key=counts.__getitem__)].append((record, facts))
 
-    def parts_of(self, letter: set[_Fact]) -> list[LoggedRecord]:
+    def parts_of(self, letter: set[Fact]) -> list[LoggedRecord]:
         candidates = (entry for fact in sorted(letter) for entry in self._by_rarest.get(fact, ()))
         return [record for record, facts in candidates if facts <= letter]
 
@@ -102,15 +99,6 @@ def new_dead_letters(flow: Flow) -> list[tuple[LoggedRecord, str]]:
 def dead_letter_id(record: LoggedRecord, output: str) -> str:
     """Identify a dead letter across runs."""
     return f"{output} {digest_of([record.content])}"
-
-
-def _facts(record: LoggedRecord) -> set[_Fact]:
-    return {
-        (leaf_of(column), value)
-        for row in rows_of(record)
-        for column, value in row.items()
-        if not column.startswith(HEADER)
-    }
 
 
 def _encodings(content: Content) -> list[str]:

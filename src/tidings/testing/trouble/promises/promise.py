@@ -53,7 +53,7 @@ class Promise(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def parts(self) -> "list[Promise]":
         """One promise for each required sink; without any, the promise itself. Judge them all."""
         alternatives = tuple(name for name in self.sinks if name not in self.required_sinks)
-        parts = []
+        parts: list[Promise] = []
         for name in self.required_sinks:
             parallel = tuple(other for other in self.required_sinks if other != name)
             baseline = self.baseline

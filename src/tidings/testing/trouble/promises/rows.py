@@ -18,6 +18,9 @@ from tidings.testing.trouble.promises.records import LoggedRecord
 Row = dict[str, str]
 """Values by column. A null is left out."""
 
+Fact = tuple[str, str]
+"""The last part of a column's name, which wrapping does not change, and its value."""
+
 KEY = "(key)"
 VALUE = "(value)"
 """The columns of a record's key, and of a value that is not a JSON object."""
@@ -42,6 +45,16 @@ def rows_of(record: LoggedRecord) -> list[Row]:
     elif medium is not Medium.TABLE:
         common |= _flatten(KEY, _parsed(content.key_json or content.key), 0)[0]
     return [common | row for value in values for row in _flatten("", value, 0)]
+
+
+def facts_of(record: LoggedRecord) -> set[Fact]:
+    """Return the values of a record other than its headers, for recognizing its copies."""
+    return {
+        (leaf_of(column), value)
+        for row in rows_of(record)
+        for column, value in row.items()
+        if not column.startswith(HEADER)
+    }
 
 
 def leaf_of(column: str) -> str:

@@ -7,7 +7,7 @@ gets the same verdict as a fast one.
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from itertools import takewhile
+from itertools import chain, takewhile
 
 from tidings.errors import InvalidRequest
 from tidings.testing.trouble.history import Event, Recorder, What
@@ -16,6 +16,7 @@ from tidings.testing.trouble.history.outputs import output_of
 from tidings.testing.trouble.promises import Promise
 from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.promises.progress import Progress, progress_of
+from tidings.testing.trouble.promises.rows import facts_of
 
 WORK_TIMEOUT_S = 60.0
 """The default idle timeout while records are unprocessed."""
@@ -75,8 +76,22 @@ def restless_outputs(promise: Promise, events: Sequence[Event], now_s: float) ->
     # Without commits, it may be working through a large batch.
     if idle_s < 2 * WORK_TIMEOUT_S and not all(map(flow.has_passed, flow.inputs)):
         return []
-    recent = (e for e in events if e.what in _WRITES and e.at > now_s - RESTLESS_S / 2)
-    return list(dict.fromkeys(map(output_of, recent)))
+    since_s = now_s - RESTLESS_S / 2
+    if _last_result_s(flow) > since_s:
+        return []
+    return list(dict.fromkeys(output_of(e) for e in events if e.what in _WRITES and e.at > since_s))
+
+
+def _last_result_s(flow: Flow) -> float:
+    """Return when an output last got values of the input that it had not had, as from an outbox."""
+    inputs = set(chain.from_iterable(map(facts_of, flow.inputs)))
+    first_times_s: dict[object, float] = {}
+    for name in flow.topics.names:
+        for record in flow.topics.records_of(name):
+            if facts := frozenset(facts_of(record) & inputs):
+                at_s = flow.events[record.event].at
+                first_times_s[name, facts] = min(at_s, first_times_s.get((name, facts), at_s))
+    return max(first_times_s.values(), default=0.0)
 
 
 class Waiter:
