@@ -178,7 +178,8 @@ async def outcome(handler, seed, topics):
             for client in (ADMIN, ALICE):
                 frames = numbered([generate(rng, ids) for _ in range(count)])
                 transport = clients.send(*frames, principal=client.principal)
-                await asyncio.sleep(1)
+                # Batches may linger for a quarter of their timeout.
+                await asyncio.sleep(2)
                 responses += frames_of(transport)
                 assert len(frames_of(transport)) == count
         stored = {
