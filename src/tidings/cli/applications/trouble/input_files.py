@@ -34,7 +34,7 @@ class InputFile(NamedTuple):
     topic: str = ""
 
 
-class _InputFileType(click.ParamType):
+class _InputFileType(click.ParamType):  # type: ignore[type-arg] # as for ParsedValue
     """`FILE`, or `TOPIC=FILE` unless a file has that whole name."""
 
     name = "[topic=]file"
