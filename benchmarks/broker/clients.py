@@ -105,7 +105,7 @@ def warm_up_partitions(address: str, topic: str, partitions: int) -> None:
 
 
 def await_partitions(address: str, topic: str, partitions: int) -> None:
-    """Wait until a broker that has just started serves all partitions of a topic."""
+    """Wait until a broker serves all partitions of a topic, after its creation or a restart."""
     deadline = time.perf_counter() + WAIT_TIMEOUT_S
     with assigned_consumer(address, topic, 0, FIRST_OFFSET) as consumer:
         while time.perf_counter() < deadline:

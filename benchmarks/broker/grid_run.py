@@ -51,6 +51,8 @@ class GridBroker:
     def _new_topic(self, configs: Mapping[str, str]) -> str:
         topic = f"benchmark-grid-{next(_topic_numbers)}"
         clients.create_topic(self.running.address, topic, PARTITIONS, dict(configs))
+        # With `acks=0`, a partition that Kafka has not started yet would lose records.
+        clients.await_partitions(self.running.address, topic, PARTITIONS)
         return topic
 
     def measure(self, row: Row, client_name: str, client: Client) -> Figures:
