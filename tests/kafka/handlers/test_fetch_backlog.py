@@ -104,6 +104,16 @@ async def test_small_batches_are_read_as_few(index_entries_max):
 
 
 @on_virtual_time
+async def test_read_that_joins_many_batches_lets_other_tasks_run():
+    async with broker_with_backlog(index_entries_max=10_000) as (broker, _):
+        await fill(broker.log, b"new")
+        events = []
+        asyncio.get_running_loop().call_soon(events.append, "another task")
+        await broker.log._reader._locate(A, 0, 10**6, joins=True)
+        assert events == ["another task"]
+
+
+@on_virtual_time
 async def test_read_committed_ends_inside_joined_batches():
     async with broker_with_backlog() as (broker, _):
         stable = broker.log.state.end_offset(A)

@@ -43,6 +43,11 @@ def join_entries(entries: list[IndexEntry]) -> list[IndexEntry]:
     return entries if joined is None else _decode(joined)[0]
 
 
+def unjoined_count(entries: list[IndexEntry]) -> int:
+    """Return an upper bound for the number of batches in consecutive joined entries."""
+    return entries[-1].last_offset + 1 - entries[0].base_offset if entries else 0
+
+
 def _not_compiled(_stored: bytes | msgspec.Raw, _size_bytes_max: int, /) -> None:
     return None
 

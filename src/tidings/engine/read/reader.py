@@ -35,7 +35,7 @@ from tidings.engine.pauses import pause_after, with_pauses
 from tidings.engine.read.cache import Cache
 from tidings.engine.read.fresh_blobs import FreshBlobs
 from tidings.engine.read.index_pages import IndexPages
-from tidings.engine.read.joining import join_entries
+from tidings.engine.read.joining import join_entries, unjoined_count
 from tidings.engine.read.read_ahead import ReadAhead
 from tidings.engine.read.record_bytes import IsIntact, RecordBytes
 from tidings.engine.read.sections import SectionFinder
@@ -377,7 +377,7 @@ class Reader:
             if offset == self._readable(name, offset).end_offset:
                 break
             entries = await self.find(name, covers(offset), count_max - len(chosen), joins=joins)
-            await pause_after(len(entries))
+            await pause_after(unjoined_count(entries) if joins else len(entries))
             if chosen and not self._still_contains(name, topic, offset):
                 break
             if not entries:
