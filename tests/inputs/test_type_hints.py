@@ -21,7 +21,7 @@ def test_hints_parse_nested_fields_lists_and_maps():
     [
         ("total:double", "expected FIELD:TYPE"),
         ("value.total=double", "expected FIELD:TYPE"),
-        ("value.total:float", "'float' is not a type. Use boolean"),
+        ("value.total:real", "'real' is not a type. Use boolean"),
         ("value.total:decimal(39,2)", "precision must be from 1 to 38"),
         ("value.a:long,value.a:double", "value.a contradicts"),
         ("value.a:map,value.a.b:long", "value.a.b contradicts"),

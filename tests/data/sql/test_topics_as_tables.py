@@ -343,8 +343,8 @@ def test_type_hints_apply_to_queries_and_exports() -> None:
             rows = await log.sql("select typeof(value.n) as n, value.by.ada from t")
             assert rows.to_pylist() == [{"n": "DOUBLE", "ada": 2}]
             assert (await log.table("t"))["value"].to_pylist() == [{"n": 1, "by": [("ada", 2)]}]
-            with pytest.raises(InvalidRequest, match="'float' is not a type"):
-                await log.create_topic("u", configs={"table.types": "value.n:float"})
+            with pytest.raises(InvalidRequest, match="'real' is not a type"):
+                await log.create_topic("u", configs={"table.types": "value.n:real"})
 
     asyncio.run(main())
 
