@@ -89,7 +89,7 @@ async def test_empty_blob_store_is_refused_until_adopted() -> None:
     await assert_refused(typo, "s3://bucket/log, but the blob store s3://b/lgo belongs to no")
     await adopt_store(typo)
     await claim_store(typo)
-    await assert_refused(stores, "holds another copy of the data")
+    await assert_refused(stores, "holds another copy of its data")
 
 
 @on_virtual_time

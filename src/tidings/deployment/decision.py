@@ -114,7 +114,7 @@ def decide(evidence: Evidence) -> Decision:
     if claim is Claim.OTHER_CLUSTER:
         return refuse("{store} belongs to {owner}, not to {cluster}", _OWN_STORE)
     if claim is Claim.OTHER_COPY:
-        return refuse("{store} holds another copy of the data of {cluster}", _LOST)
+        return refuse("{cluster} uses {claimed}, but {store} holds another copy of its data", _LOST)
     if proof is Proof.FAILED:
         return refuse(
             "the blob store {address} is not that of the running brokers, {answer}", _MOVE
