@@ -7,7 +7,7 @@ the names are equal. Trouble does not read the variables of `serve`.
 import os
 import threading
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from functools import partial
 from itertools import islice
 
@@ -112,7 +112,8 @@ def launched_search(
     ):
         if system is not None:
             task = _with_services(task, system, threads[0])
-        with _notice_of_silence(threads):
+        # A compose file's services have shown that they connect.
+        with nullcontext() if options.compose else _notice_of_silence(threads):
             yield task, [RunningBroker(thread, thread.host) for thread in threads]
 
 

@@ -35,6 +35,8 @@ LISTENER = "CONTAINERS"
 SETTLING_S = 1.0
 """How long `run` waits after the last container is ready, since a job may be about to finish."""
 
+_SQL_IMAGES = ("postgres", "postgresql", "mysql", "mariadb")
+
 
 class ComposeSystem:
     """The services of a compose file. Enter `opened` first."""
@@ -134,6 +136,8 @@ class ComposeSystem:
             raise InvalidRequest(
                 "--compose finds the dependencies itself: omit --relay and --database"
             )
+        if task.is_short_form and any(entry.image_name in _SQL_IMAGES for entry in project.started):
+            extras.DATABASES.require("Comparing the tables of a compose file")  # before the survey
         self._connect(thread)
         survey = take_survey(project, self._roles, task.folder / "survey.log")
         self._report(describe_roles(survey.roles, survey.ignoring_stop))

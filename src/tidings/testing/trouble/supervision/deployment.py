@@ -166,8 +166,11 @@ class Deployment:
         for number in waiting:
             self.start(number)
         for instance in self.instances.values():
-            if instance.is_starting:
-                self._watch_start(instance, self._services[instance.number])
+            service = self._services[instance.number]
+            # One that was too slow in the first run may still turn out to be a consumer.
+            is_unproven = service.name and not (service.is_consumer or service.is_suite)
+            if instance.is_starting or is_unproven:
+                self._watch_start(instance, service)
 
     def _watch_start(self, instance: Instance, service: Service) -> None:
         """Wait for a consumer, although the one that reads the input may have finished already."""
