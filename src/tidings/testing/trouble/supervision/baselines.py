@@ -110,7 +110,7 @@ class Learner:
         return self.task.promise
 
     def _execute(self, plan: Plan, execute: Execute) -> Run[Result]:
-        baseline = self.task.promise and self.task.promise.baseline
+        baseline = self.task.promise.baseline if self.task.promise else None
         settles = baseline is not None and baseline.ends_at_stop
         return execute(self.task, plan, Role(restless=self._restless, settles=settles))
 
