@@ -9,6 +9,7 @@ import pytest
 
 from tests.support.servers import databases
 from tests.support.servers.dependencies import Missing
+from tests.support.servers.mysql import mysql
 from tests.support.trouble.forced_trouble import kind_named
 from tidings.testing.trouble.cluster.model import Cluster
 from tidings.testing.trouble.injection.scope import UNLIMITED
@@ -115,3 +116,31 @@ def test_mysql_executes_a_prepared_write_inside_a_transaction_that_is_rolled_bac
     assert deadlocks.error_name == "a deadlock"
     response = asyncio.run(deadlocks.fail(packet(EXECUTE), server))
     assert (accepted, response[3:13]) == (commands, b"\1\xff\xbd\x04#40001")
+
+
+def test_mysql_rolls_back_the_transaction_and_keeps_the_connection() -> None:
+    pymysql = pytest.importorskip("pymysql")
+
+    def work(port: int) -> list[int]:
+        login = {"host": "127.0.0.1", "port": port, "user": "root", "ssl_disabled": True}
+        with pymysql.connect(**login) as database, database.cursor() as cursor:
+            cursor.execute("create database shop")
+            cursor.execute("create table shop.t (n int)")
+            cursor.execute("insert into shop.t values (1)")
+            with pytest.raises(pymysql.OperationalError, match="1213"):
+                cursor.execute("insert into shop.t values (2)")
+            cursor.execute("insert into shop.t values (3)")
+            database.commit()
+            cursor.execute("select n from shop.t")
+            return [row[0] for row in cursor.fetchall()]
+
+    async def main(port: str) -> list[int]:
+        async with relayed(port, victim=2) as relay_port:
+            return await asyncio.get_running_loop().run_in_executor(None, work, int(relay_port))
+
+    with ExitStack() as stack:
+        try:
+            server = stack.enter_context(mysql())
+        except Missing as error:
+            pytest.skip(str(error))
+        assert asyncio.run(main(server.address.rpartition(":")[2])) == [3]

@@ -140,9 +140,10 @@ BAD_RECORDS = {"malformed input", "null input"}
         (["--source=orders", "--all-faults"], BAD_RECORDS),
         (["--source=orders", "--relay=A=1", "--bad-records"], NEW_FAULTS),
         (["--source=orders", "--only=deadlock"], set(KIND_NAMES) - {"deadlock"}),
+        (["--exclude=deadlock"], BAD_RECORDS | {"deadlock"}),
     ],
 )
-def test_new_faults_need_an_option(options, excluded, tmp_path) -> None:
+def test_new_faults_need_an_option_except_in_the_short_form(options, excluded, tmp_path) -> None:
     (tmp_path / "orders").write_text("1\n")
     task = task_of_arguments([f"--input={tmp_path}/orders", f"--output={tmp_path}", *options, "a"])
     assert task.scope.excluded_kinds == excluded
