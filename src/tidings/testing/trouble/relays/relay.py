@@ -14,12 +14,12 @@ from tidings.testing.trouble.cluster.model import Cluster
 from tidings.testing.trouble.history.http_requests import request_events
 from tidings.testing.trouble.injection.moments import At, Moment
 from tidings.testing.trouble.injection.outages import HttpRequestsOf, RequestsOf
-from tidings.testing.trouble.relays.addresses import HOST, HTTP, Dependency, read_dependency
+from tidings.testing.trouble.relays.addresses import HOST, HTTP, Dependency
 from tidings.testing.trouble.relays.http_traffic import HttpRequest
 from tidings.testing.trouble.relays.link import Link
 from tidings.testing.trouble.relays.request_shapes import RequestShape
 
-__all__ = ["HOST", "Dependency", "Relay", "RelayedRequest", "read_dependency"]
+__all__ = ["Dependency", "Relay", "RelayedRequest"]
 
 CONNECTIONS_MAX = 1000
 
