@@ -107,6 +107,12 @@ spec:
             - {name: kafka, containerPort: 9092}
             - {name: gossip, containerPort: 9095}
             - {name: metrics, containerPort: 9464}
+          # On a busy node, a start can take longer than the liveness probe allows.
+          startupProbe:
+            httpGet: {path: /healthz, port: metrics}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 150
           livenessProbe:
             httpGet: {path: /healthz, port: metrics}
             periodSeconds: 10

@@ -102,6 +102,8 @@ def running_node(tools: Tools, folder: Path, images: Path) -> Iterator[dict[str,
         stack.callback(processes[name].kill)
 
     _prepare_host(folder)
+    # The Docker engine has made this namespace drop forwarded packets, also those between pods.
+    subprocess.run(["iptables", "--policy", "FORWARD", "ACCEPT"], env=environment, check=True)
     processes: dict[str, subprocess.Popen[bytes]] = {}
     with databases.etcd() as etcd, contextlib.ExitStack() as stack:
         arguments = _control_plane(folder, etcd.address) | _worker(folder, tools)
