@@ -34,18 +34,16 @@ class InputFile(NamedTuple):
     topic: str = ""
 
 
-class _InputFileType(click.ParamType):  # type: ignore[type-arg] # as for ParsedValue
+class _InputFileType(FilePath):
     """`FILE`, or `TOPIC=FILE` unless a file has that whole name."""
 
-    name = "[topic=]file"
-
-    def convert(
+    def convert(  # type: ignore[override] # the path comes with its topic
         self, value: str, param: click.Parameter | None, ctx: click.Context | None
     ) -> InputFile:
         topic, _, name = value.partition("=")
         if not name or name_refusal(topic) or os.path.lexists(value):
             topic, name = "", value
-        return InputFile(Path(os.fsdecode(_FILE.convert(name, param, ctx))), topic)
+        return InputFile(Path(os.fsdecode(super().convert(name, param, ctx))), topic)
 
 
 class InputOptions(NamedTuple):
@@ -200,7 +198,8 @@ def input_options(command: Callable[..., Any]) -> Callable[..., Any]:
             "--input",
             "input_paths",
             multiple=True,
-            type=_InputFileType(),
+            type=_InputFileType(exists=True, dir_okay=False),
+            metavar="[TOPIC=]FILE",
             help="Write this file's lines to the topic that the application reads, or to TOPIC or "
             "--source. The command is restarted if it exits before processing them all. Can be "
             "repeated, once for each source.",

@@ -3,10 +3,8 @@
 `database` has what a search needs, whichever way it starts the application. `engine` describes what
 `postgres`, `mysql` and `sqlite` each provide for it.
 
-Invariants:
-    S1  The original is only read, and none of its sessions is ended.
-    S2  A database is dropped only by the search that has created it, or if it is marked as a
-        scratch copy and its search has ended.
+The original is only read, and none of its sessions is ended. A database is dropped only by the
+search that has created it, or if it is marked as a scratch copy and its search has ended.
 """
 
 from tidings.testing.trouble.databases.database import Database, RunDatabase, changes_of

@@ -46,7 +46,7 @@ class Database:
         """The original's server, if each run gets a relay to it."""
 
     def check_setup(self, command: str, *, is_first: bool) -> None:
-        """Raise InvalidRequest unless a shell command evidently works on the copy (S1).
+        """Raise InvalidRequest unless a shell command evidently works on the copy.
 
         Only the first database gets the variables of its command-line client.
         """

@@ -125,7 +125,7 @@ class Mysql:
             ):
                 is_ours = COPY_NAME.fullmatch(name) and not self._server.database.startswith(name)
                 if is_ours and session.column("select is_free_lock(%s)", name) == [1]:
-                    self._drop_search(name)  # S2
+                    self._drop_search(name)
             try:
                 self._copy(self._server.database, self._name)
                 yield
@@ -140,7 +140,7 @@ class Mysql:
                     self._drop(name)
 
     def _drop(self, name: str) -> None:
-        assert COPY_NAME.fullmatch(name), "S2"
+        assert COPY_NAME.fullmatch(name), "only scratch copies are dropped"
         with closing(_Session(self._server)) as session:
             session.fetch(f"set lock_wait_timeout = {CONNECT_TIMEOUT_S}")
             session.fetch(f"drop database if exists {name}")
@@ -168,7 +168,7 @@ class Mysql:
             writer.fetch(f"use {target}")
             if target == self._name:
                 writer.fetch(f"create table {_MARK_TABLE} (id int primary key) comment %s", MARK)
-            # At a higher level, INSERT … SELECT would lock the rows of the original (S1).
+            # At a higher level, INSERT … SELECT would lock the rows of the original.
             writer.fetch("set session transaction isolation level read committed")
             writer.fetch("set foreign_key_checks = 0, sql_mode = 'NO_AUTO_VALUE_ON_ZERO'")
             reader.fetch("set sql_mode = ''")
@@ -208,7 +208,7 @@ class Mysql:
             programs = list(errors)
 
     def _isolated(self, subject: str, definition: str) -> str:
-        """Return a definition, unless its copy could write the original (S1)."""
+        """Return a definition, unless its copy could write the original."""
         original = self._server.database
         qualifier = rf"(?i)(?<![\w.`\"])[`\"]?{re.escape(original)}[`\"]?\s*\.\s*[`\"\w]"
         is_remote = re.search(r"\) ENGINE=(FEDERATED|MRG_MyISAM|CONNECT|SPIDER)\b", definition)

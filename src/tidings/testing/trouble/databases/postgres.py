@@ -163,7 +163,7 @@ class Postgres:
             for name in marked:
                 match = COPY_NAME.fullmatch(name)
                 if match and match["search"] not in alive and name != self._server.database:
-                    self._drop(name)  # S2
+                    self._drop(name)
             try:
                 self._copy_original(session)
                 yield
@@ -175,7 +175,7 @@ class Postgres:
         statements = session.column(_CREATE_EMPTY, self._name, original)
         if not statements:
             raise InvalidRequest(f"PostgreSQL has no database {original}")
-        # A template must have no sessions, and the user's are never ended (S1).
+        # A template must have no sessions, and the user's are never ended.
         if not self.sessions():
             with suppress(InvalidRequest):  # Only its owner may use a database as a template.
                 self._create(session, self._name, template=original)
@@ -210,7 +210,7 @@ class Postgres:
         session.fetch(f"comment on database {name} is '{MARK}'")
 
     def _drop(self, name: str) -> None:
-        assert COPY_NAME.fullmatch(name), "S2"
+        assert COPY_NAME.fullmatch(name), "only scratch copies are dropped"
         # If this fails, the next search removes the copy.
         with suppress(InvalidRequest), self._administer() as session:
             session.fetch(f"drop database if exists {name} with (force)")
