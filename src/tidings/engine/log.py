@@ -2,7 +2,7 @@
 
 import asyncio
 import random
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 from tidings.core.entry import SaveDocuments
 from tidings.core.levels import NEWEST_LEVEL, SHARED_LEVEL
@@ -112,6 +112,10 @@ class Log(TopicCalls, RecordCalls, GroupCalls, TransactionCalls, ReadCalls):
     def handle_message(self, source: str, message: bytes) -> None:
         """Handle a message that a peer sent with `Peers.send`."""
         self._parts.gossip.handle(source, message, self._parts.publisher)
+
+    def set_zone(self, node_ids: Sequence[str]) -> None:
+        """Name the nodes in this node's zone, including itself. By default, all nodes are."""
+        self._parts.blob_gossip.zone = sorted(node_ids)
 
     def set_topic_defaults(self, configs: Mapping[str, str]) -> None:
         """Set the configs of topics that do not override them, on this node."""

@@ -25,6 +25,7 @@ from tidings.engine.upkeep.producer_expiry import ProducerExpiry
 from tidings.engine.upkeep.retention import Retention
 from tidings.engine.upkeep.rewriter import Rewriter
 from tidings.engine.upkeep.trimming import Upkeep
+from tidings.engine.write.blob_gossip import BlobGossip
 from tidings.engine.write.blob_writer import BlobWriter
 from tidings.engine.write.gossip import Gossip, incarnation_of
 from tidings.engine.write.lane import Lane
@@ -59,7 +60,7 @@ class Parts:
 
         # The folded journal and the read path.
         journal = self.journal = Journal(store, blobs, settings, page_format)
-        fresh = FreshBlobs(settings)
+        fresh = FreshBlobs(settings, blobs)
         is_intact = batch_format.is_intact if batch_format else None
         reader = self.reader = Reader(journal, blobs, fresh, settings, is_intact)
 
@@ -70,8 +71,9 @@ class Parts:
         rivals = peers.node_ids if settings.gossip else [peers.node_id]
         preference = Preference(peers.node_id, rivals, journal_name, settings)
         self.preference = preference
+        self.blob_gossip = BlobGossip(peers, fresh, settings)
         self.gossip = Gossip(
-            incarnation, peers, journal, fresh, preference=preference, settings=settings
+            incarnation, peers, journal, self.blob_gossip, preference=preference, settings=settings
         )
         blob_writer = BlobWriter(blobs, settings)
 
@@ -180,6 +182,7 @@ class Parts:
             "publisher": self.publisher.run,
             "submitter": self.submitter.run,
             "gossip": self.gossip.run,
+            "blob gossip": self.blob_gossip.run,
             "reader announcements": partial(self.gossip.announce_readers, self.watchers),
             "read-ahead": self.reader.read_ahead.run,
             "background reads": self.background_reads.run,

@@ -20,7 +20,8 @@ from tidings.core.pages import PageFormat
 from tidings.engine.log import Log
 from tidings.engine.read.fresh_blobs import FreshBlobs
 from tidings.engine.settings import Settings
-from tidings.engine.write.gossip import Blob, GossipMessage
+from tidings.engine.write.blob_gossip import Blob
+from tidings.engine.write.gossip import GossipMessage
 from tidings.stores.memory import MemoryOrderStore
 from tidings.testing.loop import run
 from tidings.types import Offset

@@ -136,7 +136,10 @@ class RecordBytes:
         return inline_data(entry, where)
 
     async def _load_part(self, part: InBlob, batches: Sequence[InBlob]) -> tuple[bytes, int]:
-        data = await self._blobs.get_range(part.name, part.position, part.size_bytes)
+        if (blob := await self._fresh.load(part.name)) is not None:
+            data: bytes | None = blob[part.position : part.position + part.size_bytes]
+        else:
+            data = await self._blobs.get_range(part.name, part.position, part.size_bytes)
         if data is None:
             raise Missing(
                 f"the journal refers to blob {part.name}, which is missing from the blob store"

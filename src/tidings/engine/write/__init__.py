@@ -6,6 +6,7 @@ disk space free for deletions. `uploader` stores each `upload` of large batches 
 numbers the submission. `preference` chooses the node that should publish it, and `gossip` sends it
 there. `publisher` fills a slot.
 
+- `blob_gossip` passes new blobs to the other nodes, within a zone or to all.
 - `early_entries` buffers entries that arrive out of order.
 - `linger` lets the batches of some topics wait for a shared blob.
 - `lost_blobs` decides what to publish when a replica lacks a submission's blobs.

@@ -24,9 +24,9 @@ from tidings.core.entry import (
 )
 from tidings.core.state import Applied
 from tidings.engine.journal import Journal
-from tidings.engine.read.fresh_blobs import FreshBlobs
 from tidings.engine.read.watch import Watchers
 from tidings.engine.settings import Settings
+from tidings.engine.write.blob_gossip import BlobGossip, BlobMessage
 from tidings.engine.write.preference import Preference
 from tidings.engine.write.publisher import Publisher
 from tidings.errors import Corrupt
@@ -72,14 +72,7 @@ class Pong(msgspec.Struct, frozen=True, array_like=True, tag=3):
     """The first slot that the sender has not folded."""
 
 
-class Blob(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """A copy of a blob that the sender has stored, and that an entry may soon refer to."""
-
-    name: str
-    data: bytes
-
-
-GossipMessage = Forward | Entries | Ping | Pong | Blob
+GossipMessage = Forward | Entries | Ping | Pong | BlobMessage
 
 _operations_of = attrgetter("operations")
 _encoder = msgspec.msgpack.Encoder()
@@ -104,7 +97,7 @@ class Gossip:
         incarnation: str,
         peers: Peers,
         journal: Journal,
-        fresh: FreshBlobs,
+        blobs: BlobGossip,
         *,
         preference: Preference,
         settings: Settings,
@@ -112,7 +105,7 @@ class Gossip:
         self._incarnation = incarnation
         self._peers = peers
         self._journal = journal
-        self._fresh = fresh
+        self._blobs = blobs
         self._preference = preference
         self._settings = settings
         # The first slot that each peer is not known to have. It never decreases.
@@ -143,11 +136,8 @@ class Gossip:
         self._peers.send(name, _encoder.encode(Ping()))
 
     def spread_blob(self, name: str, data: bytes, *, stays_in_zone: bool = False) -> None:
-        """Send a newly stored blob to all peers, and cache it locally."""
-        del stays_in_zone
-        self._fresh.hold(name, data)
-        if self.has_peers and len(data) <= self._settings.gossip_blob_bytes_max:
-            self._broadcast(Blob(name, data))
+        """See `BlobGossip.spread`."""
+        self._blobs.spread(name, data, stays_in_zone=stays_in_zone)
 
     def observe(self, slot: Slot, entry: Entry, _applied: list[Applied]) -> None:
         """Send a folded entry to peers if this node published it."""
@@ -193,8 +183,8 @@ class Gossip:
                 case Pong(next_slot):
                     self._note_known(source, next_slot)
                     self._preference.trust(source)
-                case Blob(name, blob):
-                    self._fresh.hold(name, blob)
+                case _:
+                    self._blobs.handle(source, message)
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError, Corrupt) as error:
             logger.warning("dropped a message from %s: %s", source, error)
 

@@ -189,6 +189,8 @@ class BrokerMembership:
     def running(self, log: Log, broker: Broker) -> Sequence[Coroutine[Any, Any, None]]:
         """See `ClusterMembership`."""
         self.known.observers.append(broker.coordinator.refresh_ownership)
+        self.known.observers.append(partial(self._update_zone, log))
+        self._update_zone(log)
         return (
             self.peers.run(self._gossip, log.handle_message),
             self._order.follow(partial(hear, log.journal)),
@@ -203,7 +205,8 @@ class BrokerMembership:
 
     def families(self) -> Iterable[Family]:
         """See `ClusterMembership`."""
-        return families(self.known, [_node_id(name) for name in self.peers.connected()])
+        linked = [_node_id(name) for name in self.peers.connected()]
+        return families(self.known, linked, self.peers.distant_bytes)
 
     async def leave(self) -> None:
         """See `ClusterMembership`."""
@@ -224,6 +227,11 @@ class BrokerMembership:
 
     async def _is_peer(self, name: str, incarnation: str) -> bool:
         return name[1:].isdecimal() and await self.known.is_peer(_node_id(name), incarnation)
+
+    def _update_zone(self, log: Log) -> None:
+        racks = {_name(broker.node_id): broker.rack for broker in self.known.registrations}
+        self.peers.distant = {name for name, rack in racks.items() if rack != self.known.own.rack}
+        log.set_zone([name for name in racks if name not in self.peers.distant])
 
     def _update_peers(self) -> None:
         self.peers.tell(

@@ -8,8 +8,14 @@ from tidings.kafka.cluster.presence import Presence
 from tidings.web.prometheus import Family, Sample
 
 
-def families(presence: Presence, linked: Collection[int]) -> Iterator[Family]:
-    """Yield the cluster metrics. `linked` holds the node ids of the connected brokers."""
+def families(
+    presence: Presence, linked: Collection[int], distant_bytes: int = 0
+) -> Iterator[Family]:
+    """Yield the cluster metrics.
+
+    `linked` holds the node ids of the connected brokers, and `distant_bytes` is the size of the
+    messages to brokers in other zones.
+    """
     own = presence.own.node_id
     brokers = presence.registrations
     yield Family("tidings_broker_id", "gauge", "The broker's node id.", [Sample(own)])
@@ -34,6 +40,12 @@ def families(presence: Presence, linked: Collection[int]) -> Iterator[Family]:
             for broker in brokers
             if broker.node_id != own
         ],
+    )
+    yield Family(
+        "tidings_cross_zone_sent_bytes_total",
+        "counter",
+        "Bytes sent to brokers with another rack.",
+        [Sample(distant_bytes)],
     )
     yield Family(
         "tidings_beat_age_seconds",

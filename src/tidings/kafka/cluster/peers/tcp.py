@@ -10,7 +10,7 @@ Correctness does not depend on delivery: if a message is lost, nodes read the da
 import asyncio
 import logging
 import socket
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Container, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
@@ -103,6 +103,9 @@ class TcpPeers:
         self._guests: dict[asyncio.StreamWriter, None] = {}
         # The tasks that maintain outgoing connections.
         self._dialers: dict[str, asyncio.Task[None]] = {}
+        # The nodes in other zones, and the size of all messages that were queued for them.
+        self.distant: Container[str] = ()
+        self.distant_bytes = 0
         self.refused = 0  # the number of rejected incoming connections
         # Called once per broken connection, if the peer's port is closed too.
         self.end_observers: list[Callable[[str], None]] = []
@@ -150,6 +153,8 @@ class TcpPeers:
         """See `Peers`. Oversized messages are dropped; a full queue drops its oldest message."""
         if node_id in self._addresses and len(message) <= MESSAGE_BYTES_MAX:
             self._outboxes[node_id].put(message)
+            if node_id in self.distant:
+                self.distant_bytes += len(message)
 
     async def run(self, listening: socket.socket, receive: Receive) -> None:
         """Connect to peers and serve them until cancelled, then close the listening socket.
