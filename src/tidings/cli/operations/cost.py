@@ -19,6 +19,7 @@ from tidings.kafka.cluster.prices import (
     MONTH_S,
     Bill,
     Prices,
+    clients_price,
     etcd_bill,
     kafka_bill,
     postgres_bill,
@@ -32,6 +33,9 @@ _STORES: dict[str, tuple[Callable[..., Limits], Callable[..., Bill]]] = {
     "etcd": (etcd_limits, etcd_bill),
     "postgres": (postgres_limits, postgres_bill),
 }
+
+_LINGERING = "blob.linger.ms"
+"""The title of the rows for topics with that config."""
 
 _NAMES = [field.name for field in fields(Prices)]
 
@@ -156,6 +160,13 @@ def _dollars(value: str | float) -> float:
     help="Latency of a write to the blob store. Default: 30 for S3, 10 for PostgreSQL.",
 )
 @click.option(
+    "--blob-linger-ms",
+    type=Duration(min_open=True, unit=MILLISECOND),
+    default=250.0,
+    show_default=True,
+    help="The blob.linger.ms of the cheaper choice, which has its blobs in S3.",
+)
+@click.option(
     "--prices",
     "price_list",
     type=click.Path(path_type=Path),
@@ -181,13 +192,15 @@ def cost(
     retention_hours: float,
     append_ms: float | None,
     put_ms: float | None,
+    blob_linger_ms: float,
     price_list: PriceList,
     single_prices: dict[str, float],
     as_json: bool,
 ) -> None:
     """Estimate the monthly cost of a cluster.
 
-    Shows the store requests and the bill, compared with a Kafka cluster.
+    Shows the store requests and the bill, for default topics and for topics with blob.linger.ms,
+    compared with a Kafka cluster.
     """
     prices = Prices(**price_list.dollars | single_prices)
     make_limits, bill = _STORES[store]
@@ -200,11 +213,18 @@ def cost(
     columns: dict[str, dict[str, float]] = {}
     for rate in rates:
         traffic = Traffic(rate * _MB, batch_bytes, behind)
-        columns[f"{rate:g} MB/s"] = {
-            **_asked(traffic, limits),
-            **_named("Tidings", bill(traffic, limits, prices, retention_s)),
-            **_named("Kafka", kafka_bill(traffic, brokers, prices, retention_s)),
+        lingering = replace(traffic, linger_s=blob_linger_ms / 1000)
+        bills = {
+            "Tidings": bill(traffic, limits, prices, retention_s),
+            "Kafka": kafka_bill(traffic, brokers, prices, retention_s),
+            _LINGERING: bill(lingering, limits, prices, retention_s),
         }
+        column = columns[f"{rate:g} MB/s"] = _asked(traffic, limits)
+        for system, items in bills.items():
+            column |= _named(system, items)
+        for system, items in bills.items():
+            clients = clients_price(lingering if system == _LINGERING else traffic, brokers, prices)
+            column[f"{system} with clients, USD"] = sum(items.values()) + clients
     _say(columns, as_json=as_json)
     if not as_json:
         say_text(f"\nPrices: {price_list.about}. Use --prices FILE to change them.")

@@ -19,6 +19,8 @@ INLINE_BYTES_MAX_ON_ETCD = 16 * KIB
 INLINE_BYTES_MAX_ON_POSTGRES = 64 * KIB
 """Duplicated from the stores' settings, because the store drivers may not be installed."""
 
+ZONES = 3
+
 PART_BYTES = 8 * MIB
 """The multipart upload part size. An upload takes one request per part, plus two."""
 
@@ -32,6 +34,8 @@ class Traffic:
     """The size of a record batch on the wire. Defaults to the Java client's default limit."""
     behind: float = 0.0
     """How many times each record is read after it has left the brokers' caches."""
+    linger_s: float = 0.0
+    """The `blob.linger.ms` of the topics. If it is set, clients use the brokers of their zone."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +79,8 @@ class CallRates:
     """Blob read requests; at most one per batch."""
     sent_blob_bytes: float
     """Blob bytes that brokers send to each other, to avoid reads from the blob store."""
+    publishes: float
+    """Journal entries."""
 
 
 def etcd_limits(brokers: int, *, append_s: float = 0.004, put_s: float = 0.03) -> Limits:
@@ -111,14 +117,21 @@ def calls(traffic: Traffic, limits: Limits) -> CallRates:
         order_bytes=inline_bytes,
         objects=blobs + segments + pages + checkpoints,
         puts=blobs + segments * _requests(inline_bytes / pages) + pages + checkpoints,
-        gets=batches * traffic.behind,
+        gets=batches * traffic.behind + _zone_reads(traffic, limits, blobs),
         sent_blob_bytes=traffic.bytes_per_s if _is_sent(traffic, limits, blobs) else 0.0,
+        publishes=publishes,
     )
 
 
 def _blobs(traffic: Traffic, limits: Limits, batches: float) -> float:
     """Return the number of record blobs stored per second; 0 if all records are inline."""
     engine, brokers = limits.engine, limits.brokers
+    if traffic.linger_s:
+        # A blob begins with the next batch, and is stored when that batch is due or it is full.
+        due = brokers / (traffic.linger_s + brokers / batches)
+        return max(
+            due, traffic.bytes_per_s / max(engine.submission_blob_bytes_max, traffic.batch_bytes)
+        )
     # An upload begins when the previous one is settled, when it is due, or when its blob is full.
     due_s = max(upload_interval_s(engine, limits.put_s), limits.publish_s)
     # More records accumulate until then, so the next submission needs a blob too.
@@ -136,8 +149,20 @@ def _blobs(traffic: Traffic, limits: Limits, batches: float) -> float:
 
 
 def _is_sent(traffic: Traffic, limits: Limits, blobs: float) -> bool:
-    """Whether blobs are small enough to be sent to other brokers."""
+    """Whether blobs are sent to all other brokers."""
+    return not traffic.linger_s and _fits_message(traffic, limits, blobs)
+
+
+def _fits_message(traffic: Traffic, limits: Limits, blobs: float) -> bool:
     return blobs > 0 and traffic.bytes_per_s / blobs <= limits.engine.gossip_blob_bytes_max
+
+
+def _zone_reads(traffic: Traffic, limits: Limits, blobs: float) -> float:
+    """Return the reads per second of blobs that stay in their zone, if all brokers have readers."""
+    if not traffic.linger_s:
+        return 0.0
+    shares_reads = _fits_message(traffic, limits, blobs)
+    return blobs * ((min(ZONES, limits.brokers) if shares_reads else limits.brokers) - 1)
 
 
 def _repeats(arrivals: float, taken_s: float) -> float:

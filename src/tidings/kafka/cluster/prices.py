@@ -1,12 +1,12 @@
 """Estimates the monthly cost of a cluster, and of Kafka with replicated disks for comparison.
 
-Machines are spread over three zones. Client traffic and the brokers' machines are left out, because
-they cost the same for both.
+Machines and clients are spread over three zones. Consumers set `client.rack`, so only producers
+add traffic between zones. That is not part of the bills; see `clients_price`.
 """
 
 from dataclasses import dataclass
 
-from tidings.kafka.cluster.cost import CallRates, Limits, Traffic, calls
+from tidings.kafka.cluster.cost import ZONES, CallRates, Limits, Traffic, calls
 
 MONTH_S = 30 * 24 * 3600
 
@@ -18,6 +18,12 @@ DISK_IN_USE = 0.6
 
 _ELSEWHERE = 2 / 3
 """The fraction of a machine's inbound traffic that comes from another zone."""
+
+REFERENCE_BYTES = 60
+"""The size in an entry of a batch whose records are in a blob."""
+
+ENTRY_BYTES = 500
+"""What each copy of an entry adds: its envelope, the headers of protocols, and their responses."""
 
 _GB = 1e9
 
@@ -44,16 +50,26 @@ class Prices:
 
 def etcd_bill(traffic: Traffic, limits: Limits, prices: Prices, retention_s: float) -> Bill:
     """Return the monthly cost of a cluster on etcd and S3. Traffic to and from S3 is free."""
-    rates = calls(traffic, limits)
-    entries_gb = rates.order_bytes * MONTH_S / _GB
-    blobs_gb = rates.sent_blob_bytes * MONTH_S / _GB
-    moved_gb = entries_gb * _etcd_crossings(limits.brokers) + blobs_gb * (limits.brokers - 1)
     return {
-        "requests": _requests(rates, prices),
-        "stored records": traffic.bytes_per_s * retention_s / _GB * prices.object_gb_month,
-        "between zones": moved_gb * prices.zone_gb,
+        **_s3_bill(traffic, limits, prices, retention_s),
+        "between zones": _zone_price(etcd_crossing(traffic, limits), prices),
         "machines": limits.brokers * prices.broker_month + 3 * prices.order_machine_month,
     }
+
+
+def etcd_crossing(traffic: Traffic, limits: Limits) -> float:
+    """Return the bytes per second that brokers and etcd send to other zones."""
+    rates = calls(traffic, limits)
+    entries = _entry_bytes(traffic, rates) * _etcd_crossings(limits.brokers)
+    return entries + rates.sent_blob_bytes * (limits.brokers - 1)
+
+
+def _entry_bytes(traffic: Traffic, rates: CallRates) -> float:
+    """Return the size of the entries of one second. Beside records, the rest is negligible."""
+    if not traffic.linger_s:
+        return rates.order_bytes
+    batches = traffic.bytes_per_s / traffic.batch_bytes
+    return batches * REFERENCE_BYTES + rates.publishes * ENTRY_BYTES
 
 
 def _etcd_crossings(brokers: int) -> float:
@@ -74,19 +90,23 @@ def _gossip_crossings(brokers: int) -> float:
 
 
 def postgres_bill(traffic: Traffic, limits: Limits, prices: Prices, retention_s: float) -> Bill:
-    """Return the monthly cost of a cluster on PostgreSQL with a standby. Requests are free."""
+    """Return the monthly cost of a cluster on PostgreSQL with a standby, whose requests are free.
+
+    With `linger_s`, the blobs are in S3.
+    """
     rates = calls(traffic, limits)
-    month_gb = traffic.bytes_per_s * MONTH_S / _GB
-    entries_gb = rates.order_bytes * MONTH_S / _GB
     to_both = _ELSEWHERE + 1
-    # Inline record bytes are stored a second time, in segments.
-    moved_gb = (month_gb + entries_gb) * to_both + entries_gb * _gossip_crossings(limits.brokers)
-    moved_gb += rates.sent_blob_bytes * MONTH_S / _GB * (limits.brokers - 1)
-    stored_gb = 2 * traffic.bytes_per_s * retention_s / _GB / DISK_IN_USE
+    crossing = _entry_bytes(traffic, rates) * (to_both + _gossip_crossings(limits.brokers))
+    if traffic.linger_s:
+        blobs = _s3_bill(traffic, limits, prices, retention_s)
+    else:
+        # Inline record bytes are stored a second time, in segments.
+        crossing += traffic.bytes_per_s * to_both + rates.sent_blob_bytes * (limits.brokers - 1)
+        stored_gb = 2 * traffic.bytes_per_s * retention_s / _GB / DISK_IN_USE
+        blobs = {"requests": 0.0, "stored records": stored_gb * prices.disk_gb_month}
     return {
-        "requests": 0.0,
-        "stored records": stored_gb * prices.disk_gb_month,
-        "between zones": moved_gb * prices.zone_gb,
+        **blobs,
+        "between zones": _zone_price(crossing, prices),
         "machines": limits.brokers * prices.broker_month + 2 * prices.order_machine_month,
     }
 
@@ -94,11 +114,39 @@ def postgres_bill(traffic: Traffic, limits: Limits, prices: Prices, retention_s:
 def kafka_bill(traffic: Traffic, brokers: int, prices: Prices, retention_s: float) -> Bill:
     """Return the monthly cost of an equally sized Kafka cluster with three replicas on disks."""
     stored_gb = REPLICAS * traffic.bytes_per_s * retention_s / _GB / DISK_IN_USE
-    moved_gb = (REPLICAS - 1) * traffic.bytes_per_s * MONTH_S / _GB
     return {
         "stored records": stored_gb * prices.disk_gb_month,
-        "between zones": moved_gb * prices.zone_gb,
+        "between zones": _zone_price(kafka_crossing(traffic), prices),
         "machines": brokers * prices.broker_month,
+    }
+
+
+def kafka_crossing(traffic: Traffic) -> float:
+    """Return the bytes per second that Kafka's brokers send to other zones."""
+    return (REPLICAS - 1) * traffic.bytes_per_s
+
+
+def producer_crossing(traffic: Traffic, brokers: int = ZONES) -> float:
+    """Return the bytes per second that producers send to other zones."""
+    zones_without_broker = max(0, ZONES - brokers)
+    return traffic.bytes_per_s * (zones_without_broker / ZONES if traffic.linger_s else _ELSEWHERE)
+
+
+def clients_price(traffic: Traffic, brokers: int, prices: Prices) -> float:
+    """Return the monthly price of the traffic between clients and other zones."""
+    # Consumers in a zone without a broker read from another.
+    consumers = traffic.bytes_per_s * max(0, ZONES - brokers) / ZONES
+    return _zone_price(producer_crossing(traffic, brokers) + consumers, prices)
+
+
+def _zone_price(bytes_per_s: float, prices: Prices) -> float:
+    return bytes_per_s * MONTH_S / _GB * prices.zone_gb
+
+
+def _s3_bill(traffic: Traffic, limits: Limits, prices: Prices, retention_s: float) -> Bill:
+    return {
+        "requests": _requests(calls(traffic, limits), prices),
+        "stored records": traffic.bytes_per_s * retention_s / _GB * prices.object_gb_month,
     }
 
 
