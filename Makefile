@@ -133,7 +133,7 @@ sim: setup  ## Simulate every correct design and clusters, with thousands of fre
 	for design in $(SIM_DESIGNS); do \
 	  $(BIN)/tidings sim --design $$design --from $(SIM_FROM) --seeds $(SIM_SEEDS) || exit 1; \
 	done
-	for kind in cluster delivery liveness publishing upkeep groups transactions compaction restored failover resends mistakes clones; do \
+	for kind in cluster delivery zones liveness publishing upkeep groups transactions compaction restored failover resends mistakes clones; do \
 	  $(BIN)/tidings sim --design $$kind --from $(SIM_FROM) --seeds $(SIM_CLUSTER_SEEDS) || exit 1; \
 	done
 

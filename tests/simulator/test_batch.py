@@ -26,6 +26,7 @@ from tidings.simulator.plan import (
 from tidings.simulator.resend_simulation import RESENDS
 from tidings.simulator.runs import KINDS, draw_plan, simulate
 from tidings.simulator.shrink import shrink
+from tidings.simulator.zone_simulation import ZONES
 
 READ_S = 3.0
 CHUNK_SEEDS = 2
@@ -84,7 +85,18 @@ def test_batch_reports_a_failure_immediately_and_only_once() -> None:
 
 def test_expected_events_are_defined_for_every_correct_design() -> None:
     assert sorted(EXPECTED) == sorted(
-        [*CORRECT_DESIGNS, CLONES, CLUSTER, DELIVERY, FAILOVER, GROUPS, LIVENESS, MISTAKES, RESENDS]
+        [
+            *CORRECT_DESIGNS,
+            CLONES,
+            CLUSTER,
+            DELIVERY,
+            FAILOVER,
+            GROUPS,
+            LIVENESS,
+            MISTAKES,
+            RESENDS,
+            ZONES,
+        ]
     )
 
 

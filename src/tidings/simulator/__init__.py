@@ -6,6 +6,7 @@ and `trace` records what happens. `runs` lists the kinds of runs:
 - `node_simulation` runs Maelstrom nodes, also with `focused_plans`.
 - `cluster_simulation` runs Kafka brokers with groups, from a `cluster_plan`.
 - `delivery_simulation` runs brokers with pipelining producers and waiting consumers.
+- `zone_simulation` runs them in three zones, which die and return.
 - `liveness_simulation` runs them under faults that never end.
 - `resend_simulation` runs brokers with producers that lose their connections, and resend or abort.
 - `group_simulation` runs consumer and share groups on a single broker.

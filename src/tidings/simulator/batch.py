@@ -19,6 +19,7 @@ from tidings.simulator.plan import CHANCES, HARDSHIPS, JOURNAL_TROUBLES, TROUBLE
 from tidings.simulator.resend_simulation import RESENDS, RESENDS_EXPECTED
 from tidings.simulator.runs import draw_plan, simulate
 from tidings.simulator.simulation import Outcome
+from tidings.simulator.zone_simulation import ZONES, ZONES_EXPECTED
 
 CHUNK_SEEDS: Final = 10
 """How many seeds a worker process gets at a time."""
@@ -103,6 +104,7 @@ EXPECTED: Final[dict[str, tuple[str, ...]]] = {
     CLUSTER: CLUSTER_EXPECTED,
     DELIVERY: DELIVERY_EXPECTED,
     RESENDS: RESENDS_EXPECTED,
+    ZONES: ZONES_EXPECTED,
     LIVENESS: LIVENESS_EXPECTED,
     FAILOVER: FAILOVER_EXPECTED,
     MISTAKES: MISTAKES_EXPECTED,

@@ -124,6 +124,10 @@ class ClusterPlan(Plan):
     """Whether all share consumers read the same partition, so that their requests overlap."""
     is_standalone: bool = False
     """Whether a single broker has exclusive use of the stores, as with a data folder."""
+    zone_count: int = 0
+    """The number of zones over which the brokers are spread; 0 if they have no rack."""
+    zone_linger_ms: int = 0
+    """The `blob.linger.ms` with which the topic is created."""
 
 
 def draw_cluster(seed: int) -> ClusterPlan:

@@ -89,13 +89,13 @@ DELIVERY_EXPECTED: Final = (
 """The events that a batch must contain."""
 
 
-def draw_delivery(seed: int) -> ClusterPlan:
+def draw_delivery(seed: int, *, may_be_standalone: bool = True) -> ClusterPlan:
     """Return the plan for a seed."""
     rng = Random(f"{seed}/delivery plan")
     plan = draw_cluster(seed)
     plan.focus = DELIVERY
     plan.pause_s, plan.blob_linger_ms = draw_pause_s(seed), draw_blob_linger_ms(seed)
-    plan.is_standalone = rng.random() < 0.5
+    plan.is_standalone = rng.random() < 0.5 and may_be_standalone
     plan.node_count = 1 if plan.is_standalone else rng.choice((1, 2, 3))
     plan.client_count = rng.choice((2, 4))
     plan.consumer_count, plan.sharer_count = 2, 0

@@ -24,9 +24,10 @@ from tidings.simulator.node_simulation import run_nodes
 from tidings.simulator.plan import FAULTS, REJECTIONS, Plan, draw_nodes
 from tidings.simulator.resend_simulation import RESENDS, draw_resends, run_resends
 from tidings.simulator.simulation import Outcome, RunFunction, execute
+from tidings.simulator.zone_simulation import ZONES, draw_zones
 from tidings.testing.loop import SimLoop, new_loop
 
-ALL_FAULTS: Final = tuple(dict.fromkeys((*FAULTS, *CLUSTER_FAULTS, *REJECTIONS)))
+ALL_FAULTS: Final = tuple(dict.fromkeys((*FAULTS, *CLUSTER_FAULTS, *REJECTIONS, "zone-crash")))
 
 
 class RunKind(NamedTuple):
@@ -42,6 +43,7 @@ KINDS: Final[dict[str, RunKind]] = {
     CLUSTER: RunKind(draw_cluster, run_cluster, new_process_loop),
     DELIVERY: RunKind(draw_delivery, run_delivery, new_process_loop),
     RESENDS: RunKind(draw_resends, run_resends, new_process_loop),
+    ZONES: RunKind(draw_zones, run_delivery, new_process_loop),
     LIVENESS: RunKind(draw_liveness, run_liveness, new_process_loop),
     GROUPS: RunKind(draw_groups, run_groups),
     RESTORED: RunKind(draw_restored, run_restored),

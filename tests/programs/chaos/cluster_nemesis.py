@@ -40,6 +40,7 @@ class Nemesis:
         self._down: dict[str, None] = {}
         self._injectors: dict[str, Callable[[Fault], AbstractContextManager[str]]] = {
             kinds.KILL_BROKERS: self._kill_brokers,
+            kinds.KILL_ZONE: self._kill_zone,
             kinds.PAUSE_BROKERS: self._pause_brokers,
             kinds.STOP_BROKERS: self._stop_brokers,
             kinds.CUT_BROKERS: self._cut_brokers,
@@ -126,6 +127,12 @@ class Nemesis:
             member.broker.kill()
         yield " ".join(_names(brokers))
         self._start(brokers)
+
+    @contextmanager
+    def _kill_zone(self, fault: Fault) -> Iterator[str]:
+        (number,) = fault.brokers
+        with self._kill_brokers(fault) as broker, _killed(self._cluster.order[number]) as member:
+            yield f"{broker} and {member}"
 
     @contextmanager
     def _stop_brokers(self, fault: Fault) -> Iterator[str]:

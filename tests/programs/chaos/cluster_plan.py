@@ -23,8 +23,10 @@ KILL_BLOBS = "kill the blob store"
 PAUSE_BLOBS = "pause the blob store"
 HANG_PUTS = "let requests to the blob store hang"
 SLOW_BLOBS = "slow down the blob store"
+KILL_ZONE = "kill a zone"
 
 _SCOPES = {
+    KILL_ZONE: "processes",
     KILL_BROKERS: "processes",
     PAUSE_BROKERS: "processes",
     STOP_BROKERS: "processes",
@@ -43,7 +45,7 @@ _SCOPES = {
     SLOW_BLOBS: "blob requests",
 }
 
-KINDS = tuple(_SCOPES)
+KINDS = tuple(kind for kind in _SCOPES if kind != KILL_ZONE)
 
 SINGLE_STORE_KINDS = tuple(
     kind
@@ -54,6 +56,9 @@ SINGLE_STORE_KINDS = tuple(
 
 UPLOAD_KINDS = (HANG_PUTS, SLOW_BLOBS, SLOW_BLOBS, PAUSE_BLOBS, KILL_BROKERS)
 """The faults that keep batches waiting in a broker, but delay no request on its way there."""
+
+ZONE_KINDS = (KILL_ZONE, KILL_ZONE, CUT_BROKERS)
+"""The faults of a cluster in three zones."""
 
 FAULT_S = (1.0, 12.0)
 """The range of fault durations, which spans the session timeouts of members and brokers."""
@@ -123,6 +128,8 @@ def _burst(
 
 
 def _fault(rng: Random, kind: str, begin_s: float, broker_count: int) -> Fault:
+    if kind == KILL_ZONE:
+        return Fault(kind, begin_s, begin_s + rng.uniform(*FAULT_S), (rng.randrange(broker_count),))
     return Fault(
         kind=kind,
         begin_s=begin_s,

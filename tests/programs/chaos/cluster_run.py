@@ -1,7 +1,7 @@
 """Runs real clients on a cluster under faults, and checks their history.
 
     python -m tests.programs.chaos.cluster_run [--minutes 60] [--store etcd|postgres] [--seed 1]
-        [--rate 15] [--no-java] [--never-heal | --slow-uploads] [--keep FOLDER]
+        [--rate 15] [--no-java] [--never-heal | --slow-uploads | --zones] [--keep FOLDER]
 
 Three brokers run on a three-member etcd and an S3 server, or on PostgreSQL, each process on its own
 host (`hosts`). A seed determines the kills, pauses, partitions and clock skews (`cluster_plan`).
@@ -11,6 +11,7 @@ violation the exit status is 1, and the folder with the history and logs is kept
 
 With --never-heal, the faults are instead small and permanent (`lasting_faults`). With
 --slow-uploads, they are only those that keep batches waiting, so that applications often abort.
+With --zones, topics have `blob.linger.ms`, and each broker dies together with a member of etcd.
 """
 
 import argparse
@@ -36,7 +37,13 @@ from tests.programs.chaos.clients import (
     read_all_partitions,
 )
 from tests.programs.chaos.cluster_nemesis import Nemesis
-from tests.programs.chaos.cluster_plan import KINDS, SINGLE_STORE_KINDS, UPLOAD_KINDS, plan
+from tests.programs.chaos.cluster_plan import (
+    KINDS,
+    SINGLE_STORE_KINDS,
+    UPLOAD_KINDS,
+    ZONE_KINDS,
+    plan,
+)
 from tests.programs.chaos.cluster_reads import read_through_broker
 from tests.programs.chaos.cluster_servers import (
     ETCD,
@@ -85,10 +92,14 @@ class Settings:
     """Whether to inject `lasting_faults` instead of a plan."""
     has_slow_uploads: bool = False
     """Whether to inject only `UPLOAD_KINDS`."""
+    has_zones: bool = False
+    """Whether each broker is in its own zone, and only `ZONE_KINDS` are injected."""
 
     @property
     def kinds(self) -> Sequence[str]:
         """The faults that apply to this kind of cluster."""
+        if self.has_zones:
+            return ZONE_KINDS
         if self.has_slow_uploads:
             return UPLOAD_KINDS
         return KINDS if self.store == ETCD else SINGLE_STORE_KINDS
@@ -131,7 +142,9 @@ class ClusterChaos:
     def run(self) -> Judgement:
         """Execute the run and check its history."""
         settings = self._settings
-        with cluster(settings.folder, Network(), settings.store, BROKERS) as servers:
+        with cluster(
+            settings.folder, Network(), settings.store, BROKERS, has_zones=settings.has_zones
+        ) as servers:
             self._run_under_faults(servers)
             self._shut_down(servers)
         return self._judge()
@@ -219,10 +232,13 @@ def _parse_arguments() -> argparse.Namespace:
     faults = parser.add_mutually_exclusive_group()
     faults.add_argument("--never-heal", action="store_true", help="small, permanent faults")
     faults.add_argument("--slow-uploads", action="store_true", help="mostly faults of S3")
+    faults.add_argument("--zones", action="store_true", help="three zones, which die and return")
     parser.add_argument("--keep", type=Path, help="run in this new folder and keep it")
     parser.add_argument(_ISOLATED_FLAG, action="store_true", help=argparse.SUPPRESS)
     arguments = parser.parse_args()
-    if (arguments.never_heal or arguments.slow_uploads) and arguments.store != ETCD:
+    if (
+        arguments.never_heal or arguments.slow_uploads or arguments.zones
+    ) and arguments.store != ETCD:
         parser.error("these faults need an S3 server: use --store etcd")
     return arguments
 
@@ -249,6 +265,7 @@ def main() -> int:
             has_java=not arguments.no_java,
             never_heals=arguments.never_heal,
             has_slow_uploads=arguments.slow_uploads,
+            has_zones=arguments.zones,
         )
         return ClusterChaos(settings, print_line).run()
 

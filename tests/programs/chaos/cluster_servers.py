@@ -73,7 +73,9 @@ def _is_leader(server: Server) -> bool:
 
 
 @contextlib.contextmanager
-def cluster(folder: Path, network: Network, store: str, broker_count: int) -> Iterator[Cluster]:
+def cluster(
+    folder: Path, network: Network, store: str, broker_count: int, *, has_zones: bool = False
+) -> Iterator[Cluster]:
     """Start the stores and create stopped brokers. Stop everything on exit.
 
     Raises:
@@ -91,8 +93,12 @@ def cluster(folder: Path, network: Network, store: str, broker_count: int) -> It
             blobs = stack.enter_context(databases.postgres(on=network.add("postgres")))
             order = [blobs]
             options = ["--store", databases.postgres_url(blobs.address)]
+        if has_zones:
+            options += ["--topic-defaults", "blob.linger.ms=100"]
+            options += ["--client-zones", f"b1={network.here.address}"]
         members = [
-            _member(folder, network, f"b{number}", options) for number in range(1, broker_count + 1)
+            _member(folder, network, name, [*options, "--rack", name] if has_zones else options)
+            for name in (f"b{number}" for number in range(1, broker_count + 1))
         ]
         try:
             yield Cluster(network, members, order, blobs, conditions)

@@ -127,6 +127,11 @@ class ClusterWorld(World[SimBroker]):
         """The hosts of the share group's members; a subset of `client_hosts`."""
         return [f"s{number}" for number in range(self.plan.sharer_count)]
 
+    def zone_of(self, broker: SimBroker) -> str | None:
+        """Return a broker's rack."""
+        count = self.plan.zone_count
+        return f"zone-{self.node_ids.index(broker.node_id) % count}" if count else None
+
     # Lives --------------------------------------------------------------------------------------
 
     def _begin(self, node: SimBroker) -> BrokerIncarnation:
@@ -192,6 +197,7 @@ class ClusterWorld(World[SimBroker]):
 
     def _settings(self, broker: SimBroker) -> BrokerSettings:
         return BrokerSettings(
+            rack=self.zone_of(broker),
             host=broker.node_id,
             port=CLIENT_PORT,
             auto_create_topics=False,
@@ -208,7 +214,9 @@ class ClusterWorld(World[SimBroker]):
         order = "postgres://db/log"
         spellings = (order, "s3://bucket/log", f"s3://bucket/log?endpoint=http://{broker.node_id}")
         blobs = order if self.plan.is_standalone else spellings[self.plan.seed % len(spellings)]
-        return ClusterLocation(order=order, blobs=blobs, gossip_port=BROKER_PORT)
+        return ClusterLocation(
+            order=order, blobs=blobs, gossip_port=BROKER_PORT, rack=self.zone_of(broker)
+        )
 
     async def _open(
         self, life: BrokerIncarnation, runtime: Runtime, location: ClusterLocation

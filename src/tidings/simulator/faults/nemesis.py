@@ -74,6 +74,18 @@ def _crash_all(world: AnyWorld, _node: SimNode, _rng: Random) -> Repair:
     return world.start_all
 
 
+def _zone_crash(world: ClusterWorld, broker: SimBroker, _rng: Random) -> Repair:
+    brokers = [other for other in world.nodes if world.zone_of(other) == world.zone_of(broker)]
+    for other in brokers:
+        world.vanish(other)
+
+    def repair() -> None:
+        for other in brokers:
+            world.start(other)
+
+    return repair
+
+
 def _vanish(world: ClusterWorld, broker: SimBroker, _rng: Random) -> Repair:
     world.vanish(broker)
     return lambda: world.start(broker)
@@ -186,6 +198,7 @@ _TROUBLES: dict[str, Callable[[Any, Any, Random], Repair]] = {
     "unreachable": _unreachable,
     "crash": _crash,
     "crash-all": _crash_all,
+    "zone-crash": _zone_crash,
     "vanish": _vanish,
     "end": _end,
     "pause": _pause,

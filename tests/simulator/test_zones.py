@@ -1,0 +1,22 @@
+"""Simulated runs in which whole zones die and return."""
+
+from collections import Counter
+
+from tidings.engine.write.blob_gossip import BlobGossip
+from tidings.simulator.runs import draw_plan, simulate
+from tidings.simulator.zone_simulation import ZONES, ZONES_EXPECTED
+
+
+def test_no_record_is_lost_or_duplicated_when_a_zone_dies(monkeypatch):
+    counts, handle = Counter(), BlobGossip.handle
+
+    def count_message(gossip, source, message):
+        counts[type(message).__name__] += 1
+        handle(gossip, source, message)
+
+    monkeypatch.setattr(BlobGossip, "handle", count_message)
+    for seed in range(3):
+        outcome = simulate(draw_plan(ZONES, seed))
+        assert outcome.failure is None, f"seed {seed}\n{outcome.failure}"
+        counts += outcome.counts
+    assert [event for event in (*ZONES_EXPECTED, "Announce", "Want") if not counts[event]] == []
