@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from table import Table
 
-from cluster import loads
+from cluster import loads, zones
 from cluster.load_monitor import CORES, describe_bottleneck
 
 FLOOR = "floor"
@@ -41,6 +41,7 @@ class Tables:
         self.performance = Table([*COLUMNS, FLOOR], FLOOR)
         self.cores = Table(COLUMNS, NO_REFERENCE)
         self.store_requests = Table(COLUMNS, NO_REFERENCE)
+        self.zones = Table(list(zones.VARIANTS), NO_REFERENCE)
 
     def add(self, column: str, results: loads.Results) -> None:
         """Record the results for one cluster size."""
@@ -59,6 +60,7 @@ class Tables:
             _with_caption(
                 "Store requests per 1,000 batches under the same load.", self.store_requests
             ),
+            _with_caption("Three zones, with S3 of 100 ms and three clients in each.", self.zones),
         ]
         return "\n".join(part for part in parts if part)
 

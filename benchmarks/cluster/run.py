@@ -29,6 +29,7 @@ from cluster import (
     loads,
     roles,
     store_baselines,
+    zones,
 )
 from cluster.brokers import brokers_on
 from cluster.loads import QUICK, TINY, Load
@@ -37,15 +38,19 @@ from cluster.stacks import S3, STACKS, Stack
 from tests.support.servers import databases
 from tidings.errors import TidingsError
 
-LOAD, CROSS_BROKER, DISTANT, FAILOVER, HISTORY, ROLES = SCENARIOS = (
+LOAD, CROSS_BROKER, DISTANT, FAILOVER, HISTORY, ROLES, ZONES = SCENARIOS = (
     "load",
     "apart",
     "distant",
     "failover",
     "history",
     "roles",
+    "zones",
 )
 """The parts of the benchmark. All of them run by default."""
+
+ZONE_S = 20.0
+"""How long each variant of the scenario with zones is counted."""
 
 FAILURES = (
     MeasurementError,
@@ -68,6 +73,8 @@ class Benchmark:
         self._load = load
         self._rounds: int = options.rounds
         self._scenarios: Sequence[str] = options.scenarios
+        self._zone_variants: Sequence[str] = options.zone_variants
+        self._zone_bytes_per_s: float = options.zone_rate * 1e6
         self._markdown: Path | None = options.markdown
         self._tables = {stack.name: Tables() for stack in stacks}
         self._load_averages: list[float] = []
@@ -90,6 +97,7 @@ class Benchmark:
         for stack in self._stacks:
             self._run_scenario(HISTORY, self._measure_startup, stack)
             self._report_progress(f"{stack.name}: histories")
+            self._run_scenario(ZONES, self._measure_zones, stack)
 
     def _run_scenario(
         self, name: str, measure: Callable[[Stack, Table], None], stack: Stack
@@ -143,6 +151,13 @@ class Benchmark:
     def _measure_startup(self, stack: Stack, table: Table) -> None:
         table.add(ONE_BROKER, history.measure(self._new_namespace(stack), self._load.histories))
 
+    def _measure_zones(self, stack: Stack, _table: Table) -> None:
+        store = "etcd" if S3 in stack.servers else "postgres"
+        for name in self._zone_variants:
+            figures = zones.measure(store, name, self._zone_bytes_per_s, ZONE_S)
+            self._tables[stack.name].zones.add(name, figures)
+            self._report_progress(f"{stack.name}: zones, {name}")
+
     def _new_namespace(self, stack: Stack) -> tuple[str, str]:
         return stack.new_namespace(next(self._namespace_names))
 
@@ -189,6 +204,10 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("--rounds", type=int, help="default: 3, or 1 with --quick")
     parser.add_argument("--stores", nargs="+", choices=tuple(STACKS), default=tuple(STACKS))
     parser.add_argument("--scenarios", nargs="+", choices=SCENARIOS, default=SCENARIOS)
+    parser.add_argument("--zone-rate", type=float, default=10, help="in MB/s (default: 10)")
+    parser.add_argument(
+        "--zone-variants", nargs="+", choices=zones.VARIANTS, default=zones.VARIANTS
+    )
     parser.add_argument("--markdown", type=Path, help="write the results to this file")
     options = parser.parse_args()
     options.rounds = options.rounds or (1 if options.quick or options.tiny else 3)

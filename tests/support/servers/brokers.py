@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import IO
 
 from tests.support.servers import dependencies
+from tests.support.servers.hosts import LOOPBACK, Host
 from tests.support.servers.ports import free_port
 
 START_TIMEOUT_S = 180.0
@@ -70,6 +71,7 @@ def kafka(
     node_id: int = 1,
     controller_port: int | None = None,
     port: int | None = None,
+    on: Host = LOOPBACK,
 ) -> Iterator[Broker]:
     """Run an Apache Kafka node in KRaft mode, with its own data folder.
 
@@ -86,6 +88,7 @@ def kafka(
         node_id: Node 1 is also the controller, which other nodes find at `controller_port`.
         controller_port: A free port by default.
         port: The port for clients, a free one by default.
+        on: The host. Unless it is loopback, `settings` must have the listeners and voters.
 
     Raises:
         Missing: See `dependencies.kafka_jars`.
@@ -96,7 +99,7 @@ def kafka(
         folder = str(data_folder or temporary)
         port = port or free_port()
         properties = Path(folder) / "server.properties"
-        defaults = _kafka_properties(folder, advertise or f"127.0.0.1:{port}", more_listeners)
+        defaults = _kafka_properties(folder, advertise or f"{on.address}:{port}", more_listeners)
         roles = _kafka_roles(node_id, port, controller_port or free_port(), more_listeners)
         lines = [*roles, *defaults, *settings]
         properties.write_text("\n".join(lines) + "\n")
@@ -110,7 +113,9 @@ def kafka(
             *format_options,
         ]
         subprocess.run(format_command, check=True, capture_output=True, timeout=START_TIMEOUT_S)
-        with _running([*java, "kafka.Kafka", str(properties)], port, timeout_s) as broker:
+        with _running(
+            [*on.enter, *java, "kafka.Kafka", str(properties)], port, timeout_s, on.address
+        ) as broker:
             yield broker
 
 
@@ -179,15 +184,17 @@ def tansu() -> Iterator[Broker]:
 
 
 @contextlib.contextmanager
-def _running(command: Sequence[str], port: int, timeout_s: float | None = None) -> Iterator[Broker]:
+def _running(
+    command: Sequence[str], port: int, timeout_s: float | None = None, host: str = LOOPBACK.address
+) -> Iterator[Broker]:
     with tempfile.TemporaryFile() as output:
         started_s = time.perf_counter()
         process = subprocess.Popen(
             command, stdout=output, stderr=subprocess.STDOUT, env=_environment_with_bytecode_cache()
         )
         try:
-            _await_port(process, port, output, timeout_s or START_TIMEOUT_S)
-            yield Broker(f"127.0.0.1:{port}", process, started_s)
+            _await_port(process, (host, port), output, timeout_s or START_TIMEOUT_S)
+            yield Broker(f"{host}:{port}", process, started_s)
         finally:
             _stop(process, timeout_s or STOP_TIMEOUT_S)
 
@@ -203,11 +210,11 @@ def _environment_with_bytecode_cache() -> dict[str, str]:
 
 
 def _await_port(
-    process: subprocess.Popen[bytes], port: int, output: IO[bytes], timeout_s: float
+    process: subprocess.Popen[bytes], address: tuple[str, int], output: IO[bytes], timeout_s: float
 ) -> None:
     deadline = time.monotonic() + timeout_s  # noqa: TID251 -- a real process, in real time
     while True:
-        with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port)):
+        with contextlib.suppress(OSError), socket.create_connection(address):
             return
         is_late = time.monotonic() > deadline  # noqa: TID251 -- as above
         if is_late or process.poll() is not None:

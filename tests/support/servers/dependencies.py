@@ -287,7 +287,7 @@ def kfake() -> Path:
     Raises:
         Missing: Go is not installed, or the registry is unreachable.
     """
-    return _go_program("kfake", HERE / "kfake")
+    return go_program("kfake", HERE / "kfake")
 
 
 def load_generator() -> Path:
@@ -296,7 +296,7 @@ def load_generator() -> Path:
     Raises:
         Missing: Go is not installed.
     """
-    return _go_program("load", ROOT / "benchmarks" / "broker" / "load")
+    return go_program("load", ROOT / "benchmarks" / "broker" / "load")
 
 
 def tansu() -> Path:
@@ -321,7 +321,7 @@ def franz_go_copier() -> Path:
     Raises:
         Missing: Go is not installed, or the registry is unreachable.
     """
-    return _go_program("franz-go-copier", CLIENTS / "franz_go_copier")
+    return go_program("franz-go-copier", CLIENTS / "franz_go_copier")
 
 
 def go_applications() -> Path:
@@ -330,7 +330,7 @@ def go_applications() -> Path:
     Raises:
         Missing: Go is not installed, or the registry is unreachable.
     """
-    return _go_program("go-applications", APPLICATIONS / "go")
+    return go_program("go-applications", APPLICATIONS / "go")
 
 
 def current_etcd() -> Path:
@@ -339,7 +339,7 @@ def current_etcd() -> Path:
     Raises:
         Missing: Go is not installed, or the registry is unreachable.
     """
-    return _go_program("etcd", HERE / "etcd")
+    return go_program("etcd", HERE / "etcd")
 
 
 def versitygw() -> Path:
@@ -376,7 +376,9 @@ def biome() -> Path:
     return _npm_packages("biome", HERE / "biome") / "node_modules" / ".bin" / "biome"
 
 
-def _go_program(name: str, source: Path) -> Path:
+def go_program(name: str, source: Path) -> Path:
+    """Return the program that is built from the Go module in `source`."""
+
     def build(folder: Path) -> None:
         run([find_program("go"), "build", "-o", str(folder / name), "."], folder=source)
 
@@ -408,7 +410,7 @@ def registry_go_client() -> Path:
     Raises:
         Missing: Go is not installed, or the registry is unreachable.
     """
-    return _go_program("registry-go-client", CLIENTS / "registry_go")
+    return go_program("registry-go-client", CLIENTS / "registry_go")
 
 
 def registry_npm_client() -> Path:
@@ -458,7 +460,7 @@ def testcontainers_programs() -> dict[str, list[str]]:
     jars = cached_build("testcontainers-java", sorted(java_source.iterdir()), build_java)
     packages = python_packages("{}.{}".format(*sys.version_info), ["testcontainers==4.15.0"])
     commands = {
-        "go": [str(_go_program("testcontainers-go", TESTCONTAINERS / "go"))],
+        "go": [str(go_program("testcontainers-go", TESTCONTAINERS / "go"))],
         "java": java("-cp", f"{jars}:{jars}/*", "Client"),
         "python": ["env", f"PYTHONPATH={packages}", sys.executable, f"{TESTCONTAINERS}/client.py"],
     }

@@ -8,6 +8,7 @@ A link is cut by giving the sender a wrong hardware address for the receiver. Pa
 dropped silently, and connections stay open.
 """
 
+import json
 import os
 import socket
 import subprocess
@@ -100,6 +101,23 @@ class Network:
         _run(*ip, "link", "set", "wire", "up")
         self._register(host, ip, "wire")
         return host
+
+    def bypass_bridge(self, host: Host) -> None:
+        """Give a host its own link to `here`, so that `sent_bytes` counts only the other hosts."""
+        ip, near = self._interfaces[host][0], f"link{host.address.rpartition('.')[2]}"
+        _run("ip", "link", "add", near, "type", "veth", "peer", "name", "direct", "netns", ip[-1])
+        _run("ip", "link", "set", near, "up")
+        _run(*ip, "link", "set", "direct", "up")
+        _run("ip", "route", "add", host.address, "dev", near, "src", self.here.address)
+        _run(*ip, "route", "add", self.here.address, "dev", "direct", "src", host.address)
+
+    def sent_bytes(self, host: Host) -> int:
+        """Return the size of all packets that a host has sent to the bridge."""
+        ip, interface = self._interfaces[host]
+        (link,) = json.loads(
+            subprocess.check_output([*ip, "-json", "-stats", "link", "show", interface])
+        )
+        return link["stats64"]["tx"]["bytes"]
 
     def cut(self, sender: Host, receiver: Host) -> None:
         """Drop packets from `sender` to `receiver`. The reverse direction is unaffected."""

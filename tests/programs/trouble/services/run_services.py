@@ -39,7 +39,7 @@ def command_of(language: str) -> list[str]:
         Missing: It cannot be built.
     """
     if language == "Go":
-        return [str(dependencies._go_program("go-services", HERE / "go"))]
+        return [str(dependencies.go_program("go-services", HERE / "go"))]
     if language == "JavaScript":
         script = dependencies._npm_program("javascript-services", HERE / "javascript")
         return [dependencies.find_program("node"), str(script)]
