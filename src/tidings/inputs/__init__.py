@@ -21,6 +21,7 @@ shows a valid form.
 - `topic_configs`: the table of topic configs, and the typed config of a topic.
 - `type_hints`: `value.total:double`.
 - `urls`: credentials in URLs.
+- `zones`: the subnets of each zone.
 
 `escaping` handles output: it escapes client-supplied text for terminals and log lines.
 """

@@ -19,6 +19,7 @@ from tidings.kafka.configs.group_configs import GroupConfigs
 from tidings.kafka.groups.group_coordinator import GroupCoordinator
 from tidings.kafka.groups.offset_mirror import OffsetMirror
 from tidings.kafka.groups.offset_retention import OffsetRetention
+from tidings.kafka.groups.share_clients import ShareClients
 from tidings.kafka.groups.sharing import Sharing
 from tidings.kafka.known_brokers import (
     KnownBrokers,
@@ -42,6 +43,7 @@ from tidings.kafka.state.large_responses import LargeResponses
 from tidings.kafka.state.loop_holds import Holds
 from tidings.kafka.state.produce_errors import ProduceErrors
 from tidings.kafka.state.refusals import Refusals
+from tidings.kafka.state.zones import Zones
 from tidings.ports import BlobStore, Clock, OrderStore
 from tidings.protocol.security.acls import CLUSTER_NAME
 from tidings.protocol.security.principal import Client
@@ -144,6 +146,12 @@ class Broker:
     assignments: Assignments = field(init=False)
     """The manual replica assignments."""
 
+    zones: Zones = field(init=False)
+    """Finds the brokers in a client's zone."""
+
+    share_clients: ShareClients = field(init=False)
+    """Recognizes the members of share groups."""
+
     quotas: Quotas = field(init=False)
     """Enforces client quotas."""
 
@@ -163,6 +171,8 @@ class Broker:
             allows_without_acl=settings.allow_everyone_if_no_acl_found,
         )
         self.assignments = Assignments(self.log)
+        self.zones = Zones(settings.client_zones)
+        self.share_clients = ShareClients(self.log, self.workers)
         self.fetch_sessions = FetchSessions(self.log, self.rng)
         self.quotas = Quotas(self.log, lambda: asyncio.get_running_loop().time())
         self.fast_paths = FastPaths(self.log, settings)

@@ -54,11 +54,16 @@ class KnownBrokers(Protocol):
     def absent(self, listener: Listener) -> Sequence[KnownBroker]:
         """Return the ids and last known addresses of the absent brokers that had this listener."""
 
-    def preferred(self, thing: str | TopicPartition, listener: Listener | None = None) -> int:
+    def preferred(
+        self,
+        thing: str | TopicPartition,
+        listener: Listener | None = None,
+        among: tuple[int, ...] = (),
+    ) -> int:
         """Return the node id of the broker that clients should use for a partition or group.
 
         `thing` is a `partition_key` or `group_key`. `listener` limits the choice to brokers that
-        have that listener.
+        have that listener. `among` limits it to some of those, if it is not empty.
         """
 
     async def unregister(self, node_id: int) -> None:
@@ -94,9 +99,14 @@ class OneBroker:
         del listener
         return ()
 
-    def preferred(self, thing: str | TopicPartition, listener: Listener | None = None) -> int:
+    def preferred(
+        self,
+        thing: str | TopicPartition,
+        listener: Listener | None = None,
+        among: tuple[int, ...] = (),
+    ) -> int:
         """See `KnownBrokers`."""
-        del thing, listener
+        del thing, listener, among
         return self._node_id
 
     async def unregister(self, node_id: int) -> None:

@@ -4,6 +4,7 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from tidings.inputs.container_network import ContainerNetwork
+from tidings.inputs.zones import ZoneSubnet
 from tidings.kafka.known_brokers import Address, Listener
 from tidings.protocol.security.protocols import SecurityProtocol
 from tidings.protocol.security.settings import ClientAuth, LoginSettings, TlsSettings
@@ -55,6 +56,9 @@ class BrokerSettings:
 
     rack: str | None = None
     """The broker's rack in responses to clients."""
+
+    client_zones: tuple[ZoneSubnet, ...] = ()
+    """The zones of clients by their addresses, the most specific subnet first."""
 
     host: str = "127.0.0.1"
     """The address to listen on."""

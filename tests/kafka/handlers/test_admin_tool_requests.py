@@ -28,7 +28,7 @@ class ThreeBrokers:
     def live(self, _listener: Listener) -> Sequence[KnownBroker]:
         return [KnownBroker(node_id, f"host{node_id}", 9092) for node_id in self.node_ids]
 
-    def preferred(self, _key: str, _listener: Listener | None = None) -> int:
+    def preferred(self, _key: str, _listener: Listener | None = None, _among=()) -> int:
         return 1
 
     async def unregister(self, node_id: int) -> None:

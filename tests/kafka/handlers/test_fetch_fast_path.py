@@ -82,6 +82,7 @@ def parse_with_decoder(version: int, frame: bytes) -> SmallFetch | None:
             ]
             for topic in body.topics
         },
+        body.rack_id,
     )
 
 

@@ -39,7 +39,9 @@ class TwoBrokers:
     def absent(self, listener: Listener) -> Sequence[KnownBroker]:
         return [KnownBroker(4, "stopped.test", 9092)] if not listener.name else []
 
-    def preferred(self, key: str | TopicPartition, listener: Listener | None = None) -> int:
+    def preferred(
+        self, key: str | TopicPartition, listener: Listener | None = None, _among=()
+    ) -> int:
         if listener and listener.name == "broker 2 only":
             return 2
         return 1 + int(key[-1]) % 2

@@ -34,6 +34,7 @@ from tidings.errors import InvalidRequest
 from tidings.inputs.config_type import ConfigType, InvalidConfig
 from tidings.inputs.quantities import MILLISECOND, MINUTE
 from tidings.inputs.topic_configs import TOPIC_CONFIG_OF
+from tidings.inputs.zones import read_zone_subnets
 from tidings.kafka.configs.broker_configs import (
     BROKER_CONFIGS,
     GROUP_SETTINGS,
@@ -256,6 +257,13 @@ _FIELDS = [
         "The broker's node id. Default in a cluster: an unused id.",
     ),
     _field("rack", click.STRING, BROKER_CONFIGS["broker.rack"].meaning),
+    _field(
+        "client_zones",
+        ParsedValue("ZONE=SUBNET,…;…", read_zone_subnets),
+        "The subnets of each zone, such as a=10.0.0.0/20;b=10.0.16.0/20. Their clients get leaders "
+        "among the brokers with that --rack. Give all brokers the same value.",
+        default="none",
+    ),
 ]
 
 FIELDS = {setting.key: field for field, setting in _FIELDS}

@@ -16,6 +16,9 @@ from tidings.kafka.state.assignments import PLACES_MAX, Assignments
 from tidings.topics.configs import EARLIER_COUNTS, earlier_counts
 from tidings.types import TopicPartition
 
+_Candidates = tuple[int, ...] | str | None
+"""Names the brokers to choose from: their node ids, the name of their listener, or None for all."""
+
 
 class Preferences:
     """A broker's cached preferences, valid until the set of live brokers changes."""
@@ -26,10 +29,10 @@ class Preferences:
         Given None, it returns all live brokers. Its result is never empty.
         """
         self._node_ids_on = node_ids_on
-        # Node ids, keyed by listener name and by group, transactional id or partition.
-        self._by_subject: dict[tuple[str | None, str | TopicPartition], int] = {}
-        # Node ids for all partitions of a topic, keyed by listener, topic and partition counts.
-        self._of_topics: dict[tuple[str | None, str, int, str | None], Sequence[int]] = {}
+        # Node ids, keyed by the candidates and by group, transactional id or partition.
+        self._by_subject: dict[tuple[_Candidates, str | TopicPartition], int] = {}
+        # Node ids for all partitions of a topic, keyed by candidates, topic and partition counts.
+        self._of_topics: dict[tuple[_Candidates, str, int, str | None], Sequence[int]] = {}
         self._partition_count = 0
         self._log: Log | None = None
 
@@ -43,16 +46,18 @@ class Preferences:
         self._of_topics.clear()
         self._partition_count = 0
 
-    def of(self, thing: str | TopicPartition, listener: Listener | None) -> int:
+    def of(
+        self, thing: str | TopicPartition, listener: Listener | None, among: tuple[int, ...] = ()
+    ) -> int:
         """Return the node id of the preferred broker; see `KnownBrokers.preferred`."""
         if isinstance(thing, TopicPartition) and (topic := self._topic(thing.topic)) is not None:
-            return self._leader(thing, topic, listener)
-        key = None if listener is None else listener.name, thing
+            return self._leader(thing, topic, listener, among)
+        key = among or (None if listener is None else listener.name), thing
         node_id = self._by_subject.get(key)
         if node_id is None:
             if len(self._by_subject) >= PREFERENCES_MAX:
                 self._by_subject.clear()
-            node_id = preferred(thing, self._node_ids_on(listener))
+            node_id = preferred(thing, among or self._node_ids_on(listener))
             self._by_subject[key] = node_id
         return node_id
 
@@ -66,17 +71,21 @@ class Preferences:
             return None
         return self._log.state.topics.get(name)
 
-    def _leader(self, name: TopicPartition, topic: Topic, listener: Listener | None) -> int:
+    def _leader(
+        self, name: TopicPartition, topic: Topic, listener: Listener | None, among: tuple[int, ...]
+    ) -> int:
         assert self._log is not None, "the topic comes from the state"
         assigned = Assignments(self._log).of(topic).get(name.partition, ())
-        if live := [node_id for node_id in assigned if node_id in self._node_ids_on(listener)]:
+        if live := [
+            node_id for node_id in assigned if node_id in (among or self._node_ids_on(listener))
+        ]:
             return live[0]
-        listener_name = None if listener is None else listener.name
-        key = listener_name, name.topic, topic.partition_count, topic.configs.get(EARLIER_COUNTS)
+        candidates = among or (None if listener is None else listener.name)
+        key = candidates, name.topic, topic.partition_count, topic.configs.get(EARLIER_COUNTS)
         leaders = self._of_topics.get(key)
         if leaders is None:
             count, earlier = min(topic.partition_count, PLACES_MAX), earlier_counts(topic.configs)
-            leaders = placed(name.topic, count, self._node_ids_on(listener), earlier)
+            leaders = placed(name.topic, count, among or self._node_ids_on(listener), earlier)
             self._partition_count += len(leaders)
             if self._partition_count > PREFERENCES_MAX:
                 self._of_topics.clear()

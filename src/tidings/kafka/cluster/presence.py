@@ -136,9 +136,14 @@ class Presence:
         brokers = [self._listed[node_id][0] for node_id in self.absent_ids]
         return _on_listener([broker for broker in brokers if broker is not None], listener)
 
-    def preferred(self, thing: str | TopicPartition, listener: Listener | None = None) -> int:
+    def preferred(
+        self,
+        thing: str | TopicPartition,
+        listener: Listener | None = None,
+        among: tuple[int, ...] = (),
+    ) -> int:
         """See `KnownBrokers`. Falls back to this broker if no broker has the listener."""
-        return self._preferences.of(thing, listener)
+        return self._preferences.of(thing, listener, among)
 
     def follow(self, log: Log) -> None:
         """Start using the journal's state, now that this broker has read it."""

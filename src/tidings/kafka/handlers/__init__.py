@@ -18,7 +18,7 @@ typical Produce requests for the server's produce rounds; `produce` handles the 
 Several handlers share the other modules:
 
 - `fetch_partition` builds the Fetch result for one partition, and `fetch_min_bytes` decides whether
-  a Fetch waits.
+  a Fetch waits. `fetch_redirects` sends a consumer to a replica in its rack.
 - `pending_append` waits for the outcome of an append, without a task.
 - `refusal` refuses one item of a request without refusing the others.
 - `concurrency` applies a request's changes concurrently.

@@ -32,6 +32,7 @@ from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
 from tidings.kafka.handlers.fetch_min_bytes import MinBytes
 from tidings.kafka.handlers.fetch_partition import check_topic, look_at, read_from
+from tidings.kafka.handlers.fetch_redirects import is_from_other_rack, redirected
 from tidings.kafka.partitions import (
     NO_LEADER_EPOCH,
     by_topic,
@@ -115,6 +116,8 @@ async def _fetch(broker: Broker, context: Context, request: Entity, held: HeldMe
         return await _fetch_changes(broker, context, request, session, held)
     sessions.close(session_id)
     turn = _turn(broker, context, request, await _wanted(broker.log, request), held)
+    if redirects := await _redirects(broker, context, request, turn.wanted):
+        return await _response(context, turn, turn.wanted, redirects, None)
     fetched = await _fetch_with_wait(broker.log, request, turn)
     opened = None
     if epoch == OPENS_SESSION:
@@ -137,15 +140,26 @@ async def _fetch_changes(
     await session.change(requested)
     has_grown = len(session.wanted) > size
     is_too_large = has_grown and (broker.fetch_sessions.is_full or await has_long_name(requested))
-    if is_too_large or not session.wanted:
+    # Only a full request is redirected, and the client sends one when its session is gone.
+    is_lost = is_too_large or await _redirects(broker, context, request, requested)
+    if is_lost or not session.wanted:
         broker.fetch_sessions.close(session.session_id)
-        gone = ErrorCode.fetch_session_id_not_found if is_too_large else ErrorCode.none
+        gone = ErrorCode.fetch_session_id_not_found if is_lost else ErrorCode.none
         return Encoded(encode(context.api_version, (), error_code=gone))
     turn = _turn(broker, context, request, session.due(broker.log.state), held)
     fetched = await _fetch_in_session(broker.log, request, turn, session)
     changes = session.news(turn.wanted, fetched, is_committed=turn.is_committed)
     items, partitions = [item for item, _ in changes], [partition for _, partition in changes]
     return await _response(context, turn, items, partitions, session)
+
+
+async def _redirects(
+    broker: Broker, context: Context, request: Entity, wanted: Sequence[SessionPartition]
+) -> list[FetchedPartition] | None:
+    rack = field(request, "rack_id", "")
+    if not is_from_other_rack(broker, rack):
+        return None
+    return await redirected(broker, context, rack, wanted)
 
 
 def _turn(

@@ -22,6 +22,7 @@ from tidings.core.state import State
 from tidings.engine.read.reader import RecordBatch
 from tidings.kafka.broker import Broker
 from tidings.kafka.handlers.fetch_partition import read_from
+from tidings.kafka.handlers.fetch_redirects import is_from_other_rack
 from tidings.kafka.partitions import NO_LEADER_EPOCH, partition_name
 from tidings.kafka.security.rights import READ_TOPIC
 from tidings.kafka.state.fast_paths import TopicPaths
@@ -103,6 +104,8 @@ def _read_request(
 ) -> "SharedFetch | None":
     request = read_few_partitions(version, frame)
     if request is None or request.min_bytes > _EVERY_RECORD:
+        return None
+    if request.rack and is_from_other_rack(broker, request.rack):
         return None
     if request.session_id != NO_SESSION or request.session_epoch not in (NO_EPOCH, OPENS_SESSION):
         return None

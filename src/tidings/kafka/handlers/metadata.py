@@ -1,7 +1,7 @@
 """Metadata, v0 to v13: the brokers, the topics, and the leaders of their partitions.
 
 Any broker serves any partition. Each partition's preferred broker is reported as its leader, which
-spreads clients over the brokers.
+spreads clients over the brokers. A client with a known zone gets leaders in that zone.
 
     v0   an empty list of topics means all of them; from v1 on, null does
     v4   whether missing topics may be created
@@ -79,8 +79,18 @@ def cluster_operations(context: Context) -> int:
     return context.authorizer.operations(context.client, ResourceType.CLUSTER)
 
 
+async def _near_brokers(broker: Broker, context: Context) -> tuple[int, ...]:
+    """Return the brokers that lead all partitions for this client; none if any broker may."""
+    if broker.known is None:
+        return ()
+    zone = broker.zones.of(context.client_id, context.client.host)
+    if zone is None or await broker.share_clients.include(context.client_id):
+        return ()
+    return broker.zones.brokers_in(zone, broker.brokers.live(context.listener))
+
+
 async def _topics(broker: Broker, context: Context, request: Entity) -> AsyncIterator[TopicRow]:
-    topics = _Topics(broker, context, request)
+    topics = _Topics(broker, context, request, await _near_brokers(broker, context))
     if request.topics is None or (context.api_version == 0 and not request.topics):
         for name in sorted(broker.log.state.topics):
             # It may have been deleted since.
@@ -105,8 +115,11 @@ async def _topics(broker: Broker, context: Context, request: Entity) -> AsyncIte
 class _Topics:
     """Builds the topic entries of one Metadata response."""
 
-    def __init__(self, broker: Broker, context: Context, request: Entity) -> None:
+    def __init__(
+        self, broker: Broker, context: Context, request: Entity, near_ids: tuple[int, ...]
+    ) -> None:
         self._broker = broker
+        self._near_ids = near_ids
         self._context = context
         self._may_create = broker.configs.auto_create_topics and field(
             request, "allow_auto_topic_creation", default=True
@@ -140,6 +153,7 @@ class _Topics:
         return (
             context.api_version,
             context.listener.name,
+            self._near_ids,
             tuple(node.node_id for node in brokers.live(context.listener)),
             tuple(brokers.node_ids),
             tuple(brokers.absent_ids),
@@ -154,7 +168,9 @@ class _Topics:
             "topic_id": topic.topic_id,
             "is_internal": name in INTERNAL_TOPICS,
             "partitions": (
-                partition_row(self._broker, self._context, name, topic, partition)
+                partition_row(
+                    self._broker, self._context, name, topic, partition, near_ids=self._near_ids
+                )
                 for partition in range(topic.partition_count)
             ),
         }
@@ -220,10 +236,19 @@ async def _create_topic(broker: Broker, name: str) -> None:
 
 
 def partition_row(
-    broker: Broker, context: Context, name: str, topic: Topic, partition: int
+    broker: Broker,
+    context: Context,
+    name: str,
+    topic: Topic,
+    partition: int,
+    *,
+    near_ids: tuple[int, ...] = (),
 ) -> dict[str, Any]:
-    """Describe a partition's leader and replicas, for Metadata and DescribeTopicPartitions."""
-    leader_id = broker.brokers.preferred(partition_key(name, partition), context.listener)
+    """Describe a partition's leader and replicas, for Metadata and DescribeTopicPartitions.
+
+    The leader is one of `near_ids`, unless a manual assignment has none of them.
+    """
+    leader_id = broker.brokers.preferred(partition_key(name, partition), context.listener, near_ids)
     assigned = broker.assignments.of(topic).get(partition)
     if assigned is None:
         factor = replication_factor(topic.configs)
@@ -234,7 +259,8 @@ def partition_row(
         alive = [node_id for node_id in nodes if node_id in broker.brokers.node_ids]
         offline = [node_id for node_id in nodes if node_id not in alive]
         reachable = [node.node_id for node in broker.brokers.live(context.listener)]
-        leader_id = next((node_id for node_id in nodes if node_id in reachable), leader_id)
+        candidates = [node_id for node_id in nodes if node_id in near_ids] + nodes
+        leader_id = next((node_id for node_id in candidates if node_id in reachable), leader_id)
     return {
         "error_code": ErrorCode.none,
         "partition_index": partition,

@@ -4,6 +4,7 @@
 - `fast_paths` decides which fast paths the requests for a topic may take.
 - `encoded_topics` caches the encoded topics of Metadata responses.
 - `assignments` holds the partition assignments that an operator chose.
+- `zones` finds the brokers in a client's zone.
 - `early_joiners` recognizes clients that need an initial rebalance delay.
 - `large_responses` bounds the memory of responses that are being built.
 - `deadlines` times out requests.

@@ -75,7 +75,7 @@ GROUP_CONFIGS_OF_BURSTS: Final = _names("""
 SETTINGS: Final = _names("""
     node_id rack host port advertised_host advertised_port container_network listeners
     has_unnamed_listener tls login metrics_port metrics_host super_users
-    allow_everyone_if_no_acl_found
+    allow_everyone_if_no_acl_found client_zones
 
     auto_create_topics num_partitions default.replication.factor declared_topics topic_defaults
     retention_ms retention_bytes retention_check_interval_ms compaction_interval_ms

@@ -58,6 +58,7 @@ class SmallFetch(msgspec.Struct, frozen=True, gc=False):
     session_epoch: int
     topics: Mapping[bytes, Sequence[PartitionFields]]
     """The requested partitions, keyed by topic id."""
+    rack: str
 
 
 def read_few_partitions(version: int, frame: bytes | memoryview) -> SmallFetch | None:
@@ -101,7 +102,7 @@ def _read(version: int, frame: bytes) -> SmallFetch | None:
         position += 1
     rack_size = frame[position + 1]
     end = position + 1 + rack_size
-    str(frame[position + 2 : end], "utf-8")
+    rack = str(frame[position + 2 : end], "utf-8")
     is_typical = (
         topic_size < _LONG_SIZE
         # The dictionary is smaller if a topic is named twice.
@@ -113,5 +114,5 @@ def _read(version: int, frame: bytes) -> SmallFetch | None:
     if not is_typical:
         return None
     return SmallFetch(
-        max_wait_ms, min_bytes, size_bytes_max, isolation_level, session_id, epoch, topics
+        max_wait_ms, min_bytes, size_bytes_max, isolation_level, session_id, epoch, topics, rack
     )

@@ -32,6 +32,7 @@ _PREFERRED_REPLICA_FROM = 11
 
 NO_OFFSET = -1
 NO_SESSION = 0
+NO_REPLICA = -1
 NO_ERROR = ErrorCode.none
 """Python 3.11 looks up an enum's member ten times as slowly as a global."""
 
@@ -45,9 +46,8 @@ _FLEXIBLE_PARTITION = struct.Struct(">ihqqq")
 _ABORTED = struct.Struct(">qq")
 _LOG_START_OFFSET = struct.Struct(">q")
 _NO_THROTTLE = bytes(4)
-_NO_PREFERRED_REPLICA = b"\xff\xff\xff\xff"
 _NULL_ARRAY = b"\xff\xff\xff\xff"
-_EMPTY_TAIL = b"\0" + _NO_PREFERRED_REPLICA + b"\1\0"
+_EMPTY_TAIL = b"\0" + _COUNT.pack(NO_REPLICA) + b"\1\0"
 """The trailing bytes of a partition with no records, in version 12 and later."""
 _EMPTY_TAIL_COMMITTED = b"\1" + _EMPTY_TAIL[1:]
 """Like `_EMPTY_TAIL`, with an empty list of aborted transactions."""
@@ -67,6 +67,8 @@ class FetchedPartition(msgspec.Struct, frozen=True, gc=False):
     """The total size of `records`."""
     aborted: Sequence[AbortedTransaction] = ()
     """Aborted transactions, whose records a `read_committed` consumer skips."""
+    preferred_replica: int = NO_REPLICA
+    """The broker from which the consumer should fetch instead."""
 
     def end_offset(self, *, is_committed: bool) -> int:
         """Return the last stable offset if `is_committed`, otherwise the high watermark."""
@@ -190,7 +192,7 @@ def _write_topics(
             for transaction in partition.aborted if lists_aborted else ():
                 out.pending += _ABORTED.pack(transaction.producer_id, transaction.first_offset)
             if version >= _PREFERRED_REPLICA_FROM:
-                out.pending += _NO_PREFERRED_REPLICA
+                out.pending += _COUNT.pack(partition.preferred_replica)
             out.pending += _COUNT.pack(partition.size_bytes)
             out.add_records(partition.records)
 
@@ -217,14 +219,14 @@ def _write_flexible_topics(
                 partition.last_stable_offset,
                 partition.log_start_offset,
             )
-            if not partition.records and not partition.aborted:
+            if not partition.records and not partition.aborted and partition.preferred_replica < 0:
                 pending += empty_tail
                 continue
             write_uvarint(pending, len(partition.aborted) + 1 if lists_aborted else 0)
             for transaction in partition.aborted if lists_aborted else ():
                 pending += _ABORTED.pack(transaction.producer_id, transaction.first_offset)
                 pending.append(0)
-            pending += _NO_PREFERRED_REPLICA
+            pending += _COUNT.pack(partition.preferred_replica)
             write_uvarint(pending, partition.size_bytes + 1)
             out.add_records(partition.records)
             pending.append(0)

@@ -81,9 +81,14 @@ class ThreeNodes:
         del listener
         return ()
 
-    def preferred(self, thing: str | TopicPartition, listener: Listener | None = None) -> int:
-        """See `KnownBrokers`."""
-        del listener
+    def preferred(
+        self,
+        thing: str | TopicPartition,
+        listener: Listener | None = None,
+        among: tuple[int, ...] = (),
+    ) -> int:
+        """See `KnownBrokers`. All nodes are in one zone."""
+        del listener, among
         if isinstance(thing, str) and thing.startswith(transaction_key("")):
             # The broker times out only the transactions that it coordinates itself.
             return self._first_id
