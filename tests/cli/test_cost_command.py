@@ -79,3 +79,29 @@ def test_invalid_option_is_rejected_with_advice(options: tuple[str, ...], advice
     result = run_cost(*options)
     assert result.exit_code != 0
     assert advice in result.output
+
+
+@pytest.mark.parametrize("brokers", ["1", "3", "9"])
+@pytest.mark.parametrize("store", ["etcd", "postgres"])
+def test_bill_of_lingering_topics_rises_with_the_rate(store: str, brokers: str) -> None:
+    rates = [f"--rate={0.01 * 1.2**step:g}" for step in range(65)]
+    columns = cost_json("--store", store, "--brokers", brokers, *rates).values()
+    totals = [column["blob.linger.ms with clients, USD"] for column in columns]
+    assert totals == sorted(totals)
+
+
+def test_lingering_topics_on_an_existing_postgres_cost_less_than_kafka() -> None:
+    columns = cost_json("--store", "postgres", "--price", "order_machine_month=0")
+    low, middle, _ = (
+        column["blob.linger.ms with clients, USD"] / column["Kafka with clients, USD"]
+        for column in columns.values()
+    )
+    assert low < 1
+    assert middle < 1 / 3
+
+
+def test_clients_add_two_thirds_of_the_produced_bytes_unless_they_are_steered() -> None:
+    (column,) = cost_json("--rate", "3", "--price", "zone_gb=1").values()
+    for system, megabytes in ("Tidings", 2), ("Kafka", 2), ("blob.linger.ms", 0):
+        clients = column[f"{system} with clients, USD"] - column[f"{system} total, USD"]
+        assert clients == pytest.approx(megabytes * MONTH_S / 1000)

@@ -139,6 +139,8 @@ def check_command(words: list[str]) -> None:
             assert (ROOT / file).exists()
         case ["docker", "compose", "up" | "exec", *_]:
             pass  # `make image` runs these.
+        case ["kubectl", *_] | ["docker", "push", _]:
+            pass  # These need a cluster and a registry; `make kubernetes` tests the manifests.
         case ["docker", "run", *rest]:
             check_arguments(rest[rest.index("tidings") + 1 :] or ["serve"])  # the image's default
         case ["openssl" | "cat" | "printf" | "chmod", *_]:

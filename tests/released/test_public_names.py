@@ -73,7 +73,9 @@ def exists(name, kind):
             return python_name_exists(first, kind)
 
 
-@pytest.mark.parametrize("commit", ["a67d776", "ad41976", "3045ee27", "c6c2f1be", "157d3119"])
+@pytest.mark.parametrize(
+    "commit", ["a67d776", "ad41976", "3045ee27", "c6c2f1be", "157d3119", "d14e2d2c"]
+)
 def test_released_names_still_exist(commit):
     names = json.loads(lzma.decompress((HERE / f"surface_{commit}.json.xz").read_bytes()))[
         "offered"

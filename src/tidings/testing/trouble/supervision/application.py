@@ -6,7 +6,7 @@ from typing import NamedTuple
 from tidings.system.process import STOP_TIMEOUT_S
 from tidings.testing.environment import BROKER_VARIABLES
 from tidings.testing.trouble.injection.input_writer import Input
-from tidings.testing.trouble.relays.relay import Dependency
+from tidings.testing.trouble.relays.addresses import Dependency
 from tidings.testing.trouble.supervision.result import Timing
 from tidings.testing.trouble.supervision.services import Service, Stack
 
