@@ -44,7 +44,7 @@ def follow(*chunks: tuple[str, bytes]) -> tuple[list, str]:
 
 def test_pipelined_chunked_and_compressed_requests_get_their_own_statuses() -> None:
     chunked = b"PUT /a HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n1\r\nb\r\n0\r\n\r\n"
-    zipped = post(gzip.compress(b"c"), b"content-encoding: gzip\r\n")
+    zipped = post(gzip.compress(b"c", mtime=0), b"content-encoding: gzip\r\n")
     responses = (
         OK.removesuffix(b"ok"),
         b"HTTP/1.1 409 No\r\ntransfer-encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n",
@@ -64,7 +64,7 @@ def test_response_before_the_end_of_the_body_counts_once_the_body_is_complete() 
     [
         (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "HTTP/2"),
         (post(bytes(101)), "too large"),
-        (post(gzip.compress(bytes(101)), b"content-encoding: gzip\r\n"), "too large"),
+        (post(gzip.compress(bytes(101), mtime=0), b"content-encoding: gzip\r\n"), "too large"),
         (post(b"", b"no header\r\n"), "HTTP/1"),
     ],
 )
