@@ -19,11 +19,14 @@ DISK_IN_USE = 0.6
 _ELSEWHERE = 2 / 3
 """The fraction of a machine's inbound traffic that comes from another zone."""
 
-REFERENCE_BYTES = 60
+REFERENCE_BYTES = 90
 """The size in an entry of a batch whose records are in a blob."""
 
-ENTRY_BYTES = 500
-"""What each copy of an entry adds: its envelope, the headers of protocols, and their responses."""
+ENTRY_BYTES = 1000
+"""What each copy of an entry adds: its envelope, the headers of protocols, and their responses.
+
+Both sizes are fitted to the counts of `benchmarks/cluster --scenarios zones`.
+"""
 
 _GB = 1e9
 
