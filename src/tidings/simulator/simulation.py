@@ -22,6 +22,7 @@ from typing import Any, Final
 
 from tidings.challenge.checker.history import Event
 from tidings.challenge.checker.kafka import check
+from tidings.engine.write.uploader import SPARE_S
 from tidings.simulator.clients.clients import Clients, Records
 from tidings.simulator.clients.linger_churn import switch_lingering
 from tidings.simulator.clients.recording import within
@@ -247,6 +248,12 @@ async def converge(world: World[N], judge: type[Reference] = Reference) -> None:
     the others. The journal then keeps growing, so each node is compared at its own slot.
     """
     await asyncio.sleep(QUIET_S)
+    storage = world.storage
+    if any(
+        storage.has_come_back(name) and storage.has_owner(name) for name in storage.blob_names()
+    ):
+        # Its writer may be keeping it for a resend, and deletes it only afterwards.
+        await asyncio.sleep(2 * SPARE_S)
     auditor = world.auditor
     entry_count = len(auditor.entries(world.storage))
     async with within(CONVERGE_S, "all nodes know the whole journal"):
