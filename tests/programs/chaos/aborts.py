@@ -77,6 +77,22 @@ class AborterClient:
             transaction.step, transaction.end_ns = step, now_ns
 
 
+def wait_for_transactions(context: ClientContext, aborters: Sequence[AborterClient]) -> None:
+    """Wait until each application has committed again, now that the faults have ended."""
+    begin_ns, end_s = context.recorder.now_ns(), time.perf_counter() + WAIT_TIMEOUT_S
+    for aborter in aborters:
+        while not any(
+            transaction.step == "committed" and transaction.end_ns > begin_ns
+            for transaction in list(aborter.transactions.values())
+        ):
+            if time.perf_counter() > end_s:
+                context.recorder.report_violation(
+                    f"{aborter.name} committed no transaction within {WAIT_TIMEOUT_S} s"
+                )
+                break
+            time.sleep(0.2)
+
+
 def anomalies(steps: Mapping[str, str], values: Iterable[str]) -> Iterator[tuple[str, str]]:
     """Yield each transaction with an anomaly, and its kind. `steps` has each one's latest step."""
     indexes: dict[str, list[int]] = {}
@@ -119,8 +135,6 @@ def check_transactions(context: ClientContext, aborters: Sequence[AborterClient]
             else:
                 recorder.report_violation(f"{kind}: transaction {name}")
         counts = Counter(steps.values())
-        if not counts["committed"]:
-            recorder.report_violation(f"{aborter.name} committed no transaction")
         yield (
             f"{aborter.name}: {counts['committed']:,} transactions committed and "
             f"{counts['aborted']:,} aborted in {aborter.start_count} runs; "

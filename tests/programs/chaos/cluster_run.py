@@ -28,7 +28,12 @@ from confluent_kafka import KafkaException
 from tests.programs.chaos import cluster_figures
 from tests.programs.chaos import copies as chaos_copies
 from tests.programs.chaos.aborter import ORDERS
-from tests.programs.chaos.aborts import PYTHON_ABORTER, AborterClient, check_transactions
+from tests.programs.chaos.aborts import (
+    PYTHON_ABORTER,
+    AborterClient,
+    check_transactions,
+    wait_for_transactions,
+)
 from tests.programs.chaos.clients import (
     PARTITIONS,
     TOPICS,
@@ -179,6 +184,7 @@ class ClusterChaos:
                 self._print_progress("interrupted; checking the history so far")
             nemesis.await_all()
             wait_for_commit(self._recorder)
+            wait_for_transactions(context, aborters)
         self._print_progress("reading all records from every broker")
         finish(context, copier_clients)
         for line in check_transactions(context, aborters):
