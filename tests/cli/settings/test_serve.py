@@ -62,6 +62,8 @@ def test_every_broker_setting_can_be_changed(command: Command) -> None:
                 lines.append(f"{key} = {default + 1}")
             case () if field == "topic_defaults":
                 lines.append(f'{key} = "compression.type=lz4"')
+            case () if field == "client_zones":
+                lines.append(f'{key} = "a=10.0.0.0/8"')
             case ():
                 lines.append(f'{key} = "User:admin"')
             case other:

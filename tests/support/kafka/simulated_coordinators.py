@@ -72,8 +72,9 @@ class Fold:
         version: int = ANY_VERSION,
         transaction: None = None,
         topic_ids: Mapping[str, bytes] | None = None,
+        retention_ms: int = 0,
     ) -> None:
-        del topic_ids
+        del topic_ids, retention_ms
         assert transaction is None, "transactions are tested on a real log"
         await asyncio.sleep(self._rng.uniform(0, 0.2))
         await self._shared.commit_offsets(
