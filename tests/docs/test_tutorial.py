@@ -80,8 +80,9 @@ def follow_page(page, folder, address, programs):
 
     for language, text in code_blocks(page):
         match language:
-            # `make recipes` runs the line with npm.
-            case "sh" if not text.startswith("make run") and "npm test" not in text:
+            # `make recipes` runs the line with npm. The reader has no `./billing` yet, and the tests
+            # of the trouble guide run that form of the command.
+            case "sh" if not re.search(r"^make run|npm test|\./billing", text):
                 run(text)
             case "text":
                 assert results[-1].stdout == text, results[-1].stderr
