@@ -326,12 +326,11 @@ class ProduceRounds:
     def _answer_finished(
         self, broker: Broker, current: _Round, outcomes: Sequence[Outcome | None]
     ) -> None:
-        current.is_check_due = False
+        current.is_check_due, begun_s = False, broker.holds.now_s()
         members, positions = current.take_finished(outcomes)
         finished = [outcomes[position] for position in positions]
-        self._answer(
-            broker, current, members, [outcome(one) for one in finished if one is not None]
-        )
+        results = [outcome(one) for one in finished if one is not None]
+        self._answer(broker, current, members, results, begun_s)
 
     def _complete(
         self,
@@ -340,7 +339,7 @@ class ProduceRounds:
         pending: PendingAppend[list[BatchOutcome]],
         _results: object,
     ) -> None:
-        members = done.members
+        members, begun_s = done.members, broker.holds.now_s()
         try:
             outcomes = pending.answer()
         except Exception as error:  # noqa: BLE001 -- a bug; it ends only these connections
@@ -349,15 +348,20 @@ class ProduceRounds:
         if done.waiting is not None or done.is_check_due:
             members, positions = done.take_finished(outcomes)
             outcomes = [outcomes[position] for position in positions]
-        self._answer(broker, done, members, outcomes)
+        self._answer(broker, done, members, outcomes, begun_s)
 
     def _answer(
-        self, broker: Broker, done: _Round, members: list[_Member], outcomes: list[BatchOutcome]
+        self,
+        broker: Broker,
+        done: _Round,
+        members: list[_Member],
+        outcomes: list[BatchOutcome],
+        begun_s: float,
     ) -> None:
+        """Respond to members. The event loop has been held for them since `begun_s`."""
         if not members:
             return
         holds = broker.holds
-        begun_s = holds.now_s()
         try:
             respond = _responses if done.wants_response else _errors
             responses, sent_bytes = respond(broker, members, outcomes)
