@@ -1,4 +1,4 @@
-"""An application that aborts if its records are slow: `python aborter.py ADDRESS NAME`.
+"""An application that aborts if its records are slow: `aborter.py ADDRESS TIMEOUT_MS NAME`.
 
 It uses librdkafka, which keeps its epoch when it aborts. Each value begins with the transaction's
 name, the record's index and the record count. The application prints each transaction's name after
@@ -26,7 +26,7 @@ FLUSH_TIMEOUTS_S = (0.05, 1.2, 1.2, 5.0)
 WAIT_TIMEOUT_S = 60.0
 
 
-def run(address: str, name: str) -> None:
+def run(address: str, request_timeout_ms: str, name: str) -> None:
     """Run transactions until a fatal error occurs. `name` is the transactional id and a number."""
     rng = Random(name)
     producer = Producer(
@@ -36,7 +36,7 @@ def run(address: str, name: str) -> None:
             "reconnect.backoff.max.ms": 200,
             "transactional.id": name.partition(".")[0],
             "transaction.timeout.ms": 20_000,
-            "request.timeout.ms": 1000,
+            "request.timeout.ms": request_timeout_ms,
             "retry.backoff.ms": 500,
             "linger.ms": 0,
         }

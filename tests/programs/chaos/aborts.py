@@ -44,14 +44,20 @@ class AborterClient:
     """One instance of the application, which is restarted whenever it exits."""
 
     def __init__(
-        self, context: ClientContext, name: str, command: Sequence[str], *, keeps_epoch: bool
+        self,
+        context: ClientContext,
+        name: str,
+        command: Sequence[str],
+        *,
+        keeps_epoch: bool,
+        request_timeout_ms: int,
     ) -> None:
         self.name = name
         self.keeps_epoch = keeps_epoch
         self.transactions: dict[str, Transaction] = {}
         self.start_count = 0
         self._context = context
-        self._command = [*command, context.address]
+        self._command = [*command, context.address, str(request_timeout_ms)]
 
     def run(self) -> None:
         """Run the application until stopped."""

@@ -20,6 +20,7 @@ import sys
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from random import Random
 
@@ -74,6 +75,9 @@ BROKERS = 3
 
 REQUEST_TIMEOUT_MS = 10_000
 """The request timeout, which detects requests lost in a partition."""
+
+SHORT_TIMEOUT_MS = 1000
+"""The request timeout of aborting applications, if it must expire during a slow upload."""
 
 COPIER_LIFETIME_S = 20.0
 """The mean time between kills of a copier, which allows for JVM startup."""
@@ -168,9 +172,11 @@ class ClusterChaos:
         extra_clients = java if self._settings.has_java else []
         compiled = [java_copier(), go_copier()] if self._settings.has_java else [PYTHON_COPIER]
         copier_clients = copiers(context, load.seed, COPIER_LIFETIME_S, [PYTHON_COPIER, *compiled])
-        aborters = [AborterClient(context, "librdkafka", PYTHON_ABORTER, keeps_epoch=True)]
+        timeout_ms = SHORT_TIMEOUT_MS if self._settings.has_slow_uploads else REQUEST_TIMEOUT_MS
+        aborter = partial(AborterClient, context, request_timeout_ms=timeout_ms)
+        aborters = [aborter("librdkafka", PYTHON_ABORTER, keeps_epoch=True)]
         if self._settings.has_java:
-            aborters.append(AborterClient(context, "java", java_aborter(), keeps_epoch=False))
+            aborters.append(aborter("java", java_aborter(), keeps_epoch=False))
         rng = Random(f"{load.seed}/faults")
         lasting = LastingFaults(servers, self._recorder, self._print_progress, rng)
         with running_clients(context, load, [*extra_clients, *copier_clients, *aborters]):

@@ -21,7 +21,7 @@ public class Aborter {
     private static final int[] FLUSH_TIMEOUTS_MS = {50, 1200, 1200, 5000};
 
     public static void main(String[] arguments) throws InterruptedException {
-        String name = arguments[1];
+        String name = arguments[2];
         Random random = new Random(name.hashCode());
         Map<String, Object> config = new HashMap<>();
         config.put("bootstrap.servers", arguments[0]);
@@ -29,9 +29,10 @@ public class Aborter {
         config.put("enable.metrics.push", false);
         config.put("transactional.id", name.split("\\.")[0]);
         config.put("transaction.timeout.ms", 20_000);
-        config.put("request.timeout.ms", 1000);
+        int requestTimeoutMs = Integer.parseInt(arguments[1]);
+        config.put("request.timeout.ms", requestTimeoutMs);
         // The client then gives up on batches that are still pending on a broker.
-        config.put("delivery.timeout.ms", 2500);
+        config.put("delivery.timeout.ms", requestTimeoutMs + 1500);
         config.put("linger.ms", 0);
         try (KafkaProducer<byte[], byte[]> producer =
                 new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer())) {
