@@ -80,8 +80,8 @@ def follow_page(page, folder, address, programs):
 
     for language, text in code_blocks(page):
         match language:
-            # `make recipes` runs the line with npm. The reader has no `./billing` yet, and the tests
-            # of the trouble guide run that form of the command.
+            # `make recipes` runs the line with npm. The reader has no `./billing` yet; the tests of
+            # the trouble guide run that form of the command.
             case "sh" if not re.search(r"^make run|npm test|\./billing", text):
                 run(text)
             case "text":
