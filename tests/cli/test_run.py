@@ -92,6 +92,18 @@ def test_sigterm_reaches_the_command_and_its_leftovers_are_stopped():
 
 
 @pytest.mark.real
+def test_sigterm_during_the_start_of_the_command_reaches_it():
+    program = (
+        "import signal, tidings.cli; from tidings.system.process import Process\n"
+        "start = Process.__init__\n"
+        "Process.__init__ = lambda *args: start(*args) or signal.raise_signal(signal.SIGTERM)\n"
+        "tidings.cli.main(['run', '--', 'sleep', '1000'])"
+    )
+    result = subprocess.run([sys.executable, "-c", program], check=False)
+    assert result.returncode == 128 + signal.SIGTERM
+
+
+@pytest.mark.real
 def test_sigint_reaches_all_processes_and_ends_tidings_in_the_same_way():
     with running("(echo ready; exec sleep 1000); echo next") as process:
         process.send_signal(signal.SIGINT)

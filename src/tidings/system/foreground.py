@@ -44,10 +44,12 @@ class _PortableJob:
             CannotStart: The program is missing or not executable.
         """
         self._loop = asyncio.get_running_loop()
+        # The command may cause a signal as soon as it runs. The loop handles that after this call.
+        self._catch_signals()
         self._process = Process(self._resolved(command), variables, None)
         self.status = 1
         """The exit status, once the command has exited; negative for a signal."""
-        self._begin()
+        self._hand_over_terminal()
         self._thread = threading.Thread(target=self._supervise, args=[on_exit], daemon=True)
         self._thread.start()
 
@@ -71,8 +73,11 @@ class _PortableJob:
         # Windows does not find npm.cmd or mvn.cmd by itself.
         return [shutil.which(command[0]) or command[0], *command[1:]]
 
-    def _begin(self) -> None:
+    def _catch_signals(self) -> None:
         signal.signal(signal.SIGINT, lambda _number, _frame: None)
+
+    def _hand_over_terminal(self) -> None:
+        pass
 
     def _wait(self) -> int:
         while (status := self._process.wait(STOP_TIMEOUT_S)) is None:
@@ -103,9 +108,11 @@ else:
         def _resolved(self, command: Sequence[str]) -> Sequence[str]:
             return command
 
-        def _begin(self) -> None:
+        def _hand_over_terminal(self) -> None:
             if _leads_group() and sys.stdout.isatty():
                 _move_terminal(os.getpgrp(), self._process.pid)
+
+        def _catch_signals(self) -> None:
             for number in (*_FOR_GROUP, *_FOR_MAIN_PROCESS):
                 if signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
                     self._loop.add_signal_handler(number, self._send, number)
