@@ -98,7 +98,10 @@ def running(
 
 
 def finish(clients: Sequence[Client]) -> None:
-    """Stop producing, and check that as many records are read as were acknowledged."""
+    """Stop producing, and wait until as many records are read as were acknowledged.
+
+    There may be more, because librdkafka is not idempotent by default.
+    """
     for client in clients:
         assert client.process.stdin is not None
         client.process.stdin.close()
@@ -111,7 +114,6 @@ def finish(clients: Sequence[Client]) -> None:
         return sum(int(count) for client in clients for (count,) in client.lines("read"))
 
     _wait_until(lambda: read_count() >= acknowledged, "read all records")
-    assert read_count() == acknowledged, f"{read_count()} of {acknowledged} records were read"
 
 
 def _wait_until(condition: Callable[[], bool], action: str) -> None:
