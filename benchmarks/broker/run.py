@@ -22,7 +22,6 @@ import grid
 import grid_clients
 import instructions
 import lifetime
-import old_versions
 import processes
 from clients import MeasurementError
 from confluent_kafka import KafkaException
@@ -31,7 +30,7 @@ from measures import LIMITS, QUICK, SCENARIOS, Figures, Load, RunningBroker, war
 from servers import OPTIONAL_PEERS, PEERS, SECURED, TIDINGS, Peer, at_commit
 from table import Table, format_figure
 
-from tests.support.servers import dependencies
+from tests.support.servers import dependencies, old_versions
 
 LIMIT = "limit"
 """The column for the upper bound that the disk or the load generator imposes."""

@@ -7,10 +7,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import clients
-import old_versions
 import relay
 
-from tests.support.servers import brokers, databases
+from tests.support.servers import brokers, databases, old_versions
 from tidings.clock import SystemClock
 from tidings.testing.authority import Authority
 

@@ -43,7 +43,7 @@ class BrokerProcess:
         self.address = address
         self.log = log
         self._command = [*enter, sys.executable, *program, "serve", *options]
-        self._environment = {**os.environ, **(environment or {})}
+        self.environment = {**os.environ, **(environment or {})}
         self._process: subprocess.Popen[bytes] | None = None
         self._output = b""
 
@@ -55,7 +55,7 @@ class BrokerProcess:
                 pass  # Close the pipe of the previous process, which has exited.
         with self.log.open("ab") as log:
             self._process = subprocess.Popen(
-                self._command, stdout=subprocess.PIPE, stderr=log, env=self._environment
+                self._command, stdout=subprocess.PIPE, stderr=log, env=self.environment
             )
 
     def is_ready_within(self, seconds: float) -> bool:

@@ -38,6 +38,7 @@ class Nemesis:
         self._print_line = print_line
         # The brokers that are down on purpose, by name.
         self._down: dict[str, None] = {}
+        self._fault_count = 0
         self._injectors: dict[str, Callable[[Fault], AbstractContextManager[str]]] = {
             kinds.KILL_BROKERS: self._kill_brokers,
             kinds.KILL_ZONE: self._kill_zone,
@@ -59,7 +60,8 @@ class Nemesis:
 
     def run(self, plan: Sequence[Fault]) -> None:
         """Execute a plan. All faults are healed when this returns or raises."""
-        numbered = list(enumerate(plan))
+        numbered = list(enumerate(plan, self._fault_count))
+        self._fault_count += len(plan)
         starts = [(fault.begin_s, number, fault) for number, fault in numbered]
         ends = [(fault.end_s, number, fault) for number, fault in numbered]
         begin_s = time.perf_counter()
@@ -113,6 +115,16 @@ class Nemesis:
                         f"{member.name} was not ready in {START_TIMEOUT_S} s"
                     )
                     break
+
+    def upgrade(self, member: Member) -> None:
+        """Restart a broker of an earlier version with the code of this checkout."""
+        self.await_all()
+        if status := member.broker.terminate():
+            self._recorder.report_violation(f"{member.name} exited with {status} after SIGTERM")
+        del member.broker.environment["PYTHONPATH"]
+        member.broker.start()
+        self.await_all()
+        self._print_line(f"upgraded {member.name}")
 
     def _brokers(self, fault: Fault) -> list[Member]:
         return [self._cluster.members[number] for number in fault.brokers]

@@ -2,6 +2,7 @@
 
     python -m tests.programs.chaos.cluster_run [--minutes 60] [--store etcd|postgres] [--seed 1]
         [--rate 15] [--no-java] [--never-heal | --slow-uploads | --zones] [--keep FOLDER]
+        [--upgrade-from COMMIT]
 
 Three brokers run on a three-member etcd and an S3 server, or on PostgreSQL, each process on its own
 host (`hosts`). A seed determines the kills, pauses, partitions and clock skews (`cluster_plan`).
@@ -12,6 +13,8 @@ violation the exit status is 1, and the folder with the history and logs is kept
 With --never-heal, the faults are instead small and permanent (`lasting_faults`). With
 --slow-uploads, they are only those that keep batches waiting, so that applications often abort.
 With --zones, topics have `blob.linger.ms`, and each broker dies together with a member of etcd.
+With --upgrade-from, the brokers start as that commit, and one is upgraded before each third of the
+faults.
 """
 
 import argparse
@@ -66,7 +69,7 @@ from tests.programs.chaos.java_clients import java_aborter, java_clients, java_c
 from tests.programs.chaos.judge import Judgement, judge
 from tests.programs.chaos.lasting_faults import LastingFaults
 from tests.programs.chaos.load import Load, running_clients, wait_for_commit
-from tests.support.servers import dependencies
+from tests.support.servers import dependencies, old_versions
 from tests.support.servers.dependencies import Missing
 from tests.support.servers.hosts import Network, in_namespaces, namespaces_unavailable_reason
 from tidings.challenge.checker.history import save_history
@@ -103,6 +106,8 @@ class Settings:
     """Whether to inject only `UPLOAD_KINDS`."""
     has_zones: bool = False
     """Whether each broker is in its own zone, and only `ZONE_KINDS` are injected."""
+    old_package: Path | None = None
+    """The folder with the version from which the brokers are upgraded."""
 
     @property
     def kinds(self) -> Sequence[str]:
@@ -145,8 +150,6 @@ class ClusterChaos:
         self._settings = settings
         self._print_line = print_line
         self._recorder = Recorder()
-        seed = settings.load.seed
-        self._plan = plan(Random(f"{seed}/faults"), settings.seconds, BROKERS, settings.kinds)
 
     def run(self) -> Judgement:
         """Execute the run and check its history."""
@@ -161,6 +164,8 @@ class ClusterChaos:
     def _run_under_faults(self, servers: Cluster) -> None:
         nemesis = Nemesis(servers, self._recorder, self._print_progress)
         for member in servers.members:
+            if self._settings.old_package:
+                member.broker.environment["PYTHONPATH"] = str(self._settings.old_package)
             member.broker.start()
         nemesis.await_all()
         create_topics(servers.address, [*TOPICS, COPIES, ORDERS], PARTITIONS)
@@ -185,7 +190,7 @@ class ClusterChaos:
                     lasting.run(self._settings.seconds)
                     nemesis.restart_exited_brokers()
                 else:
-                    nemesis.run(self._plan)
+                    self._run_plan(nemesis, servers, rng)
             except KeyboardInterrupt:
                 self._print_progress("interrupted; checking the history so far")
             nemesis.await_all()
@@ -203,6 +208,15 @@ class ClusterChaos:
             read_through_broker(member.name, member.broker.address, self._recorder)
         if self._settings.never_heals:
             lasting.finish([*TOPICS, COPIES, ORDERS])
+
+    def _run_plan(self, nemesis: Nemesis, servers: Cluster, rng: Random) -> None:
+        settings = self._settings
+        if settings.old_package is None:
+            nemesis.run(plan(rng, settings.seconds, BROKERS, settings.kinds))
+            return
+        for member in servers.members:
+            nemesis.upgrade(member)
+            nemesis.run(plan(rng, settings.seconds / BROKERS, BROKERS, settings.kinds))
 
     def _print_progress(self, line: str) -> None:
         events = self._recorder.events()
@@ -245,6 +259,7 @@ def _parse_arguments() -> argparse.Namespace:
     faults.add_argument("--never-heal", action="store_true", help="small, permanent faults")
     faults.add_argument("--slow-uploads", action="store_true", help="mostly faults of S3")
     faults.add_argument("--zones", action="store_true", help="three zones, which die and return")
+    parser.add_argument("--upgrade-from", metavar="COMMIT", help="a rolling upgrade under faults")
     parser.add_argument("--keep", type=Path, help="run in this new folder and keep it")
     parser.add_argument(_ISOLATED_FLAG, action="store_true", help=argparse.SUPPRESS)
     arguments = parser.parse_args()
@@ -252,12 +267,15 @@ def _parse_arguments() -> argparse.Namespace:
         arguments.never_heal or arguments.slow_uploads or arguments.zones
     ) and arguments.store != ETCD:
         parser.error("these faults need an S3 server: use --store etcd")
+    if arguments.upgrade_from and (arguments.never_heal or arguments.zones):
+        parser.error("--upgrade-from cannot be combined with --never-heal or --zones")
     return arguments
 
 
 def main() -> int:
     """Execute one run; return the exit status."""
     arguments = _parse_arguments()
+    old_package = old_versions.install(arguments.upgrade_from) if arguments.upgrade_from else None
     if not arguments.alone:
         reason = unsupported_reason(arguments.store, has_java=not arguments.no_java)
         if reason is not None:
@@ -278,6 +296,7 @@ def main() -> int:
             never_heals=arguments.never_heal,
             has_slow_uploads=arguments.slow_uploads,
             has_zones=arguments.zones,
+            old_package=old_package,
         )
         return ClusterChaos(settings, print_line).run()
 

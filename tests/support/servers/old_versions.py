@@ -10,9 +10,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from zipfile import ZipFile
 
+from tests import ROOT
 from tests.support.servers import dependencies
-
-ROOT = Path(__file__).parents[2]
 
 
 def install(commit: str) -> Path:
