@@ -78,6 +78,7 @@ class Benchmark:
         self._markdown: Path | None = options.markdown
         self._tables = {stack.name: Tables() for stack in stacks}
         self._load_averages: list[float] = []
+        self.has_failed = False
         self._namespace_names = (f"cluster{number}" for number in range(10**6))
 
     def run(self) -> None:
@@ -110,6 +111,7 @@ class Benchmark:
         except FAILURES as error:
             print(f"{stack.name}, {name}: {error!r}", flush=True)
             table.add_failure(stack.name, name, repr(error))
+            self.has_failed = True
 
     def _measure_load(self, stack: Stack, table: Table) -> None:
         urls = self._new_namespace(stack)
@@ -195,6 +197,8 @@ def main() -> None:
     print(f"\n{benchmark.page()}")
     if options.markdown:
         options.markdown.write_text(benchmark.page())
+    if benchmark.has_failed:
+        sys.exit("A scenario failed.")
 
 
 def _parse_arguments() -> argparse.Namespace:

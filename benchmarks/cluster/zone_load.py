@@ -8,13 +8,16 @@ ends, and prints these lines:
     acked TIME_MS LATENCY_MS   for each record; the latency counts from when the record was due
     failed ERROR               instead of that
     flushed                    after the last of them
-    read COUNT                 for each poll
+    read KEY...                for each poll
+
+A key is PARTITION-NUMBER: the partition that its producer reads, and a counter from 0.
 """
 
 import contextlib
 import subprocess
 import sys
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import product
@@ -98,9 +101,9 @@ def running(
 
 
 def finish(clients: Sequence[Client]) -> None:
-    """Stop producing, and wait until as many records are read as were acknowledged.
+    """Stop producing, and check that each acknowledged record is read once.
 
-    There may be more, because librdkafka is not idempotent by default.
+    Only librdkafka's records may be repeated, because it is not idempotent by default.
     """
     for client in clients:
         assert client.process.stdin is not None
@@ -108,12 +111,18 @@ def finish(clients: Sequence[Client]) -> None:
     _wait_until(lambda: all(client.lines("flushed") for client in clients), "flush")
     failures = [" ".join(words) for client in clients for words in client.lines("failed")]
     assert not failures, f"{len(failures)} records failed, the first with {failures[0]}"
-    acknowledged = sum(len(client.lines("acked")) for client in clients)
+    libraries = {
+        f"{partition}-{number}": client.library
+        for partition, client in enumerate(clients)
+        for number in range(len(client.lines("acked")))
+    }
 
-    def read_count() -> int:
-        return sum(int(count) for client in clients for (count,) in client.lines("read"))
+    def reads() -> Counter[str]:
+        return Counter(key for client in clients for keys in client.lines("read") for key in keys)
 
-    _wait_until(lambda: read_count() >= acknowledged, "read all records")
+    _wait_until(lambda: reads().keys() == libraries.keys(), "read all records")
+    repeating = {libraries[key] for key, count in reads().items() if count > 1} - {"librdkafka"}
+    assert not repeating, f"records of {sorted(repeating)} were read twice"
 
 
 def _wait_until(condition: Callable[[], bool], action: str) -> None:

@@ -14,6 +14,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import processes
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from cluster import zone_load
@@ -49,7 +50,7 @@ def main(store: str, variant_name: str, bytes_per_s: str, seconds: str) -> None:
         if variant.is_kafka:
             stack.enter_context(_kafka(zones))
         else:
-            stack.enter_context(_tidings(network, zones, store, conditions))
+            stack.enter_context(_tidings(network, zones, store, variant, conditions))
         _create_topic(servers, variant)
         clients = stack.enter_context(
             zone_load.running(
@@ -70,19 +71,23 @@ def main(store: str, variant_name: str, bytes_per_s: str, seconds: str) -> None:
 
 
 @contextlib.contextmanager
-def _tidings(network: Network, zones: Zones, store: str, conditions: Path) -> Iterator[None]:
+def _tidings(
+    network: Network, zones: Zones, store: str, variant: Variant, conditions: Path
+) -> Iterator[None]:
     with contextlib.ExitStack() as stack:
         hosts = list(zones.values())
         if store == "etcd":
-            order = etcd_url(stack.enter_context(databases.etcd_cluster(3, on=hosts)))
+            members = stack.enter_context(databases.etcd_cluster(3, on=hosts))
+            # With the guide's settings, each broker lists the member of its own zone first.
+            firsts = [index * variant.is_cheap for index in range(len(hosts))]
+            orders = [etcd_url([*members[first:], *members[:first]]) for first in firsts]
         else:
-            order = databases.postgres_url(
-                stack.enter_context(databases.postgres(on=hosts[0])).address
-            )
+            postgres = stack.enter_context(databases.postgres(on=hosts[0]))
+            orders = [databases.postgres_url(postgres.address)] * len(hosts)
         s3 = stack.enter_context(databases.s3(on=network.here))
         relay = stack.enter_context(databases.s3_relay(s3, conditions))
         set_conditions(conditions, latency_s=S3_LATENCY_S)
-        for name, host in zones.items():
+        for (name, host), order in zip(zones.items(), orders, strict=True):
             options = ["--order", order, "--blobs", databases.s3_url(relay.address), "--rack", name]
             options += ["--host", host.address, "--port", str(BROKER_PORT)]
             options += ["--metrics-port", str(METRICS_PORT)]
@@ -129,6 +134,7 @@ def _create_topic(servers: str, variant: Variant) -> None:
 
 def _counters(network: Network, zones: Zones, variant: Variant, conditions: Path) -> Counter[str]:
     counters = Counter(ms=time.time_ns() // 1_000_000)
+    counters["idle ms"] = int(1000 * processes.idle_s())
     counters["crossing"] = sum(map(network.sent_bytes, zones.values()))
     if not variant.is_kafka:
         counters.update(method for _, method, _ in requests_of(conditions))
@@ -157,6 +163,7 @@ def _counts(clients: Sequence[Client], before: Counter[str], after: Counter[str]
         puts_per_s=(counted["PUT"] + counted["POST"]) / seconds,
         gets_per_s=counted["GET"] / seconds,
         batch_bytes=counted["tidings_appended_bytes_total"] // batch_count if batch_count else 0,
+        idle_cores=counted["idle ms"] / counted["ms"],
     )
 
 

@@ -49,6 +49,7 @@ class Counts(NamedTuple):
     puts_per_s: float
     gets_per_s: float
     batch_bytes: int
+    idle_cores: float
 
 
 def measure(store: str, name: str, bytes_per_s: float, seconds: float) -> dict[str, float]:
@@ -56,6 +57,8 @@ def measure(store: str, name: str, bytes_per_s: float, seconds: float) -> dict[s
     # The namespace reaches no package registry.
     zone_load.commands()
     dependencies.versitygw()
+    # Otherwise the kernel writes back the previous variant's files, and delays this one's syncs.
+    os.sync()
     arguments = [store, name, str(bytes_per_s), str(seconds)]
     result = subprocess.run(
         in_namespaces([sys.executable, "-m", "cluster.zone_run", *arguments]),
@@ -73,6 +76,7 @@ def measure(store: str, name: str, bytes_per_s: float, seconds: float) -> dict[s
         **{f"{library}: MB/s": rate / 1e6 for library, rate in counts.bytes_per_s.items()},
         **{f"{library}: produce p99, ms": ms for library, ms in counts.p99_ms.items()},
         "between zones, % of record bytes": 100 * counts.crossing_bytes_per_s / total,
+        "idle cores": counts.idle_cores,
     }
     if name != KAFKA:
         figures["S3 PUT/s"], figures["S3 GET/s"] = counts.puts_per_s, counts.gets_per_s

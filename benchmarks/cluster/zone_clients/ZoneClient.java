@@ -14,6 +14,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 /** The Java client of one zone. zone_load.py describes its arguments and output. */
 public class ZoneClient {
     static final String TOPIC = "events";
+    static final long TICK_MS = 5;
     static final PrintStream OUT = new PrintStream(new BufferedOutputStream(System.out));
 
     public static void main(String[] args) throws Exception {
@@ -31,11 +32,11 @@ public class ZoneClient {
             properties.put("batch.size", "262144");
             properties.put("max.request.size", "4194304");
         }
-        produce(properties, Double.parseDouble(args[4]), new byte[Integer.parseInt(args[5])]);
+        produce(properties, args[3], Double.parseDouble(args[4]), new byte[Integer.parseInt(args[5])]);
         consumer.join();
     }
 
-    static void produce(Properties properties, double rate, byte[] value) throws Exception {
+    static void produce(Properties properties, String name, double rate, byte[] value) throws Exception {
         var stop = CompletableFuture.runAsync(() -> new java.util.Scanner(System.in).hasNextLine());
         var serializer = new ByteArraySerializer();
         try (var producer = new KafkaProducer<>(properties, serializer, serializer)) {
@@ -43,8 +44,10 @@ public class ZoneClient {
             long start = System.currentTimeMillis();
             for (long number = 0; !stop.isDone(); number++) {
                 long due = start + (long) (1000 * number / rate);
-                Thread.sleep(Math.max(0, due - System.currentTimeMillis()));
-                var record = new ProducerRecord<>(TOPIC, Long.toString(number).getBytes(), value);
+                while (System.currentTimeMillis() < due) {
+                    Thread.sleep(TICK_MS);
+                }
+                var record = new ProducerRecord<>(TOPIC, (name + "-" + number).getBytes(), value);
                 producer.send(record, (metadata, error) -> {
                     long now = System.currentTimeMillis();
                     OUT.println(error == null ? "acked " + now + " " + (now - due) : "failed " + error);
@@ -60,7 +63,11 @@ public class ZoneClient {
         try (var consumer = new KafkaConsumer<>(properties, deserializer, deserializer)) {
             consumer.assign(List.of(new TopicPartition(TOPIC, partition)));
             while (true) {
-                OUT.println("read " + consumer.poll(Duration.ofMillis(500)).count());
+                var line = new StringBuilder("read");
+                for (var record : consumer.poll(Duration.ofMillis(500))) {
+                    line.append(' ').append(new String(record.key()));
+                }
+                OUT.println(line);
                 OUT.flush();
             }
         }

@@ -29,7 +29,7 @@ def note_delivery(due_ms: int, error: object, _message: object) -> None:
     report(f"failed {error}" if error else f"acked {now_ms()} {now_ms() - due_ms}")
 
 
-def produce(config: dict[str, object], rate: float, value: bytes) -> None:
+def produce(config: dict[str, object], name: str, rate: float, value: bytes) -> None:
     """Send records at a fixed rate until the standard input ends."""
     producer = Producer(config)
     producer.list_topics(TOPIC)
@@ -37,7 +37,7 @@ def produce(config: dict[str, object], rate: float, value: bytes) -> None:
     while not select.select([sys.stdin], [], [], TICK_S)[0]:
         while (due_ms := start_ms + int(1000 * number / rate)) <= now_ms():
             producer.produce(
-                TOPIC, value, b"%d" % number, on_delivery=partial(note_delivery, due_ms)
+                TOPIC, value, f"{name}-{number}", on_delivery=partial(note_delivery, due_ms)
             )
             number += 1
         producer.poll(0)
@@ -53,10 +53,11 @@ def main(servers: str, client_id: str, rack: str, *arguments: str) -> None:
     consumer = Consumer(config | consuming)
     consumer.assign([TopicPartition(TOPIC, int(partition), OFFSET_BEGINNING)])
     producing = config | ({"linger.ms": 100} if tuning == "tuned" else {})
-    Thread(target=produce, args=(producing, float(rate), bytes(int(size))), daemon=True).start()
+    load = partition, float(rate), bytes(int(size))
+    Thread(target=produce, args=(producing, *load), daemon=True).start()
     while True:
-        count = sum(message.error() is None for message in consumer.consume(1000, 0.2))
-        report(f"read {count}", flush=True)
+        keys = [record.key() for record in consumer.consume(1000, 0.2) if record.error() is None]
+        report(f"read {b' '.join(keys).decode()}", flush=True)
 
 
 if __name__ == "__main__":

@@ -16,7 +16,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-const topic = "events"
+const (
+	topic = "events"
+	tick  = 5 * time.Millisecond
+)
 
 var (
 	out     = bufio.NewWriterSize(os.Stdout, 1<<20)
@@ -51,13 +54,17 @@ func main() {
 		options = append(options, kgo.ProducerLinger(100*time.Millisecond))
 	}
 	client := must(kgo.NewClient(options...))
-	go produce(client, must(strconv.ParseFloat(args[4], 64)), make([]byte, must(strconv.Atoi(args[5]))))
+	go produce(client, args[3], must(strconv.ParseFloat(args[4], 64)), make([]byte, must(strconv.Atoi(args[5]))))
 	for {
-		report(true, "read", client.PollFetches(context.Background()).NumRecords())
+		words := []any{"read"}
+		for _, record := range client.PollFetches(context.Background()).Records() {
+			words = append(words, string(record.Key))
+		}
+		report(true, words...)
 	}
 }
 
-func produce(client *kgo.Client, rate float64, value []byte) {
+func produce(client *kgo.Client, name string, rate float64, value []byte) {
 	stop, cancel := context.WithCancel(context.Background())
 	go func() {
 		io.Copy(io.Discard, os.Stdin)
@@ -66,8 +73,10 @@ func produce(client *kgo.Client, rate float64, value []byte) {
 	start := time.Now()
 	for number := 0; stop.Err() == nil; number++ {
 		due := start.Add(time.Duration(float64(number) / rate * float64(time.Second)))
-		time.Sleep(time.Until(due))
-		record := &kgo.Record{Topic: topic, Key: []byte(strconv.Itoa(number)), Value: value}
+		for time.Now().Before(due) {
+			time.Sleep(tick)
+		}
+		record := &kgo.Record{Topic: topic, Key: []byte(name + "-" + strconv.Itoa(number)), Value: value}
 		client.Produce(context.Background(), record, func(_ *kgo.Record, err error) {
 			if err != nil {
 				report(false, "failed", err)
