@@ -24,6 +24,7 @@ from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.engine.settings import Settings
 from tidings.kafka.handlers import produce
+from tidings.kafka.server.connection import LINGER_PIPELINE_FACTOR
 from tidings.stores.memory import MemoryOrderStore
 from tidings.types import TopicPartition
 
@@ -116,6 +117,31 @@ async def test_round_answers_other_topics_before_lingering_ones():
         await asyncio.sleep(0.1)
         assert [results(transport) for transport in sent] == [[0], [0]]
         assert clients.rounds == [1, 1]
+
+
+@pytest.mark.parametrize("acks", [0, 1])
+@on_virtual_time
+async def test_lingering_requests_of_a_connection_share_a_blob_beyond_the_usual_limit(acks):
+    async with connected_clients(single_broker(pipelined_requests_max=4)) as clients:
+        await clients.broker.log.create_topic("wide", configs={"blob.linger.ms": "250"})
+        clients.send(*[request({0: OLD}, acks=acks)] * 100)
+        await asyncio.sleep(0.3)
+        assert len(await stored(clients, 0)) == 4 * LINGER_PIPELINE_FACTOR
+
+
+@pytest.mark.parametrize(
+    "limit", [{"queued_operations_max": 20}, {"queued_bytes_max": 40 * len(OLD)}], ids=str
+)
+@on_virtual_time
+async def test_lingering_requests_beyond_the_usual_limit_wait_instead_of_filling_the_queue(limit):
+    settings = Settings(uploads_max=1, **limit)
+    async with slow_uploads(pipelined_requests_max=8, log_settings=settings) as clients:
+        await clients.broker.log.create_topic("cheap", configs={"blob.linger.ms": "250"})
+        # Requests with different timeouts share no round.
+        frames = [produce_frame(9, [("cheap", [(0, OLD)])], timeout=10**6 + n) for n in range(100)]
+        sent = clients.send(*frames)
+        await asyncio.sleep(20 * PUT_S)
+        assert results(sent) == list(range(100))
 
 
 @pytest.mark.parametrize("width", [2, WIDE])

@@ -236,7 +236,8 @@ _FIELDS = [
         "pipelined_requests_max",
         _COUNT,
         "Maximum number of in-flight requests per connection. The broker reads no further "
-        "requests until one completes.",
+        "requests until one completes. If a topic has blob.linger.ms, up to 16 times as many "
+        "are allowed.",
     ),
     _field(
         "pipelined_bytes_max",

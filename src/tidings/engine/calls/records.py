@@ -165,6 +165,10 @@ class RecordCalls(Calls):
         """Call this after setting `Sender.has_left`, so that its batches delay no others."""
         self._submitter.note_departure()
 
+    def has_room_to_linger(self) -> bool:
+        """See `Submitter.has_room_to_linger`."""
+        return self._submitter.has_room_to_linger()
+
     @property
     def inline_bytes_max(self) -> int:
         """The maximum size of a batch that is stored inline in an entry instead of in a blob."""

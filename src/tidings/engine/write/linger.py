@@ -25,11 +25,14 @@ class LingerTimes:
         self._journal = journal
         self._defaults = defaults
 
+    def is_configured(self) -> bool:
+        """Whether any topic may have a linger time."""
+        names = self._journal.state.topic_table.config_names
+        return BLOB_LINGER in names or self._defaults.resolve({}).blob_linger_ms > 0
+
     def of(self, operations: Sequence[Operation]) -> Sequence[float]:
         """Return each operation's linger time in seconds, or nothing if none of them lingers."""
         table, resolve = self._journal.state.topic_table, self._defaults.resolve
-        if not (BLOB_LINGER in table.config_names or resolve({}).blob_linger_ms):
-            return ()
         by_topic: dict[str | None, float] = {None: 0.0}
         times_s: list[float] = []
         for operation in operations:

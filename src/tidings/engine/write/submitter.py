@@ -149,10 +149,21 @@ class Submitter:
         """Drop the waiting batches of senders that have left (B7)."""
         self._uploader.drop_abandoned_soon()
 
+    def has_room_to_linger(self) -> bool:
+        """Whether some topics linger, and at least half of the queue is free."""
+        queue, settings = self._queue, self._settings
+        queued_bytes = queue.small_bytes + queue.large_bytes + queue.lingering_bytes
+        return (
+            self._linger_times.is_configured()
+            and 2 * queue.operation_count < settings.queued_operations_max
+            and 2 * queued_bytes < settings.queued_bytes_max
+        )
+
     def _enqueue(
         self, request: Request, timeout_s: float, places: Places | None
     ) -> asyncio.Future[list[Outcome]]:
-        linger_times_s = self._linger_times.of(request.operations)
+        times = self._linger_times
+        linger_times_s = times.of(request.operations) if times.is_configured() else ()
         try:
             self._check(request, lingers=bool(linger_times_s))
         except TidingsError:

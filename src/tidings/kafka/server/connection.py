@@ -59,6 +59,11 @@ STUCK_TIMEOUT_S = 3.0
 DISCONNECTED_TIMEOUT_S = 60.0
 """How long requests may run after their client has disconnected, before they are cancelled."""
 
+LINGER_PIPELINE_FACTOR = 16
+"""Multiplies `pipelined_requests_max` if topics have `blob.linger.ms`. Their requests take a third
+of a second, and librdkafka sends one for each batch.
+"""
+
 UNKNOWN_HOST = "unknown"
 """The placeholder address for a client that disconnected before its address could be read."""
 
@@ -427,11 +432,14 @@ class Connection(asyncio.Protocol):
 
     def _may_follow(self, api: Api) -> bool:
         """Whether a request may begin while others are in progress."""
+        count, count_max = len(self._slots), self._settings.pipelined_requests_max
+        if count >= count_max and self._broker.log.has_room_to_linger():
+            count_max *= LINGER_PIPELINE_FACTOR
         return (
             api.is_pipelined
             and not self._turn.is_taken
             and api.key == self._slots[0].api.key
-            and len(self._slots) < self._settings.pipelined_requests_max
+            and count < count_max
         )
 
     def _begin(self, slot: PendingResponse, pending: Pending) -> None:
