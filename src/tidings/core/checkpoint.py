@@ -36,6 +36,7 @@ from tidings.core.partition import Partition
 from tidings.core.producers import Cohort, Producer, Producers
 from tidings.core.shared_documents import SharedDocument, SharedDocuments
 from tidings.core.state import State
+from tidings.core.steps import Steps, run_steps
 from tidings.core.table import Snapshot
 from tidings.core.topics import Topic, Topics
 from tidings.core.transactions import TransactionalProducer
@@ -206,7 +207,7 @@ STEP_BYTES = 64 * 1024
 _encoder = msgspec.msgpack.Encoder()
 
 
-def prepare_checkpoint(state: State) -> Iterator[None]:
+def prepare_checkpoint(state: State) -> Steps[None]:
     """Encode partitions ahead of `checkpoint_of`, in steps; entries may be applied between them.
 
     Partitions change with each record, so they must be encoded before the next entry is folded.
@@ -241,7 +242,7 @@ class CheckpointInSteps:
         self.steps = self._write(level, pieces)
         """An iterator that does the encoding; other tasks can run between its steps."""
 
-    def _write(self, level: int, pieces: Iterable[bytes | None]) -> Iterator[None]:
+    def _write(self, level: int, pieces: Iterable[bytes | None]) -> Steps[None]:
         blocks: deque[bytes] = deque()
         checksum = level - 1
         for block in _blocks(pieces):
@@ -259,8 +260,7 @@ class CheckpointInSteps:
 
     def __bytes__(self) -> bytes:
         """Return the document."""
-        for _ in self.steps:
-            pass
+        run_steps(self.steps)
         return self._document
 
     def __len__(self) -> int:

@@ -30,8 +30,6 @@ The in-memory part of the index may differ between nodes: `prune` drops entries 
 at any time, without changing any result.
 """
 
-from collections.abc import Iterator
-
 from tidings.core.append_fast_path import FoldAppends, fold_usual
 from tidings.core.blob_names import extend_history
 from tidings.core.blob_numbers import data_blob
@@ -85,6 +83,7 @@ from tidings.core.levels import (
 )
 from tidings.core.limits import SUBMISSION_SLOTS_MAX, has_negative_offsets, is_within_limits
 from tidings.core.results import ProducerIdAllocated, Reason, Refused, Result
+from tidings.core.steps import Steps, run_steps
 from tidings.crc import crc32c
 from tidings.types import Slot, TopicPartition
 
@@ -261,11 +260,10 @@ class State(Contents):
         committed offsets, until the index fits or no durable entry is left.
         """
         before = self.index_size
-        for _ in prune_in_steps(self, index_entries_max):
-            pass
+        run_steps(prune_in_steps(self, index_entries_max))
         return before - self.index_size
 
-    def pruning(self, index_entries_max: int) -> Iterator[None]:
+    def pruning(self, index_entries_max: int) -> Steps[None]:
         """Like `prune`, but in bounded steps, between which entries may be applied."""
         return prune_in_steps(self, index_entries_max)
 

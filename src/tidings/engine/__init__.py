@@ -8,6 +8,5 @@ in slot order. The engine does not depend on any particular store.
 - `upkeep` bounds memory use, disk use and startup time.
 
 `parts` wires up the components of a log. `settings` defines all limits and intervals. `retries`
-repeats failed calls to the blob store. `wakeup` wakes background tasks, and `pauses` lets requests
-run between their steps.
+repeats failed calls to the blob store. `wakeup` wakes background tasks.
 """

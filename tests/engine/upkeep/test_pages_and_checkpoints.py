@@ -18,8 +18,8 @@ from tidings.core.entry import MarkPagesDurable
 from tidings.core.pages import PAGE_SLOTS
 from tidings.engine.journal import CHECKPOINT_CELL
 from tidings.engine.log import Log, NewBatch
-from tidings.engine.pauses import TURNS
 from tidings.engine.settings import Settings
+from tidings.pacing import TURNS
 from tidings.testing.loop import run
 from tidings.types import Offset, TopicPartition
 

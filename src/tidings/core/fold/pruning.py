@@ -1,12 +1,13 @@
 """Drops durable index entries from memory. This changes no result of the fold."""
 
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from itertools import takewhile
 
 from tidings.core.fold.contents import Contents
 from tidings.core.limits import OFFSET_MAX
 from tidings.core.partition import START
+from tidings.core.steps import Steps
 from tidings.types import Offset, TopicPartition
 
 PRUNED_AT_ONCE = 1000
@@ -18,7 +19,7 @@ FREED_AT_ONCE = 2048
 _END = Offset(OFFSET_MAX)
 
 
-def prune_in_steps(state: Contents, index_entries_max: int) -> Iterator[None]:
+def prune_in_steps(state: Contents, index_entries_max: int) -> Steps[None]:
     """See `State.prune`. Entries may be applied between the steps."""
     lowest: dict[TopicPartition, Offset] = {}
     yield from _find_lowest_committed(state, lowest)
@@ -33,7 +34,7 @@ def prune_whole_partition(state: Contents, name: TopicPartition) -> None:
         _prune_partition(state, name, _END, sys.maxsize)
 
 
-def _prune_each(state: Contents, bounds: Iterable[tuple[TopicPartition, Offset]]) -> Iterator[None]:
+def _prune_each(state: Contents, bounds: Iterable[tuple[TopicPartition, Offset]]) -> Steps[None]:
     """Drop the durable entries of each partition below its offset."""
     room = FREED_AT_ONCE
     for step, (name, below) in enumerate(bounds, start=1):
@@ -56,7 +57,7 @@ def _prune_partition(state: Contents, name: TopicPartition, below: Offset, count
     return count
 
 
-def _find_lowest_committed(state: Contents, lowest: dict[TopicPartition, Offset]) -> Iterator[None]:
+def _find_lowest_committed(state: Contents, lowest: dict[TopicPartition, Offset]) -> Steps[None]:
     """Fill `lowest` with the lowest committed offset of each prunable partition."""
     seen = 0
     for group in list(state.groups.values()):

@@ -15,9 +15,9 @@ from tidings.core.rewriting import call_own_blob_in_page
 from tidings.core.steps import Steps
 from tidings.crc import crc32c
 from tidings.engine.journal import Missing
-from tidings.engine.pauses import pause_after, with_pauses
 from tidings.engine.read.footprint import page_footprint
 from tidings.errors import Corrupt
+from tidings.pacing import pause_after, with_pauses
 from tidings.types import TopicPartition
 
 Sections = dict[TopicPartition, msgspec.Raw]

@@ -31,7 +31,6 @@ from tidings.core.partition import Partition
 from tidings.core.steps import ENTRIES_PER_STEP
 from tidings.core.topics import Topic
 from tidings.engine.journal import Journal, Missing
-from tidings.engine.pauses import pause_after, with_pauses
 from tidings.engine.read.cache import Cache
 from tidings.engine.read.fresh_blobs import FreshBlobs
 from tidings.engine.read.index_pages import IndexPages
@@ -42,6 +41,7 @@ from tidings.engine.read.sections import SectionFinder
 from tidings.engine.read.surplus import Surplus
 from tidings.engine.settings import Settings
 from tidings.errors import Corrupt, OffsetOutOfRange, Unavailable, UnknownTopicOrPartition
+from tidings.pacing import pause_after, with_pauses
 from tidings.ports import BlobStore
 from tidings.types import Offset, TopicPartition
 

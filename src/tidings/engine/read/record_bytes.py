@@ -11,12 +11,12 @@ from tidings.core.entry import NO_CHECKSUM, Append, EndTransaction, Entry, InBlo
 from tidings.core.pages import IndexEntry, InEntry
 from tidings.crc import crc32c
 from tidings.engine.journal import Journal, Missing
-from tidings.engine.pauses import pause_after
 from tidings.engine.read.cache import LoadingCache
 from tidings.engine.read.footprint import bytes_footprint
 from tidings.engine.read.fresh_blobs import FreshBlobs
 from tidings.engine.settings import Settings
 from tidings.errors import Corrupt, TidingsError
+from tidings.pacing import pause_after
 from tidings.ports import BlobStore
 
 Piece = tuple[InEntry | InBlob, Sequence[InBlob]]

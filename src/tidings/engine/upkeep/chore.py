@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Hashable, Sequence
 from typing import Generic, TypeVar
 
 from tidings.errors import Corrupt, Indeterminate, TidingsError, Unavailable
+from tidings.pacing import Pace
 
 logger = logging.getLogger(__name__)
 
@@ -57,7 +58,7 @@ class Chore(Generic[T]):
         troubles: list[str] = []
         unanswered = 0
         self.gave_up = self.is_cut_short = False
-        loop = asyncio.get_running_loop()
+        loop, pace = asyncio.get_running_loop(), Pace()
         for count, thing in enumerate(chosen, start=1):
             try:
                 done.append(await act(thing))
@@ -77,8 +78,7 @@ class Chore(Generic[T]):
             if loop.time() >= until_s:
                 self.is_cut_short = bool(done) and count < len(chosen)
                 break
-            if count % ITEMS_PER_TURN == 0:
-                await asyncio.sleep(0)
+            await pace.add(1, per_turn=ITEMS_PER_TURN)
         self._log(troubles)
         return done
 

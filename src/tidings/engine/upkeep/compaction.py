@@ -29,12 +29,12 @@ from tidings.core.pages import IndexEntry
 from tidings.core.results import Done
 from tidings.core.steps import ENTRIES_PER_STEP, Steps, release
 from tidings.crc import crc32c
-from tidings.engine.pauses import pause_after, with_pauses
 from tidings.engine.read.reader import Reader, RecordBatch
 from tidings.engine.settings import Settings
 from tidings.engine.write.lane import Lane
 from tidings.engine.write.sizes import ALL_IN_BLOB
 from tidings.errors import Unavailable
+from tidings.pacing import Pace, pause_after, with_pauses
 from tidings.types import Offset, TopicPartition
 
 logger = logging.getLogger(__name__)
@@ -341,13 +341,10 @@ class Compaction:
                 raise _Superseded
             # Reading them was a step of its own.
             await asyncio.sleep(0)
-            examined_bytes = 0
+            pace = Pace()
             for batch in batches:
                 if batch.base_offset >= end:
                     return
                 yield batch
-                examined_bytes += len(batch.data) + BATCH_COST_BYTES
-                if examined_bytes >= BYTES_PER_STEP:
-                    examined_bytes = 0
-                    await asyncio.sleep(0)
+                await pace.add(len(batch.data) + BATCH_COST_BYTES, per_turn=BYTES_PER_STEP)
                 offset = Offset(batch.last_offset + 1)

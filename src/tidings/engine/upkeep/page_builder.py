@@ -18,8 +18,8 @@ from tidings.core.pages import InEntry, Page, encode_page_in_steps
 from tidings.core.segments import inline_places
 from tidings.core.steps import ENTRIES_PER_STEP, release
 from tidings.engine.journal import Journal
-from tidings.engine.pauses import with_pauses, yield_to_requests
 from tidings.engine.read.record_bytes import inline_data
+from tidings.pacing import with_pauses, yield_to_requests
 from tidings.types import Slot
 
 T = TypeVar("T")

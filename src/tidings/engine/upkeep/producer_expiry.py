@@ -17,6 +17,7 @@ from tidings.engine.journal import Journal
 from tidings.engine.write.preference import Preference
 from tidings.engine.write.submitter import Submitter
 from tidings.errors import TidingsError
+from tidings.pacing import Pace
 from tidings.ports import Clock
 
 logger = logging.getLogger(__name__)
@@ -73,12 +74,11 @@ class ProducerExpiry:
     async def _count_by_idle_s(self) -> Counter[int]:
         """Count the producers without an open transaction, by whole seconds since their append."""
         counts: Counter[int] = Counter()
-        now_ms, scanned = self._clock.now_ms(), 0
+        now_ms, pace = self._clock.now_ms(), Pace()
         for name in list(self._journal.state.partitions):
             partition = self._journal.state.partitions.get(name)
             if partition is None:
                 continue
-            scanned += 1
             for cohort in list(partition.producers.cohorts):
                 members = partition.producers.members(cohort)
                 counts.update(
@@ -86,13 +86,8 @@ class ProducerExpiry:
                     for producer_id, producer in members.items()
                     if producer_id not in partition.isolation.open_since
                 )
-                scanned += len(members)
-                if scanned >= SCANNED_AT_ONCE:
-                    scanned = 0
-                    await asyncio.sleep(0)
-            if scanned >= SCANNED_AT_ONCE:
-                scanned = 0
-                await asyncio.sleep(0)
+                await pace.add(len(members), per_turn=SCANNED_AT_ONCE)
+            await pace.add(1, per_turn=SCANNED_AT_ONCE)
         return counts
 
 

@@ -17,7 +17,6 @@ from tidings.core.rewriting import Rewriting, rewrite, unreleased_sections
 from tidings.core.steps import release
 from tidings.crc import crc32c
 from tidings.engine.journal import Journal
-from tidings.engine.pauses import with_pauses
 from tidings.engine.read.index_pages import blob_of
 from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
@@ -27,6 +26,7 @@ from tidings.engine.upkeep.deletion import Deleter
 from tidings.engine.write.lane import Lane
 from tidings.engine.write.sizes import ALL_IN_BLOB
 from tidings.errors import Unavailable
+from tidings.pacing import with_pauses
 from tidings.ports import BlobStore
 
 logger = logging.getLogger(__name__)

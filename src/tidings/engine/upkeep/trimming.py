@@ -35,7 +35,6 @@ from tidings.core.entry import Entry, MarkPagesDurable
 from tidings.core.pages import Page, decode_page
 from tidings.core.state import Applied, State
 from tidings.engine.journal import CHECKPOINT_CELL, Journal, Missing, checkpoint_slot
-from tidings.engine.pauses import yield_to_requests
 from tidings.engine.retries import RetryingBlobStore
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.orphans import Orphans
@@ -46,6 +45,7 @@ from tidings.engine.write.gossip import Gossip
 from tidings.engine.write.preference import Preference
 from tidings.engine.write.submitter import Submitter
 from tidings.errors import Corrupt, TidingsError, Unavailable
+from tidings.pacing import with_pauses, yield_to_requests
 from tidings.ports import CellSwap, swap_and_trim
 from tidings.types import Slot
 
@@ -299,8 +299,7 @@ class Upkeep:
         if slot != self._put_slot:
             if name not in self._stored:
                 self._stored = [*self._stored[1 - STORED_CHECKPOINTS_MAX :], name]
-            for _ in checkpoint.steps:
-                await self._builder.end_step()
+            await with_pauses(checkpoint.steps, self._builder.end_step)
             await self._put(name.blob, name.history, bytes(checkpoint), decode_checkpoint)
             self._put_slot = slot
         # J3: other nodes start from this checkpoint and trim, so the store must still have its

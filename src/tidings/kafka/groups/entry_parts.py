@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from tidings.core.entry import COMMITTED_BYTES, PARTITION_BYTES, TOPIC_BYTES
-from tidings.protocol.wire.pacing import slices
+from tidings.pacing import slices
 from tidings.types import TopicPartition
 
 PART_BYTES_MAX: Final = 980_000

@@ -59,8 +59,8 @@ from tidings.kafka.groups.group_log import Details, GroupLog, StoredGroup
 from tidings.kafka.groups.live_group import LiveGroup, loop_now_ms
 from tidings.kafka.groups.live_groups import B, LiveGroups, document_of
 from tidings.kafka.groups.turnstile import ARRIVALS_PER_TURN, Turnstile
+from tidings.pacing import Pace, slices
 from tidings.ports import Clock
-from tidings.protocol.wire.pacing import Pace, slices
 from tidings.topics.workers import NO_THREADS, Workers
 from tidings.types import Offset, TopicPartition
 

@@ -21,10 +21,10 @@ from tidings.core.groups import Committed, Group
 from tidings.engine.log import Log, NewBatch
 from tidings.errors import Corrupt, TidingsError
 from tidings.kafka.groups import offset_records
+from tidings.pacing import Pace, slices
 from tidings.ports import Clock
 from tidings.protocol.batches.record_batch import Compression, read_header
 from tidings.protocol.batches.records import RecordFields, decode_batch, encode_batch
-from tidings.protocol.wire.pacing import Pace, slices
 from tidings.topics.names import OFFSETS_TOPIC
 from tidings.topics.workers import Workers
 from tidings.types import Offset, TopicPartition

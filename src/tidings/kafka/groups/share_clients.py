@@ -13,7 +13,7 @@ from functools import partial
 from tidings.core.membership.document import ShareGroupDocument, decode_group, is_packed
 from tidings.engine.log import Log
 from tidings.errors import Corrupt
-from tidings.protocol.wire.pacing import Pace, slices
+from tidings.pacing import Pace, slices
 from tidings.topics.workers import Workers
 
 SCAN_INTERVAL_S = 0.5

@@ -29,10 +29,10 @@ from tidings.kafka.groups.share_partitions import (
     key_of,
 )
 from tidings.kafka.groups.share_sessions import SessionKey, ShareSessions
+from tidings.pacing import slices
 from tidings.ports import Clock
 from tidings.protocol.batches.record_batch import read_header
 from tidings.protocol.security.principal import Client
-from tidings.protocol.wire.pacing import slices
 from tidings.topics.aborted import is_aborted
 from tidings.topics.offsets_by_time import NOTHING, first_at
 from tidings.topics.workers import NO_THREADS, Workers

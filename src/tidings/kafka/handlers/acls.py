@@ -17,6 +17,7 @@ from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
 from tidings.kafka.handlers.refusal import ItemError, check_right, error_fields
 from tidings.kafka.security.rights import ALTER_CLUSTER, DESCRIBE_CLUSTER, Right
+from tidings.pacing import Pace
 from tidings.protocol.security.acls import (
     Acl,
     AclFilter,
@@ -29,7 +30,6 @@ from tidings.protocol.security.acls import (
     is_host,
 )
 from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.pacing import Pace
 from tidings.protocol.wire.schema import Entity
 
 logger = logging.getLogger(__name__)

@@ -41,8 +41,8 @@ from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.groups.group_errors import code_of_failure, code_of_refusal
 from tidings.kafka.security.rights import READ_GROUP
+from tidings.pacing import slices
 from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.pacing import slices
 from tidings.protocol.wire.schema import Entity
 
 _MILLISECOND = timedelta(milliseconds=1)

@@ -22,8 +22,8 @@ from tidings.kafka.handlers.metadata import (
     topic_operations,
 )
 from tidings.kafka.security.rights import DESCRIBE_TOPIC
+from tidings.pacing import Pace
 from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.pacing import Pace
 from tidings.protocol.wire.schema import Entity
 from tidings.topics.names import INTERNAL_TOPICS, name_refusal
 

@@ -49,6 +49,7 @@ from tidings.kafka.state.fetch_sessions import (
     name_in_session,
 )
 from tidings.kafka.state.large_responses import HeldMemory
+from tidings.pacing import slices
 from tidings.protocol.wire.codec import Encoded, field
 from tidings.protocol.wire.fetch_response import (
     NO_SESSION,
@@ -58,7 +59,6 @@ from tidings.protocol.wire.fetch_response import (
     encode,
     encode_paced,
 )
-from tidings.protocol.wire.pacing import slices
 from tidings.protocol.wire.schema import Entity
 from tidings.types import Offset, TopicPartition
 

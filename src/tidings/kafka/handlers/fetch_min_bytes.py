@@ -12,8 +12,8 @@ from collections.abc import Container, Sequence
 
 from tidings.engine.log import Log
 from tidings.kafka.state.fetch_sessions import SessionPartition
+from tidings.pacing import slices
 from tidings.protocol.wire.fetch_response import FetchedPartition
-from tidings.protocol.wire.pacing import slices
 from tidings.types import TopicPartition
 
 

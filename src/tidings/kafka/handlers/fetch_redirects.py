@@ -12,8 +12,8 @@ from tidings.kafka.broker import Broker, Context
 from tidings.kafka.handlers.fetch_partition import check_topic, look_at, read_from
 from tidings.kafka.handlers.metadata import partition_row
 from tidings.kafka.state.fetch_sessions import SessionPartition
+from tidings.pacing import Pace
 from tidings.protocol.wire.fetch_response import FetchedPartition
-from tidings.protocol.wire.pacing import Pace
 
 
 def is_from_other_rack(broker: Broker, rack: str) -> bool:

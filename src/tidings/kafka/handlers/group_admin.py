@@ -48,9 +48,9 @@ from tidings.kafka.security.rights import (
     DESCRIBE_GROUP,
     DESCRIBE_TOPIC,
 )
+from tidings.pacing import Pace
 from tidings.protocol.security.acls import ResourceType
 from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.pacing import Pace
 from tidings.protocol.wire.schema import Entity
 
 _TYPES = {

@@ -24,9 +24,9 @@ from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
 from tidings.kafka.partitions import NO_LEADER_EPOCH, check_leader_epoch
 from tidings.kafka.security.rights import DESCRIBE_TOPIC
+from tidings.pacing import slices
 from tidings.protocol.batches.record_batch import LEADER_EPOCH
 from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.pacing import slices
 from tidings.protocol.wire.schema import Entity
 from tidings.topics.offsets_by_time import NOTHING, TimeLookup, first_at, newest
 from tidings.types import TopicPartition

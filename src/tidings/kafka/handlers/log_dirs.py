@@ -18,7 +18,7 @@ from tidings.kafka.broker import Broker, Context
 from tidings.kafka.handlers.metadata import partition_row
 from tidings.kafka.known_brokers import broker_count
 from tidings.kafka.security.rights import ALTER_CLUSTER, DESCRIBE_CLUSTER
-from tidings.protocol.wire.pacing import Pace, slices
+from tidings.pacing import Pace, slices
 from tidings.protocol.wire.schema import Entity
 from tidings.types import TopicPartition
 

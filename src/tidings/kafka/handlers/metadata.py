@@ -30,10 +30,10 @@ from tidings.kafka.security.rights import (
     DESCRIBE_TOPIC,
 )
 from tidings.kafka.state.assignments import DOCUMENTS
+from tidings.pacing import slices
 from tidings.protocol.security.acls import ResourceType
 from tidings.protocol.wire.codec import encode_item_paced, field
 from tidings.protocol.wire.paced_encoding import EncodingPace
-from tidings.protocol.wire.pacing import slices
 from tidings.protocol.wire.schema import Entity
 from tidings.topics.configs import replication_factor, stored_configs
 from tidings.topics.names import INTERNAL_TOPICS, METADATA_TOPIC, name_refusal

@@ -47,8 +47,8 @@ from tidings.kafka.security.rights import (
     READ_TOPIC,
 )
 from tidings.kafka.state.fast_paths import GROUP_CONFIGS_OF_BURSTS
+from tidings.pacing import Pace, slices
 from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.pacing import Pace, slices
 from tidings.protocol.wire.schema import Entity
 from tidings.types import Offset, TopicPartition
 

@@ -31,6 +31,7 @@ from tidings.kafka.errors import code_of
 from tidings.kafka.handlers.pending_append import TAKEN_OVER, BatchOutcome, PendingAppend
 from tidings.kafka.partitions import NamedTopic, by_topic, named_topic
 from tidings.kafka.security.rights import WRITE_TOPIC, WRITE_TRANSACTIONAL_ID, Right
+from tidings.pacing import slices
 from tidings.protocol.batches.compression import DECOMPRESSED_BYTES_MAX
 from tidings.protocol.batches.record_batch import (
     HEADER_BYTES,
@@ -41,7 +42,6 @@ from tidings.protocol.batches.record_batch import (
     read_header,
 )
 from tidings.protocol.wire.codec import Encoded
-from tidings.protocol.wire.pacing import slices
 from tidings.protocol.wire.produce_response import (
     NO_TIME_MS,
     ProducedPartition,

@@ -23,8 +23,8 @@ from tidings.kafka.broker import Broker, Context
 from tidings.kafka.handlers.metadata import partition_row
 from tidings.kafka.handlers.refusal import REFUSALS, ItemError, check_right, error_fields
 from tidings.kafka.security.rights import ALTER_CLUSTER, DESCRIBE_CLUSTER
+from tidings.pacing import Pace
 from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.pacing import Pace
 from tidings.protocol.wire.schema import Entity
 
 Values = dict[str, Any]

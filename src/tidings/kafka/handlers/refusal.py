@@ -10,8 +10,8 @@ from tidings.inputs.config_type import InvalidConfig
 from tidings.kafka.broker import Context
 from tidings.kafka.errors import code_of
 from tidings.kafka.security.rights import Right
+from tidings.pacing import slices
 from tidings.protocol.security.acls import CLUSTER_NAME
-from tidings.protocol.wire.pacing import slices
 
 _T = TypeVar("_T", bound=Hashable)
 

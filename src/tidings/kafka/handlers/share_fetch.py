@@ -21,10 +21,10 @@ from tidings.kafka.groups.share_sessions import BEGINS, ENDS, SessionKey, ShareS
 from tidings.kafka.groups.sharing import FetchedShare, FetchLimits
 from tidings.kafka.known_brokers import partition_key
 from tidings.kafka.security.rights import READ_GROUP, READ_TOPIC
+from tidings.pacing import Pace, slices
 from tidings.protocol.batches.record_batch import LEADER_EPOCH
 from tidings.protocol.batches.stamping import stamp_batches
 from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.pacing import Pace, slices
 from tidings.protocol.wire.schema import Entity
 
 _MILLISECOND = timedelta(milliseconds=1)

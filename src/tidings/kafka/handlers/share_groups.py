@@ -34,7 +34,7 @@ from tidings.kafka.security.rights import (
     READ_TOPIC,
     Right,
 )
-from tidings.protocol.wire.pacing import Pace, slices
+from tidings.pacing import Pace, slices
 from tidings.protocol.wire.schema import Entity
 from tidings.types import TopicPartition
 

@@ -57,8 +57,8 @@ from tidings.kafka.security.rights import (
     DESCRIBE_TOPIC_CONFIGS,
 )
 from tidings.kafka.state.assignments import PLACES_MAX
+from tidings.pacing import Pace
 from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.pacing import Pace
 from tidings.protocol.wire.schema import Entity
 from tidings.topics.configs import (
     EARLIER_COUNTS,

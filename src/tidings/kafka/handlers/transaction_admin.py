@@ -25,8 +25,8 @@ from tidings.kafka.security.rights import (
     DESCRIBE_TRANSACTIONAL_ID,
     READ_TOPIC,
 )
+from tidings.pacing import Pace
 from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.pacing import Pace
 from tidings.protocol.wire.schema import Entity
 from tidings.topics.transactions.transaction_coordinator import STATE_NAMES
 from tidings.types import TopicPartition

@@ -49,8 +49,8 @@ from tidings.kafka.security.rights import (
     WRITE_TOPIC,
     WRITE_TRANSACTIONAL_ID,
 )
+from tidings.pacing import Pace, slices
 from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.pacing import Pace, slices
 from tidings.protocol.wire.schema import Entity
 from tidings.types import TopicPartition
 

@@ -13,7 +13,7 @@ from tidings.errors import InvalidRequest
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.handlers.refusal import REFUSALS, ItemError, error_fields, lacking, repeated
 from tidings.kafka.security.rights import ALTER_CLUSTER, DESCRIBE_CLUSTER
-from tidings.protocol.wire.pacing import Pace
+from tidings.pacing import Pace
 from tidings.protocol.wire.schema import Entity
 
 if TYPE_CHECKING:

@@ -20,7 +20,7 @@ from tidings.kafka.configs.connection_limits import ConnectionLimits
 from tidings.kafka.server.departures import Departures
 from tidings.kafka.server.produce_rounds import ProduceRounds
 from tidings.kafka.settings import BrokerSettings
-from tidings.protocol.wire.pacing import slices
+from tidings.pacing import slices
 from tidings.system.log_throttle import LogThrottle
 from tidings.system.open_files import is_reserved, open_files_max
 

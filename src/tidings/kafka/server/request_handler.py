@@ -21,6 +21,7 @@ from tidings.kafka.server.unsupported import unsupported_request
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.state.large_responses import ITEM_BYTES, ResponseSize
 from tidings.kafka.state.loop_holds import Timed
+from tidings.pacing import Pace
 from tidings.protocol.security.principal import Client
 from tidings.protocol.wire.codec import (
     API_VERSIONS_KEY,
@@ -40,7 +41,6 @@ from tidings.protocol.wire.codec import (
 )
 from tidings.protocol.wire.decoding import TooManyItems, drop_items
 from tidings.protocol.wire.framing import SIZE_BYTES
-from tidings.protocol.wire.pacing import Pace
 from tidings.protocol.wire.schema import Entity
 from tidings.topics.append_rules import TooSlowForLoop
 

@@ -20,8 +20,8 @@ from kio.schema.errors import ErrorCode
 from tidings.core.state import State
 from tidings.engine.log import Log
 from tidings.kafka.partitions import NamedTopic, topic_of_id
+from tidings.pacing import slices
 from tidings.protocol.wire.fetch_response import FetchedPartition
-from tidings.protocol.wire.pacing import slices
 from tidings.types import Offset, TopicPartition
 
 SESSIONS_MAX = 1000

@@ -6,7 +6,7 @@
 - `codec` decodes a request and encodes a response, with their headers.
 - `error_responses` builds the response that rejects a whole request, for any API.
 - `decoding` and `encoding` read and write the fields of a layout. `paced_encoding` writes large
-  responses in steps. `pacing` splits any long-running work into such steps.
+  responses in steps.
 - `produce_response`, `fetch_request` and `fetch_response` are fast paths for Produce and Fetch that
   create no object per field.
 """

@@ -13,6 +13,7 @@ from typing import Any
 
 import msgspec
 
+from tidings.pacing import STEPS_PER_TURN, Pace
 from tidings.protocol.wire.encoding import (
     AN_ENTITY,
     NO_ENTITY,
@@ -22,7 +23,6 @@ from tidings.protocol.wire.encoding import (
     write_tagged,
     writer_of,
 )
-from tidings.protocol.wire.pacing import Pace
 from tidings.protocol.wire.schema import Entity, Field, fields_of
 
 GROWTH_BYTES = 4 * 1024
@@ -81,8 +81,9 @@ class EncodingPace(Pace):
     def count_item(self, size_bytes: int) -> bool:
         """Count an item that was written. Return True if `catch_up` must be awaited now."""
         self.counted_bytes += size_bytes
-        if self._remaining > 1 and self.counted_bytes - self._reported_bytes < GROWTH_BYTES:
-            self._remaining -= 1
+        done = self._done + 1
+        if done < STEPS_PER_TURN and self.counted_bytes - self._reported_bytes < GROWTH_BYTES:
+            self._done = done
             return False
         return True
 

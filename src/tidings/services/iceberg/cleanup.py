@@ -27,6 +27,7 @@ from tidings.core.table_documents import (
 from tidings.engine.log import Log
 from tidings.engine.upkeep.deletion import Deleter
 from tidings.errors import Conflict, TidingsError
+from tidings.pacing import Pace
 from tidings.ports import BlobStore, Clock
 from tidings.services.iceberg.format import TableFormat
 from tidings.services.iceberg.table import read_newest
@@ -125,7 +126,8 @@ class Cleaner:
         unneeded: dict[str, list[str]] = {}
         file_count = 0
         steps: dict[str, ReservedFiles | None] = {}
-        for place, (name, files) in enumerate(closed.items()):
+        pace = Pace()
+        for name, files in closed.items():
             if file_count >= DELETED_MAX:
                 break
             after = self._stepped(_origin(name), files, needed)
@@ -133,9 +135,7 @@ class Cleaner:
                 steps[name] = after
                 unneeded[name] = [file_name(_origin(name), number) for number in files.unneeded]
                 file_count += len(files.unneeded)
-            if place % DOCUMENTS_MAX == 0:
-                # There may be many documents, so let other tasks run.
-                await asyncio.sleep(0)
+            await pace.add(1, per_turn=DOCUMENTS_MAX)
         try:
             await self._deleter.delete_all(list(chain.from_iterable(unneeded.values())))
         except TidingsError:

@@ -45,8 +45,8 @@ from tidings.errors import (
     Unavailable,
     UnknownProducer,
 )
+from tidings.pacing import Pace
 from tidings.ports import Clock
-from tidings.protocol.wire.pacing import Pace
 from tidings.topics.transactions.lost_additions import LostAdditions
 from tidings.topics.transactions.markers import marker
 from tidings.topics.transactions.timeouts import TransactionTimeouts
