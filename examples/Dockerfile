@@ -32,7 +32,7 @@ RUN lock=$([ "$TABLES" = true ] && echo tables || echo run) \
     && useradd --system --uid 10001 --user-group tidings \
     && useradd --uid 1000 --user-group --groups root --shell /bin/bash appuser
 COPY --from=build /wheels /wheels
-RUN pip install --no-cache-dir --no-deps /wheels/*.whl && python -m tidings.cli.image install tidings
+RUN pip install --no-cache-dir --no-deps /wheels/*.whl && python -m tidings.image install tidings
 USER 10001
 WORKDIR /data
 # Compose keeps this volume when it replaces a container.

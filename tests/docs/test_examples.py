@@ -26,8 +26,8 @@ from tests import ROOT
 from tests.support.servers import databases
 from tests.support.servers.skipping import start_or_skip
 from tidings.cli import main
-from tidings.cli.image.scripts import scripts
 from tidings.deployment.location import ClusterLocation
+from tidings.image.scripts import scripts
 from tidings.kafka import serve
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.web.parts import WebPart

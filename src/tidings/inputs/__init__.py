@@ -16,6 +16,7 @@ shows a valid form.
 - `quantities`: `64MiB`, `7d`.
 - `record_formats`: `key:long`.
 - `rows`: CSV, JSON and Parquet files.
+- `setting_keys`: `log.retention.ms` and `log-retention-ms`.
 - `text`: files with a byte-order mark, or in UTF-16.
 - `times`: `2026-01-31T12:00`.
 - `topic_configs`: the table of topic configs, and the typed config of a topic.

@@ -8,6 +8,8 @@ from tidings.errors import InvalidRequest
 
 KAFKA_PORT = 9092
 
+WILDCARD_HOST = "0.0.0.0"  # noqa: S104 -- an omitted host means this, as in Kafka
+
 _PLAIN_SCHEMES = ("plaintext", "kafka", "tcp")
 """URL schemes accepted for an unencrypted broker."""
 

@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.cli.compose_files import COMPOSE_FILES, warned_settings
 from tests.support.cli.serve_command import Command
-from tidings.cli.image.configuration import cluster_signs
+from tidings.kafka_config import cluster_signs
 
 
 @pytest.mark.parametrize("case", COMPOSE_FILES)

@@ -8,9 +8,9 @@ import pytest
 
 from tests import ROOT
 from tests.support.cli.serve_command import Command
-from tidings.cli.image.configuration import cluster_signs, data_folder, environment
-from tidings.cli.image.configuration.images import VOLUMES
 from tidings.kafka.settings import DeclaredTopic, ListenerSettings
+from tidings.kafka_config import cluster_signs, data_folder, environment
+from tidings.kafka_config.images import VOLUMES
 from tidings.protocol.security.settings import ClientAuth
 
 KEYSTORES = ROOT / "tests/protocol/security/keystores"

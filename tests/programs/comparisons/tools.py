@@ -2,7 +2,7 @@
 
 The exit status is 1 if the recording has changed, or if the image's stand-ins would overlook one
 of Kafka's client properties. The options that they refuse are printed.
-tests/cli/image/test_kafka_parity.py compares the stand-ins with the recording.
+tests/image/test_kafka_parity.py compares the stand-ins with the recording.
 """
 
 # ruff: noqa: T201 -- a command
@@ -20,8 +20,8 @@ from pathlib import Path
 
 from tests.support.cli import tool_script
 from tests.support.servers import brokers, dependencies
-from tidings.cli.image.tools import load_tool
-from tidings.cli.image.tools.client_properties import is_known
+from tidings.image.tools import load_tool
+from tidings.image.tools.client_properties import is_known
 
 CLASSES = {
     "kafka-acls": "org.apache.kafka.tools.AclCommand",

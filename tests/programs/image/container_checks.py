@@ -14,8 +14,8 @@ import pytest
 from tests import ROOT
 from tests.programs.image.docker import IMAGE, TIMEOUT_S, Project, cluster_at, consume, produce, run
 from tests.programs.image.run import IS_ISOLATED
-from tidings.cli.image.configuration.images import IMAGES, VOLUMES
 from tidings.clock import SystemClock
+from tidings.kafka_config.images import IMAGES, VOLUMES
 from tidings.testing.authority import Authority
 
 ADDRESS = "127.0.0.1:9092"

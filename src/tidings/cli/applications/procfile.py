@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import IO
 
 from tidings.cli.output import say
-from tidings.cli.settings.resolution import read_text
 from tidings.errors import InvalidRequest
+from tidings.kafka_config.files import read_text
 from tidings.system.foreground import LEFTOVER_TIMEOUT_S
 from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread

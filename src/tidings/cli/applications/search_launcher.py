@@ -24,7 +24,8 @@ from tidings.cli.applications.temporary_broker import (
 from tidings.cli.applications.wrappers import advice_on
 from tidings.cli.output import say
 from tidings.cli.settings.listener_overrides import Serving
-from tidings.cli.settings.resolution import PREFIX, key_of
+from tidings.cli.settings.resolution import PREFIX
+from tidings.inputs.setting_keys import key_of
 from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.environment import BROKER_VARIABLES

@@ -13,12 +13,13 @@ from click.core import ParameterSource
 import tidings
 from tidings.cli.broker.serve import serve, validated_settings, web_parts
 from tidings.cli.broker.serve_output import prepare_files
-from tidings.cli.settings.resolution import ResolvedValue, is_given, settings_of, variable_of
+from tidings.cli.settings.resolution import is_given, settings_of, variable_of
 from tidings.cli.settings.security_builder import secret_files
 from tidings.cli.settings.serve import FIELDS
 from tidings.inputs.addresses import write_address
 from tidings.inputs.file_permissions import warn_of_readable
 from tidings.inputs.paths import MEMORY_URL
+from tidings.inputs.setting_keys import ResolvedValue
 from tidings.kafka.serve import Ready
 from tidings.kafka.server.listeners import Listening
 from tidings.kafka.settings import DeclaredTopic

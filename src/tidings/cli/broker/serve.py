@@ -163,7 +163,7 @@ def validated_settings(
     if _is_replaced(context, values, settings):
         settings = _without_unnamed(settings)
     if translation := kafka_translation(context):
-        from tidings.cli.image.configuration.startup import apply_translation  # noqa: PLC0415 -- rare
+        from tidings.kafka_config.startup import apply_translation  # noqa: PLC0415 -- rare
 
         settings = apply_translation(
             translation,
@@ -329,7 +329,7 @@ def _data(context: click.Context, values: dict[str, object]) -> Path | None:
         translation = kafka_translation(context)
         if translation is None:
             return data
-        from tidings.cli.image.configuration import data_folder, file_owners  # noqa: PLC0415 -- rare
+        from tidings.kafka_config import data_folder, file_owners  # noqa: PLC0415 -- rare
 
         if not is_given(context, "data"):
             is_container = bool(values["kafka_environment"])

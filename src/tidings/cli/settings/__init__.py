@@ -1,7 +1,7 @@
 """The settings of `tidings serve`, and the value types for all options.
 
 - `resolution` resolves a setting from the command line, the environment or the other `sources`:
-  a config file, or an Apache Kafka configuration, which `tidings.cli.image` translates.
+  a config file, or an Apache Kafka configuration, which `tidings.kafka_config` translates.
 - `serve` lists all settings, including those defined in `cluster`, `console`, `registry`,
   `rest_proxy`, `security` and `tables`.
 - `http_addresses` and `memory` adapt defaults to a container.

@@ -12,8 +12,8 @@ from ipaddress import ip_address
 
 import click
 
-from tidings.cli.settings.listeners import WILDCARD_HOST
 from tidings.cli.settings.resolution import Setting, is_given, variable_of
+from tidings.inputs.addresses import WILDCARD_HOST
 from tidings.inputs.container_network import is_host_network, read_container_network
 from tidings.kafka.settings import BrokerSettings
 

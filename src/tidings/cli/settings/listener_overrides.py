@@ -16,17 +16,9 @@ from typing import Any
 
 import click
 
-from tidings.cli.settings.resolution import (
-    LISTENER_PREFIX,
-    ResolvedValue,
-    Setting,
-    check_kind,
-    defaults_of,
-    key_of,
-    unknown,
-    variable_of,
-)
+from tidings.cli.settings.resolution import Setting, check_kind, defaults_of, unknown, variable_of
 from tidings.inputs.paths import without_quotes
+from tidings.inputs.setting_keys import LISTENER_PREFIX, ResolvedValue, key_of
 
 _OPTION = re.compile(r"--(listener[-._]name[-._][^=]*)(?:=(.*))?", re.DOTALL | re.IGNORECASE)
 

@@ -14,7 +14,7 @@ from typing import NamedTuple
 import click
 
 from tidings.errors import InvalidRequest
-from tidings.inputs.addresses import Address, read_address, split_scheme
+from tidings.inputs.addresses import WILDCARD_HOST, Address, read_address, split_scheme
 from tidings.kafka.settings import ListenerSettings
 from tidings.protocol.security.protocols import SecurityProtocol
 
@@ -31,7 +31,6 @@ _KAFKA_NAME = re.compile(r"(?!HTTPS?$)[A-Z][A-Z0-9_-]*")
 
 _PORT_ONLY = re.compile(r":[0-9]+")
 
-WILDCARD_HOST = "0.0.0.0"  # noqa: S104 -- an omitted host means this, as in Kafka
 
 _UNREACHABLE = (WILDCARD_HOST, "::")
 

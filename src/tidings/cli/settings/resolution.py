@@ -7,14 +7,13 @@ a bad value, and errors for unknown names and wrongly typed values in the file.
 import os
 import re
 from collections.abc import Mapping
-from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 import click
 from click.core import ParameterSource
 
-from tidings.cli.settings.values import EnvironmentOption, readable_path
-from tidings.inputs.text import decode_text
+from tidings.cli.settings.values import EnvironmentOption
+from tidings.inputs.setting_keys import LISTENER_PREFIX, ResolvedValue
 
 PREFIX = "TIDINGS_SERVE"
 """The prefix of the environment variables."""
@@ -31,24 +30,7 @@ setting, to a URL: see `_SERVICE_URL`.
 _SERVICE_URL = re.compile(r"(?:tcp|udp|sctp)://\S+")
 
 
-LISTENER_PREFIX = "listener_name_"
-"""The key prefix of per-listener settings; see `tidings.cli.settings.listener_overrides`."""
-
-
 _DEFAULTS = f"{__name__}.defaults"
-
-
-class ResolvedValue(NamedTuple):
-    """The value of a setting as the user wrote it."""
-
-    place: str
-    """The source of the value, for error messages."""
-    value: object
-
-
-def key_of(name: str) -> str:
-    """Normalize a dotted Kafka name or a dashed option name to a setting key."""
-    return re.sub("[-.]", "_", name).lower()
 
 
 def variable_of(key: str) -> str:
@@ -118,16 +100,6 @@ def defaults_of(context: click.Context) -> Mapping[str, ResolvedValue]:
     """Return the values stored by `set_defaults`."""
     defaults: Mapping[str, ResolvedValue] = context.meta.get(_DEFAULTS, {})
     return defaults
-
-
-def read_text(file: Path) -> str:
-    """Return the contents of a file that a setting names; raise UsageError if it is unreadable."""
-    try:
-        return decode_text(readable_path(file).read_bytes())
-    except OSError as error:
-        raise click.UsageError(f"Cannot read {file}: {error.strerror}.") from error
-    except UnicodeDecodeError as error:
-        raise click.UsageError(f"{file} is not valid UTF-8. Save it as UTF-8.") from error
 
 
 def check_variables(keys: list[str]) -> None:

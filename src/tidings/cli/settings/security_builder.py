@@ -8,12 +8,13 @@ from typing import cast
 
 import click
 
-from tidings.cli.image.saved_users import saved_users
 from tidings.cli.settings.listener_overrides import Values
-from tidings.cli.settings.resolution import is_given, origin, read_text
+from tidings.cli.settings.resolution import is_given, origin
 from tidings.cli.settings.security import SECURITY_SETTINGS, USERS_VARIABLE
 from tidings.cli.settings.sources import kafka_translation
 from tidings.kafka.settings import BrokerSettings, ListenerSettings
+from tidings.kafka_config.files import read_text
+from tidings.kafka_config.saved_users import saved_users
 from tidings.protocol.security.principal import ANONYMOUS
 from tidings.protocol.security.settings import (
     OAUTHBEARER,

@@ -10,22 +10,22 @@ from typing import TYPE_CHECKING
 
 import click
 
-from tidings.cli.settings.listeners import WILDCARD_HOST
 from tidings.cli.settings.resolution import (
-    LISTENER_PREFIX,
-    ResolvedValue,
     check_kind,
     check_variables,
-    key_of,
-    read_text,
     set_defaults,
     settings_of,
     unknown,
 )
+from tidings.cli.settings.security import PER_LISTENER
+from tidings.cli.settings.serve import FIELDS
 from tidings.cli.settings.values import EnvironmentOption, FilePath
+from tidings.inputs.addresses import WILDCARD_HOST
+from tidings.inputs.setting_keys import LISTENER_PREFIX, ResolvedValue, key_of
+from tidings.kafka_config.files import read_text
 
 if TYPE_CHECKING:
-    from tidings.cli.image.configuration.translation import Translation
+    from tidings.kafka_config.translation import Translation
 
 _CHOICES = f"{__name__}.choices"
 _TRANSLATION = f"{__name__}.translation"
@@ -80,14 +80,16 @@ def _load(context: click.Context, *, config: Path | None, kafka_environment: boo
 
 def _translate(file: Path | None, *, kafka_environment: bool) -> "Translation":
     # Imported late, so that a broker without a Kafka configuration starts faster.
-    from tidings.cli.image.configuration import environment, properties, translation  # noqa: PLC0415
+    from tidings.kafka_config import environment, properties, translation  # noqa: PLC0415
 
     kafka_properties = properties.Properties()
     if file is not None:
         kafka_properties.add_file(file)
     if kafka_environment:
         environment.add_environment(kafka_properties, os.environ)
-    return translation.translate(kafka_properties)
+    return translation.translate(
+        kafka_properties, FIELDS, [setting.key for setting in PER_LISTENER]
+    )
 
 
 def _read_toml(context: click.Context, file: Path) -> dict[str, ResolvedValue]:

@@ -13,6 +13,7 @@ from tidings.errors import InvalidRequest
 from tidings.inputs.addresses import read_address, read_addresses, read_host
 from tidings.inputs.paths import MEMORY_URL, read_path, read_place, without_quotes
 from tidings.inputs.quantities import SECOND, read_duration, read_size
+from tidings.kafka_config.files import readable_path
 
 _Context = click.Context | None
 _Parameter = click.Parameter | None
@@ -138,15 +139,6 @@ class ParsedValue(click.ParamType):  # type: ignore[type-arg] # older versions o
 HOST = ParsedValue("host", read_host)
 ADDRESS = ParsedValue("host:port", read_address)
 BROKERS = ParsedValue("host:port,…", read_addresses)
-
-
-def readable_path(file: Path) -> Path:
-    """Return the path of a file or, in the image, of a copy if another user keeps it private."""
-    if os.access(file, os.R_OK):
-        return file
-    from tidings.cli.image.configuration.file_owners import readable  # noqa: PLC0415 -- rare
-
-    return readable(file)
 
 
 class FilePath(click.Path):

@@ -6,13 +6,14 @@ from typing import NamedTuple
 
 from tidings.cli.applications.compose.model import Definition, Model
 from tidings.cli.applications.compose.roles import REPLACED, USES_TOOL, Role, Roles, with_role
-from tidings.cli.image.configuration.environment import add_variables
-from tidings.cli.image.configuration.properties import Properties
-from tidings.cli.image.configuration.topics import translate_topics
-from tidings.cli.image.configuration.translation import translate_configs
-from tidings.cli.settings.resolution import ResolvedValue
+from tidings.cli.settings.serve import FIELDS
 from tidings.errors import InvalidRequest
+from tidings.inputs.setting_keys import ResolvedValue
 from tidings.kafka.settings import DeclaredTopic
+from tidings.kafka_config.environment import add_variables
+from tidings.kafka_config.properties import Properties
+from tidings.kafka_config.topics import translate_topics
+from tidings.kafka_config.translation import translate_configs
 
 _DEFAULT_PORTS = {Role.KAFKA: 9092, Role.ZOOKEEPER: 2181, Role.REGISTRY: 8081}
 
@@ -63,7 +64,7 @@ def describe_replaced(model: Model, roles: Roles) -> Replaced:
     for broker in brokers:
         add_variables(properties, broker.environment)
     topics = translate_topics(properties)
-    configs = translate_configs(properties)
+    configs = translate_configs(properties, FIELDS)
     return Replaced(
         brokers[0].name,
         [name for entry in with_role(model, roles, *REPLACED) for name in entry.host_names],

@@ -1,0 +1,27 @@
+"""Reads the files that a configuration names, even if they belong to a Kafka image's user."""
+
+import os
+from pathlib import Path
+
+import click
+
+from tidings.inputs.text import decode_text
+
+
+def readable_path(file: Path) -> Path:
+    """Return the path of a file or, in the image, of a copy if another user keeps it private."""
+    if os.access(file, os.R_OK):
+        return file
+    from tidings.kafka_config.file_owners import readable  # noqa: PLC0415 -- rare
+
+    return readable(file)
+
+
+def read_text(file: Path) -> str:
+    """Return the contents of a file that a setting names; raise UsageError if it is unreadable."""
+    try:
+        return decode_text(readable_path(file).read_bytes())
+    except OSError as error:
+        raise click.UsageError(f"Cannot read {file}: {error.strerror}.") from error
+    except UnicodeDecodeError as error:
+        raise click.UsageError(f"{file} is not valid UTF-8. Save it as UTF-8.") from error
