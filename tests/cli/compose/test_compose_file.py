@@ -8,11 +8,13 @@ from pathlib import Path
 import pytest
 
 from tests.support.cli.compose_files import COMPOSE_FILES
-from tidings.cli.applications.compose.databases import database_urls, protocol_of
+from tidings.cli.applications.compose.databases import protocol_of
 from tidings.cli.applications.compose.isolation import LABEL, Isolation
 from tidings.cli.applications.compose.model import Model, write_document
 from tidings.cli.applications.compose.replaced import describe_replaced
 from tidings.cli.applications.compose.roles import Role, declared_roles, seems_client
+from tidings.cli.applications.compose.startup import needs_of
+from tidings.cli.applications.compose.survey import Behavior, generators, observed_roles
 from tidings.errors import InvalidRequest
 
 KAFKA = {"image": "apache/kafka:4.1.0"}
@@ -35,6 +37,8 @@ def tool(script: str) -> dict:
         ({"image": "redpandadata/redpanda", "command": ["redpanda start", "--smp 1"]}, Role.KAFKA),
         (tool("/etc/confluent/docker/run & kafka-topics --create; wait"), Role.KAFKA),
         (tool("kafka-topics --create --topic orders"), Role.JOB),
+        (tool("kafka-console-consumer --topic orders"), Role.OFF),
+        (tool("kafka-topics --create --topic a; kafka-console-consumer --topic a"), Role.JOB),
         (tool("sleep infinity"), Role.OFF),
         (tool("connect-distributed worker.properties"), Role.SERVICE),
         (tool("zookeeper-server-start.sh z.properties"), Role.ZOOKEEPER),
@@ -108,6 +112,12 @@ def test_clients_of_a_secure_listener_are_refused():
         replaced(9094)
 
 
+def test_job_that_creates_topics_in_zookeeper_is_refused():
+    model = model_of(kafka=KAFKA, init=tool("kafka-topics --zookeeper zk:2181 --create"))
+    with pytest.raises(InvalidRequest, match="--role init=off and a --topic"):
+        describe_replaced(model, declared_roles(model, {}))
+
+
 def bind(source, target, **options) -> dict:
     return {"type": "bind", "source": str(source), "target": target, **options}
 
@@ -130,6 +140,7 @@ def test_nothing_of_the_users_is_named_or_writable(tmp_path):
             "ports": [{"target": 80, "published": "8080"}],
             "labels": {"traefik.enable": "true"},
             "restart": "always",
+            "networks": {"default": {"ipv4_address": "10.0.0.2"}},
             "extra_hosts": ["host.docker.internal=host-gateway"],
             "volumes": [bind(tmp_path / "link", "/app"), volume],
         },
@@ -148,7 +159,7 @@ def test_nothing_of_the_users_is_named_or_writable(tmp_path):
     assert (app["container_name"], app["labels"], app["extra_hosts"]) == (
         "ours-app",
         {LABEL: "ours"},
-        [],
+        ["host.docker.internal:127.0.0.1", "host.containers.internal:127.0.0.1"],
     )
     assert app["networks"] == {"ours-net-0": {"aliases": ["app", "theirs"]}}
     assert app.keys().isdisjoint({"ports", "restart"})
@@ -170,7 +181,7 @@ def test_nothing_of_the_users_is_named_or_writable(tmp_path):
         {"volumes_from": ["container:theirs"]},
         {"external_links": ["theirs"]},
         {"setting_of_a_future_compose": 1},
-        {"networks": {"default": {"ipv4_address": "10.0.0.2"}}},
+        {"networks": {"default": {"ipv4_address": "10.0.0.2"}}, "command": ["10.0.0.2:80"]},
         {"environment": {"DB": "host.docker.internal:5432"}},
         {"extra_hosts": ["db=host-gateway"]},
         {"volumes": [bind("/var/run/docker.sock", "/s", read_only=True)]},
@@ -192,15 +203,35 @@ def test_values_are_not_interpolated_again(tmp_path):
     assert (tmp_path / "file").read_text() == '{"password": "pa$$word"}'
 
 
-def test_databases_are_those_that_services_name():
-    model = model_of(
-        db={"environment": {"POSTGRES_PASSWORD": "p@ss", "POSTGRES_DB": "default"}},
-        app={"environment": {"A": "jdbc:postgresql://db:5432/one?a=b", "B": "postgres://u@db/two"}},
-        caller={"environment": {"URL": "http://app:8080/orders"}},
-    )
-    db, app, caller = model.services.values()
-    assert list(database_urls(db, 5432, "here:1", [app])) == ["one", "two"]
-    assert database_urls(db, 5432, "here:1", [caller]) == {
-        "default": "postgresql://postgres:p%40ss@here:1/default"
-    }
+def test_port_has_http_if_a_service_has_its_url():
+    model = model_of(app={}, caller={"environment": {"URL": "http://app:8080/orders"}})
+    app, caller = model.services.values()
     assert [protocol_of(app, port, [caller]) for port in (8080, 80)] == ["http", ""]
+
+
+@pytest.mark.parametrize(
+    ("has_commands", "expected"), [(False, ["generator", "with_port"]), (True, ["generator"])]
+)
+def test_generator_is_a_writer_without_any_source(has_commands, expected):
+    writer = Behavior(has_connected=True, has_records=True)
+    services = {
+        "generator": ({}, writer),
+        "with_port": ({}, writer._replace(ports=[80])),
+        "api": ({}, writer._replace(ports=[80])),
+        "caller": ({"command": ["curl", "http://api"]}, Behavior()),
+        "outbox": ({"environment": {"DB_HOST": "db"}}, writer),
+        "db": ({}, Behavior(ports=[5432])),
+        "seed": ({}, writer._replace(has_exited=True)),
+        "idle": ({}, Behavior(has_connected=True)),
+        "consumer": ({"depends_on": {"generator": {}}}, writer._replace(has_fetched=True)),
+    }
+    model = model_of(kafka=KAFKA, **{name: spec for name, (spec, _) in services.items()})
+    behaviors = {name: behavior for name, (_, behavior) in services.items()}
+    roles = observed_roles(model, declared_roles(model, {}), behaviors)
+    assert generators(model, roles, behaviors, has_commands=has_commands) == expected
+
+
+def test_consumer_waits_for_servers_that_do_not_wait_for_it():
+    model = model_of(consumer={}, api={}, gateway={"depends_on": {"consumer": {}}})
+    roles = dict.fromkeys(model.services, Role.SERVICE)
+    assert list(needs_of(model, roles, ["consumer"], ["api", "gateway"])["consumer"]) == ["api"]

@@ -2,12 +2,13 @@
 FROM tidings-test-base
 RUN ln -sf /usr/lib/postgresql/*/bin/* /usr/local/bin/ && install -d -o postgres -m 700 /var/lib/postgresql/data
 USER postgres
-ENV PGDATA=/var/lib/postgresql/data
+ENV PGDATA=/var/lib/postgresql/data PG_MAJOR=17 PGHOST=/tmp
 STOPSIGNAL SIGINT
 CMD set -e; \
     if [ ! -f "$PGDATA/PG_VERSION" ]; then \
       echo "$POSTGRES_PASSWORD" > /tmp/password; \
-      initdb --no-sync --username="$POSTGRES_USER" --pwfile=/tmp/password --auth=scram-sha-256; \
+      initdb --no-sync --username="$POSTGRES_USER" --auth=scram-sha-256 \
+        --pwfile="${POSTGRES_PASSWORD_FILE:-/tmp/password}"; \
       echo "host all all all scram-sha-256" >> "$PGDATA/pg_hba.conf"; \
       echo "CREATE DATABASE $POSTGRES_USER" | postgres --single postgres; \
     fi; \

@@ -8,7 +8,8 @@ If the machine has no engine, a private one runs in new network and mount namesp
 import os
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 
 from tests import ROOT
@@ -20,20 +21,34 @@ IS_ISOLATED = "TIDINGS_IMAGE_IS_ISOLATED"
 
 def main(image: str, *options: str) -> int:
     """Return the exit status of the checks."""
+    with any_engine(_fetch_clients) as (base, environment):
+        bases = [f"--build-arg={name}_IMAGE={base}" for name in ("BUILD", "BASE") if base]
+        return _build_and_check(image, bases, options, environment)
+
+
+@contextmanager
+def any_engine(fetch: Callable[[], object]) -> Iterator[tuple[str, Mapping[str, str]]]:
+    """Yield the base image of a private engine, if one is needed, and the clients' environment.
+
+    For a private engine, this program starts again in namespaces without a network, after `fetch`.
+    """
     if "DOCKER_HOST" in os.environ or Path("/var/run/docker.sock").exists():
-        return _build_and_check(image, [], options, os.environ)
+        yield "", os.environ
+        return
     programs, base = engine.prepare()
     if IS_ISOLATED not in os.environ:
-        # The new namespace has no network, so fetch the clients first.
-        dependencies.testcontainers_programs()
-        dependencies.load_generator()
-        dependencies.kafka_jars()
-        shop_checks.programs()
+        fetch()
         isolated = ["unshare", "--net", "--mount", *sys.orig_argv]
-        return subprocess.call(isolated, env=os.environ | {IS_ISOLATED: "true"})
+        sys.exit(subprocess.call(isolated, env=os.environ | {IS_ISOLATED: "true"}))
     with engine.private_engine(programs, base) as environment:
-        bases = [f"--build-arg={name}_IMAGE={engine.BASE_IMAGE}" for name in ("BUILD", "BASE")]
-        return _build_and_check(image, bases, options, environment)
+        yield engine.BASE_IMAGE, environment
+
+
+def _fetch_clients() -> None:
+    dependencies.testcontainers_programs()
+    dependencies.load_generator()
+    dependencies.kafka_jars()
+    shop_checks.programs()
 
 
 def _build_and_check(

@@ -24,11 +24,17 @@ SEARCH = [*TIDINGS, "trouble", "--compose=compose.yaml", "--input=orders.jsonl",
 
 TIME_LIMIT_S = 1800
 
+pytestmark = pytest.mark.timeout(2 * TIME_LIMIT_S)
+
+
+def python_packages() -> Path:
+    return dependencies.python_packages("3.11", ["confluent-kafka", "asyncpg"])
+
 
 def programs() -> tuple[Path, Path, Path]:
     """Return the Python packages, the Go program and the scripts. This needs the network."""
-    packages = dependencies.python_packages("3.11", ["confluent-kafka", "asyncpg"])
-    return packages, dependencies.go_applications(), dependencies.javascript_applications().parent
+    scripts = dependencies.javascript_applications().parent
+    return python_packages(), dependencies.go_applications(), scripts
 
 
 def free_port() -> str:
@@ -51,6 +57,7 @@ def tidings(*command: str) -> tuple[int, str]:
 def shop(tmp_path, monkeypatch):
     """Work in a copy of the shop, and check that nothing stays behind."""
     monkeypatch.chdir(shutil.copytree(Path(__file__).with_name("shop"), tmp_path / "shop"))
+    Path("password").write_text("pa$word\n")
     Path("state").mkdir()
     Path("state/starts").write_text("user")
     Path("orders.jsonl").write_text("".join(json.dumps({"order_id": n}) + "\n" for n in range(8)))
@@ -94,12 +101,13 @@ def own_stack():
         run(*compose, "down", "--volumes", "--timeout=0")
 
 
-def test_correct_chain_passes_beside_the_running_stack(own_stack):
+def test_correct_chain_passes_beside_the_running_stack(own_stack, monkeypatch):
+    monkeypatch.setenv("COMPOSE_PROFILES", "samples")
     before = own_stack()
     kinds = ["killed-application", "stopped-application", "paused-instance"]
     status, output = tidings(*SEARCH, "--runs=5", *(f"--only={kind}" for kind in kinds))
     assert status == 0, output
-    roles = re.search(r"^Roles of the services.*?\(off\): \w+$", GUIDE, re.MULTILINE | re.DOTALL)[0]
+    roles = re.search(r"^Roles of the services.*?(?=^```)", GUIDE, re.MULTILINE | re.DOTALL)[0]
     assert roles in output
     logs = [path.read_text() for path in Path("runs").glob("run-*[0-9].log")]
     # Every run begins with the user's file, and a restart sees what its run has written.
@@ -137,6 +145,13 @@ def test_suite_reaches_the_stack_at_its_published_ports(word):
     assert Path("passed").exists()
 
 
+def test_command_with_a_port_of_the_running_stack_is_refused():
+    port = os.environ["DB_PORT"]
+    with socket.create_server(("127.0.0.1", int(port))):
+        status, output = tidings(*SEARCH, f"--setup=touch ran localhost:{port}")
+    assert (status, "$DB_5432" in output, Path("ran").exists()) == (2, True, False), output
+
+
 def test_next_command_removes_what_a_killed_one_left():
     before = resources()
     command = [*TIDINGS, "run", "--compose=compose.yaml"]
@@ -153,7 +168,7 @@ def test_failing_job_is_named_with_its_output():
     status, output = tidings(*SEARCH)
     assert status == 2
     assert "the service migration keeps exiting with status 3" in output
-    assert 'syntax error at or near "tabel"' in output
+    assert re.search(r'^migration \| .*syntax error at or near "tabel"$', output, re.MULTILINE)
 
 
 def test_helpers_run_in_an_image_if_our_python_cannot_and_live_projects_are_spared(monkeypatch):

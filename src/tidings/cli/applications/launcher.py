@@ -26,7 +26,7 @@ class System(Protocol):
     """Several services, as a Procfile or a compose file describes them."""
 
     def around_command(
-        self, thread: BrokerThread, variables: Mapping[str, str], log: Path
+        self, command: Sequence[str], thread: BrokerThread, variables: Mapping[str, str], log: Path
     ) -> AbstractContextManager[Mapping[str, str]]:
         """Run all services until the block ends; yield further variables for the command.
 
@@ -143,8 +143,10 @@ def launched(
 
             system = Procfile(options.procfile)
         elif options.compose:
+            from tidings.cli.applications.compose.engine import failed_output_shown  # noqa: PLC0415
             from tidings.cli.applications.compose.system import ComposeSystem  # noqa: PLC0415
 
+            stack.enter_context(failed_output_shown())
             roles = dict(choice.partition("=")[::2] for choice in options.role)
             system = compose = ComposeSystem(options.compose, roles)
             compose.configure(broker)

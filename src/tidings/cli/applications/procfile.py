@@ -4,7 +4,7 @@ import os
 import re
 import shlex
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
@@ -59,10 +59,10 @@ class Procfile:
 
     @contextmanager
     def around_command(
-        self, thread: BrokerThread, variables: Mapping[str, str], log: Path
+        self, command: Sequence[str], thread: BrokerThread, variables: Mapping[str, str], log: Path
     ) -> Iterator[Mapping[str, str]]:
         """See `System`."""
-        del thread
+        del command, thread
         if self._release:
             try:
                 run_shell(self._release, variables)

@@ -116,7 +116,7 @@ class _Suite:
     def __init__(self, command: Sequence[str], variable_names: Sequence[str]) -> None:
         self.variable_names = variable_names
         self.had_clients = False
-        self._command = command
+        self.command = command
         self._job: Job | None = None
         self._failure: CannotStart | None = None
         self._variables: Mapping[str, str] = {}
@@ -125,7 +125,7 @@ class _Suite:
     def start(self, variables: Mapping[str, str], port: int, on_exit: Callable[[], None]) -> None:
         self._variables, self._port = variables, port
         try:
-            self._job = Job(self._command, variables, on_exit)
+            self._job = Job(self.command, variables, on_exit)
         except CannotStart as error:
             self._failure = error
             on_exit()
@@ -191,7 +191,7 @@ def _services(
         yield {}
         return
     log = Path(tempfile.mkdtemp(prefix="tidings-run-"), "services.log")
-    with system.around_command(thread, variables, log) as more_variables:
+    with system.around_command(suite.command, thread, variables, log) as more_variables:
         yield more_variables
     if suite.has_failed:
         say_text(f"The output of the services is in {log}.", err=True)

@@ -2,7 +2,7 @@ ARG BASE
 FROM $BASE
 USER root
 ENV PYTHONPATH=/packages
-COPY ledger.py topics.py /
+COPY *.py /
 HEALTHCHECK NONE
 ENTRYPOINT []
 CMD ["python3", "/ledger.py"]

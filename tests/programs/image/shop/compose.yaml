@@ -1,5 +1,5 @@
 # A team's file, with most of what a project name does not isolate. Its images of Kafka, ZooKeeper,
-# the registry and the dashboard are never pulled. `shop.py` sets the variables.
+# the registry and the dashboard are never pulled. `shop_checks.py` sets the variables.
 services:
   zookeeper:
     image: confluentinc/cp-zookeeper:7.6.0
@@ -13,6 +13,8 @@ services:
       KAFKA_ADVERTISED_LISTENERS: INSIDE://broker:29092,OUTSIDE://localhost:9092
       KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT
       KAFKA_AUTO_CREATE_TOPICS_ENABLE: "false"
+  kafka2:
+    image: confluentinc/cp-kafka:7.6.0
   registry:
     image: confluentinc/cp-schema-registry:7.6.0
   dashboard:
@@ -20,7 +22,8 @@ services:
   db:
     image: postgres:17
     container_name: ${SHOP}-db
-    environment: {POSTGRES_USER: shop, POSTGRES_PASSWORD: pa$$word}
+    environment: {POSTGRES_USER: shop, POSTGRES_PASSWORD_FILE: /run/secrets/password}
+    secrets: [password]
     ports: ["127.0.0.1:${DB_PORT}:5432"]
     volumes: [rows:/var/lib/postgresql/data]
     healthcheck: {test: pg_isready -h 127.0.0.1, interval: 10s}
@@ -35,6 +38,11 @@ services:
     depends_on: [kafka]
     volumes: ["${PACKAGES}:/packages:ro"]
     command: python3 /topics.py broker:29092 http://registry:8081
+  generator:
+    image: ${SHOP}-python
+    profiles: [samples]
+    volumes: ["${PACKAGES}:/packages:ro"]
+    command: python3 /generator.py
   billing:
     image: ${BASE}
     entrypoint: []
@@ -49,5 +57,7 @@ services:
     environment: {DATABASE_URL: postgres://shop:pa%24word@db/shop, BUG: "${BUG:-}"}
     volumes: ["${PACKAGES}:/packages:ro", ./state:/state]
     restart: always
+secrets:
+  password: {file: ./password}
 volumes:
   rows: {name: "${SHOP}-rows"}

@@ -7,7 +7,8 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 broker, registry = sys.argv[1:]
 admin = AdminClient({"bootstrap.servers": broker})
-for creation in admin.create_topics([NewTopic("orders", 2), NewTopic("invoices", 3)]).values():
+topics = [NewTopic("orders", 2), NewTopic("invoices", 3, replication_factor=2)]
+for creation in admin.create_topics(topics).values():
     creation.result()
 body, headers = b'{"schema": "\\"int\\""}', {"Content-Type": "application/json"}
 urllib.request.urlopen(urllib.request.Request(f"{registry}/subjects/total/versions", body, headers))

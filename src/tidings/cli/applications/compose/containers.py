@@ -30,6 +30,9 @@ EPHEMERAL_PORT_MIN = 32768
 
 _RETRY_S = 0.05
 
+_POSTGRES_CHECK = ("sh", "-c", "pg_isready; [ $? != 1 ]")
+"""PostgreSQL listens a moment before it accepts logins. The status is 1 during that time."""
+
 _LISTENING = re.compile(r"^\s*\d+: (\w+):(\w{4}) \w+:\w+ 0A ", re.MULTILINE)
 _LOOPBACK = re.compile(r"\w*7F|0{24}01000000")
 
@@ -55,6 +58,11 @@ class Container:
         self.started_s = 0.0
         self._stop_signal: str = config.get("StopSignal") or "SIGTERM"
         self._health_check = _command_of((config.get("Healthcheck") or {}).get("Test") or ())
+        self._environment: dict[str, str] = dict(
+            entry.partition("=")[::2] for entry in config.get("Env") or ()
+        )
+        if not self._health_check and "PG_MAJOR" in self._environment:
+            self._health_check = _POSTGRES_CHECK
         self._gateway = gateway
         self._client: Process | None = None
         self._signals = ThreadPoolExecutor(1, f"signals for {label}")
@@ -146,6 +154,12 @@ class Container:
         if not self._health_check:
             return self.is_running()
         return succeeds("exec", self.name, *self._health_check, timeout_s=HEALTH_TIMEOUT_S)
+
+    def variable(self, name: str) -> str:
+        """Return a variable of the service or its image, or the secret that NAME_FILE names."""
+        if file := self._environment.get(f"{name}_FILE"):
+            return docker("exec", "--user=0", self.name, "cat", "--", file).rstrip("\n")
+        return self._environment.get(name, "")
 
     def listening_ports(self) -> list[int] | None:
         """Return the TCP ports that it offers to others; None if its image cannot tell."""

@@ -3,9 +3,11 @@
 import json
 import shutil
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any
 
+from tidings.cli.output import say_text
 from tidings.errors import InvalidRequest
 
 TIMEOUT_S = 120.0
@@ -20,7 +22,26 @@ DOCKER = "docker"
 
 
 class EngineError(InvalidRequest):
-    """A command of the engine has failed."""
+    """A command of the engine, or a container, has failed with `output`."""
+
+    def __init__(self, message: str, output: str = "") -> None:
+        super().__init__(message)
+        self.output = output
+
+    def with_advice(self, advice: str) -> "EngineError":
+        """Return the same error with a further sentence."""
+        return EngineError(f"{self}. {advice}", self.output)
+
+
+@contextmanager
+def failed_output_shown() -> Iterator[None]:
+    """Print the output of an `EngineError`, since an error message has only one line."""
+    try:
+        yield
+    except EngineError as error:
+        if error.output:
+            say_text(error.output, keep="\n\t", err=True)
+        raise
 
 
 def docker(*arguments: str, stdin: bytes = b"", timeout_s: float = TIMEOUT_S) -> str:
@@ -84,5 +105,5 @@ def _run(command: Sequence[str], name: str, stdin: bytes, timeout_s: float) -> s
         raise EngineError(f"`{name}` did not finish within {timeout_s:g} s") from None
     if process.returncode:
         output = (process.stdout + process.stderr).decode(errors="replace").strip()
-        raise EngineError(f"`{name}` failed:\n{output[-SHOWN_CHARS_MAX:]}")
+        raise EngineError(f"`{name}` failed", output[-SHOWN_CHARS_MAX:])
     return process.stdout.decode(errors="replace")

@@ -38,6 +38,9 @@ _DROPPED = (
 
 _HOST_NAMES = re.compile(r"host\.(?:docker|containers)\.internal|host-gateway|\b172\.17\.0\.1\b")
 
+_DEAD_ENDS = ("host.docker.internal:127.0.0.1", "host.containers.internal:127.0.0.1")
+"""Some engines lead these names to the user's machine, and a service may have them in its code."""
+
 _SYSTEM_FOLDERS = ("/dev", "/proc", "/sys", "/run", "/var/run", "/var/lib/docker")
 
 _DATA_FOLDERS = re.compile(
@@ -49,28 +52,30 @@ _DATA_FOLDERS = re.compile(
 _DATA_IMAGES = ("redis", "valkey", "redis-stack", "minio")
 
 
-def check_isolation(definition: Definition) -> None:
+def check_isolation(definition: Definition, model: Model) -> None:
     """Raise InvalidRequest if a service could reach or disturb something of the user's."""
-    if problem := next(_problems(definition), None):
+    if problem := next(_problems(definition, model), None):
         raise InvalidRequest(
             f"the service {definition.name} cannot be isolated, because it {problem}. Change that "
             f"in a second --compose file, or leave it out with --role {definition.name}=off."
         )
 
 
-def _problems(definition: Definition) -> Iterator[str]:
+def _problems(definition: Definition, model: Model) -> Iterator[str]:
     spec = definition.spec
     for key, value in spec.items():
         if value and key not in (*_KEPT, *_REWRITTEN, *_DROPPED) and not key.startswith("x-"):
             yield f"has `{key}`"
     if spec.get("network_mode", "none") != "none":
         yield f"has `network_mode: {spec['network_mode']}`"
-    if any("ipv4_address" in net or "ipv6_address" in net for net in definition.networks.values()):
-        yield "has a fixed IP address"
+    # The user's network has the subnet, so fixed addresses are dropped.
+    for address in model.fixed_addresses:
+        if re.search(rf"\b{re.escape(address)}\b", f"{definition.text} {_extra_hosts(spec)}"):
+            yield f"uses the fixed IP address {address}"
     if match := _HOST_NAMES.search(definition.text):
         yield f"connects to your machine as {match[0]}"
     for entry in _extra_hosts(spec):
-        # Linux users add this name by habit. It is dropped, so that it leads nowhere.
+        # Linux users add the usual name by habit.
         if _HOST_NAMES.search(entry[1]) and not _HOST_NAMES.search(entry[0]):
             yield f"connects to your machine as {entry[0]}"
     for mount in spec.get("volumes", ()):
@@ -115,12 +120,14 @@ class Isolation:
             InvalidRequest: A service cannot be isolated.
         """
         for definition in started:
-            check_isolation(definition)
+            check_isolation(definition, model)
         self._model = model
         self._project = project
         self._folder = folder
         names = dict.fromkeys(name for entry in model.services.values() for name in entry.networks)
-        self.networks = {name: f"{project}-net-{index}" for index, name in enumerate(names)}
+        self.networks = {
+            name: f"{project}-net-{index}" for index, name in enumerate(names or ["default"])
+        }
         self.volumes: dict[str, str] = {}
         """The private volume for each of the file's, and for each folder that starts empty."""
         self.notes: dict[str, None] = {}
@@ -139,7 +146,7 @@ class Isolation:
 
     def is_internal(self, network: str) -> bool:
         """Whether the file cuts a network off from the outside."""
-        return bool((self._model.document["networks"].get(network) or {}).get("internal"))
+        return bool((self._model.document.get("networks", {}).get(network) or {}).get("internal"))
 
     def build_of(self, definition: Definition) -> Spec:
         """Return how to build a service's image without tagging or exporting it elsewhere."""
@@ -165,7 +172,8 @@ class Isolation:
             "container_name": name,
             "labels": {LABEL: self._project},
             "extra_hosts": [
-                ":".join(e) for e in _extra_hosts(spec) if not _HOST_NAMES.search(e[0])
+                *(":".join(e) for e in _extra_hosts(spec) if not _HOST_NAMES.search(e[0])),
+                *_DEAD_ENDS,
             ],
             "volumes": [*self._mounts(definition, saved), *self._file_mounts(definition)],
         }

@@ -121,6 +121,13 @@ class Model:
             name: Definition(name, spec, [alias for target, _, alias in links if target == name])
             for name, spec in specs.items()
         }
+        self.fixed_addresses: list[str] = [
+            network[key]
+            for definition in self.services.values()
+            for network in definition.networks.values()
+            for key in ("ipv4_address", "ipv6_address")
+            if key in network
+        ]
 
 
 def read_model(compose: Compose, files: Sequence[Path]) -> Model:

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
+from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
 
@@ -23,6 +24,9 @@ from tidings.cli.applications.compose.roles import Role
 from tidings.cli.applications.compose.sandbox import Mirror, Sandbox, mount_option
 from tidings.cli.output import say
 from tidings.errors import InvalidRequest
+from tidings.testing.broker_thread import BrokerThread
+from tidings.testing.real_broker import RunningBroker
+from tidings.testing.trouble.injection.plan import BASELINE
 
 _NAME_CHARS_MAX = 30
 """How much of a service's name is in a container's name, which must be a valid host name."""
@@ -107,6 +111,14 @@ class Project:
             self.copy_files()
             yield
 
+    def route_instances(self, thread: BrokerThread, containers: Sequence[Container]) -> None:
+        """Lead each container to the broker's ports for the instance with its index."""
+        nodes, routes = thread.trouble.cluster.nodes, self.routes
+        nodes.outside_ports.add(routes.outside_port)
+        ports = {entry.name: nodes.ports_of(number) for number, entry in enumerate(containers)}
+        routes.instance_ports = {name: own[0] for name, own in ports.items()}
+        self.front.listen(chain(self.replaced.ports, [routes.outside_port], *ports.values()))
+
     def _provide_images(self, *, builds: bool) -> None:
         built = [entry for entry in self.started if "build" in entry.spec]
         for definition in self.started:
@@ -126,7 +138,7 @@ class Project:
                 docker("pull", *platform, "--", image, timeout_s=BUILD_TIMEOUT_S)
             except EngineError as error:
                 advice = f"If the test does not need it, add --role {definition.name}=off."
-                raise InvalidRequest(f"{error}\n{advice}") from error
+                raise error.with_advice(advice) from error
 
     def _build(self, built: Sequence[Definition]) -> None:
         """Build under names of our own, since the user's stack may run the present images."""
@@ -149,7 +161,7 @@ class Project:
             self._run(document, "build", timeout_s=BUILD_TIMEOUT_S)
         except EngineError as error:
             advice = "To use the images of an earlier build, add --no-build."
-            raise InvalidRequest(f"{error}\n{advice}") from error
+            raise error.with_advice(advice) from error
 
     def _run(self, document: Spec, *arguments: str, timeout_s: float = BUILD_TIMEOUT_S) -> None:
         file = self.sandbox.folder / "compose.json"
@@ -242,10 +254,19 @@ class Project:
                 self.gateway.drop(container.name)
 
 
+def restart_as_cluster(thread: BrokerThread, instance_count: int = 1) -> None:
+    """Empty the broker, and show it as three nodes, since jobs may ask for as many replicas."""
+    broker = RunningBroker(thread, thread.host)
+    broker.begin_trouble(BASELINE)
+    thread.trouble.expect_instances(instance_count)
+    broker.reset(keep_clients=True)
+    thread.call(thread.trouble.cluster.instances.start_alone)
+
+
 def log_end(log: Path, label: str, line_count: int = 15) -> str:
-    """Return a container's last lines in a log, as the end of an error message."""
+    """Return a container's last lines in a log."""
     with log.open("rb") as file:
         file.seek(max(0, log.stat().st_size - 1024 * 1024))
         lines = file.read().decode(errors="replace").splitlines()
     own = [line for line in lines if line.startswith(f"{label} | ")][-line_count:]
-    return "\n".join((f"The output is in {log}.", *own))
+    return "\n".join(own)

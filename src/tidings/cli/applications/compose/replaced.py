@@ -5,7 +5,14 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from tidings.cli.applications.compose.model import Definition, Model
-from tidings.cli.applications.compose.roles import REPLACED, USES_TOOL, Role, Roles, with_role
+from tidings.cli.applications.compose.roles import (
+    REPLACED,
+    STARTED,
+    USES_TOOL,
+    Role,
+    Roles,
+    with_role,
+)
 from tidings.cli.settings.serve import FIELDS
 from tidings.errors import InvalidRequest
 from tidings.inputs.setting_keys import ResolvedValue
@@ -44,9 +51,15 @@ def describe_replaced(model: Model, roles: Roles) -> Replaced:
     """Return what Tidings has to provide.
 
     Raises:
-        InvalidRequest, UsageError: The services need TLS or SASL, or a variable is invalid.
+        InvalidRequest, UsageError: The services need TLS, SASL or ZooKeeper, or a value is invalid.
     """
-    clients = with_role(model, roles, None, Role.SERVICE, Role.JOB, Role.DEPENDENCY)
+    clients = with_role(model, roles, *STARTED)
+    for client in clients:
+        if USES_TOOL.search(client.command) and "--zookeeper" in client.command:
+            raise InvalidRequest(
+                f"{client.name} writes to ZooKeeper, which Tidings does not have. Let it use "
+                f"--bootstrap-server, or add --role {client.name}=off and a --topic for each topic."
+            )
     ports: dict[int, Role] = {}
     published: dict[int, Role] = {}
     for definition in with_role(model, roles, *REPLACED):

@@ -25,6 +25,8 @@ class Role(StrEnum):
 
 REPLACED = (Role.KAFKA, Role.ZOOKEEPER, Role.REGISTRY)
 
+STARTED = (None, Role.SERVICE, Role.DEPENDENCY, Role.JOB)
+
 Roles = dict[str, Role | None]
 """The role of each service; None if only its behavior can tell."""
 
@@ -55,7 +57,8 @@ _STARTS_BROKER = re.compile(
 )
 _STARTS_CLIENT = re.compile(r"connect-(?:distributed|standalone|mirror)|kafka-mirror-maker")
 USES_TOOL = re.compile(r"kafka-(?:topics|configs|acls|console|consumer)|\brpk\s+(?:-|topic)")
-IDLES = re.compile(r"tail -[fF] /dev/null|sleep (?:infinity|inf\b|[0-9]{4})")
+_WATCHES = re.compile("kafka-console-consumer")
+IDLES = re.compile(r"tail -[fF] /dev/null|sleep (?:infinity|inf\b|[0-9]{4})|kafka-console-consumer")
 """Matches a command that keeps its container running when it has finished."""
 
 
@@ -111,6 +114,8 @@ def _role_of_command(command: str, *, is_configured: bool) -> Role | None:
         return Role.SERVICE
     if _STARTS_BROKER.search(command):
         return Role.KAFKA
+    if _WATCHES.search(command) and not USES_TOOL.search(_WATCHES.sub("", command)):
+        return Role.OFF
     if USES_TOOL.search(command):
         return Role.JOB
     if is_configured:

@@ -27,7 +27,6 @@ from tidings.cli.applications.compose.engine import (
     succeeds,
 )
 from tidings.cli.applications.compose.isolation import LABEL
-from tidings.errors import InvalidRequest
 
 PYTHON_IMAGE = "python:3.13-alpine"
 """Runs the helpers if the engine cannot run this machine's Python, as on macOS."""
@@ -105,7 +104,7 @@ class Sandbox:
         try:
             docker("version")
         except EngineError as error:
-            raise InvalidRequest(f"--compose needs a running Docker engine. {error}") from error
+            raise error.with_advice("--compose needs a running Docker engine.") from error
         self._is_open = True
         if not self._lease_with_own_python():
             if not succeeds("image", "inspect", PYTHON_IMAGE):

@@ -9,14 +9,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import IO, NamedTuple
+from typing import IO
 
 from tidings.cli.applications.compose.containers import Container
 from tidings.cli.applications.compose.databases import keeps_state_in_files, protocol_of
 from tidings.cli.applications.compose.engine import BUILD_TIMEOUT_S, EngineError, docker, inspect
 from tidings.cli.applications.compose.gateway import HOST, StandIn
 from tidings.cli.applications.compose.model import Definition
-from tidings.cli.applications.compose.project import Planned, Project
+from tidings.cli.applications.compose.project import Planned, Project, restart_as_cluster
 from tidings.cli.applications.compose.roles import Role, with_role
 from tidings.cli.applications.compose.sandbox import Mirror, mount_option
 from tidings.cli.applications.compose.startup import Startup, needs_of, reached_from
@@ -35,14 +35,6 @@ RECORDS_MAX = 10_000
 """How many records the jobs may write."""
 
 
-class Relayed(NamedTuple):
-    """A port of a dependency, and how this machine reaches it."""
-
-    server: Definition
-    port: int
-    dependency: Dependency
-
-
 def variable_for(definition: Definition, port: int) -> str:
     """Return the variable in which commands find a service's port, such as DB_5432."""
     name = "".join(c if c.isalnum() else "_" for c in definition.name.upper())
@@ -56,11 +48,15 @@ class ComposeStack:
         """Put stand-ins before the dependencies, and plan the containers of a run."""
         self._project = project
         self._survey = survey
-        self._needs = needs_of(project, survey.roles)
+        self._ports = {name: behavior.ports for name, behavior in survey.behaviors.items()}
+        tested = [definition.name for definition in self._with_role(Role.SERVICE)]
+        consumers = [name for name in tested if survey.behaviors[name].has_fetched]
+        servers = [name for name in tested if self._ports[name] and name not in consumers]
+        self._needs = needs_of(project.model, survey.roles, consumers, servers)
         self._stand_ins: dict[str, StandIn] = {}
         # The relay's port for a container and a variable.
         self._relay_ports: dict[tuple[str, str], int] = {}
-        self.relayed: list[Relayed] = []
+        self.relayed: list[Dependency] = []
         for definition in self._with_role(Role.DEPENDENCY):
             self._add_stand_in(definition)
         self._tested = [
@@ -71,7 +67,7 @@ class ComposeStack:
         self._databases = [
             definition.name
             for definition in self._with_role(Role.DEPENDENCY)
-            if keeps_state_in_files(definition, survey.ports[definition.name])
+            if keeps_state_in_files(definition, self._ports[definition.name])
         ]
         self._others = [
             plan
@@ -93,14 +89,14 @@ class ComposeStack:
     def _add_stand_in(self, server: Definition) -> None:
         project, clients = self._project, self._with_role(Role.SERVICE)
         named = [port for client in clients for port in client.ports_named(server)]
-        ports = sorted({*self._survey.ports[server.name], *named})
+        ports = sorted({*self._ports[server.name], *named})
         if not ports or not server.networks:
             return
         for port in ports:
             address = f"{HOST}:{project.gateway.publish(project.front, server.name, port)}"
             dependency = read_dependency(variable_for(server, port), address)
             protocol = protocol_of(server, port, clients)
-            self.relayed.append(Relayed(server, port, dependency._replace(protocol=protocol)))
+            self.relayed.append(dependency._replace(protocol=protocol))
 
         def route(container: str, port: int) -> tuple[str, int] | None:
             relay_port = self._relay_ports.get((container, variable_for(server, port)))
@@ -134,10 +130,15 @@ class ComposeStack:
         once = [name for name in lasting if set(reached_from(name, self._needs)) <= set(lasting)]
         plans = [plan for plan in self._others if plan.definition.name in once]
         self._others = [plan for plan in self._others if plan not in plans]
+        restart_as_cluster(thread)
+        self._project.route_instances(thread, ())
         with log.open("wb") as output, self._project.created(plans) as containers:
             startup = self._new_startup(containers, output)
             databases = [entry for entry in containers if entry.definition.name in self._databases]
             startup.complete(containers)
+            for compared in self._survey.compared:
+                if compared.definition.name in once:
+                    compared.server.create_missing(compared.databases)
             self._topics = thread.with_log(_read_topics)
             for plan, container in zip(plans, containers, strict=True):
                 if container in databases:
@@ -161,7 +162,14 @@ class ComposeStack:
             raise EngineError(f"cannot copy the volumes: {problem}")
 
     def _new_startup(self, containers: Sequence[Container], output: IO[bytes]) -> Startup:
-        return Startup(self._project, containers, self._survey.roles, output, self._survey.ports)
+        return Startup(
+            self._project,
+            containers,
+            self._survey.roles,
+            output,
+            ports=self._ports,
+            needs=self._needs,
+        )
 
     # Runs ---------------------------------------------------------------------------------------
 
@@ -173,7 +181,7 @@ class ComposeStack:
                 partial(self._start, number),
                 partial(self._may_start, number),
                 self._project.replaced.host,
-                start_s=self._survey.start_s[plan.definition.name],
+                start_s=self._survey.behaviors[plan.definition.name].start_s,
             )
             for number, plan in enumerate(self._tested)
         ]
@@ -181,19 +189,14 @@ class ComposeStack:
     @contextmanager
     def running(self, thread: BrokerThread, log: Path) -> Iterator[None]:
         """See `Stack`."""
-        project, nodes = self._project, thread.trouble.cluster.nodes
-        self._thread = thread
-        nodes.outside_ports.add(project.routes.outside_port)
-        advertised = [
-            port for number in range(len(self._tested)) for port in nodes.ports_of(number)
-        ]
-        project.front.listen([*project.replaced.ports, project.routes.outside_port, *advertised])
+        project, self._thread = self._project, thread
         self._mirror("/saved", "/live")
         thread.with_log(partial(_write_topics, topics=self._topics))
         with (
             log.open("wb") as output,
             project.created([*self._tested, *self._others]) as containers,
         ):
+            project.route_instances(thread, containers[: len(self._tested)])
             self._startup = self._new_startup(containers, output)
             tested = {plan.definition.name for plan in self._tested}
             others = containers[len(self._tested) :]
@@ -204,6 +207,18 @@ class ComposeStack:
             ]
             self._startup.complete([entry for entry in others if entry not in self._late])
             yield
+            self._check_dependencies(others)
+
+    def _check_dependencies(self, containers: Sequence[Container]) -> None:
+        """Raise InvalidRequest if the survey has missed a client, which then got no trouble."""
+        for container in containers:
+            name, survey = container.definition.name, self._survey
+            is_guessed = survey.roles[name] is Role.DEPENDENCY and not survey.declared[name]
+            if is_guessed and container.name in self._project.routes.clients:
+                raise InvalidRequest(
+                    f"{name} seemed to be a dependency, but has now connected to Kafka. Add "
+                    f"--role {name}=service to test it, or --role {name}=dependency."
+                )
 
     def _may_start(self, number: int) -> bool:
         return self._startup.may_start(self._startup.containers[number])
@@ -211,9 +226,7 @@ class ComposeStack:
     def _start(self, number: int, variables: Mapping[str, str], output: IO[bytes]) -> Container:
         container = self._startup.containers[number]
         container.ignores_stop = container.definition.name in self._survey.ignoring_stop
-        port = self._thread.trouble.cluster.nodes.ports_of(number)[0]
-        self._project.routes.instance_ports[container.name] = port
-        for variable in (entry.dependency.variable for entry in self.relayed):
+        for variable in (entry.variable for entry in self.relayed):
             self._relay_ports[container.name, variable] = read_address(variables[variable])[1]
         return container.start(output)
 

@@ -7,14 +7,22 @@ on accept connections, and until the jobs have finished.
 
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
+from itertools import product
 from pathlib import Path
 from typing import IO
 
 from tidings.cli.applications.compose.containers import Container
-from tidings.cli.applications.compose.model import Definition
+from tidings.cli.applications.compose.engine import EngineError
+from tidings.cli.applications.compose.model import Definition, Model
 from tidings.cli.applications.compose.project import Project, log_end
-from tidings.cli.applications.compose.roles import IDLES, Role, Roles, seems_client
-from tidings.errors import InvalidRequest
+from tidings.cli.applications.compose.roles import (
+    IDLES,
+    STARTED,
+    Role,
+    Roles,
+    seems_client,
+    with_role,
+)
 
 START_TIMEOUT_S = 300.0
 """How long a container may take to become ready, or a job to finish."""
@@ -34,9 +42,14 @@ Needs = Mapping[str, Mapping[str, bool]]
 """For each service, those that it waits for, each with whether that must have finished."""
 
 
-def needs_of(project: Project, roles: Roles) -> Needs:
-    """Return `depends_on`, and the further dependencies that form no cycle."""
-    started = {definition.name: definition for definition in project.started}
+def needs_of(
+    model: Model, roles: Roles, consumers: Collection[str] = (), servers: Collection[str] = ()
+) -> Needs:
+    """Return `depends_on`, and the further dependencies that form no cycle.
+
+    `consumers` wait for `servers`: their input is there at once, and a server may create tables.
+    """
+    started = {definition.name: definition for definition in with_role(model, roles, *STARTED)}
     needs = {
         name: {
             other: must_finish or roles[other] is Role.JOB
@@ -55,10 +68,12 @@ def needs_of(project: Project, roles: Roles) -> Needs:
             if roles[name] is not Role.SERVICE and definition.names(other):
                 add(name, other.name)
     for name, definition in started.items():
-        if roles[name] is None and seems_client(definition, project.model, roles):
+        if roles[name] is None and seems_client(definition, model, roles):
             for other_name in started:
                 if roles[other_name] is Role.JOB:
                     add(name, other_name)
+    for consumer, server in product(consumers, servers):
+        add(consumer, server)
     return needs
 
 
@@ -79,15 +94,17 @@ class Startup:
         containers: Sequence[Container],
         roles: Roles,
         output: IO[bytes],
+        *,
         ports: Mapping[str, Sequence[int]] | None = None,
+        needs: Needs | None = None,
     ) -> None:
-        """`ports` has those at which each service is known to listen, after a survey."""
+        """After a survey, the `ports` at which each service listens and its `needs` are known."""
         self.containers = containers
         self.ready_s: dict[str, float] = {}
         """When each container was first seen ready, by name."""
         self._project = project
         self._roles = roles
-        self._needs = needs_of(project, roles)
+        self._needs = needs or needs_of(project.model, roles)
         self._output = output
         self._ports = ports
         self._next_check_s: dict[str, float] = {}
@@ -136,11 +153,12 @@ class Startup:
             container.stop(0)
             container.start(self._output)
 
-    def _failure(self, container: Container, problem: str) -> InvalidRequest:
-        name = container.definition.name
-        return InvalidRequest(
+    def _failure(self, container: Container, problem: str) -> EngineError:
+        name, log = container.definition.name, Path(self._output.name)
+        return EngineError(
             f"the service {name} {problem}. If the test does not need it, add --role {name}=off. "
-            + log_end(Path(self._output.name), container.label)
+            f"The output is in {log}.",
+            log_end(log, container.label),
         )
 
     def _is_job(self, container: Container) -> bool:

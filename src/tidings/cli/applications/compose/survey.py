@@ -1,67 +1,206 @@
 """Starts a whole project once, to see what the file does not say about its services.
 
-A service that exits is a job. One that connects to Kafka, or has its address, is under test. Any
-other is a dependency.
+A service that exits is a job. One that connects to Kafka, or has its address, is under test, unless
+it only generates records. Any other is a dependency.
 """
 
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from pathlib import Path
 from typing import NamedTuple
 
 from tidings.cli.applications.compose.containers import Container
-from tidings.cli.applications.compose.project import Project
-from tidings.cli.applications.compose.roles import REPLACED, Role, Roles, seems_client
-from tidings.cli.applications.compose.startup import Startup
+from tidings.cli.applications.compose.databases import SqlServer, login_of, protocol_of
+from tidings.cli.applications.compose.model import Definition, Model
+from tidings.cli.applications.compose.project import Project, restart_as_cluster
+from tidings.cli.applications.compose.roles import (
+    REPLACED,
+    STARTED,
+    Role,
+    Roles,
+    seems_client,
+    with_role,
+)
+from tidings.cli.applications.compose.startup import POLL_S, SILENCE_S, STARTS_MAX, Startup
+from tidings.errors import InvalidRequest
+from tidings.system import extras
+from tidings.testing.broker_thread import BrokerThread
+from tidings.testing.trouble.supervision.task import Task
 
 SETTLING_S = 4.0
 """How long a ready container is watched. It may yet exit, or connect to Kafka."""
+
+LOG_NAME = "survey.log"
+
+
+class Behavior(NamedTuple):
+    """What a service has done without any input."""
+
+    ports: Sequence[int] = ()
+    """The ports at which it has listened."""
+    start_s: float = 0.0
+    """How long it took to become ready."""
+    has_exited: bool = False
+    has_connected: bool = False
+    has_fetched: bool = False
+    has_records: bool = False
+    """Whether it has written or received any."""
+
+
+class Compared(NamedTuple):
+    """A dependency whose tables are outputs."""
+
+    definition: Definition
+    port: int
+    server: SqlServer
+    databases: Sequence[str]
 
 
 class Survey(NamedTuple):
     """What the services have shown, each by its name."""
 
+    declared: Roles
     roles: Roles
-    ports: Mapping[str, Sequence[int]]
-    """The ports at which it has listened."""
-    start_s: Mapping[str, float]
-    """How long it took to become ready."""
+    behaviors: Mapping[str, Behavior]
+    compared: Sequence[Compared]
     ignoring_stop: Sequence[str]
     """The services under test that outlasted their grace period."""
+    notes: Sequence[str]
 
 
-def take_survey(project: Project, declared: Roles, log: Path) -> Survey:
+def take_survey(project: Project, declared: Roles, thread: BrokerThread, task: Task) -> Survey:
     """Run all services until their roles are clear, and remove their containers.
 
     Raises:
         InvalidRequest: A service has failed to start.
     """
     plans = [plan for definition in project.started for plan in project.plan(definition)]
-    with log.open("wb") as output, project.created(plans) as containers:
-        startup = Startup(project, containers, declared, output)
-
-        def is_settled(container: Container) -> bool:
-            watched_s = time.perf_counter() - startup.ready_s[container.name]
-            return container.wait(0) == 0 or watched_s > SETTLING_S
-
-        startup.complete(containers, lambda: all(map(is_settled, containers)))
-        roles, ports, start_s = dict(declared), {}, {}
-        for container in containers:
-            name = container.definition.name
-            ports[name] = startup.open_ports(container) if container.wait(0) is None else []
-            start_s[name] = startup.ready_s[container.name] - container.started_s
-            roles[name] = roles[name] or _observed_role(container, project, declared)
+    restart_as_cluster(thread, max(len(plans), 1))
+    with (task.folder / LOG_NAME).open("wb") as output, project.created(plans) as containers:
+        project.route_instances(thread, containers)
+        thread.trouble.cluster.nodes.hosts |= dict.fromkeys(
+            range(len(plans)), project.replaced.host
+        )
+        behaviors = _observe(project, Startup(project, containers, declared, output), thread)
+        roles, notes = observed_roles(project.model, declared, behaviors), []
+        if task.promise is not None and not task.application.command:
+            has_commands = bool(task.application.input_command or task.setup)
+            names = generators(project.model, roles, behaviors, has_commands=has_commands)
+            roles |= {name: Role.OFF for name in names if declared[name] is None}
+            notes += _unprompted_records(roles, behaviors)
+        compared: list[Compared] = []
+        for name, container in {entry.definition.name: entry for entry in containers}.items():
+            if task.is_short_form and roles[name] is Role.DEPENDENCY:
+                compared += _compared(project, container, behaviors[name].ports, notes)
         tested = [entry for entry in containers if roles[entry.definition.name] is Role.SERVICE]
-        return Survey(roles, ports, start_s, list(_ignoring_stop(tested)))
+        ignoring = list(dict.fromkeys(_ignoring_stop(tested)))
+        notes += [f"{name} ignores its stop signal, so each stop kills it." for name in ignoring]
+        return Survey(declared, roles, behaviors, compared, ignoring, notes)
 
 
-def _observed_role(container: Container, project: Project, declared: Roles) -> Role:
-    if container.wait(0) == 0:
-        return Role.JOB
-    is_client = container.name in project.routes.clients
-    if is_client or seems_client(container.definition, project.model, declared):
-        return Role.SERVICE
-    return Role.DEPENDENCY
+def _observe(project: Project, startup: Startup, thread: BrokerThread) -> dict[str, Behavior]:
+    containers, instances = startup.containers, thread.trouble.cluster.instances
+
+    def watch(numbers: Sequence[int], duration_s: float, *, until_active: bool = False) -> None:
+        while not startup.advance(containers) or not all(
+            containers[number].wait(0) == 0
+            or (until_active and (instances.has_fetched(number) or number in instances.working))
+            or time.perf_counter() > startup.ready_s[containers[number].name] + duration_s
+            for number in numbers
+        ):
+            # A client may lack its input topic. Any earlier, this would get in the way of a job.
+            if any(entry.start_count >= STARTS_MAX for entry in containers):
+                thread.trouble.create_requested_topics()
+            time.sleep(POLL_S)
+
+    def ports_of(container: Container) -> list[int]:
+        return startup.open_ports(container) if container.wait(0) is None else []
+
+    watch(range(len(containers)), SETTLING_S)
+    # A client without a port may be a slow job, or may so far only have waited for Kafka.
+    clients = [n for n, entry in enumerate(containers) if entry.name in project.routes.clients]
+    watch([n for n in clients if not ports_of(containers[n])], SILENCE_S, until_active=True)
+    behaviors: dict[str, Behavior] = {}
+    for number, container in enumerate(containers):
+        # Of several replicas, only one may have got partitions.
+        if not behaviors.get(container.definition.name, Behavior()).has_fetched:
+            behaviors[container.definition.name] = Behavior(
+                ports_of(container),
+                startup.ready_s[container.name] - container.started_s,
+                has_exited=container.wait(0) == 0,
+                has_connected=container.name in project.routes.clients,
+                has_fetched=instances.has_fetched(number),
+                has_records=number in instances.working,
+            )
+    return behaviors
+
+
+def observed_roles(model: Model, declared: Roles, behaviors: Mapping[str, Behavior]) -> Roles:
+    """Return the roles, with those filled in that only behavior can tell."""
+
+    def role_of(name: str) -> Role:
+        if behaviors[name].has_exited:
+            return Role.JOB
+        if behaviors[name].has_connected or seems_client(model.services[name], model, declared):
+            return Role.SERVICE
+        return Role.DEPENDENCY
+
+    return {name: role or role_of(name) for name, role in declared.items()}
+
+
+def generators(
+    model: Model, roles: Roles, behaviors: Mapping[str, Behavior], *, has_commands: bool
+) -> list[str]:
+    """Return the services that make records up: no topic, dependency or caller provides them."""
+    started = with_role(model, roles, *STARTED)
+    dependencies = with_role(model, roles, Role.DEPENDENCY)
+
+    def is_generator(service: Definition) -> bool:
+        behavior = behaviors[service.name]
+        is_reading = any(
+            service.names(other) or other.name in service.needs for other in dependencies
+        )
+        has_callers = has_commands or any(
+            other.names(service) or service.name in other.needs for other in started
+        )
+        has_source = behavior.has_fetched or is_reading or (behavior.ports and has_callers)
+        return behavior.has_records and not has_source
+
+    return [entry.name for entry in with_role(model, roles, Role.SERVICE) if is_generator(entry)]
+
+
+def _unprompted_records(roles: Roles, behaviors: Mapping[str, Behavior]) -> Iterator[str]:
+    active = [name for name, behavior in behaviors.items() if behavior.has_records]
+    for name in active:
+        if roles[name] is Role.OFF:
+            yield f"{name} only generates records, so your input takes its place."
+    if active and all(roles[name] is Role.SERVICE for name in active):
+        writers = [name for name in active if not behaviors[name].has_fetched] or active
+        yield (
+            f"{' or '.join(writers)} writes records without any input. If these are sample data, "
+            "turn them off with the service's own settings, or with --role NAME=off."
+        )
+
+
+def _compared(
+    project: Project, container: Container, ports: Sequence[int], notes: list[str]
+) -> Iterator[Compared]:
+    """Yield a dependency if its tables can be read. Otherwise, add a note that says so."""
+    definition, problem = container.definition, "it is neither PostgreSQL nor MySQL"
+    for port in ports:
+        if protocol := protocol_of(definition, port, ()):
+            extras.DATABASES.require("Comparing the tables of a compose file")
+            local_port = project.gateway.publish(project.front, definition.name, port)
+            try:
+                server = SqlServer(protocol, local_port, *login_of(protocol, container.variable))
+                yield Compared(definition, port, server, server.databases())
+            except InvalidRequest as error:
+                problem = f"the login from its variables has failed ({error})"
+            else:
+                return
+        elif protocol_of(definition, port, project.started):
+            return  # Its HTTP requests are compared.
+    if ports:
+        notes.append(f"The data in {definition.name} is not compared: {problem}. See --check.")
 
 
 def _ignoring_stop(containers: Sequence[Container]) -> Iterator[str]:
@@ -77,7 +216,7 @@ def _ignoring_stop(containers: Sequence[Container]) -> Iterator[str]:
             yield container.definition.name
 
 
-def describe_roles(roles: Roles, ignoring_stop: Sequence[str] = ()) -> list[str]:
+def describe_roles(roles: Roles) -> list[str]:
     """Return lines that say what each service is used for."""
     groups: dict[str, Sequence[Role | None]] = {
         "under test (service)": [Role.SERVICE],
@@ -91,5 +230,4 @@ def describe_roles(roles: Roles, ignoring_stop: Sequence[str] = ()) -> list[str]
     for title, wanted in groups.items():
         if names := [name for name, role in roles.items() if role in wanted]:
             lines.append(f"  {title}: {', '.join(names)}")
-    ignoring = dict.fromkeys(ignoring_stop)
-    return lines + [f"{name} ignores its stop signal, so each stop kills it." for name in ignoring]
+    return lines

@@ -1,5 +1,6 @@
 """A compose file as the `System` of `run` and `trouble`."""
 
+import re
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
@@ -7,16 +8,15 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from tidings.cli.applications.compose.databases import database_urls
 from tidings.cli.applications.compose.engine import Compose
 from tidings.cli.applications.compose.gateway import HOST
-from tidings.cli.applications.compose.model import Definition, read_model
-from tidings.cli.applications.compose.project import Project
+from tidings.cli.applications.compose.model import read_model
+from tidings.cli.applications.compose.project import Project, restart_as_cluster
 from tidings.cli.applications.compose.replaced import describe_replaced
-from tidings.cli.applications.compose.roles import Role, declared_roles, with_role
+from tidings.cli.applications.compose.roles import STARTED, Role, declared_roles, with_role
 from tidings.cli.applications.compose.stack import ComposeStack, variable_for
 from tidings.cli.applications.compose.startup import Startup
-from tidings.cli.applications.compose.survey import describe_roles, take_survey
+from tidings.cli.applications.compose.survey import LOG_NAME, Survey, describe_roles, take_survey
 from tidings.cli.applications.missing_client import is_taken
 from tidings.cli.applications.temporary_broker import TemporaryBroker
 from tidings.cli.output import say, say_text
@@ -35,6 +35,8 @@ LISTENER = "CONTAINERS"
 SETTLING_S = 1.0
 """How long `run` waits after the last container is ready, since a job may be about to finish."""
 
+_LOCAL_PORT = re.compile(r"(?:localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1\]):([0-9]{1,5})\b")
+
 _SQL_IMAGES = ("postgres", "postgresql", "mysql", "mariadb")
 
 
@@ -50,7 +52,7 @@ class ComposeSystem:
         compose = Compose()
         model = read_model(compose, files)
         self._roles = declared_roles(model, roles)
-        started = with_role(model, self._roles, None, Role.SERVICE, Role.DEPENDENCY, Role.JOB)
+        started = with_role(model, self._roles, *STARTED)
         self._project = Project(compose, model, started, describe_replaced(model, self._roles))
         # The registry's host, if the services get one.
         self._registry_host = ""
@@ -83,7 +85,7 @@ class ComposeSystem:
         if self._registry_host:
             part = thread.parts.get(REGISTRY_PART)
             routes.registry = self._registry_host, part.port if part else thread.registry_port()
-        project.front.listen([*project.replaced.ports, routes.outside_port])
+        project.route_instances(thread, ())
 
     def _report(self, lines: Sequence[str]) -> None:
         notes = (*self._project.replaced.notes, *self._project.isolation.notes)
@@ -91,12 +93,15 @@ class ComposeSystem:
 
     @contextmanager
     def around_command(
-        self, thread: BrokerThread, variables: Mapping[str, str], log: Path
+        self, command: Sequence[str], thread: BrokerThread, variables: Mapping[str, str], log: Path
     ) -> Iterator[Mapping[str, str]]:
         """See `System`."""
         del variables
         project = self._project
+        if len(with_role(project.model, self._roles, Role.KAFKA)) > 1:
+            restart_as_cluster(thread)
         self._connect(thread)
+        self._refuse_foreign_ports(command, thread)
         plans = [plan for definition in project.started for plan in project.plan(definition)]
         self._report(describe_roles(self._roles))
         with log.open("wb") as output, project.created(plans) as containers:
@@ -109,6 +114,25 @@ class ComposeSystem:
             for container in containers:
                 if status := container.wait(0):
                     say(f"The service {container.label} has exited with status {status}.", err=True)
+
+    def _refuse_foreign_ports(self, commands: Sequence[str], thread: BrokerThread) -> None:
+        """Raise InvalidRequest if a command names a port of the user's running stack."""
+        project = self._project
+        variables = {
+            port: (BROKER_VARIABLES if role is Role.KAFKA else REGISTRY_VARIABLES)[0]
+            for port, role in project.replaced.published.items()
+        }
+        for entry in project.started:
+            variables |= {
+                outer: variable_for(entry, port) for port, outer in entry.published.items()
+            }
+        own_ports = (thread.port, *(project.routes.registry or ()))
+        for port in map(int, _LOCAL_PORT.findall(" ".join(commands))):
+            if port in variables and port not in own_ports and is_taken(port):
+                raise InvalidRequest(
+                    f"your command uses port {port}, which belongs to another program, perhaps "
+                    f"your own stack. Stop it, or use the test's address, ${variables[port]}."
+                )
 
     def _publish(self, broker: Callable[[], tuple[str, int]]) -> dict[str, str]:
         """Serve the published ports on loopback for the user's commands; return their variables."""
@@ -136,37 +160,38 @@ class ComposeSystem:
             raise InvalidRequest(
                 "--compose finds the dependencies itself: omit --relay and --database"
             )
+        commands = [*application.command, application.input_command, task.setup, task.check]
+        commands += task.listings.values()
+        self._connect(thread)
+        self._refuse_foreign_ports(commands, thread)
         if task.is_short_form and any(entry.image_name in _SQL_IMAGES for entry in project.started):
             extras.DATABASES.require("Comparing the tables of a compose file")  # before the survey
-        self._connect(thread)
-        survey = take_survey(project, self._roles, task.folder / "survey.log")
-        self._report(describe_roles(survey.roles, survey.ignoring_stop))
+        survey = take_survey(project, self._roles, thread, task)
+        project.started = with_role(project.model, survey.roles, *STARTED)
+        self._report([*describe_roles(survey.roles), *survey.notes])
         if not (application.command or Role.SERVICE in survey.roles.values()):
             raise InvalidRequest(
                 "no service has connected to Kafka, or has its address. If one does so later, add "
-                f"--role NAME=service. The output is in {task.folder / 'survey.log'}."
+                f"--role NAME=service. The output is in {task.folder / LOG_NAME}."
             )
         project.remove_volumes()
         project.copy_files()
-        thread.restart(clear_data=True, quarantine_clients=False)
         stack = ComposeStack(project, survey, application.instance_count)
         stack.prepare(thread, task.folder / "preparation.log")
-        services, tested = stack.services(), with_role(project.model, survey.roles, Role.SERVICE)
+        services = stack.services()
 
         def broker_for_commands() -> tuple[str, int]:
             ports = thread.trouble.cluster.nodes.ports_of(len(services))
             return thread.host, ports[0] if ports else thread.port
 
-        commands = (application.command, application.input_command, task.setup, task.check)
-        has_commands = any(commands) or bool(task.listings)
         return task._replace(
             application=application._replace(
                 services=services,
                 stack=stack,
-                dependencies=[entry.dependency for entry in stack.relayed],
-                environment=self._publish(broker_for_commands) if has_commands else {},
+                dependencies=stack.relayed,
+                environment=self._publish(broker_for_commands) if any(commands) else {},
             ),
-            databases=list(_databases(stack, tested)) if task.is_short_form else (),
+            databases=list(_databases(survey)),
         )
 
 
@@ -185,11 +210,10 @@ def _claim(port: int, variable: str, listen: Callable[[int], object]) -> None:
         say(f"Cannot listen on port {port}: {error.strerror}. Use ${variable}.", err=True)
 
 
-def _databases(stack: ComposeStack, clients: Sequence[Definition]) -> Iterator[Database]:
-    for server, port, dependency in stack.relayed:
-        urls = database_urls(server, port, f"{HOST}:{dependency.port}", clients)
-        for name, url in urls.items():
-            variable = dependency.variable
-            if len(urls) > 1:
-                variable += f"_{name.upper().replace('-', '_')}"
-            yield Database(variable, url, is_disposable=True)
+def _databases(survey: Survey) -> Iterator[Database]:
+    for definition, port, server, names in survey.compared:
+        for name in names:
+            variable = variable_for(definition, port)
+            if len(names) > 1:
+                variable += "_" + re.sub("[^A-Z0-9]", "_", name.upper())
+            yield Database(variable, server.url(name), is_disposable=True)
