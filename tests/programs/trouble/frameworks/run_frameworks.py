@@ -109,7 +109,7 @@ def parse_options(description: str | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=description)
     parser.add_argument("--runs", type=int, default=20, help="runs of each sound variant")
     parser.add_argument("--mistake-runs", type=int, default=20, help="maximum for a faulty one")
-    parser.add_argument("--jobs", help="ignored, because the services share a database")
+    parser.add_argument("--jobs", type=int, default=2, help="parallel searches in the short form")
     parser.add_argument("--only", default="", help="a regular expression, such as 'spring.* sound'")
     parser.add_argument("--resume", action="store_true", help="skip finished searches")
     return parser.parse_args()

@@ -5,6 +5,7 @@ and those of the other catalogs, with only the options that cannot be learned. T
 search is in build/trouble/short-form. The exit status is 1 after a false alarm.
 """
 
+import argparse
 import http.server
 import json
 import os
@@ -13,6 +14,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
@@ -146,7 +148,7 @@ class _Api(http.server.BaseHTTPRequestHandler):
 def dependencies() -> Iterator[dict[str, str]]:
     """Run the servers that the services need, and yield their addresses."""
     with ExitStack() as stack:
-        postgres = stack.enter_context(databases.postgres("fsync=off")).address
+        postgres = stack.enter_context(databases.postgres("fsync=off", "max_connections=200")).address
         folders = Path(sys.executable).parent, databases.postgres_bin_folder(), os.environ["PATH"]
         os.environ.update(PATH=os.pathsep.join(map(str, folders)), PGUSER="tidings")
         for database, statements in (
@@ -165,27 +167,34 @@ def dependencies() -> Iterator[dict[str, str]]:
         yield {"postgres": postgres, "mysql": server, "api": f"127.0.0.1:{api.server_port}"}
 
 
+def run_variant(
+    case: Case, variant: str, options: argparse.Namespace, addresses: Mapping[str, str]
+) -> bool:
+    """Run one search if the options select it, and return whether it raised a false alarm."""
+    run_count = options.runs if variant == SOUND else options.mistake_runs
+    if not run_count or not re.search(options.only, f"{case.name} {variant}"):
+        return False
+    result = saved_search(case.folder(variant)) if options.resume else None
+    if result is None or not (result.has_failed or len(result.verdicts) >= run_count):
+        arguments = [f"--runs={run_count}", *(o.format(**addresses) for o in case.options)]
+        try:
+            command = case.command(variant)
+        except Missing as error:
+            print(f"{case.name}: {error}")  # noqa: T201
+            return False
+        result = search(case.folder(variant), case.inputs, [*arguments, "--", *command])
+    line = f"{case.name} {variant}: {summary(result, variant)}, {result.seconds:.0f} s"
+    print(line, flush=True)  # noqa: T201
+    return variant == SOUND and result.has_failed
+
+
 def main() -> int:
-    options, has_alarm = parse_options(__doc__), False
-    with dependencies() as addresses:
-        for case, variant in [(c, variant) for c in cases() for variant in (SOUND, *c.bugs)]:
-            run_count = options.runs if variant == SOUND else options.mistake_runs
-            if not run_count or not re.search(options.only, f"{case.name} {variant}"):
-                continue
-            result = saved_search(case.folder(variant)) if options.resume else None
-            arguments = [f"--runs={run_count}", *(o.format(**addresses) for o in case.options)]
-            try:
-                command = case.command(variant)
-            except Missing as error:
-                print(f"{case.name}: {error}")  # noqa: T201
-                continue
-            result = result or search(
-                case.folder(variant), case.inputs, [*arguments, "--", *command]
-            )
-            has_alarm |= variant == SOUND and result.has_failed
-            print(f"{case.name} {variant}: {summary(result, variant)}", flush=True)  # noqa: T201
+    options = parse_options(__doc__)
+    variants = [(case, variant) for case in cases() for variant in (SOUND, *case.bugs)]
+    with dependencies() as addresses, ThreadPoolExecutor(options.jobs) as pool:
+        alarms = list(pool.map(lambda entry: run_variant(*entry, options, addresses), variants))
     write_section("short form", list(table()))
-    return has_alarm
+    return any(alarms)
 
 
 if __name__ == "__main__":
