@@ -2,6 +2,7 @@
 
 - `child_process` runs a module in another process, and exchanges messages with it.
 - `extras` detects optional dependencies, and explains how to install them.
+- `fence` keeps a user's command away from some servers and files.
 - `foreground` runs a `process` with our terminal and signals, as a shell runs a job.
 - `log_throttle` limits how often a recurring problem is logged.
 - `memory_limit` reads the limit of the process's cgroup.

@@ -12,10 +12,12 @@ from urllib.parse import urlsplit
 import asyncpg
 import pymysql
 import pytest
+from click.testing import CliRunner
 
 from tests.support.servers import databases
 from tests.support.servers.mysql import mysql
 from tests.support.servers.skipping import start_or_skip
+from tidings.cli import main
 from tidings.errors import InvalidRequest
 from tidings.testing.trouble.databases import Database, RunDatabase, engine
 
@@ -148,6 +150,47 @@ def test_use_of_the_original_is_noticed(shop: str, tmp_path: Path) -> None:
         assert not copy.has_original_changed(compares_rows=False)
         connect(shop, stack)
         assert copy.has_original_changed(compares_rows=False) == ("://" in shop)
+
+
+PSQL = "psql -Xc 'delete from accounts'"
+MYSQL = "mysql --no-defaults --skip-ssl -uroot"
+DELETE = "-e 'delete from accounts'"
+
+
+@pytest.mark.parametrize(
+    ("shop", "script", "is_denied"),
+    [
+        ("postgres", f"{PSQL} {{address}}", True),
+        ("postgres", f"{PSQL} -h localhost -p {{port}} {{name}}", True),
+        ("postgres", f"{PSQL} {{name}}", True),
+        ("postgres", f"{PSQL} && {PSQL} $URL && {PSQL} $ALIAS", False),
+        ("mysql", f"{MYSQL} -P {{port}} {DELETE} {{name}}", True),
+        ("mysql", f"{MYSQL} -h localhost --protocol=socket -S {{socket}} {DELETE} {{name}}", True),
+        ("mysql", f"{MYSQL} {DELETE} {{name}}", True),
+        ("mysql", f"{MYSQL} -e 'use {{name}}; delete from accounts'", True),
+        ("mysql", f"{MYSQL} -e 'DELETE FROM `{{name}}`.accounts'", True),
+        (
+            "mysql",
+            f"{MYSQL} -e 'update accounts {{name}} set {{name}}.id = -id' $MYSQL_DATABASE",
+            False,
+        ),
+        ("sqlite", "ln -s shop.db link; true > link", True),
+        ("sqlite", "rm {address}", True),
+        ("sqlite", "cd runs; touch new; mv new ../shop.db", True),
+        ("sqlite", "cat shop.db > $URL", False),
+    ],
+    indirect=["shop"],
+)
+def test_starting_service_reaches_only_the_copy(shop, script, is_denied, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("ALIAS", shop)
+    Path("orders").write_text("1\n")
+    url, socket = urlsplit(shop), "mysql:" in shop and sql(shop, "select @@socket")[0][0]
+    script = script.format(address=shop, port=url.port, name=url.path[1:], socket=socket)
+    options = "--input=orders", f"--database=URL={shop}", "--output=runs"
+    result = CliRunner().invoke(main, ["trouble", *options, "sh", "-c", f"{script} && exit 7"])
+    assert ("That was denied" if is_denied else "exit status 7") in result.output
+    assert sql(shop, "select * from accounts order by id") == [(1, 10), (2, 20)]
 
 
 @SERVERS

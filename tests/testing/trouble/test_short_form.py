@@ -1,6 +1,7 @@
 """`tidings trouble` learns a service's source, outputs and results from its baselines."""
 
 import json
+import platform
 import sqlite3
 import sys
 from contextlib import closing
@@ -81,11 +82,23 @@ def test_input_without_keys_stays_in_order_if_the_results_depend_on_that() -> No
     assert "1 run passed" in result.output
 
 
-def test_service_that_writes_the_original_is_stopped_after_one_record() -> None:
-    step = updating("balance + 1", "'shop.db'") + "commit(order)"
-    result = short_form(DATABASE, step=step, source="orders=")
-    assert "has not used the scratch copy in SHOP" in result.output
-    assert (result.exit_code, balance()) == (2, 1)
+@pytest.mark.parametrize(
+    ("system", "options", "message", "write_count"),
+    [
+        ("Linux", [], "tried to open your own database", 0),
+        ("Darwin", [], "It got no input", 0),
+        ("Darwin", ["--no-fence"], "your own database has new sessions or rows", 1),
+    ],
+)
+def test_service_that_ignores_the_variable_is_stopped(
+    monkeypatch, system: str, options: list[str], message: str, write_count: int
+) -> None:
+    monkeypatch.setattr(platform, "system", lambda: system)
+    monkeypatch.setattr(database_guard, "CONNECT_WAIT_S", 0.3)
+    step = updating("balance + 1", "'shop.db'") + "commit(order); time.sleep(60)"
+    result = short_form(DATABASE, "--stop-timeout=0.1", *options, step=step, source="orders=")
+    assert message in result.output
+    assert (result.exit_code, balance()) == (2, write_count)
 
 
 def test_service_without_a_stable_output_fails() -> None:

@@ -148,7 +148,9 @@ class _Api(http.server.BaseHTTPRequestHandler):
 def dependencies() -> Iterator[dict[str, str]]:
     """Run the servers that the services need, and yield their addresses."""
     with ExitStack() as stack:
-        postgres = stack.enter_context(databases.postgres("fsync=off", "max_connections=200")).address
+        postgres = stack.enter_context(
+            databases.postgres("fsync=off", "max_connections=200")
+        ).address
         folders = Path(sys.executable).parent, databases.postgres_bin_folder(), os.environ["PATH"]
         os.environ.update(PATH=os.pathsep.join(map(str, folders)), PGUSER="tidings")
         for database, statements in (

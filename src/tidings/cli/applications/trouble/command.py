@@ -285,6 +285,7 @@ def task_of(
     sink_count = len(promise.destinations) if promise else 0
     for is_invalid, message in (
         (results.ignore and not promise, "--ignore needs --input or --source."),
+        (results.no_fence and not results.database, "--no-fence needs --database."),
         (idle_timeout and not promise, "--idle-timeout needs --source and --sink."),
         (any_sink and promised.each_sink, "Use either --any-sink or --each-sink, not both."),
         (any_sink and sink_count < 2, "--any-sink needs several sinks."),
@@ -337,6 +338,7 @@ def task_of(
         time_limit_s=time_limit,
         idle_timeout_s=idle_timeout,
         stop_timeout_s=stop_timeout,
+        is_fenced=not results.no_fence,
     )
     has_commands = sources or sinks or setup or check or input_command
     is_service = has_commands or relay or max(len(promised.sink), instances) > 1

@@ -16,10 +16,11 @@ from tidings.testing.trouble.supervision.task import Task
 
 
 class ResultOptions(NamedTuple):
-    """The values of `--database` and `--ignore`."""
+    """The values of `--database` and related options."""
 
     database: tuple[str, ...]
     ignore: tuple[str, ...]
+    no_fence: bool
 
     def databases(self, relayed: Sequence[str], setup: str | None) -> list[Database]:
         """Return the databases. `relayed` are the variables of `--relay`.
@@ -60,6 +61,12 @@ def result_options(command: Callable[..., Any]) -> Callable[..., Any]:
             "--ignore",
             "NAME[.COLUMN]",
             "Do not compare this table or topic, or this column of it. Wildcards are allowed.",
+        ),
+        click.option(
+            "--no-fence",
+            is_flag=True,
+            help="Do not deny the application the file or server of --database. If it ignores "
+            "the variable, it can then write your own database.",
         ),
     ]
     for option in reversed(options):

@@ -2,6 +2,7 @@
 
 import os
 import re
+import socket
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
@@ -11,10 +12,12 @@ import msgspec
 
 from tidings.errors import InvalidRequest
 from tidings.system import extras
+from tidings.system.fence import Target
 from tidings.testing.trouble.databases.engine import Engine, IsIgnored, Location, Table, Tables
 from tidings.testing.trouble.databases.sqlite import Sqlite, is_sqlite
 from tidings.testing.trouble.history.events import Content
 from tidings.testing.trouble.relays.addresses import (
+    HOST,
     MYSQL,
     POSTGRESQL,
     Dependency,
@@ -141,6 +144,31 @@ class RunDatabase:
         addresses = dict.fromkeys((self.variable, *aliases), self._location.address)
         return {**self._location.variables, **addresses}
 
+    def relayed_variables(self, port: int) -> dict[str, str]:
+        """Return those of the `variables` that differ behind a relay at `port`."""
+        assert self.dependency is not None
+        direct, relayed = self._location.address, self.dependency.value(port, {})
+        client = self._location.variables
+        return {
+            **{name: HOST for name in client if name.endswith("HOST")},
+            **{name: str(port) for name in client if name.endswith("PORT")},
+            **{name: relayed for name, value in self.variables.items() if value == direct},
+        }
+
+    def is_copy_at(self, target: Target) -> bool:
+        """Whether a target is the copy's file."""
+        return self.dependency is None and target == Path(self._location.name).resolve()
+
+    def is_original_at(self, target: Target) -> bool:
+        """Whether a target is the original's file, or its server without the relay."""
+        if isinstance(target, Path):
+            return self._engine.is_at(target)
+        (host, port), server = target, self.dependency
+        if server is None or port != server.port:
+            return False
+        hosts = [str(entry[4][0]) for entry in socket.getaddrinfo(server.host, port)]
+        return host in hosts or (_is_local(host) and any(map(_is_local, hosts)))
+
     def begin(self) -> None:
         """Take the present rows for those that the application starts with."""
         self._initial = self._read(self._is_ignored)
@@ -183,6 +211,14 @@ def changes_of(databases: Sequence[RunDatabase]) -> dict[str, list[Content]]:
         for database in databases
         for name, rows in database.changes().items()
     }
+
+
+def _is_local(ip_address: str) -> bool:
+    family = socket.AF_INET6 if ":" in ip_address else socket.AF_INET
+    with suppress(OSError), socket.socket(family) as probe:
+        probe.bind((ip_address, 0))
+        return True
+    return False
 
 
 def _read_once(engine: Engine, location: Location, is_ignored: IsIgnored) -> Tables:

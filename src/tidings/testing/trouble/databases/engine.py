@@ -69,6 +69,9 @@ class Engine(Protocol):
     def advance_sequences(self, location: Location, step: int) -> None:
         """Make a copy skip some generated ids, as rollbacks do."""
 
+    def is_at(self, path: Path) -> bool:
+        """Whether a resolved path is the original's file, or its server's Unix socket."""
+
     def sessions(self) -> Collection[int]:
         """Return the ids of the other clients' sessions on the original, as far as visible."""
 

@@ -106,6 +106,7 @@ class Mysql:
     def __init__(self, server: Dependency) -> None:
         self._server = server
         self._name = new_search_name()
+        self._sockets: list[Path] = []
 
     @property
     def original(self) -> Location:
@@ -117,6 +118,7 @@ class Mysql:
         """See `Engine`."""
         with closing(_Session(self._server)) as session:
             session.fetch("select get_lock(%s, 0)", self._name)
+            self._sockets = [Path(p).resolve() for p in session.column("select @@socket") if p]
             for name in session.column(
                 "select table_schema from information_schema.tables "
                 "where table_name = %s and table_comment = %s",
@@ -236,6 +238,10 @@ class Mysql:
             for table, column in session.fetch(_COUNTERS):
                 (last,) = session.column(f"select max({_quoted(column)}) from {_quoted(table)}")
                 session.fetch(f"alter table {_quoted(table)} auto_increment = {(last or 0) + step}")
+
+    def is_at(self, path: Path) -> bool:
+        """See `Engine`."""
+        return path in self._sockets
 
     def sessions(self) -> Collection[int]:
         """See `Engine`."""

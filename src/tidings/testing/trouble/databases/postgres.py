@@ -247,6 +247,10 @@ class Postgres:
         with self._connect(location.name) as session:
             session.fetch(_ADVANCE, step)
 
+    def is_at(self, path: Path) -> bool:
+        """See `Engine`."""
+        return path.name == f".s.PGSQL.{self._server.port}"
+
     def sessions(self) -> Collection[int]:
         """See `Engine`."""
         with self._administer() as session:

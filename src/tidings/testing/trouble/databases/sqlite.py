@@ -84,6 +84,10 @@ class Sqlite:
     def advance_sequences(self, location: Location, step: int) -> None:
         """Do nothing: a rollback leaves no gap in SQLite's row ids."""
 
+    def is_at(self, path: Path) -> bool:
+        """See `Engine`."""
+        return str(path) in (f"{self._path.resolve()}{suffix}" for suffix in _SUFFIXES)
+
     def sessions(self) -> Collection[int]:
         """Return none, since a file has no sessions."""
         return ()

@@ -17,7 +17,7 @@ from tidings.testing.trouble.injection.outages import HttpRequestsOf, RequestsOf
 from tidings.testing.trouble.relays.addresses import HOST, HTTP, Dependency
 from tidings.testing.trouble.relays.http_traffic import HttpRequest
 from tidings.testing.trouble.relays.link import Link
-from tidings.testing.trouble.relays.request_shapes import RequestShape
+from tidings.testing.trouble.relays.request_shapes import RequestShape, selects_database
 
 __all__ = ["Dependency", "Relay", "RelayedRequest"]
 
@@ -53,6 +53,8 @@ class Relay:
         self.cluster = cluster
         self.dependency = dependency
         self.connection_count = 0
+        self.has_refused_original = False
+        """Whether the application has asked for the original of a database, instead of its copy."""
         self.error = ""
         """Why the latest attempt to reach the dependency failed; empty if it succeeded."""
         self.unread_requests = ""
@@ -128,7 +130,11 @@ class Relay:
 
     async def _forward_requests(self, instance: int, link: Link) -> None:
         variable = self.dependency.variable
+        protocol, original = self.dependency.protocol, self.dependency.original
         while await link.read_request():
+            if original and selects_database(link.request, protocol, original):
+                self.has_refused_original = True
+                raise ConnectionResetError
             self._note_unread(link)
             if self._is_down or self._refuses(instance, link.shape):
                 raise ConnectionResetError

@@ -45,6 +45,8 @@ class Application(NamedTuple):
     services: Sequence[Service] = ()
     """What each instance runs, if that is not `command`."""
     stack: Stack | None = None
+    is_fenced: bool = True
+    """Whether it is denied the originals of its databases."""
 
     def shell_variables(self, broker_address: str) -> dict[str, str]:
         """Return the variables of a command that reaches the dependencies without their relays."""

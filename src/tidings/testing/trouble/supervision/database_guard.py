@@ -1,15 +1,23 @@
-"""Stops a search whose application does not use the scratch copies of its databases.
+"""Keeps an application away from the user's databases, and makes sure that it uses their copies.
 
-Such an application may be writing the user's own database. Most connect while they start, which
-settles the question before they get any input. One that connects only for its first record gets
-one record at a time, and the original is examined after each.
+The application runs behind a fence, which denies it the originals' files and servers. Where no
+fence is possible, it gets no input until it has connected to the copies. A user who turns the fence
+off accepts a risk: an application that has yet to connect then gets one record at a time, and the
+originals are examined after each.
 """
 
 import time
 from collections.abc import Callable, Sequence
+from concurrent.futures import Executor
+from contextlib import ExitStack
+from math import inf
 
 from tidings.errors import InvalidRequest
+from tidings.system.fence import Target, fence
 from tidings.testing.trouble.databases import RunDatabase
+from tidings.testing.trouble.relays.relay import Relay
+from tidings.testing.trouble.supervision.application import Application
+from tidings.testing.trouble.supervision.services import Running, engine_arguments
 
 CHECK_INTERVAL_S = 1.0
 """How long an application that has yet to connect gets for each record."""
@@ -17,27 +25,85 @@ CHECK_INTERVAL_S = 1.0
 UNCONNECTED_RECORDS_MAX = 3
 """How many records it may commit without a database, as when it filters them out."""
 
+CONNECT_WAIT_S = 10.0
+"""How long a ready application may take to connect, where no fence is possible."""
+
+_REMEDY = "Give --database the name of the variable from which it reads the address."
+
 
 class DatabaseGuard:
-    """Watches the first run that has input."""
+    """Watches one run."""
 
     def __init__(
-        self, databases: Sequence[RunDatabase], has_connection: Callable[[str], bool]
+        self, databases: Sequence[RunDatabase], relays: Sequence[Relay], *, needs_use: bool
     ) -> None:
-        """`has_connection` tells whether the relay of a variable has had a connection."""
+        """With `needs_use`, no earlier run has shown that the application uses the copies."""
         self._databases = [database for database in databases if database.is_copy]
-        self._has_connection = has_connection
-        self._next_check_s = 0.0
+        self._relays = relays
+        self._needs_use = needs_use
+        self._fenced_thread: Executor | None = None
+        self._why_unfenced = ""
+        self._denied: RunDatabase | None = None
+        self._opened: set[str] = set()
+        self._next_check_s, self._connect_deadline_s = 0.0, inf
         self._has_checked = False
+
+    def prepare(self, application: Application, stack: ExitStack) -> None:
+        """Set up the protection before the application starts. `stack` ends it."""
+        if not self._databases or not application.is_fenced:
+            for database in self._unused:
+                database.watch_original()
+        elif any(s.broker_host for s in application.services) or engine_arguments(
+            application.command
+        ):
+            self._why_unfenced = "it does not reach containers"
+        else:
+            has_files = any(database.dependency is None for database in self._databases)
+            try:
+                self._fenced_thread = stack.enter_context(
+                    fence(self._is_allowed, watches_files=has_files)
+                )
+            except OSError as error:
+                self._why_unfenced = str(error.strerror)
+
+    def launch(self, start: Callable[[], Running]) -> Running:
+        """Start a process of the application."""
+        return self._fenced_thread.submit(start).result() if self._fenced_thread else start()
+
+    def _is_allowed(self, target: Target) -> bool:
         for database in self._databases:
-            database.watch_original()
+            if database.is_original_at(target):
+                self._denied = database
+                return False
+            if database.is_copy_at(target):
+                self._opened.add(database.variable)
+        return True
+
+    def check(self) -> None:
+        """Raise InvalidRequest if the application has tried to reach an original."""
+        if (database := self._denied) is not None:
+            is_file = database.dependency is None
+            raise InvalidRequest(
+                f"The application bypassed the scratch copy in {database.variable}, and tried to "
+                f"{'open your own database' if is_file else 'connect to your server directly'}. "
+                f"That was denied, and the application was stopped. {_REMEDY}"
+                + " Name any other database on that server with --database too."
+                * (not is_file)
+            )
+        for server in (relay.dependency for relay in self._relays if relay.has_refused_original):
+            raise InvalidRequest(
+                f"The application named your own database, {server.original}, in a login or a "
+                "statement. That was denied, and the application was stopped. It must take the "
+                f"name of its scratch copy from {server.variable}."
+            )
 
     @property
     def _unused(self) -> list[RunDatabase]:
+        connected = {relay.dependency.variable for relay in self._relays if relay.connection_count}
         return [
             database
-            for database in self._databases
-            if not (database.has_changed or self._has_connection(database.variable))
+            for database in (self._databases if self._needs_use else ())
+            if not (database.has_changed or database.variable in connected | self._opened)
         ]
 
     @property
@@ -45,21 +111,38 @@ class DatabaseGuard:
         """Whether the application has used all copies."""
         return not self._unused
 
+    @property
+    def withholds_input(self) -> bool:
+        """Whether the application has to connect before it gets any record."""
+        return bool(self._why_unfenced and self._unused)
+
     def allows_record(self, committed_count: Callable[[], int]) -> bool:
         """Return whether a ready application may get its next record.
 
         Raises:
             InvalidRequest: It does not use a copy.
         """
-        if self.is_satisfied or time.perf_counter() < self._next_check_s:
-            return self.is_satisfied
-        for database in self._unused:
+        now_s, unused = time.perf_counter(), self._unused
+        if not unused or now_s < self._next_check_s:
+            return not unused
+        if self._why_unfenced:
+            self._connect_deadline_s = min(self._connect_deadline_s, now_s + CONNECT_WAIT_S)
+            if now_s < self._connect_deadline_s:
+                return False
+            raise InvalidRequest(
+                f"The application has not used the scratch copy in {unused[0].variable} while it "
+                f"started, and no fence can protect your own database ({self._why_unfenced}). It "
+                "got no input. If you are sure that it reads that variable, add --no-fence."
+            )
+        for database in () if self._fenced_thread else unused:
             # Before the first record, only the user's other programs can have written rows.
             if database.has_original_changed(compares_rows=self._has_checked):
                 raise _refusal(database, "but your own database has new sessions or rows")
-            if committed_count() >= UNCONNECTED_RECORDS_MAX:
-                raise _refusal(database, "although it has processed records")
             database.watch_original()
+        # With several databases, one may be needed only by some of the records.
+        is_rare = self._fenced_thread is not None and len(unused) < len(self._databases)
+        if not is_rare and committed_count() >= UNCONNECTED_RECORDS_MAX and self._unused:
+            raise _refusal(unused[0], "although it has processed records")
         self._has_checked, self._next_check_s = True, time.perf_counter() + CHECK_INTERVAL_S
         return True
 
@@ -72,5 +155,5 @@ class DatabaseGuard:
 def _refusal(database: RunDatabase, evidence: str) -> InvalidRequest:
     return InvalidRequest(
         f"The application has not used the scratch copy in {database.variable}, {evidence}. It was "
-        "stopped. Give --database the name of the variable from which it reads the address."
+        f"stopped. {_REMEDY}"
     )

@@ -73,6 +73,7 @@ class Deployment:
         thread: BrokerThread,
         variables_of: Callable[[int], Mapping[str, str]],
         output: IO[bytes],
+        launch: Callable[[Callable[[], Running]], Running],
     ) -> None:
         self.instances: dict[int, Instance] = {}
         """The running instances, by number."""
@@ -83,6 +84,7 @@ class Deployment:
         self._cluster = thread.trouble.cluster
         self._variables_of = variables_of
         self._output = output
+        self._launch = launch
         # The instances that a rolling restart has yet to stop.
         self._rolling: deque[int] = deque()
         only = Service("", partial(Process, application.command), is_consumer=False)
@@ -109,7 +111,7 @@ class Deployment:
         if not service.may_start():
             self._waiting.append(number)
             return
-        process = service.start(self._variables_of(number), self._output)
+        process = self._launch(partial(service.start, self._variables_of(number), self._output))
         self.instances[number] = Instance(
             number, process, is_starting=service.is_consumer is not False
         )

@@ -165,7 +165,7 @@ class Supervisor:
         self._history_at_timeout: Sequence[Event] = ()
         self._restless = dict.fromkeys(role.restless)
         self._next_restless_check_s = 0.0
-        self._guard = DatabaseGuard(databases if role.guards_databases else (), self._is_connected)
+        self._guard = DatabaseGuard(databases, self._relays, needs_use=role.guards_databases)
         self._has_begun_input = False
         if any(promise.is_learned for promise in promises):
             thread.record().shows_progress = lambda event: output_of(event) not in self._restless
@@ -191,6 +191,7 @@ class Supervisor:
             if end in (End.FINISHED, End.IDLE) or has_exited:
                 recorder = self._thread.record()
                 recorder.note(Event(at=recorder.now(), what=What.STOPPED))
+        self._guard.check()
         hints = self._relay_hints()
         if fatal_errors.latest:
             hints.append(f"The application reported a fatal error: {fatal_errors.latest}")
@@ -228,7 +229,10 @@ class Supervisor:
             direct = application.shell_variables(self._address_of(application.instance_count))
             self._input_command = InputCommand(application.input_command, direct, output)
             stack.callback(self._input_command.close)
-        self._deployment = Deployment(application, thread, variables.__getitem__, output)
+        self._guard.prepare(application, stack)
+        self._deployment = Deployment(
+            application, thread, variables.__getitem__, output, self._guard.launch
+        )
         stack.callback(self._deployment.kill_all)  # after a second Ctrl-C
         stack.callback(self._deployment.stop_all)
         if self._promises:  # Of a test suite, the summary at the end matters most.
@@ -256,15 +260,16 @@ class Supervisor:
         variables = self._application.shell_variables(self._address_of(number))
 
         async def add_relays(_: object) -> None:
-            for relay in self._relays:
+            # The first database has the last word on the variables of its command-line client.
+            for relay in reversed(self._relays):
                 port = await relay.listen(number)
+                for database in self._databases:
+                    if database.dependency is relay.dependency:
+                        variables.update(database.relayed_variables(port))
                 variables[relay.dependency.variable] = relay.dependency.value(port, environment)
 
         self._thread.with_log(add_relays)
         return variables | {INSTANCE_VARIABLE: str(number + 1)}
-
-    def _is_connected(self, variable: str) -> bool:
-        return any(r.connection_count for r in self._relays if r.dependency.variable == variable)
 
     def _relay_hints(self) -> list[str]:
         hints = [
@@ -285,6 +290,7 @@ class Supervisor:
         while not self._is_overdue():
             if self._cancelled.wait(POLL_S):
                 return End.CANCELLED
+            self._guard.check()
             # Without trouble to blame, a restart would only fail in the same way.
             has_given_up = fatal_errors.poll() and bool(self._thread.trouble.events)
             has_given_up &= self._application.is_restarted
@@ -365,7 +371,8 @@ class Supervisor:
         futile_exits_max = FUTILE_EXITS_MAX * self._application.instance_count
         if self._futile_exits >= futile_exits_max or self._restarts >= RESTARTS_MAX:
             return False
-        self._feeder.finish()
+        if self._guard.is_satisfied:
+            self._feeder.finish()
         if status:
             # With the work done and no trouble to blame, the failure is the command's own.
             return has_trouble or self._progress() is not Progress.DONE
@@ -456,6 +463,8 @@ class Supervisor:
         assert readiness is not None
         if self._awaited_topics:
             yield from self._wait(0, None, until=lambda: not readiness.is_starting)
+            while self._guard.withholds_input:
+                yield None
 
         def is_finished() -> bool:
             command.poll(self._has_input, had_trouble=bool(self._thread.trouble.events))
