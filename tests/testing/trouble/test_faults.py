@@ -90,7 +90,7 @@ def test_registry_is_down_only_for_an_application_at_work(kafka, monkeypatch) ->
 
 def test_empty_rebalance_revokes_nothing_from_a_cooperative_consumer(kafka) -> None:
     changes = []
-    with forced(kind_named("second member", "takes nothing")):
+    with forced(kind_named("empty rebalance")):
         start_run(kafka)
         kafka.create_topic("orders", partitions=2)
         consumer = create_consumer(
@@ -112,7 +112,7 @@ def test_empty_rebalance_revokes_nothing_from_a_cooperative_consumer(kafka) -> N
 
 def test_redelivery_is_split_until_its_first_batch_is_committed(kafka, monkeypatch) -> None:
     monkeypatch.setattr(redeliveries, "GAP_MAX_S", math.inf)
-    with forced(kind_named("small batches", "on redelivery")):
+    with forced(kind_named("split redelivery")):
         start_run(kafka)
         kafka.create_topic("orders")
         for value in (b"a", b"b", b"c"):
@@ -129,6 +129,7 @@ def test_redelivery_is_split_until_its_first_batch_is_committed(kafka, monkeypat
 
 
 NEW_FAULTS = {"deadlock", "hung dependency", "registry outage", "server error"}
+NEW_FAULTS |= {"split redelivery", "empty rebalance"}
 BAD_RECORDS = {"malformed input", "null input"}
 
 

@@ -42,6 +42,7 @@ TESTED_SEPARATELY = {
     "lost commit",
     "rebalance amid records",
     "second member",
+    "empty rebalance",
     "unnoticed loss",
     "transaction timeout",
     "killed application",

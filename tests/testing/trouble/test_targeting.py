@@ -21,6 +21,9 @@ from tidings.testing.trouble.runs.targeting import RUNS_PER_SEQUENCE, plan_runs
 
 RECORD_COUNT = 12
 
+OPTIONAL_KINDS = ("split redelivery", "empty rebalance")
+"""Those that are on."""
+
 
 def moments(migration_count: int = 0, steps: Sequence[str] = ("select", "insert")) -> list[Moment]:
     """Return the moments of a service that migrates, and then queries and writes per record."""
@@ -51,7 +54,8 @@ def consumer_moments() -> list[Moment]:
 def fitting(moment: Moment):
     def fits(kind: Kind) -> bool:
         is_other_layout = kind in INPUT_KINDS and kind.name != moment.subject
-        return not is_other_layout and not kind.is_optional and kind.name != "rejected request"
+        is_on = not kind.is_optional or kind.name in OPTIONAL_KINDS
+        return not is_other_layout and is_on and kind.name != "rejected request"
 
     return fits
 
@@ -158,7 +162,11 @@ def names(events: Sequence[tuple[Moment, Kind]]) -> set[str]:
     return {f"{kind.name} {kind.aspect}".strip() for _, kind in events}
 
 
-def test_requests_fail_early_with_several_partitions_and_nothing_repeats_the_records() -> None:
+@pytest.mark.parametrize("optional_kinds", [(), OPTIONAL_KINDS])
+def test_requests_fail_early_with_several_partitions_and_nothing_repeats_the_records(
+    monkeypatch, optional_kinds
+) -> None:
+    monkeypatch.setitem(globals(), "OPTIONAL_KINDS", optional_kinds)
     positions = [
         moment.first
         for events in runs_of_consumer()
@@ -178,11 +186,11 @@ def test_most_faults_meet_several_partitions_and_many_a_split_redelivery() -> No
         if any(kind.role is KindRole.REPEATS for _, kind in events)
     ]
     assert len(runs) / 2 < sum("more partitions" in run for run in runs) < len(runs)
-    assert sum({"single records", "small batches on redelivery"} <= run for run in runs) >= 4
+    assert sum({"single records", "split redelivery"} <= run for run in runs) >= 4
 
 
 def test_empty_rebalance_follows_a_revocation_and_precedes_late_input() -> None:
-    wanted = {"second member takes nothing", "more partitions", "late input"}
+    wanted = {"empty rebalance", "more partitions", "late input"}
     earlier = [names(events) - wanted for events in runs_of_consumer() if wanted <= names(events)]
     assert {"second member holds request: True"} in earlier
     assert {"returning partition"} in earlier
@@ -209,7 +217,7 @@ def test_random_seeds_keep_the_events_that_they_had_without_the_newer_kinds() ->
         run = [*consumer_moments(), Moment(At.REGISTRY, "registry", 1, 1)]
         return [s.draw(m, lambda kind: not kind.is_optional) for s in schedules for m in run]
 
-    newer = ("503", "429", "on redelivery", "takes nothing")
+    newer = ("503", "429")
     assert events(KINDS) == events([kind for kind in KINDS if kind.variant not in newer])
 
 
@@ -222,6 +230,8 @@ def test_single_batch_write_is_tried_before_the_queries_of_a_driver() -> None:
 def test_few_kinds_still_get_a_run_for_each_pair_at_one_moment() -> None:
     classes, run = MomentClasses((), KINDS), consumer_moments()
     for moment in run:
-        classes.record(moment, lambda kind: kind.name in ("rebalance", "small batches"))
+        classes.record(
+            moment, lambda kind: kind.name in ("rebalance", "small batches", "split redelivery")
+        )
     runs = [names(events_of(plan, run)) for plan in plan_runs([*classes.observed.values()], (), 2)]
-    assert runs == [{"rebalance", "small batches on redelivery"}, {"small batches"}]
+    assert runs == [{"rebalance", "split redelivery"}, {"small batches"}]

@@ -10,7 +10,7 @@ from tidings.testing.trouble.kinds import OPTIONAL_KINDS
 from tidings.testing.trouble.kinds.dependencies import CutDependency, Deadlock, HungDependency
 from tidings.testing.trouble.kinds.inputs import BAD_RECORD_KINDS, DuplicateInput, MalformedInput
 from tidings.testing.trouble.kinds.produce import FailedDelivery, Outage
-from tidings.testing.trouble.kinds.rebalances import SecondMemberJoins
+from tidings.testing.trouble.kinds.rebalances import EmptyRebalance, SecondMemberJoins
 from tidings.testing.trouble.kinds.restarts import KilledApplication, PausedInstance
 from tidings.testing.trouble.relays.addresses import MYSQL, POSTGRESQL
 from tidings.testing.trouble.runs.moment_classes import describe_step
@@ -113,6 +113,9 @@ def _reasons(task: Task, baseline: Run[Result]) -> Iterator[tuple[str, str, str]
         yield CutDependency.name, "No dependency failed", "there is no --relay"
     if any(event.what is What.FETCHED for event in result.history):
         yield SecondMemberJoins.name, "No rebalances", "no consumer group reads its input"
+        if task.scope.excluded_kinds >= OPTIONAL_KINDS - BAD_RECORD_KINDS:
+            omission = "No split redeliveries or empty rebalances"
+            yield EmptyRebalance.name, omission, "--all-faults is not set"
     if application.instance_count == 1:
         yield PausedInstance.name, "No zombies or moving partitions", "--instances is 1"
     if application.inputs and task.scope.excluded_kinds >= BAD_RECORD_KINDS:

@@ -97,9 +97,9 @@ def fault_options(command: Callable[..., Any]) -> Callable[..., Any]:
         click.option(
             "--all-faults",
             is_flag=True,
-            help="Also inject deadlocks, HTTP server errors, hung connections, registry outages "
-            "and failed deliveries. This is the default if the source is learned, or with "
-            "--database.",
+            help="Also inject deadlocks, HTTP server errors, hung connections, registry outages, "
+            "split redeliveries, empty rebalances and failed deliveries. This is the default if "
+            "the source is learned, or with --database.",
         ),
         click.option(
             "--bad-records",

@@ -151,6 +151,8 @@ OPTIONAL_KINDS = frozenset(kind.name for kind in KINDS if kind.is_optional)
 _SPECIAL_CASES = {
     restarts.KilledApplication.name: inputs.IdleRestart.name,
     restarts.StoppedApplication.name: inputs.ReturningPartition.name,
+    rebalances.SecondMemberJoins.name: rebalances.EmptyRebalance.name,
+    fetch.SmallBatches.name: fetch.SplitRedelivery.name,
 }
 """Excluding a kind also excludes another that does the same to the application."""
 

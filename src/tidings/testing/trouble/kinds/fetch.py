@@ -65,8 +65,8 @@ class SmallBatches(RequestKind):
 class SplitRedelivery(SmallBatches):
     """Records that are delivered again arrive in other portions: see `redeliveries`."""
 
-    variant = aspect = "on redelivery"
-    is_drawn_last = True
+    name = "split redelivery"
+    is_optional = is_drawn_last = True
 
     def describe(self, cluster: Cluster, moment: Moment) -> str:
         """See `Kind`."""

@@ -103,9 +103,9 @@ class EmptyRebalance(SecondMemberJoinsIdleGroup):
     A cooperative consumer then gets no revocation, and may act on what an earlier one has left.
     """
 
+    name = "empty rebalance"
     at = At.RECOVERED
-    variant = aspect = "takes nothing"
-    is_drawn_last = True
+    is_optional = is_drawn_last = True
 
     def describe(self, cluster: Cluster, moment: Moment) -> str:
         """See `Kind`."""
