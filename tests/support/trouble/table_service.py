@@ -15,14 +15,17 @@ from tidings.testing.trouble.supervision import supervisor
 SERVICE = """
 import json, os, signal, sys, time
 from contextlib import suppress
-from confluent_kafka import Consumer, KafkaException, Producer
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 stops = []
 signal.signal(signal.SIGTERM, lambda *_: stops.append(1))
 common = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"], "log_level": 0}
 group = {"group.id": "billing", "enable.auto.commit": False, "heartbeat.interval.ms": 100}
 consumer = Consumer({**common, **group, "auto.offset.reset": "RESET"})
-consumer.subscribe(["orders"])
+if "RESET" == "end":
+    consumer.assign([TopicPartition("orders", 0, -1)])
+else:
+    consumer.subscribe(["orders"])
 folder = os.environ["TROUBLE_FOLDER"]
 held = []
 
@@ -73,6 +76,7 @@ def expect_no_delayed_outputs(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def service(step: str, reset: str = "earliest") -> list[str]:
+    """Return the command. With the `reset` "end", the service uses no group."""
     Path("service.py").write_text(SERVICE.replace("STEP", step).replace("RESET", reset))
     return [sys.executable, "service.py"]
 

@@ -60,6 +60,15 @@ def test_consumer_with_reset_latest_gets_input_after_kill() -> None:
     assert "occurred: killed application (1)" in result.output
 
 
+def test_consumer_without_a_group_gets_input_at_the_end_and_loses_it_only_in_a_kill() -> None:
+    options = "--sink=invoices", "--runs=2", "--no-shrink", "--idle-timeout=2"
+    with forced(kind_named("killed application", "before", At.PRODUCE)):
+        result = run_trouble(*options, step="send(order)", reset="end")
+    assert re.search(r"written once it reads.\nseed 0, .*: passed\n", result.output), result.output
+    assert "lost: id 3" in result.output
+    assert "add --no-restart" in result.output
+
+
 def test_check_command_sees_state_kept_across_restarts_within_a_run() -> None:
     check = 'test "$(wc -l < $TROUBLE_FOLDER/invoices)" -eq 4 || { echo too many; false; }'
     with forced(kind_named("killed application", "before", At.COMMIT)):

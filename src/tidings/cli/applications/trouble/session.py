@@ -49,6 +49,10 @@ _POSITIONED = (
     "The application starts at the end of its input, as with auto.offset.reset=latest. Its group "
     "therefore gets committed offsets at the beginning, as if it had been deployed before."
 )
+_AWAITED = (
+    "The application starts at the end of its input, and uses no committed offsets. The input is "
+    "therefore written once it reads."
+)
 
 
 class Session:
@@ -119,7 +123,7 @@ class Session:
     def _print(self, run: Run[Result]) -> Run[Result]:
         result = run.details
         if self._runner.learner.starts_at_end:
-            self._warn_once(_POSITIONED)
+            self._warn_once(_AWAITED if self._task.application.awaits_reader else _POSITIONED)
         if self._learns_sinks and result.promises and result.promises[0].required_sinks:
             sinks = " and ".join(result.promises[0].required_sinks)
             self._warn_once(

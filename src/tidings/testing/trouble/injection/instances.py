@@ -57,6 +57,10 @@ class Instances:
         readers = [entry for name, entry in self._readers.copy().items() if name.topic == topic]
         return bool(readers) and all(readers)
 
+    def has_reader(self, partition: TopicPartition) -> bool:
+        """Whether a current process has fetched a partition. Thread-safe."""
+        return bool(self._readers.get(partition))
+
     def has_fetched(self, instance: int) -> bool:
         """Whether an instance's current process has sent a fetch. Thread-safe."""
         return any(instance in readers for readers in self._readers.copy().values())

@@ -76,7 +76,8 @@ class Flow:
         """Whether the application is done with an input, and with all records in transit."""
         baseline = self.promise.baseline
         if baseline is not None and not baseline.commits_all and not record.is_listed:
-            return self.positions[record.topic].has_received(record)
+            positions = self.positions[record.topic]
+            return positions.has_received(record) or positions.has_abandoned(record)
         return record.is_withdrawn or (self.has_passed(record) and self._is_transit_empty)
 
     @cached_property

@@ -137,6 +137,12 @@ def _remark_on_start(flow: Flow, verdict: Verdict) -> None:
                 "without a committed offset starts at the end, unless auto.offset.reset=earliest."
             )
             return
+    if any(flow.positions[record.topic].has_abandoned(record) for record in flow.inputs):
+        verdict.may_catch_up = False
+        verdict.remarks.append(
+            "The application commits no offsets, and did not return to these records after its "
+            "restart. If it may miss records while it is down, add --no-restart."
+        )
 
 
 def _remark_on_topics(promise: Promise, events: Sequence[Event], verdict: Verdict) -> None:

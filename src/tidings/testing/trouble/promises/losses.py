@@ -37,9 +37,12 @@ def judge_missing(flow: Flow, verdict: Verdict) -> None:
         elif copies := flow.transit.copies.get(matched.key) or flow.transit.unread.get(matched.key):
             sentence += f": it got as far as {location_of(copies[-1])}"
             evidence.append(copies[-1].event)
+        is_lost = flow.is_lost(matched, record) or flow.positions[record.topic].has_abandoned(
+            record
+        )
         verdict.add(
             Violation(
-                kind=Breach.LOST if flow.is_lost(matched, record) else Breach.UNPROCESSED,
+                kind=Breach.LOST if is_lost else Breach.UNPROCESSED,
                 sentence=sentence,
                 locations=(record.location,),
                 events=tuple(evidence),

@@ -31,8 +31,12 @@ class GroupPositions:
         self._rejected: dict[int, int] = {}
         self._first_fetched: dict[int, int] = {}
         self._last_fetched: dict[int, int] = {}
+        # By partition: the lowest fetch of the latest process, if the only instance was restarted.
+        self._resumed: dict[int, int] | None = None
         groups: dict[str, None] = {}
         for index, event in enumerate(events):
+            if event.what is What.RESTARTED and not event.client:
+                self._resumed = {}
             if event.topic != topic:
                 continue
             partition, is_own = event.partition, group in ("", event.group)
@@ -48,14 +52,20 @@ class GroupPositions:
             elif event.what is What.REFUSED and is_own and event.first >= 0:
                 self._rejected[partition] = event.first
             elif event.what is What.FETCHED:
-                self._first_fetched.setdefault(partition, event.first)
-                if event.last >= event.first:
-                    self._last_fetched[partition] = event.last
+                self._note_fetch(event)
         for name, partitions in self.commits.items():
             for partition, commits in partitions.items():
                 commits.sort()
                 self._offsets[name][partition] = commits[-1].offset
         self._groups = [group] if group else [*groups, *self._offsets]
+
+    def _note_fetch(self, event: Event) -> None:
+        self._first_fetched.setdefault(event.partition, event.first)
+        if self._resumed is not None:
+            lowest = min(event.first, self._resumed.get(event.partition, event.first))
+            self._resumed[event.partition] = lowest
+        if event.last >= event.first:
+            self._last_fetched[event.partition] = event.last
 
     @property
     def has_groups(self) -> bool:
@@ -82,6 +92,11 @@ class GroupPositions:
     def has_skipped(self, record: LoggedRecord) -> bool:
         """Whether the first fetch of the partition began after a record."""
         return self._first_fetched.get(record.partition, 0) > record.offset
+
+    def has_abandoned(self, record: LoggedRecord) -> bool:
+        """Whether a consumer without committed offsets went on after a record when it restarted."""
+        resumed = (self._resumed or {}).get(record.partition, 0)
+        return not self.has_groups and resumed > record.offset
 
 
 def _is_redelivered(acknowledgement: Event) -> bool:

@@ -45,6 +45,8 @@ class Application(NamedTuple):
     services: Sequence[Service] = ()
     """What each instance runs, if that is not `command`."""
     stack: Stack | None = None
+    awaits_reader: bool = False
+    """Whether the input is written only once the application reads, since it starts at the end."""
     is_fenced: bool = True
     """Whether it is denied the originals of its databases."""
 

@@ -144,6 +144,11 @@ class Learner:
         run = execute(self.task, plan, role)
         if run.details.end is End.SKIPPED_INPUT:
             self.starts_at_end = True
+            has_files = bool(self.task.application.inputs)
+            run = execute(self.task, plan, role._replace(watches_start=has_files))
+        if run.details.end is End.SKIPPED_INPUT:  # It does not ask for committed offsets.
+            application = self.task.application._replace(awaits_reader=True)
+            self.task = self.task._replace(application=application)
             run = execute(self.task, plan, role._replace(watches_start=False))
         self._note(run.details)
         return run

@@ -5,6 +5,7 @@ from collections import deque
 from collections.abc import Sequence
 from functools import partial
 from itertools import chain
+from math import inf
 
 from tidings.embedded import EmbeddedLog
 from tidings.testing.broker_thread import BrokerThread
@@ -23,11 +24,14 @@ from tidings.testing.trouble.kinds.inputs import (
     ReturningPartition,
     TransactionalInput,
 )
-from tidings.testing.trouble.supervision.variations import Variation
+from tidings.testing.trouble.supervision.variations import PLAIN, Variation
 from tidings.types import TopicPartition
 
 PACE_S = 0.1
 """The interval between two writes of paced input."""
+
+READER_WAIT_S = 10.0
+"""How long an application that starts at the end may take from its first partition to its last."""
 
 PACED_WRITES_MAX = 12
 BASELINE_WRITES_MAX = 40
@@ -38,9 +42,18 @@ class Feeder:
     """The input of one run."""
 
     def __init__(
-        self, thread: BrokerThread, sources: Sequence[Input], variation: Variation | None = None
+        self,
+        thread: BrokerThread,
+        sources: Sequence[Input],
+        variation: Variation | None = None,
+        *,
+        awaits_reader: bool = False,
     ) -> None:
-        """Create the topics, and write the input in a variation, or as the run's plan draws it."""
+        """Create the topics, and write the input in a variation, or as the run's plan draws it.
+
+        With `awaits_reader`, all records are held back for `pace`, and the plan has no say.
+        """
+        self._reader_deadline_s = inf if awaits_reader else 0.0
         self._thread = thread
         self._paced: list[PendingRecord] = []
         self._late: list[PendingRecord] = []
@@ -51,7 +64,7 @@ class Feeder:
         if variation is not None:
             layout += [MorePartitions()] * variation.has_more_partitions
             layout += [TransactionalInput()] * variation.has_offset_gaps
-        elif sources:
+        elif sources and not awaits_reader:
             thread.call(lambda: layout.extend(thread.trouble.draw_layout(sources)))
         self.is_scaling = any(isinstance(kind, ReturningPartition) for kind in layout)
         """Whether the application starts with one instance, and scales out and back in."""
@@ -61,6 +74,9 @@ class Feeder:
         if variation is not None and variation.is_paced:
             self._hold_back(sources, layout, variation)
             writes_max = BASELINE_WRITES_MAX
+        elif awaits_reader:
+            self._hold_back(sources, layout, PLAIN)
+            writes_max = 1
         else:
             for source in sources:
                 self._write_initial(source, layout)
@@ -105,11 +121,18 @@ class Feeder:
 
     def pace(self, *, is_cautious: bool = False) -> None:
         """Write the next paced records, or if `is_cautious` only one, when they are due."""
-        if self._paced and time.perf_counter() >= self._next_write_s:
+        if self._paced and time.perf_counter() >= self._next_write_s and self._has_readers():
             self._next_write_s = time.perf_counter() + PACE_S
             size = 1 if is_cautious else self._group_size
             self._write(self._paced[:size])
             del self._paced[:size]
+
+    def _has_readers(self) -> bool:
+        now_s, instances = time.perf_counter(), self._thread.trouble.cluster.instances
+        self._reader_deadline_s = min(self._reader_deadline_s, now_s + READER_WAIT_S)
+        return now_s > self._reader_deadline_s or all(
+            instances.has_reader(partition) for partition, _ in self._paced
+        )
 
     def scale_out(self) -> None:
         """Write the records for the time when all instances run."""

@@ -136,7 +136,9 @@ class Supervisor:
         self._idle_option = idle_option
         self._cancelled = cancelled or threading.Event()
         self._started_s = time.perf_counter()
-        self._feeder = Feeder(thread, application.inputs, role.variation)
+        self._feeder = Feeder(
+            thread, application.inputs, role.variation, awaits_reader=application.awaits_reader
+        )
         # The sources that are topics, and that exist before the application starts.
         topics = thread.with_log(lambda log: log.topics())
         self._topics = [name for promise in promises for name in promise.sources if name in topics]
