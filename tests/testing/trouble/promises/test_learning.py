@@ -197,6 +197,53 @@ def test_ledger_is_compared_by_its_highest_balance() -> None:
     assert violations(lesson, {TABLE: ledger(10, 21, 45, 58, 72, 87)})
 
 
+def test_stock_is_compared_by_its_lowest_level() -> None:
+    def stock(*levels: int) -> list[dict]:
+        return [{"order_id": n, "left": level} for n, level in enumerate(levels)]
+
+    lesson = lesson_of(TABLE, stock(90, 79, 67, 54, 40, 25), stock(25, 35, 46, 58, 71, 85))
+    assert not violations(lesson, {TABLE: stock(79, 89, 67, 54, 25, 39)})
+    assert "by its lowest value" in violations(lesson, {TABLE: stock(90, 79, 55, 42, 28, 13)})[0]
+
+
+@pytest.mark.parametrize(("name", "second"), [(TABLE, "798879"), ("invoices", "777777")])
+def test_small_numbers_that_agree_by_chance_are_no_counter(name: str, second: str) -> None:
+    def rows(digits: str) -> list[dict]:
+        return [{"order_id": n, "shard": int(digit)} for n, digit in enumerate(digits)]
+
+    assert not violations(lesson_of(name, rows("987777"), rows(second)), {name: rows("888888")})
+
+
+@pytest.mark.parametrize("name", ["subtotals", TABLE])
+def test_subtotals_of_batches_are_compared_by_their_sum(name: str) -> None:
+    single = balances(10, 11) + balances(12, 13) + balances(14, 15)
+    lesson = lesson_of(name, balances(36, 39), single)
+    assert not violations(lesson, {name: balances(22, 11) + balances(14, 28)})
+    assert "by its sum" in violations(lesson, {name: single[1:]})[0]
+    repeated = verdict_of(lesson.promise, run({name: single + single[:1]}))
+    assert (repeated.is_kept, list(repeated.warnings)) == (True, ["repeats"])
+
+
+@pytest.mark.parametrize(
+    ("rows", "column"),
+    [
+        ([{"total": 75, "next_offset": 6}], "total"),
+        ([{"text": f"#{n}", "offset": n} for n in IDS], "text"),
+        ([{"customer": "c0", "locked": 36}, {"customer": "c1", "locked": 39}], "locked"),
+        ([{"customer": f"c{n}", "error_count": n} for n in (0, 1)], "error_count"),
+    ],
+)
+def test_result_is_compared_although_names_suggest_bookkeeping(rows: list[dict], column) -> None:
+    assert violations(lesson_of(TABLE, rows, rows), {TABLE: [{**rows[0], column: 99}, *rows[1:]]})
+
+
+def test_serial_id_is_ignored_in_rows_without_a_field_of_the_input() -> None:
+    def notes(*order: int) -> list[dict]:
+        return [{"id": row, "text": f"#{n}"} for row, n in enumerate(order, 1)]
+
+    assert not violations(lesson_of(TABLE, notes(*IDS), notes(*IDS)), {TABLE: notes(0, *IDS)})
+
+
 @pytest.mark.parametrize(
     ("samples", "sentence"),
     [

@@ -4,7 +4,7 @@ Each output is compared through one or more views, which leave out what may vary
 creates them, and `differences` applies them.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from enum import Enum
 from math import inf
@@ -17,6 +17,9 @@ from tidings.testing.trouble.promises.rows import Row
 Values = tuple[str | None, ...]
 """A row's values in the columns of a view."""
 
+SUM_DIGITS = 10
+"""The significant digits of a sum, whose terms have been rounded."""
+
 PRESENT = "(any)"
 """Stands for a value of which only the presence is compared."""
 
@@ -28,6 +31,8 @@ class Reduction(Enum):
     VALUES = "set of values"
     LAST = "last value"
     HIGHEST = "highest value"
+    LOWEST = "lowest value"
+    SUM = "sum"
 
 
 class ExpectedRow(msgspec.Struct, frozen=True, array_like=True):
@@ -72,8 +77,13 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
             return Counter(projected)
         if self.reduction is Reduction.VALUES:
             return Counter(dict.fromkeys(projected, 1))
-        if self.reduction is Reduction.HIGHEST:
-            projected.sort(key=lambda values: number_of(values[-1]) or 0.0)
+        if self.reduction is Reduction.SUM:
+            sums: dict[Values, float] = defaultdict(float)
+            for values in projected:
+                sums[self.group_of(values)] += final_number(values)
+            return Counter((*group, f"{sums[group]:.{SUM_DIGITS}g}") for group in sums)
+        if self.reduction is not Reduction.LAST:
+            projected.sort(key=final_number, reverse=self.reduction is Reduction.LOWEST)
         return Counter({self.group_of(values): values for values in projected}.values())
 
     def is_stable(self, samples: Sequence[Sequence[Row]]) -> bool:
@@ -160,6 +170,11 @@ class Baseline(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         """Return the baseline with only some of its outputs."""
         outputs = tuple(output for output in self.outputs if output.name in names)
         return msgspec.structs.replace(self, outputs=outputs)
+
+
+def final_number(values: Values) -> float:
+    """Return the number in the last column of a view, or 0."""
+    return number_of(values[-1]) or 0.0
 
 
 def number_of(value: str | None) -> float | None:

@@ -13,9 +13,11 @@ _POSITION = re.compile(r"(^|_)(partition|offset)s?($|_)")
 _DELIVERY = re.compile(
     r"(^|_)(attempts?|retry|retries|tries|deliveries|redeliver\w*|errors?|exception|stacktrace"
     r"|locked|claimed|lease|instance|worker|hostname|pid|epoch|generation"
-    r"|duration|elapsed|latency)($|_)"
+    r"|duration|elapsed|latency|took|processing_ms|processing_time)($|_)"
     r"|^(delivery_count|version|revision|lock_version|row_version)$"
 )
+
+_MEASURE = re.compile(r"error|exception|duration|elapsed|latency")
 
 _ID = re.compile(r"(^|_)(id|uuid|guid)$")
 
@@ -49,6 +51,11 @@ def is_id(column: str) -> bool:
 def is_total(column: str) -> bool:
     """Whether a column seems to add up records."""
     return bool(_TOTAL.search(leaf_of(column)))
+
+
+def is_statistic(column: str) -> bool:
+    """Whether a column seems to add up errors or durations, which may be those of the input."""
+    return is_total(column) and bool(_MEASURE.search(leaf_of(column)))
 
 
 def is_for_dead_letters(output: str) -> bool:

@@ -14,7 +14,14 @@ from tidings.testing.trouble.history.events import What
 from tidings.testing.trouble.history.keys import HEADER
 from tidings.testing.trouble.history.outputs import Medium, medium_of
 from tidings.testing.trouble.promises import columns
-from tidings.testing.trouble.promises.baseline import Baseline, Output, Reduction, Values, View
+from tidings.testing.trouble.promises.baseline import (
+    Baseline,
+    Output,
+    Reduction,
+    Values,
+    View,
+    final_number,
+)
 from tidings.testing.trouble.promises.dead_letters import digest_of, new_dead_letters
 from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.promises.losses import location_of
@@ -151,6 +158,7 @@ class _Comparison:
         self._output = output
         self._rows = output_rows(flow, output.name)
         self._is_stream = medium_of(output.name).is_stream
+        self._has_updates = any(r.removed for r in flow.topics.records_of(output.name))
         self._is_strict, self._is_confirmed = baseline.is_strict, baseline.is_confirmed
         # Malformed records and dead letters may add rows, but never take any away.
         self._may_grow = flow.has_bad_records or columns.is_for_dead_letters(output.name)
@@ -216,7 +224,13 @@ class _Comparison:
                 if old != new
             }
             sentence = f"{subject} has {_describe(view, values, first=list(changed))}"
-            return Breach.DIFFERENT, f"{sentence} instead of {describe_row(changed)}"
+            # Rows with subtotals may be repeated like any others, unlike a balance that is updated.
+            is_repeat = view.reduction is Reduction.SUM and not self._has_updates
+            is_repeat &= final_number(values) > final_number(expected)
+            return (
+                Breach.REPEATED if is_repeat else Breach.DIFFERENT,
+                f"{sentence} instead of {describe_row(changed)}",
+            )
         if not self._is_strict or self._may_grow:
             return None
         sentence = f"{subject} has the additional {_describe(view, values)}"

@@ -28,6 +28,9 @@ _BOOKKEEPING = "bookkeeping: its rows vary, and are not about the input"
 COUNTER_VALUES_MIN = 3
 """A column with fewer distinct values may be stable by chance."""
 
+DISTINCT_SHARE_MIN = 0.75
+"""A running total has a new value in at least this share of its rows."""
+
 CHECKED_ROWS_MAX = 100
 """How many rows of each baseline decide among several links."""
 
@@ -112,6 +115,11 @@ class OutputLearner:
                 elif columns.describes_delivery(column):
                     self._ignored.setdefault(column, _DELIVERY)
         self._link = self._find_link()
+        self._group = (self._link.column,) if self._link else ()
+        self._totals = list(inputs.totals(self._link.field if self._link else ""))
+        for column, reason in list(self._ignored.items()):
+            if reason == _DELIVERY and self._is_aggregate(column):
+                del self._ignored[column]
         for column in self._candidates():
             if self._is_serial(column):
                 self._ignored[column] = GENERATED
@@ -192,7 +200,8 @@ class OutputLearner:
     def _is_serial(self, column: str) -> bool:
         """Whether a column numbers the rows. Rollbacks and repeats change such numbers."""
         values = self._values[column][0]
-        if self._link is None or column == self._link.column or len(values) < COUNTER_VALUES_MIN:
+        is_candidate = column not in self._group if self._link else leaf_of(column) == "id"
+        if not is_candidate or len(values) < COUNTER_VALUES_MIN:
             return False
         is_copy = leaf_of(column) != "id" and any(
             self._has_same_name(column, field) for field in self._copied[column]
@@ -201,14 +210,33 @@ class OutputLearner:
             return False
         numbers = sorted(map(int, values))
         is_consecutive = numbers[-1] - numbers[0] == len(numbers) - 1
-        is_dense = len(values) >= len(self._values[self._link.column][0])
+        subjects = self._values[self._link.column][0] if self._link else self._inputs.records
+        is_dense = len(values) >= len(subjects)
         return is_consecutive and is_dense and (self._is_surrogate(column) or not self._is_strict)
+
+    def _is_aggregate(self, column: str) -> bool:
+        """Whether a column sums up input records, although its name suggests otherwise."""
+        if self._link is not None and self._link.is_unique:
+            return False
+        is_statistic = columns.is_statistic(column) and any(map(number_of, self._values[column][0]))
+        return (is_statistic and self._link is not None) or self._adds_up(column)
+
+    def _adds_up(self, column: str, *, may_count: bool = False) -> bool:
+        """Whether a column's sum is that of an input field, or the number of records."""
+        view = View(reduction=Reduction.SUM, group=self._group, columns=(column,))
+        sums = {v[0] if self._link else None: v[-1] for v in view.apply(self._samples[0])}
+        return view.is_stable(self._samples) and any(
+            all(_is_close(sums.get(key), total) for key, total in totals.items())
+            for field, totals in self._totals
+            # The sum of a constant only counts the records.
+            if (len(self._inputs.values[field]) > 1 if field else may_count)
+        )
 
     # Views --------------------------------------------------------------------------------------
 
     def _stable_rows(self) -> View:
         """Return the view with as many columns as are stable together."""
-        group = (self._link.column,) if self._link else ()
+        group = self._group
         candidates = [
             c for c in self._candidates() if c not in group and self._has_stable_values(c)
         ]
@@ -227,6 +255,8 @@ class OutputLearner:
 
     def _counter_view(self, column: str) -> View | None:
         """Return a stable view of a column that depends on the order of records, if any."""
+        if self._adds_up(column, may_count=self._link is not None):
+            return View(reduction=Reduction.SUM, group=self._group, columns=(column,))
         stable = (*self._rows.group, *self._rows.columns)
         groups = list(dict.fromkeys((stable, *((name,) for name in stable), ())))
         values = self._values[column]
@@ -236,14 +266,24 @@ class OutputLearner:
         reductions = [
             *[Reduction.VALUES] * (is_counter and all(count == counts[0] for count in counts)),
             *[Reduction.LAST] * (self._is_stream and is_numeric),
-            *[Reduction.HIGHEST] * (is_counter and is_numeric),
+            *[Reduction.HIGHEST, Reduction.LOWEST] * (is_counter and is_numeric),
         ]
         views = (
             View(reduction=reduction, group=group, columns=(column,))
             for reduction in reductions
             for group in groups
         )
-        return next((view for view in views if view.is_stable(self._samples)), None)
+        return next(
+            (v for v in views if v.is_stable(self._samples) and not self._is_chance(v)), None
+        )
+
+    def _is_chance(self, view: View) -> bool:
+        """Whether a column takes so few values that any of them is likely to recur."""
+        rows = max(reversed(self._samples), key=len)
+        distinct = set(map(view.values_of, rows))
+        if view.reduction in (Reduction.HIGHEST, Reduction.LOWEST):
+            return len(distinct) < DISTINCT_SHARE_MIN * len(rows)
+        return len({values[-1] for values in distinct}) == 1
 
     def _final_view(self) -> View | None:
         """Return the view of the last updates, if the output is a stream of updates."""
@@ -280,7 +320,7 @@ class OutputLearner:
                 views.append(view)
         has_stable_count = len(set(map(len, self._samples))) == 1
         if self._link is None and len(views) == 1:
-            is_positional = _POSITION in ignored.values()
+            is_positional = _POSITION in ignored.values() and not self._has_results()
             if is_positional or not all(self._samples) or not self._has_stable_rows():
                 return _BOOKKEEPING
         final = self._final_view() if self._is_strict and is_ordered else None
@@ -298,6 +338,15 @@ class OutputLearner:
             counts_repeats=has_stable_count
             and has_effects
             and not self._name.startswith(("PUT ", "DELETE ")),
+        )
+
+    def _has_results(self) -> bool:
+        """Whether rows with offsets also have a sum of the input, or a string for each record."""
+        return any(
+            self._adds_up(column)
+            or sum(number_of(value) is None for value in self._values[column][0])
+            >= max(COUNTER_VALUES_MIN, len(self._inputs.records))
+            for column in self._rows.columns
         )
 
     def _has_stable_rows(self) -> bool:
@@ -319,6 +368,7 @@ class OutputLearner:
             for column in self._candidates()
             if column != (self._link and self._link.column)
             and set.intersection(*filter(None, self._values[column]))
+            and (column in self._rows.columns or not self._adds_up(column))
         ]
         group, input_count = self._rows.group, len(self._inputs.records)
         lines = [c for c in shared if c in self._rows.columns or self._copied[c]]
@@ -348,14 +398,15 @@ class OutputLearner:
         link = self._link
         if link is not None and link.is_unique:
             return
-        all_totals = list(self._inputs.totals(link.field if link else ""))
         for column in self._candidates():
             view = View(reduction=Reduction.LAST, group=self._rows.group, columns=(column,))
             finals = [{v[0] if link else None: v[-1] for v in view.apply(s)} for s in self._samples]
             is_one_each = all(len(f) == len(s) for f, s in zip(finals, self._samples, strict=True))
             if not (self._is_stream or is_one_each) or not all(finals):
                 continue
-            for field, totals in all_totals:
+            if self._adds_up(column, may_count=True):  # Each batch has its subtotal.
+                continue
+            for field, totals in self._totals:
                 wrong = [
                     [key for key in final if not _is_close(final[key], totals[key])]
                     for final in finals
