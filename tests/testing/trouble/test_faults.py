@@ -128,6 +128,21 @@ def test_redelivery_is_split_until_its_first_batch_is_committed(kafka, monkeypat
         consumer.close()
 
 
+def test_restarted_process_is_at_work_although_it_gets_only_redeliveries(kafka) -> None:
+    with forced():
+        start_run(kafka)
+        kafka.create_topic("orders")
+        kafka.append("orders", [b"a"])
+        instances = kafka.thread.trouble.cluster.instances
+        for _ in range(2):
+            instances.note_exit(0)
+            consumer = create_consumer(kafka, enable_auto_commit=False)
+            consumer.assign([TopicPartition("orders", 0, 0)])
+            assert consumer.poll(TIMEOUT_S).value() == b"a"
+            consumer.close()
+            assert instances.working == {0}, "its requests to dependencies would get no faults"
+
+
 NEW_FAULTS = {"deadlock", "hung dependency", "registry outage", "server error"}
 NEW_FAULTS |= {"split redelivery", "empty rebalance"}
 BAD_RECORDS = {"malformed input", "null input"}

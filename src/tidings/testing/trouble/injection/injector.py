@@ -219,9 +219,8 @@ class _Run:
             await asyncio.sleep(COMMIT_LATENCY_S)
         if request.module == "join_group":
             await cluster.members.expire_abandoned(cluster.broker, request)
-        if request.module == "fetch" and not exchange.errors:
-            offsets = fetches.offsets_with_records(cluster.broker.log.state, request.body)
-            exchange.is_one_batch = bool(offsets) and await cluster.redeliveries.admit(offsets)
+        if request.module == "fetch":
+            await self._admit(exchange)
         state = cluster.broker.log.state
         for number, description, advice in self.consequences.observe(state, request):
             event = self.events[number]
@@ -242,6 +241,16 @@ class _Run:
         if request.module == "heartbeat" and exchange.has_error(buffers, _REJOIN):
             cluster.rejoins.expect(request)
         return buffers
+
+    async def _admit(self, exchange: Exchange) -> None:
+        """Prepare a fetch. A restarted process is at work even if it gets no new records."""
+        cluster = self.cluster
+        offsets = fetches.offsets_with_records(cluster.broker.log.state, exchange.request.body)
+        topics = [partition.topic for partition, _ in offsets if partition not in exchange.errors]
+        if not all(map(cluster.scope.exempts_topic, topics)):
+            cluster.instances.working.add(exchange.instance)
+        if offsets and not exchange.errors:
+            exchange.is_one_batch = await cluster.redeliveries.admit(offsets)
 
     async def _create_topics(self, request: ClientRequest) -> None:
         broker = self.cluster.broker
@@ -280,8 +289,6 @@ class _Run:
     async def _apply_next(self, exchange: Exchange, moments: Iterable[Moment]) -> Buffers:
         """Apply a request's next event, which may call `exchange.proceed` to continue."""
         for moment in moments:
-            if moment.at is At.DELIVERY:
-                self.cluster.instances.working.add(exchange.instance)
             drawn = self.draw(moment)
             if drawn is not None:
                 assert isinstance(drawn.kind, RequestKind), "input is not a request"
