@@ -1,8 +1,10 @@
 """The catalog of applications: correct ones, and ones with common mistakes."""
 
+import sys
 from collections.abc import Callable, Sequence
 from functools import partial
 
+from tests import ROOT
 from tests.programs.trouble.applications import (
     with_aiokafka,
     with_confluent_kafka,
@@ -88,6 +90,18 @@ def _go() -> list[str]:
 
 def _javascript() -> list[str]:
     return [dependencies.find_program("node"), str(dependencies.javascript_applications())]
+
+
+def service_command(application: Application) -> list[str]:
+    """Return a command that takes the broker's address from the environment."""
+    if application.language == "Python":
+        python = ["env", f"PYTHONPATH={ROOT}", sys.executable, "-m", f"{__package__}.as_service"]
+        return [*python, application.client, application.name]
+    script = 'exec "$@" $KAFKA_BOOTSTRAP_SERVERS'
+    if application.language == "Java":
+        script = '(echo $KAFKA_BOOTSTRAP_SERVERS; exec sleep 3600) | "$@"'
+    command = {"Java": _java, "Go": _go, "JavaScript": _javascript}[application.language]
+    return ["sh", "-c", script, "sh", *command(), application.name]
 
 
 def _as_processes(

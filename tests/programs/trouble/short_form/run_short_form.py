@@ -12,6 +12,7 @@ import os
 import re
 import subprocess
 import sys
+import textwrap
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -22,6 +23,8 @@ from typing import NamedTuple
 
 import pymysql
 
+from tests.programs.trouble.applications import collection
+from tests.programs.trouble.bugs import catalog as libraries
 from tests.programs.trouble.frameworks import builds
 from tests.programs.trouble.frameworks import catalog as frameworks
 from tests.programs.trouble.frameworks.catalog import SOUND
@@ -49,6 +52,7 @@ INPUTS = dict.fromkeys(
 )
 
 _INPUT = "--input=orders.jsonl"
+_KEYS = "--input-key=customer"
 _POSTGRES = "--database=DATABASE_URL=postgres://tidings@{postgres}/postgres"
 _MYSQL = "--database=DATABASE_URL=mysql://root@{mysql}/shop"
 _SQLITE = "--database=DATABASE_URL=shop.db"
@@ -85,7 +89,7 @@ class Case(NamedTuple):
     options: Sequence[str]
     command: Callable[[str], Sequence[str]]
     """Returns the command of a variant."""
-    bugs: Sequence[str] = ("faulty",)
+    variants: Sequence[str] = (SOUND, "faulty")
     inputs: Mapping[str, str] = INPUTS
 
     def folder(self, variant: str) -> Path:
@@ -104,6 +108,14 @@ def _framework_command(service: frameworks.Service, variant: str) -> Sequence[st
     return builds.command_of(service, variant, "-Xshare:auto")
 
 
+def _app_command(application: collection.Application, _variant: str) -> list[str]:
+    return collection.service_command(application)
+
+
+def _library_command(bug: libraries.Bug, _variant: str) -> list[str]:
+    return [*bug.buggy.command(), *bug.trial.arguments]
+
+
 def cases() -> Iterator[Case]:
     for name, options in TEMPTING.items():
         yield Case(name, (_INPUT, *options), partial(_own_command, name))
@@ -117,7 +129,20 @@ def cases() -> Iterator[Case]:
         copies = [o.replace("relay", "database").replace("{jdbc_url}", url) for o in relays]
         options = [*_unlearnable(service.options), *copies]
         command = partial(_framework_command, service)
-        yield Case(service.name, options, command, list(service.bugs), frameworks.INPUTS)
+        yield Case(service.name, options, command, (SOUND, *service.bugs), frameworks.INPUTS)
+    for app in collection.ALL:
+        options = [_INPUT, _KEYS, *["--once"] * app.once]
+        variants = ["faulty" if app.mistake else SOUND]
+        yield Case(f"{app.client}.{app.name}", options, partial(_app_command, app), variants)
+    for bug in libraries.BUGS:
+        trial = bug.trial
+        flags = {"--once": trial.once, "--no-restart": trial.no_restart}
+        flags |= {"--known-bugs": trial.known_bugs, "--any-order": not trial.ordered}
+        # These programs test a library, and leave failed writes to it.
+        excluded = (*trial.exclude, *trial.buggy_exclude, "outage", "failed delivery")
+        kinds = [f"--only={k}" for k in trial.only] or [f"--exclude={k}" for k in excluded]
+        options = [_INPUT, _KEYS, *filter(flags.get, flags), *kinds]
+        yield Case(bug.name.replace(" ", "-"), options, partial(_library_command, bug), ["faulty"])
 
 
 def _unlearnable(options: Sequence[str]) -> list[str]:
@@ -125,11 +150,33 @@ def _unlearnable(options: Sequence[str]) -> list[str]:
 
 
 def table() -> Iterator[str]:
-    yield from ("| service | options | sound | with a bug |", "|---|---|---|---|")
+    rows, not_run, short_count = [], [], 0
+    sound, faulty = [], []
     for case in cases():
+        results = {variant: saved_search(case.folder(variant)) for variant in case.variants}
+        if not any(results.values()):
+            not_run.append(case.name)
+            continue
+        short_count += len(case.options) <= 2
+        for variant, result in results.items():
+            (sound if variant == SOUND else faulty).extend([result] if result else [])
+        cells = {variant: summary(result, variant) for variant, result in results.items()}
         options = ", ".join(f"`{option.partition('=')[0]}`" for option in case.options)
-        sound, *bugs = (summary(saved_search(case.folder(v)), v) for v in (SOUND, *case.bugs))
-        yield f"| {case.name} | {options} | {sound} | {'; '.join(dict.fromkeys(bugs))} |"
+        rows.append(
+            f"| {case.name} | {options} | {cells.pop(SOUND, '')} | {'; '.join(cells.values())} |"
+        )
+    yield f"- {short_count} of the {len(rows)} programs that ran have at most two options."
+    yield (
+        f"- {sum(result.has_failed for result in sound)} of {len(sound)} sound variants raised an "
+        f"alarm, in {sum(len(result.verdicts) for result in sound)} runs."
+    )
+    yield f"- {sum(result.has_failed for result in faulty)} of {len(faulty)} bugs were found."
+    yield from ("", "| service | options | sound | with a bug |", "|---|---|---|---|", *rows)
+    if not_run:
+        yield from (
+            "",
+            textwrap.fill(f"Not run: {', '.join(not_run)}.", 130, break_on_hyphens=False),
+        )
 
 
 class _Api(http.server.BaseHTTPRequestHandler):
@@ -192,7 +239,7 @@ def run_variant(
 
 def main() -> int:
     options = parse_options(__doc__)
-    variants = [(case, variant) for case in cases() for variant in (SOUND, *case.bugs)]
+    variants = [(case, variant) for case in cases() for variant in case.variants]
     with dependencies() as addresses, ThreadPoolExecutor(options.jobs) as pool:
         alarms = list(pool.map(lambda entry: run_variant(*entry, options, addresses), variants))
     write_section("short form", list(table()))
