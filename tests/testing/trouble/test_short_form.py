@@ -75,6 +75,21 @@ def test_replay_learns_again_and_shows_a_different_balance() -> None:
     assert (result.exit_code, balance()) == (1, 0)
 
 
+@pytest.mark.parametrize("mode", ["delete", "wal"])
+def test_kill_lands_between_two_transactions_on_sqlite(mode: str) -> None:
+    with closing(sqlite3.connect("shop.db")) as shop:
+        shop.execute(f"pragma journal_mode = {mode}")
+    step = (
+        updating("balance + 1")
+        + "shop.execute('update wallet set balance = balance + 10'); commit(order)"
+    )
+    options = DATABASE, "--seed=1", "--partitions=1", "--idle-timeout=0.5"
+    # Opening a WAL takes the writer's lock once.
+    with forced(kind_named("killed application", at=At.SQLITE), position=2 + (mode == "wal")):
+        result = short_form(*options, step=step, source="orders=")
+    assert "has {balance: 45} instead of {balance: 44}" in result.output
+
+
 def test_input_without_keys_stays_in_order_if_the_results_depend_on_that() -> None:
     step = updating("100 * :id") + "commit(order)"
     result = short_form(DATABASE, "--runs=1", step=step, source="orders=")
@@ -99,6 +114,12 @@ def test_service_that_ignores_the_variable_is_stopped(
     result = short_form(DATABASE, "--stop-timeout=0.1", *options, step=step, source="orders=")
     assert message in result.output
     assert (result.exit_code, balance()) == (2, write_count)
+
+
+def test_record_that_all_baselines_drop_is_named() -> None:
+    step = "order.offset() == 1 or send(order); commit(order)"
+    result = short_form("--partitions=1", "--runs=1", step=step, source="orders=")
+    assert "no output even without trouble: id 2. Check" in result.output
 
 
 def test_service_without_a_stable_output_fails() -> None:

@@ -4,8 +4,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
 from tidings.cli.output import counted
+from tidings.testing.trouble.history.keys import describe_key
 from tidings.testing.trouble.history.outputs import Medium, medium_of
 from tidings.testing.trouble.promises.baseline import Baseline, Output
+from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.supervision.baselines import Learner
 
 OUTPUTS_SHOWN_MAX = 12
@@ -29,6 +31,7 @@ def describe_learned(learner: Learner) -> str:
     if learner.task.rules is not None and learner.task.rules.ignored:
         lines.append(f"ignored: whatever matches {_listed(learner.task.rules.ignored)} (--ignore)")
     if promise.is_learned:
+        lines += _describe_skipped(Flow(promise, learner.samples[0][1].details.history))
         lines += _describe_commits(baseline, is_judged=promise.offsets)
     if learner.needs_one_partition:
         lines.append(
@@ -50,6 +53,14 @@ def _describe_output(output: Output) -> str:
     facts += ["in order"] * output.is_ordered
     facts += [f"ignored: {', '.join(_by_reason(output.ignored))}"] * bool(output.ignored)
     return f"{output.name}: {'; '.join(facts)}"
+
+
+def _describe_skipped(flow: Flow) -> Iterator[str]:
+    """A record that every baseline drops looks filtered, and only the user knows if it is."""
+    skipped = [matched for matched in flow.matches if not any(matched.outputs)]
+    if 0 < len(skipped) < len(flow.matches):
+        names = _listed(describe_key(flow.promise.key, matched.key) for matched in skipped)
+        yield f"no output even without trouble: {names}. Check that this is intended."
 
 
 def _describe_commits(baseline: Baseline, *, is_judged: bool) -> Iterator[str]:

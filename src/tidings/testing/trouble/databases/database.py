@@ -12,9 +12,9 @@ import msgspec
 
 from tidings.errors import InvalidRequest
 from tidings.system import extras
-from tidings.system.fence import Target
+from tidings.system.fence import Server, WriteLock
 from tidings.testing.trouble.databases.engine import Engine, IsIgnored, Location, Table, Tables
-from tidings.testing.trouble.databases.sqlite import Sqlite, is_sqlite
+from tidings.testing.trouble.databases.sqlite import Sqlite, begins_transaction, is_sqlite
 from tidings.testing.trouble.history.events import Content
 from tidings.testing.trouble.relays.addresses import (
     HOST,
@@ -155,11 +155,15 @@ class RunDatabase:
             **{name: relayed for name, value in self.variables.items() if value == direct},
         }
 
-    def is_copy_at(self, target: Target) -> bool:
+    def begins_transaction(self, lock: WriteLock) -> bool:
+        """Whether a lock begins a write to the copy's file."""
+        return self.dependency is None and begins_transaction(lock, Path(self._location.name))
+
+    def is_copy_at(self, target: Path | Server) -> bool:
         """Whether a target is the copy's file."""
         return self.dependency is None and target == Path(self._location.name).resolve()
 
-    def is_original_at(self, target: Target) -> bool:
+    def is_original_at(self, target: Path | Server) -> bool:
         """Whether a target is the original's file, or its server without the relay."""
         if isinstance(target, Path):
             return self._engine.is_at(target)

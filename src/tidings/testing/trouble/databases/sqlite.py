@@ -16,6 +16,7 @@ from pathlib import Path
 import msgspec
 
 from tidings.errors import InvalidRequest
+from tidings.system.fence import WriteLock
 from tidings.testing.trouble.databases.engine import IsIgnored, Location, Table, Tables, check_size
 from tidings.testing.trouble.history.listings import ROWS_MAX
 
@@ -23,6 +24,9 @@ FILE_BYTES_MAX = 256 * 1024 * 1024
 
 READINGS_MAX = 50
 """How often the files are read before a database counts as too busy."""
+
+_WRITE_LOCKS = (("", 0x40000001), ("-shm", 120))
+"""The file suffix and the byte that a writer locks: with a rollback journal, and with a WAL."""
 
 _SUFFIXES = ("-journal", "-wal", "")
 
@@ -37,6 +41,14 @@ def is_sqlite(address: str) -> bool:
     """Whether an address is a file, rather than a server."""
     is_server = address.isdecimal() or re.search(r"(^|@)(tcp[46]?|unix)\(", address)
     return not is_server and any(pattern.fullmatch(address) for pattern in _ADDRESSES)
+
+
+def begins_transaction(lock: WriteLock, database: Path) -> bool:
+    """Whether a lock is the one that precedes a transaction's first write to a database."""
+    return any(
+        lock.offset == offset and str(lock.path) == f"{database.resolve()}{suffix}"
+        for suffix, offset in _WRITE_LOCKS
+    )
 
 
 class Sqlite:

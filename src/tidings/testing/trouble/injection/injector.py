@@ -20,7 +20,7 @@ from tidings.kafka.server.request_handler import (
     RequestHandler,
 )
 from tidings.protocol.wire.codec import Buffers, field
-from tidings.testing.trouble.cluster.model import Cluster
+from tidings.testing.trouble.cluster.model import Cluster, Interruption
 from tidings.testing.trouble.cluster.nodes import with_nodes
 from tidings.testing.trouble.history import Event, Recorder, What
 from tidings.testing.trouble.history.events import NO_OFFSET
@@ -42,14 +42,14 @@ from tidings.testing.trouble.injection.rejoins import COMMIT_LATENCY_S
 from tidings.testing.trouble.injection.schedule import DrawnEvent, Schedule
 from tidings.testing.trouble.injection.scope import UNLIMITED, Scope
 from tidings.testing.trouble.kinds import INPUT_KINDS, KINDS, Kind
-from tidings.testing.trouble.kinds.dependencies import RegistryOutage
+from tidings.testing.trouble.kinds.dependencies import KilledBeforeTransaction, RegistryOutage
 from tidings.testing.trouble.kinds.inputs import EmptyBatches, MorePartitions
 from tidings.testing.trouble.kinds.kind import DependencyKind, RequestKind
 from tidings.testing.trouble.kinds.rebalances import SecondMemberJoinsIdleGroup
 from tidings.testing.trouble.promises.columns import is_internal
 from tidings.testing.trouble.relays.addresses import Dependency
 from tidings.testing.trouble.relays.relay import Relay, RelayedRequest
-from tidings.testing.trouble.relays.request_shapes import http_shape
+from tidings.testing.trouble.relays.request_shapes import RequestShape, http_shape
 from tidings.testing.trouble.runs.moment_classes import (
     MomentClass,
     MomentClasses,
@@ -68,6 +68,9 @@ EVENTS_MAX = 10_000
 
 CLOSED_CONNECTIONS_MAX = 100
 """The number of recently closed connections whose buffered requests are discarded."""
+
+TRANSACTION_STEPS = 4
+"""SQLite's statements are not visible, so the transactions after a commit take turns as steps."""
 
 _INTERCEPTED = frozenset(
     (
@@ -130,6 +133,9 @@ class _Run:
         self.events: list[TroubleEvent] = []
         self.closed: deque[Peer] = deque(maxlen=CLOSED_CONNECTIONS_MAX)
         self.registry_request_count = 0
+        self.transaction_count = 0
+        self.latest_transaction = -1, 0
+        """The number of commits before the latest transaction on SQLite, and its step."""
         self.creates_topics = False
         self.is_positioned: Callable[[str], bool] | None = None
         """Tells the topics for which groups get committed offsets at the start."""
@@ -438,6 +444,22 @@ class Trouble:
             assert isinstance(drawn.kind, SecondMemberJoinsIdleGroup), "the only kinds for a pause"
             run.report(drawn, moment)
             drawn.kind.start(run.cluster, moment)
+
+    def note_transaction(self, variable: str, instance: int) -> None:
+        """Apply any event that is scheduled for the start of a transaction on SQLite."""
+        run, cluster = self._run, self._run.cluster
+        if instance not in cluster.instances.working:
+            return
+        commit_count, step = run.latest_transaction
+        step = step % TRANSACTION_STEPS + 1 if commit_count == cluster.commits.finished_count else 1
+        run.latest_transaction = cluster.commits.finished_count, step
+        position = run.transaction_count = run.transaction_count + 1
+        shape = RequestShape(str(step), f"step {step}")
+        moment = Moment(At.SQLITE, variable, position, position, shape=shape)
+        if (drawn := run.draw(moment)) is not None:
+            assert isinstance(drawn.kind, KilledBeforeTransaction), "the only kind for At.SQLITE"
+            run.report(drawn, moment, instance)
+            cluster.interrupt_now(Interruption.KILL, instance)
 
     def rejects_registry_request(self, method: str, path: str) -> bool:
         """Apply any event that is scheduled for a request; return whether the registry is down."""

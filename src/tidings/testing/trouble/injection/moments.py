@@ -57,6 +57,8 @@ class At(Enum):
     """The same fetch, as the start of the application's work on these records."""
     DEPENDENCY = "dependency"
     """A request to a dependency, such as a database, through a relay."""
+    SQLITE = "sqlite"
+    """The first write of a transaction on SQLite, which has no requests to relay."""
     REGISTRY = "registry"
     """A request to the schema registry, once the application has received or written records."""
     FIND_COORDINATOR = "find coordinator"

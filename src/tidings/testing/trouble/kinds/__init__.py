@@ -140,6 +140,7 @@ KINDS: tuple[Kind, ...] = (
     dependencies.Deadlock(),
     dependencies.HungDependency(),
     dependencies.RegistryOutage(),
+    dependencies.KilledBeforeTransaction(),
 )
 """All variants of all kinds."""
 

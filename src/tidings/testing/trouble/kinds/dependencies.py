@@ -72,6 +72,25 @@ class KilledAtRequest(_BeforeOrAfter):
         raise ConnectionResetError
 
 
+class KilledBeforeTransaction(Kind):
+    """The process dies between two of its transactions on SQLite."""
+
+    name = KilledApplication.name
+    at = At.SQLITE
+    role = KindRole.REPEATS
+    weight = KilledApplication.weight
+    variant = aspect = "before a transaction"
+
+    def fits(self, cluster: Cluster, moment: Moment) -> bool:
+        """See `Kind`."""
+        return cluster.interrupt is not None
+
+    def describe(self, cluster: Cluster, moment: Moment) -> str:
+        """See `Kind`."""
+        transaction = f"transaction {moment.first} on {moment.subject}"
+        return f"the application was killed before {transaction}, and restarted"
+
+
 class FailedRequest(DependencyKind):
     """The base class of trouble after which the application has to handle an error."""
 

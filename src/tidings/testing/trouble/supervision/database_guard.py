@@ -13,7 +13,7 @@ from contextlib import ExitStack
 from math import inf
 
 from tidings.errors import InvalidRequest
-from tidings.system.fence import Target, fence
+from tidings.system.fence import Target, WriteLock, fence
 from tidings.testing.trouble.databases import RunDatabase
 from tidings.testing.trouble.relays.relay import Relay
 from tidings.testing.trouble.supervision.application import Application
@@ -35,9 +35,18 @@ class DatabaseGuard:
     """Watches one run."""
 
     def __init__(
-        self, databases: Sequence[RunDatabase], relays: Sequence[Relay], *, needs_use: bool
+        self,
+        databases: Sequence[RunDatabase],
+        relays: Sequence[Relay],
+        on_transaction: Callable[[str, int], None],
+        *,
+        needs_use: bool,
     ) -> None:
-        """With `needs_use`, no earlier run has shown that the application uses the copies."""
+        """With `needs_use`, no earlier run has shown that the application uses the copies.
+
+        `on_transaction` gets a variable and a process group, before that writes an SQLite copy.
+        """
+        self._on_transaction = on_transaction
         self._databases = [database for database in databases if database.is_copy]
         self._relays = relays
         self._needs_use = needs_use
@@ -72,10 +81,13 @@ class DatabaseGuard:
 
     def _is_allowed(self, target: Target) -> bool:
         for database in self._databases:
-            if database.is_original_at(target):
+            if isinstance(target, WriteLock):
+                if database.begins_transaction(target):
+                    self._on_transaction(database.variable, target.process_group)
+            elif database.is_original_at(target):
                 self._denied = database
                 return False
-            if database.is_copy_at(target):
+            elif database.is_copy_at(target):
                 self._opened.add(database.variable)
         return True
 

@@ -21,6 +21,7 @@ import msgspec
 from tidings.embedded import EmbeddedLog
 from tidings.errors import InvalidRequest
 from tidings.inputs.addresses import write_address
+from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.judging import judge_all
 from tidings.testing.trouble.cluster.model import Interruption
@@ -167,7 +168,9 @@ class Supervisor:
         self._history_at_timeout: Sequence[Event] = ()
         self._restless = dict.fromkeys(role.restless)
         self._next_restless_check_s = 0.0
-        self._guard = DatabaseGuard(databases, self._relays, needs_use=role.guards_databases)
+        self._guard = DatabaseGuard(
+            databases, self._relays, self._note_transaction, needs_use=role.guards_databases
+        )
         self._has_begun_input = False
         if any(promise.is_learned for promise in promises):
             thread.record().shows_progress = lambda event: output_of(event) not in self._restless
@@ -272,6 +275,11 @@ class Supervisor:
 
         self._thread.with_log(add_relays)
         return variables | {INSTANCE_VARIABLE: str(number + 1)}
+
+    def _note_transaction(self, variable: str, process_group: int) -> None:
+        for number, instance in list(self._deployment.instances.items()):
+            if isinstance(instance.process, Process) and instance.process.pid == process_group:
+                self._thread.call(partial(self._thread.trouble.note_transaction, variable, number))
 
     def _relay_hints(self) -> list[str]:
         hints = [
