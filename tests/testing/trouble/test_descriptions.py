@@ -215,7 +215,7 @@ def test_input_is_sent_twice_only_if_duplicates_are_possible() -> None:
 def test_pass_says_what_was_not_tried() -> None:
     options = "--runs=1", "--no-restart", "--only=small-batches", "--only=aborted-input"
     result = run_trouble(*TABLE_OPTIONS, *options, "--only=killed-application")
-    assert "Covered 0 of 3 pairs" in result.output
+    assert "Covered 0 of 2 pairs" in result.output
     assert (
         "Warning: these kinds apply, but never happened: aborted input, small batches."
         in result.output

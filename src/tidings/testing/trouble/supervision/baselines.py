@@ -7,6 +7,7 @@ counts only if it survives a fresh baseline, and one without the run's dead lett
 
 import threading
 from collections.abc import Callable, Sequence
+from functools import partial
 
 import msgspec
 
@@ -25,6 +26,7 @@ from tidings.testing.trouble.promises.learning import (
     learn,
     widen,
 )
+from tidings.testing.trouble.promises.parallel_sinks import find_parallel_sinks
 from tidings.testing.trouble.runs.search import Run
 from tidings.testing.trouble.runs.seeds import avoid
 from tidings.testing.trouble.supervision import sources
@@ -141,6 +143,7 @@ class Learner:
     def _first_run(self, plan: Plan, execute: Execute, variation: Variation | None) -> Run[Result]:
         """Run with the whole input at the start, which shows where the application begins."""
         role = self._role(variation)._replace(watches_start=True)
+        execute = partial(_learn_sinks, execute)
         run = execute(self.task, plan, role)
         if run.details.end is End.SKIPPED_INPUT:
             self.starts_at_end = True
@@ -245,8 +248,8 @@ class Learner:
         words = variation.words if self.task.application.inputs else "the same input"
         self.announce(f"Running a baseline with {words if task is None else 'fewer records'}.")
         promise = self._for_baselines(self._promise)
-        run = execute(
-            (task or self.task)._replace(promise=promise), BASELINE, self._role(variation)
+        run = _learn_sinks(
+            execute, (task or self.task)._replace(promise=promise), BASELINE, self._role(variation)
         )
         if self.task.is_short_form and task is None:
             self._note(run.details)
@@ -421,6 +424,17 @@ class Learner:
                 run = self.samples[0][1]  # Its incomplete results must not excuse anything.
             self._partial[omitted] = run.details.history if run else ()
         return self._partial[omitted]
+
+
+def _learn_sinks(execute: Execute, task: Task, plan: Plan, role: Role) -> Run[Result]:
+    """Run a task, and judge it with the required sinks that it shows, unless they are known."""
+    if not role.learns_sinks or task.promise is None:
+        return execute(task, plan, role)
+    # Until then, outputs in two sinks would look like repeats.
+    lenient = msgspec.structs.replace(task.promise, once=False)
+    run = execute(task._replace(promise=lenient), plan, role)
+    required = find_parallel_sinks(task.promise, run.details.history)
+    return _rejudged(run, task.promise.requiring(required))
 
 
 def _content_of(content: Content) -> Content:

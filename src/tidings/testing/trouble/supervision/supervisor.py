@@ -16,8 +16,6 @@ from math import inf
 from pathlib import Path
 from typing import IO
 
-import msgspec
-
 from tidings.embedded import EmbeddedLog
 from tidings.errors import InvalidRequest
 from tidings.inputs.addresses import write_address
@@ -131,7 +129,6 @@ class Supervisor:
         self._cluster = thread.trouble.cluster
         self._promises = promises
         self._role = role
-        self._learns_sinks = role.learns_sinks
         self._databases = databases
         self._host = host
         self._idle_option = idle_option
@@ -425,7 +422,7 @@ class Supervisor:
         if self._awaited_topics:
             yield from self._use_first_pause()
         yield from self._await_work()
-        if self._learns_sinks or self._role.settles:
+        if self._role.learns_sinks or self._role.settles:
             yield from self._await_further_outputs()
         recorder = self._thread.record()
         timeout_s = self._application.idle_timeout_s or self._application.work_timeout_s
@@ -440,11 +437,8 @@ class Supervisor:
         """Wait until the application is done or idle. End the run if it never finished a start."""
         application, readiness = self._application, self._readiness
         assert readiness is not None
-        promises = self._promises
-        if self._learns_sinks:  # Outputs in two sinks may not be repeats.
-            promises = [msgspec.structs.replace(promise, once=False) for promise in promises]
         waiter = Waiter(
-            promises,
+            self._promises,
             self._thread.record(),
             self._is_busy,
             idle_timeout_s=idle_timeout_s,
@@ -581,16 +575,7 @@ class Supervisor:
     def _judge(self, *, reads_listings: bool = True) -> Sequence[Verdict]:
         if not self._promises:
             return ()
-        if self._learns_sinks and reads_listings:
-            self._require_parallel_sinks()
         return judge_all(self._promises, self._thread, reads_listings=reads_listings)[0]
-
-    def _require_parallel_sinks(self) -> None:
-        self._thread.record().read_listings()
-        (promise,) = self._promises
-        required = find_parallel_sinks(promise, self._thread.history())
-        self._promises = [promise.requiring(required)]
-        self._learns_sinks = False
 
     def _judge_before_stop(self) -> None:
         """Keep the verdicts of an idle application, which may write its outputs when it stops."""

@@ -38,7 +38,7 @@ class Role(NamedTuple):
     watches_start: bool = False
     """Whether to end the run if the application skips its input."""
     learns_sinks: bool = False
-    """Whether to require an output in each of the sinks that go together."""
+    """Whether to wait for outputs in all sinks, since it is unknown which go together."""
     settles: bool = False
     """Whether to wait for further outputs, since nothing says how many there are."""
     guards_databases: bool = False
