@@ -1,6 +1,7 @@
 """Tests for `tidings trouble`, which runs an application in any language as a subprocess."""
 
 import itertools
+import math
 import os
 import re
 import shlex
@@ -146,7 +147,7 @@ def test_crash_hang_and_loss_are_distinguished(
 
 def test_late_input_detects_consumer_that_stopped_reading(tmp_path, monkeypatch) -> None:
     # Late input must wait for the commit, however long that takes.
-    monkeypatch.setattr(supervisor, "PAUSE_TIMEOUT_S", EXIT_TIMEOUT_S)
+    monkeypatch.setattr(supervisor, "PAUSE_TIMEOUT_S", math.inf)
     setup = (
         "orders = [consumer.poll(60)]\n"
         "if consumer.get_watermark_offsets(TopicPartition('orders', 0))[1] == 2:\n"
@@ -165,7 +166,7 @@ def test_late_input_detects_consumer_that_stopped_reading(tmp_path, monkeypatch)
 
 
 def test_late_input_is_produced_after_idle_group_rebalances(tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr(supervisor, "PAUSE_TIMEOUT_S", EXIT_TIMEOUT_S)
+    monkeypatch.setattr(supervisor, "PAUSE_TIMEOUT_S", math.inf)
     step = "print('offset', order.offset(), flush=True); write(order); commit(order)"
     with forced(kind_named("late input"), kind_named("second member", at=At.IDLE)):
         result = run_service(tmp_path, "--seed", "1", step=step)

@@ -119,6 +119,11 @@ class Feeder:
         """Whether paced records have yet to be written."""
         return bool(self._paced)
 
+    @property
+    def is_holding_back(self) -> bool:
+        """Whether some records wait for a later phase of the run."""
+        return bool(self._late or self._scaled_out)
+
     def pace(self, *, is_cautious: bool = False) -> None:
         """Write the next paced records, or if `is_cautious` only one, when they are due."""
         if self._paced and time.perf_counter() >= self._next_write_s and self._has_readers():

@@ -16,6 +16,8 @@ from math import inf
 from pathlib import Path
 from typing import IO
 
+import msgspec
+
 from tidings.embedded import EmbeddedLog
 from tidings.errors import InvalidRequest
 from tidings.inputs.addresses import write_address
@@ -400,7 +402,18 @@ class Supervisor:
         if not self._deployment.is_busy:  # Otherwise the waiter has just read them.
             with suppress(InvalidRequest):  # The final reading reports an error that lasts.
                 recorder.read_listings()
-        return min(progress_of(promise, recorder.events) for promise in self._promises)
+        return min(progress_of(promise, recorder.events) for promise in self._due_promises())
+
+    def _due_promises(self) -> Sequence[Promise]:
+        """Return what the application can have done by now. A baseline's results need all input."""
+        if not self._feeder.is_holding_back:
+            return self._promises
+        return [
+            msgspec.structs.replace(
+                promise, baseline=promise.baseline and promise.baseline.only(())
+            )
+            for promise in self._promises
+        ]
 
     def _is_busy(self) -> bool:
         assert self._readiness is not None
@@ -438,7 +451,7 @@ class Supervisor:
         application, readiness = self._application, self._readiness
         assert readiness is not None
         waiter = Waiter(
-            self._promises,
+            self._due_promises(),
             self._thread.record(),
             self._is_busy,
             idle_timeout_s=idle_timeout_s,
