@@ -6,6 +6,7 @@ import sqlite3
 import sys
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from click.testing import CliRunner, Result
@@ -22,7 +23,7 @@ from tidings.cli import main
 from tidings.errors import InvalidRequest
 from tidings.testing.trouble.history import Content, Event, What
 from tidings.testing.trouble.injection.moments import At
-from tidings.testing.trouble.promises import Promise
+from tidings.testing.trouble.promises import Promise, progress
 from tidings.testing.trouble.runs import idle_detection
 from tidings.testing.trouble.supervision import database_guard, feeder, sources, supervisor
 
@@ -80,14 +81,25 @@ def test_kill_lands_between_two_transactions_on_sqlite(mode: str) -> None:
     with closing(sqlite3.connect("shop.db")) as shop:
         shop.execute(f"pragma journal_mode = {mode}")
     step = (
-        updating("balance + 1")
-        + "shop.execute('update wallet set balance = balance + 10'); commit(order)"
+        updating("70")
+        + "print('first', flush=True); shop.execute('update wallet set balance = 77'); "
     )
-    options = DATABASE, "--seed=1", "--partitions=1", "--idle-timeout=0.5"
+    step += "print('second', flush=True); commit(order)"
     # Opening a WAL takes the writer's lock once.
     with forced(kind_named("killed application", at=At.SQLITE), position=2 + (mode == "wal")):
-        result = short_form(*options, step=step, source="orders=")
-    assert "has {balance: 45} instead of {balance: 44}" in result.output
+        result = short_form(DATABASE, "--seed=1", "--partitions=1", step=step, source="orders=")
+    assert result.exit_code == 0, result.output
+    first, kill, restart, *_ = Path("runs/run-1.log").read_text().splitlines()
+    assert (first, "killed before" in kill, "restarting it" in restart) == ("first", True, True)
+
+
+def test_fresh_baseline_that_leaves_nothing_to_compare_excuses_nothing() -> None:
+    # The runs 2 and 3 are the first baselines, 1 has the seed, and 4 is the fresh baseline.
+    step = updating("' + {'1': '71', '4': '74'}.get(os.environ['TROUBLE_RUN'], '70') + '")
+    options = DATABASE, "--seed=1:", "--partitions=1"
+    with patch.object(progress, "_progress_of_results", return_value=None):  # No wait for a change.
+        result = short_form(*options, step=step + "commit(order)", source="orders=")
+    assert "has {balance: 71} instead of {balance: 70}" in result.output
 
 
 def test_input_without_keys_stays_in_order_if_the_results_depend_on_that() -> None:

@@ -362,7 +362,7 @@ class Learner:
         lesson = self._lesson()
         if self._depends_on_order(Lesson(self._promise), lesson, execute):
             self._keep_one_partition()
-        elif lesson.conflicts and self.task.is_short_form:
+        elif self.task.is_short_form and not _may_replace(lesson, self._promise):
             self.samples.pop()  # It confirms the bug, rather than excusing it.
         else:
             self._adopt(lesson)
@@ -435,6 +435,12 @@ def _learn_sinks(execute: Execute, task: Task, plan: Plan, role: Role) -> Run[Re
     run = execute(task._replace(promise=lenient), plan, role)
     required = find_parallel_sinks(task.promise, run.details.history)
     return _rejudged(run, task.promise.requiring(required))
+
+
+def _may_replace(lesson: Lesson, promise: Promise) -> bool:
+    """Whether a further baseline was as complete as the others, and leaves something to compare."""
+    before, after = promise.baseline or Baseline(), lesson.promise.baseline or Baseline()
+    return not lesson.conflicts and bool(after.outputs) and after.commits_all == before.commits_all
 
 
 def _content_of(content: Content) -> Content:
