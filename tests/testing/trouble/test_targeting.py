@@ -196,6 +196,13 @@ def test_empty_rebalance_follows_a_revocation_and_precedes_late_input() -> None:
     assert {"returning partition"} in earlier
 
 
+def test_failed_delivery_shares_no_run_with_a_failed_request() -> None:
+    run = moments(steps=("begin", "select", "insert", "commit"))
+    runs = [events_of(plan, run) for plan in plan_runs(*baseline(run), 12)]
+    (events,) = (events for events in runs if "failed delivery" in names(events))
+    assert not any(isinstance(kind, FailedRequest) for _, kind in events)
+
+
 def test_application_that_assigns_its_partitions_gets_no_more() -> None:
     run = consumer_moments()
     classes, opportunities = baseline(run)

@@ -32,7 +32,8 @@ def describe_learned(learner: Learner) -> str:
         lines.append(f"ignored: whatever matches {_listed(learner.task.rules.ignored)} (--ignore)")
     if promise.is_learned:
         lines += _describe_skipped(Flow(promise, learner.samples[0][1].details.history))
-        lines += _describe_commits(baseline, is_judged=promise.offsets)
+        has_offsets = promise.offsets and promise.source not in learner.task.listings
+        lines += _describe_commits(baseline, is_judged=has_offsets)
     if learner.needs_one_partition:
         lines.append(
             "one partition only: the results depend on the order of records that have no key. "

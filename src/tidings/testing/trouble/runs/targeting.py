@@ -237,6 +237,9 @@ def _cost(draft: _Draft, pair: Pair) -> int | None:
     if KindRole.ALONE in (role, *roles):
         # Layouts that cannot hide a loss from each other may share one run.
         return 0 if roles.keys() <= {role} else None
+    joined = _Draft([*run, pair])
+    if joined.has(FailedDelivery) and joined.has(FailedRequest):
+        return None  # An exit after one of them would repeat the records that the other has lost.
     if len(run) >= MAJOR_EVENTS_MAX or (
         role is KindRole.REPEATS and draft.early_failure is not None
     ):
