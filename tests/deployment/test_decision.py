@@ -35,7 +35,7 @@ def test_every_field_takes_part_in_the_combinations() -> None:
 
 def test_foreign_owner_and_failed_proof_are_always_refused() -> None:
     assert verdicts(claim=set(Claim) - OWN_CLAIMS) == {Verdict.REFUSE}
-    assert verdicts(proof=Proof.FAILED) == {Verdict.REFUSE}
+    assert verdicts(proof={Proof.FAILED, Proof.IMPLAUSIBLE}) == {Verdict.REFUSE}
 
 
 def test_passed_proof_outweighs_address_and_contents() -> None:
@@ -78,7 +78,7 @@ def test_store_with_the_newest_blobs_is_refused_only_by_running_brokers() -> Non
 
 
 def test_lost_blobs_do_not_stop_a_restart_at_a_familiar_address() -> None:
-    proofs = set(Proof) - {Proof.FAILED, Proof.UNANSWERED}
+    proofs = set(Proof) - {Proof.FAILED, Proof.IMPLAUSIBLE, Proof.UNANSWERED}
     assert verdicts(claim=Claim.OURS, address=set(Address) - {Address.NEW}, proof=proofs) == SERVING
 
 

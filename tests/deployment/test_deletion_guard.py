@@ -155,6 +155,16 @@ async def test_brokers_that_start_together_under_three_names_all_delete(gap_s, r
 
 
 @on_virtual_time
+async def test_adopted_address_outlasts_a_second_restore() -> None:
+    stores = new_stores()
+    async with machines() as hosts:
+        await (await hosts.start(stores)).stop()
+        first, second = (with_cloned_order(stores, "postgres://new/log") for _ in range(2))
+        await adopt(first, Random(0))
+        assert await deletes(await hosts.start(second))
+
+
+@on_virtual_time
 async def test_brokers_of_a_clone_do_not_vouch_for_each_other() -> None:
     stores = new_stores()
     async with machines() as hosts:

@@ -30,6 +30,13 @@ def test_order_address_includes_variables_that_select_the_server(variable, monke
     assert location.order_addresses != before
 
 
+@pytest.mark.parametrize("variable", ["AWS_ENDPOINT", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"])
+def test_blob_address_includes_variables_that_select_the_server(variable, monkeypatch) -> None:
+    monkeypatch.setenv(variable, "http://copy")
+    location = ClusterLocation(order=POSTGRES, blobs="s3://bucket")
+    assert location.blob_address == "s3://bucket?endpoint=http://copy"
+
+
 def test_blob_address_has_the_endpoint_but_no_credentials() -> None:
     blobs = "s3://bucket/log?secret_access_key=secret&endpoint=http://me:secret@minio:9000"
     location = ClusterLocation(order=POSTGRES, blobs=blobs)

@@ -75,8 +75,6 @@ class Admission:
         self._id: str | None = None
         self._confirmed_at = -math.inf
         self._inquiry = Inquiry(self._stores, rng, advertised)
-        # Whether this broker has found the stores unclaimed.
-        self._is_founder = False
         self._refusal: WrongBlobStore | None = None
         self._guard = DeletionGuard(self._stores, rng)
         self._is_joint = stores.address == JOINT
@@ -106,8 +104,7 @@ class Admission:
         if enforce(evidence) is Verdict.WAIT:
             await self._confirm()
             return
-        self._is_founder = evidence.claim is Claim.NONE
-        if self._is_founder:
+        if evidence.claim is Claim.NONE:
             await write_claim(stores, stores.user.order)
         for timeout_s in (STARTUP_WAIT_S, SILENCE_S):
             with suppress(TimeoutError, Unavailable):
@@ -208,16 +205,12 @@ class Admission:
     async def _order_addresses(self, finding: Finding) -> tuple[str, ...]:
         """Return the addresses of the order store that are now known to be the cluster's."""
         user = self._stores.user
-        if self._is_founder or finding.is_original:
-            return user.order
-        if finding.generation.id:
-            return ()
         owner = await read_owner(self._stores.blobs, user)
-        # Versions without generations recorded addresses without the options that select a server.
-        is_listed = owner is None or any(one.partition("?")[0] in owner.order for one in user.order)
-        may_be_clone = not finding.is_vacant and not finding.has_running_broker
         listed = () if owner is None else owner.order
-        return listed + user.order if is_listed and not may_be_clone else listed
+        # Versions without generations recorded addresses without the options that select a server.
+        is_listed = owner is None or any(one.partition("?")[0] in listed for one in user.order)
+        is_upgrade = not finding.generation.id and (finding.is_vacant or finding.has_running_broker)
+        return listed + user.order if finding.is_original or (is_upgrade and is_listed) else listed
 
 
 class _GuardedBlobStore:

@@ -22,6 +22,7 @@ class Claim(Enum):
     OURS = auto()
     EXPIRED = auto()  # Only the cell exists.
     NONE = auto()
+    UNKNOWN = auto()  # The store to adopt has no owner, but blobs that may be anyone's.
     OTHER_COPY = auto()
     OTHER_CLUSTER = auto()
 
@@ -41,6 +42,7 @@ class Proof(Enum):
     PENDING = auto()
     PASSED = auto()
     FAILED = auto()
+    IMPLAUSIBLE = auto()  # Brokers run, and the store to adopt has none of their newest blobs.
     UNSENT = auto()  # Members run, but the request cannot be written.
     UNANSWERED = auto()
     NOBODY = auto()
@@ -115,6 +117,16 @@ def decide(evidence: Evidence) -> Decision:
         return refuse("{store} belongs to {owner}, not to {cluster}", _OWN_STORE)
     if claim is Claim.OTHER_COPY:
         return refuse("{cluster} uses {claimed}, but {store} holds another copy of its data", _LOST)
+    if claim is Claim.UNKNOWN:
+        remedy = "Use an empty path. If no other cluster needs these blobs, add --force"
+        return refuse(
+            "the store to adopt may belong to another cluster than {cluster}: {contents}", remedy
+        )
+    if proof is Proof.IMPLAUSIBLE:
+        reason = (
+            "brokers are running, and {address} does not seem to be their blob store: {contents}"
+        )
+        return refuse(reason, "If their store was lost, stop them before `tidings adopt`")
     if proof is Proof.FAILED:
         return refuse(
             "the blob store {address} is not that of the running brokers, {answer}", _MOVE

@@ -54,7 +54,6 @@ class DeletionGuard:
         self._lock = asyncio.Lock()
         self.generation = Generation()
         """The newest contents of the cell, while this broker is a member."""
-        self._owner_addresses: tuple[str, ...] = ()
         self._owner_problem = ""
         # The generation in which this broker has recorded its addresses.
         self._recorded_in = ""
@@ -111,11 +110,11 @@ class DeletionGuard:
         if now < self._owner_due_at:
             return
         try:
-            owner = await write_claim(self._stores, self.generation.order_addresses)
+            await write_claim(self._stores, self.generation.order_addresses)
         except (WrongBlobStore, Corrupt) as error:
             self._owner_problem = str(error)
         else:
-            self._owner_problem, self._owner_addresses = "", owner.order
+            self._owner_problem = ""
         self._owner_due_at = now + OWNER_INTERVAL_S
 
     async def _record_addresses(self) -> None:
@@ -165,8 +164,7 @@ class DeletionGuard:
             self._marker = marker
 
     def _evidence(self) -> Evidence:
-        own = self._stores.user.order
-        recorded = dict.fromkeys(self.generation.order_addresses + self._owner_addresses)
+        own, recorded = self._stores.user.order, self.generation.order_addresses
         is_recorded = self.generation.is_original or any(address in recorded for address in own)
         if self._owner_problem or self._is_contested:
             rival = Rival.OWNER if self._owner_problem else Rival.CLONE

@@ -2,13 +2,19 @@
 
 import os
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import parse_qsl
 
 JOINT = "(the database of the order store)"
 """The address of a blob store that is part of the order store, wherever that is."""
 
-_ENDPOINT_VARIABLES = ("AWS_ENDPOINT_URL", "AWS_ENDPOINT", "AZURE_STORAGE_ENDPOINT")
+_ENDPOINT_VARIABLES = (
+    "AWS_ENDPOINT_URL_S3",
+    "AWS_ENDPOINT_URL",
+    "AWS_ENDPOINT",
+    "AZURE_STORAGE_ENDPOINT",
+)
 
 
 class Listener(NamedTuple):
@@ -38,6 +44,8 @@ class ClusterLocation:
     `gossip_port`."""
     secret: bytes | None = field(default=None, repr=False)
     """The cluster secret, or None to use the one in the order store."""
+    secret_file: Path | None = None
+    """The file from which `secret` was read."""
 
     @property
     def blob_address(self) -> str:

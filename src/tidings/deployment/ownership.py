@@ -195,10 +195,10 @@ async def claim_store(stores: StorePair, page_format: PageFormat = IN_SEGMENTS) 
     await write_claim(stores, stores.user.order)
 
 
-async def write_claim(stores: StorePair, order_addresses: tuple[str, ...]) -> Owner:
+async def write_claim(stores: StorePair, order_addresses: tuple[str, ...]) -> None:
     """Write the blob and the cell where they are missing, for a store that was checked.
 
-    Returns the owner, which lists `order_addresses` if it is new. The loser of a race is refused.
+    A new owner lists `order_addresses`. The loser of a race is refused.
     """
     order, blobs, user, _ = stores
     claimed, owner = await read_ownership(order, blobs, user)
@@ -210,7 +210,6 @@ async def write_claim(stores: StorePair, order_addresses: tuple[str, ...]) -> Ow
         await update_cell(order, CLAIM_CELL, lambda cell: cell or owner.claim)
         # Another broker may have claimed another store first.
         await read_ownership(order, blobs, user)
-    return owner
 
 
 async def adopt_store(stores: StorePair) -> None:

@@ -42,16 +42,13 @@ async def adopt(
     # Older brokers may have moved here. A mistyped path has no owner.
     proof = Proof.NOBODY if finding.proof is Proof.OLDER_ELSEWHERE and has_owner else finding.proof
     details = {"address": stores.address, "claimed": "another path", "answer": finding.answer}
-    enforce(
-        Evidence(Claim.OURS, await read_address(stores), proof, details=details), may_wait=False
-    )
+    evidence = Evidence(Claim.OURS, await read_address(stores), proof, details=details)
     if finding.has_running_broker:
         contents = await inspect_contents(stores.order, stores.blobs, page_format)
+        details["contents"] = contents.problem
         if contents.kind is Blobs.MISSING and not contents.has_own:
-            raise WrongBlobStore(
-                f"brokers are running, and {stores.address} does not seem to be their blob store: "
-                f"{contents.problem}. If their store was lost, stop them first"
-            )
+            evidence = evidence._replace(proof=Proof.IMPLAUSIBLE)
+    enforce(evidence, may_wait=False)
     await ownership.adopt_store(stores)
     if stores.address in finding.generation.blob_addresses:
         finding = finding._replace(proof=Proof.PASSED)
@@ -83,9 +80,6 @@ async def check_adoptable(
     is_claimed = not stores.address or await order.read_cell(ownership.CLAIM_CELL) is not None
     is_known = is_claimed and await read_address(stores) is not Address.NEW
     if contents.kind is Blobs.FOREIGN or not (contents.has_own or is_known):
-        raise WrongBlobStore(
-            f"the blob store may belong to another cluster than {user.describe()}: "
-            f"{contents.problem}. Use an empty path. If no other cluster needs these blobs, add "
-            "--force"
-        )
+        details = {"cluster": user.describe(), "contents": contents.problem}
+        enforce(Evidence(Claim.UNKNOWN, details=details))
     return False
