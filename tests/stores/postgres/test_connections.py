@@ -160,7 +160,20 @@ async def put_on_all_connections(stores: PostgresStores, prefix: str = "blob") -
             tasks.create_task(put(f"{prefix} {number}"))
 
 
+async def fill_with_waiting_commits(stores: PostgresStores, administrator: Any) -> set[int]:
+    """Put blobs until every connection for writes waits for the replica; return the processes."""
+    waiting: set[int] = set()
+    rounds = 0
+    while len(waiting) < BLOB_CONNECTIONS_MAX - 1:
+        await put_on_all_connections(stores, f"round {rounds}")
+        waiting = await process_ids(administrator, "wait_event = 'SyncRep'")
+        rounds += 1
+    return waiting
+
+
 def test_locked_tables_do_not_exceed_the_process_bound(setup: Setup) -> None:
+    counts: list[int] = []
+
     async def call_impatiently(stores: PostgresStores, number: int) -> None:
         """Give up before the server does, as a caller that had to queue does."""
         calls = (
@@ -169,7 +182,10 @@ def test_locked_tables_do_not_exceed_the_process_bound(setup: Setup) -> None:
             lambda: stores.order.read(Slot(0), 1),
             lambda: stores.order.swap_cell("cell", None, b"value"),
         )
-        for _ in range(8):
+        rounds = 0
+        while rounds < 8:
+            # On a busy machine, the first callers give up before they have connected.
+            rounds += any(counts)
             with pytest.raises((Unavailable, Indeterminate, TimeoutError)):
                 async with asyncio.timeout(TIMEOUT_S / 2):
                     await calls[number % len(calls)]()
@@ -177,7 +193,6 @@ def test_locked_tables_do_not_exceed_the_process_bound(setup: Setup) -> None:
     async def main() -> None:
         async with setup.open() as stores, setup.administrator() as locker:
             await locker.execute("BEGIN; LOCK tidings.journal, tidings.cell, tidings.blob")
-            counts = []
             async with setup.administrator() as observer, asyncio.TaskGroup() as tasks:
                 callers = [tasks.create_task(call_impatiently(stores, n)) for n in range(20)]
                 while not all(caller.done() for caller in callers):
@@ -226,17 +241,31 @@ def test_commits_that_wait_for_a_replica_are_counted_and_never_cancelled(setup: 
     async def main() -> None:
         async with setup.open() as stores, setup.administrator() as administrator:
             async with missing_replica(administrator):
-                waiting: set[int] = set()
-                rounds = 0
-                while len(waiting) < BLOB_CONNECTIONS_MAX - 1:
-                    await put_on_all_connections(stores, f"round {rounds}")
-                    waiting = await process_ids(administrator, "wait_event = 'SyncRep'")
-                    rounds += 1
+                waiting = await fill_with_waiting_commits(stores, administrator)
                 for number in range(3):
                     await put_on_all_connections(stores, f"later {number}")
                 assert await process_ids(administrator, "wait_event = 'SyncRep'") == waiting
                 assert len(waiting) == BLOB_CONNECTIONS_MAX - 1
                 assert await with_retries(stores.blobs.is_empty)
+            await with_retries(lambda: stores.blobs.put("after", b"data"))
+
+    run_real(main())
+
+
+@only("direct", "transaction pooler and no activity view")
+def test_waiting_commits_count_after_a_proxy_has_closed_their_connections(setup: Setup) -> None:
+    async def main() -> None:
+        async with (
+            gateway(setup.address) as proxy,
+            setup.open(proxy.address) as stores,
+            setup.administrator() as administrator,
+        ):
+            async with missing_replica(administrator):
+                waiting = await fill_with_waiting_commits(stores, administrator)
+                for number in range(3):
+                    proxy.close_connections()
+                    await put_on_all_connections(stores, f"later {number}")
+                assert await process_ids(administrator, "wait_event = 'SyncRep'") == waiting
             await with_retries(lambda: stores.blobs.put("after", b"data"))
 
     run_real(main())

@@ -20,6 +20,11 @@ class Gateway:
         """Stop forwarding for all open connections. New ones work."""
         self._lost_count = self.connection_count
 
+    def close_connections(self) -> None:
+        """Close both ends of all open connections, as a proxy does at its timeout."""
+        while self.writers:
+            self.writers.pop().transport.abort()
+
     def lose_connections_at(self, data: bytes) -> None:
         """Lose them when a client next sends a message that ends with `data`, without that end."""
         self._last_bytes = data
@@ -27,10 +32,11 @@ class Gateway:
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.connection_count += 1
         number = self.connection_count
-        server_reader, server_writer = await asyncio.open_connection(self._host, self._port)
-        self.writers += [writer, server_writer]
         # Python 3.11 logs an error for a connection handler that is cancelled.
         with suppress(asyncio.CancelledError):
+            self.writers.append(writer)
+            server_reader, server_writer = await asyncio.open_connection(self._host, self._port)
+            self.writers.append(server_writer)
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._carry(reader, server_writer, number))
                 tasks.create_task(self._carry(server_reader, writer, number))
@@ -58,5 +64,4 @@ async def gateway(target: str) -> AsyncIterator[Gateway]:
         yield opened
     finally:
         server.close()
-        for writer in opened.writers:
-            writer.transport.abort()
+        opened.close_connections()

@@ -11,13 +11,13 @@ time to a statement that waits for a lock. That leaves two reasons for a missing
 - A commit is slow, or waits for a synchronous replica that is down. It is never cancelled, because
   PostgreSQL would then expose a commit that no replica has.
 
-The mark of a write (see `session`) tells them apart.
+The mark of a write (see `session`) tells them apart. A waiting commit also outlives a connection
+that a proxy closes, and still counts until its mark is gone.
 """
 
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from random import Random
 from typing import TypeAlias, TypeVar
 
@@ -49,6 +49,9 @@ SLOW_LINK_BYTES_PER_S = 100_000
 
 CHECK_INTERVAL_S = 2.0
 """How often the server is asked about an overdue write."""
+
+CHECK_RETRY_S = 0.25
+"""The pause after that question has failed. Writes may be waiting for it after a failover."""
 
 SessionCall: TypeAlias = Callable[[Session], Awaitable[T]]
 
@@ -90,6 +93,8 @@ class Connections:
         self._writing: list[Session] = []
         # Whether a commit seemed to wait for a replica at the last check of an overdue write.
         self._waits_for_replica = False
+        # The tasks that ask the server about overdue or interrupted writes.
+        self._watches: dict[Session, asyncio.Task[None]] = {}
         self._is_closed = False
 
     @property
@@ -204,18 +209,20 @@ class Connections:
         size_bytes: int,
     ) -> None:
         """Run a call to completion, even if its caller was cancelled."""
-        watching: list[asyncio.Task[None]] = []
+        may_be_open = False
         if busy is self._reading:
             overdue = self._loop.call_later(self._timeout_s, session.close)
         else:
             overdue = self._loop.call_later(
                 min(max(OVERDUE_S, size_bytes / SLOW_LINK_BYTES_PER_S), self._timeout_s),
-                lambda: watching.append(self._tasks.create_task(self._close_if_lost(session))),
+                self._watch,
+                session,
             )
         try:
             result = await call(session)
         except FAILURES as error:
             self._keep_or_close(error, session)
+            may_be_open = busy is self._writing and _is_unsettled(error)
             if not outcome.done():
                 outcome.set_exception(error)
         except BaseException as error:
@@ -229,24 +236,40 @@ class Connections:
                 outcome.set_result(result)
         finally:
             overdue.cancel()
-            for task in watching:
-                task.cancel()
-            busy.remove(session)
-            self._permits.release()
-            if busy is self._writing:
-                self._write_permits.release()
+            if watch := self._watches.pop(session, None):
+                may_be_open &= not watch.done()
+                watch.cancel()
+            if may_be_open and not self._is_closed:
+                self._watch(session).add_done_callback(lambda _: self._release(session, busy))
+            else:
+                self._release(session, busy)
 
-    async def _close_if_lost(self, session: Session) -> None:
-        """Close the connection of an overdue write, once the server has no transaction for it."""
+    def _release(self, session: Session, busy: list[Session]) -> None:
+        self._watches.pop(session, None)
+        busy.remove(session)
+        self._permits.release()
+        if busy is self._writing:
+            self._write_permits.release()
+
+    def _watch(self, session: Session) -> asyncio.Task[None]:
+        watch = self._watches[session] = self._tasks.create_task(self._wait_for_end(session))
+        return watch
+
+    async def _wait_for_end(self, session: Session) -> None:
+        """Wait until the server has no transaction for a write, and close its connection."""
         # The question must not be sent over a connection that was lost at the same time.
         self._close_idle()
         while not self._is_closed:
-            with suppress(Unavailable, InvalidRequest):
+            try:
                 if not await self.read(lambda other: self._is_open(session.key, other)):
-                    logger.warning("replacing a connection to PostgreSQL that was silently lost")
-                    session.close()
-                    return
-            await asyncio.sleep(CHECK_INTERVAL_S)
+                    break
+            except (Unavailable, InvalidRequest):
+                await asyncio.sleep(CHECK_RETRY_S)
+            else:
+                await asyncio.sleep(CHECK_INTERVAL_S)
+        if not session.connection.is_closed():
+            logger.warning("replacing a connection to PostgreSQL that was silently lost")
+            session.close()
 
     async def _is_open(self, key: int, other: Session) -> bool:
         is_open, needs_replica = await other.progress_of(key)
@@ -306,6 +329,8 @@ class Connections:
         self._close_idle()
         if self._expiry is not None:
             self._expiry.cancel()
+        for watch in self._watches.values():
+            watch.cancel()
         for session in (*self._reading, *self._writing):
             session.close()
 
