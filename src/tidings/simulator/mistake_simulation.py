@@ -18,11 +18,12 @@ from itertools import count
 from random import Random
 from typing import Final
 
-from tidings.core.levels import AMENDED_LEVEL, NEWEST_LEVEL
+from tidings.core.blob_names import named_checkpoint
+from tidings.core.levels import AMENDED_LEVEL, NEWEST_LEVEL, VERIFIED_LEVEL
 from tidings.deployment.admission import Admission, is_admission_blob
 from tidings.deployment.ownership import Owner, StorePair, WrongBlobStore
 from tidings.deployment.standalone import NoPeers
-from tidings.engine.journal import Journal
+from tidings.engine.journal import CHECKPOINT_CELL, Journal
 from tidings.engine.log import Log
 from tidings.engine.read.fresh_blobs import FreshBlobs
 from tidings.engine.read.reader import Reader
@@ -87,7 +88,7 @@ def draw_mistakes(seed: int) -> Plan:
         operation_interval_s=0.05,
         settings=settings,
         inline_bytes_max=rng.choice((-1, 4096, 4096)),
-        former_level=rng.choice((AMENDED_LEVEL, NEWEST_LEVEL, NEWEST_LEVEL)),
+        former_level=rng.choice((AMENDED_LEVEL, VERIFIED_LEVEL, NEWEST_LEVEL)),
         trims=True,
         page_slots=rng.choice((8, 16)),
     )
@@ -120,7 +121,6 @@ class _Operator:
         self._history = self._new_history()
         self._bucket = self._new_bucket()
         self._backups: list[tuple[_History, dict[str, bytes]]] = []
-        self._has_gone_back = False
 
     def _new_history(self) -> _History:
         return _History(MemoryOrderStore(inline_bytes_max=self._plan.inline_bytes_max))
@@ -152,13 +152,10 @@ class _Operator:
             "bit flipped": lambda: self._damage(self._flipped),
             "blob truncated": lambda: self._damage(lambda data: data[: self._position_in(data)]),
         }
-        if self._plan.former_level == NEWEST_LEVEL:
+        if self._plan.former_level >= VERIFIED_LEVEL:
             # Earlier levels cannot tell one intact blob from another.
             mistakes["clone"] = self._start_clone
             mistakes["blob replaced"] = lambda: self._damage(self._another_blob)
-        elif self._has_gone_back:
-            # A backup then has blobs of the lost history, under names that the new one has reused.
-            del mistakes["blobs restored"]
         return mistakes
 
     # Serving ------------------------------------------------------------------------------------
@@ -221,8 +218,8 @@ class _Operator:
 
     def _backup(self) -> tuple[_History, dict[str, bytes]]:
         number = self._rng.randrange(len(self._backups))
-        backup, self._has_gone_back = deepcopy(self._backups[number]), True
-        if self._plan.former_level < NEWEST_LEVEL:
+        backup = deepcopy(self._backups[number])
+        if self._plan.former_level < VERIFIED_LEVEL:
             # The new history takes the blob names of the later backups.
             del self._backups[number + 1 :]
         return backup
@@ -236,7 +233,13 @@ class _Operator:
         self._bucket.restore(self._bucket.deleted | self._bucket.contents | blobs)
 
     async def _restore_blobs(self) -> None:
-        self._bucket.restore(self._rng.choice(self._backups)[1])
+        history, blobs = self._rng.choice(self._backups)
+        if self._plan.former_level < VERIFIED_LEVEL:
+            # The backup's other checkpoints may be those of a lost history. That cannot be
+            # detected, because the cell holds only their slot. Pages of that history are detected.
+            own = named_checkpoint(await history.order.read_cell(CHECKPOINT_CELL)).blob
+            blobs = {n: data for n, data in blobs.items() if n == own or "checkpoint/" not in n}
+        self._bucket.restore(blobs)
         self._history.lose_blobs()
 
     async def _use_wrong_store(self) -> None:
