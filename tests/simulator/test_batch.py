@@ -11,7 +11,6 @@ from tidings.simulator.clone_simulation import CLONES
 from tidings.simulator.cluster_plan import CLUSTER, CLUSTER_FAULTS
 from tidings.simulator.command import INTERRUPTED, change, command_for, replay, run_many
 from tidings.simulator.delivery_simulation import DELIVERY
-from tidings.simulator.failover_simulation import FAILOVER
 from tidings.simulator.group_simulation import GROUPS
 from tidings.simulator.liveness_simulation import LIVENESS
 from tidings.simulator.mistake_simulation import MISTAKES
@@ -24,6 +23,7 @@ from tidings.simulator.plan import (
     Plan,
 )
 from tidings.simulator.resend_simulation import RESENDS
+from tidings.simulator.rollback_simulation import FAILOVER
 from tidings.simulator.runs import KINDS, draw_plan, simulate
 from tidings.simulator.shrink import shrink
 from tidings.simulator.zone_simulation import ZONES

@@ -10,7 +10,7 @@ and `trace` records what happens. `runs` lists the kinds of runs:
 - `liveness_simulation` runs them under faults that never end.
 - `resend_simulation` runs brokers with producers that lose their connections, and resend or abort.
 - `group_simulation` runs consumer and share groups on a single broker.
-- `failover_simulation` lets a lagging replica take over under running nodes.
+- `rollback_simulation` restores a backup, or promotes a lagging replica, under running nodes.
 - `mistake_simulation` restores, mixes up and damages the stores between runs of nodes.
 - `clone_simulation` starts brokers on copies of the stores of a running cluster.
 

@@ -11,12 +11,12 @@ from typing import Final
 from tidings.simulator.clone_simulation import CLONES, CLONES_EXPECTED
 from tidings.simulator.cluster_plan import CLUSTER, CLUSTER_EXPECTED
 from tidings.simulator.delivery_simulation import DELIVERY, DELIVERY_EXPECTED
-from tidings.simulator.failover_simulation import FAILOVER, FAILOVER_EXPECTED
 from tidings.simulator.group_simulation import GROUPS
 from tidings.simulator.liveness_simulation import LIVENESS, LIVENESS_EXPECTED
 from tidings.simulator.mistake_simulation import MISTAKES, MISTAKES_EXPECTED
 from tidings.simulator.plan import CHANCES, HARDSHIPS, JOURNAL_TROUBLES, TROUBLES
 from tidings.simulator.resend_simulation import RESENDS, RESENDS_EXPECTED
+from tidings.simulator.rollback_simulation import FAILOVER, FAILOVER_EXPECTED
 from tidings.simulator.runs import draw_plan, simulate
 from tidings.simulator.simulation import Outcome
 from tidings.simulator.zone_simulation import ZONES, ZONES_EXPECTED

@@ -14,8 +14,6 @@ from tidings.simulator.delivery_simulation import (
     draw_delivery,
     run_delivery,
 )
-from tidings.simulator.failover_simulation import FAILOVER, draw_failover, run_failover
-from tidings.simulator.faults.rollback import RESTORED, draw_restored, run_restored
 from tidings.simulator.focused_plans import PUBLISHING, UPKEEP, draw_publishing, draw_upkeep
 from tidings.simulator.group_simulation import GROUPS, draw_groups, run_groups
 from tidings.simulator.liveness_simulation import LIVENESS, draw_liveness, run_liveness
@@ -23,6 +21,14 @@ from tidings.simulator.mistake_simulation import MISTAKES, draw_mistakes, run_mi
 from tidings.simulator.node_simulation import run_nodes
 from tidings.simulator.plan import FAULTS, REJECTIONS, Plan, draw_nodes
 from tidings.simulator.resend_simulation import RESENDS, draw_resends, run_resends
+from tidings.simulator.rollback_simulation import (
+    FAILOVER,
+    RESTORED,
+    draw_failover,
+    draw_restored,
+    run_failover,
+    run_restored,
+)
 from tidings.simulator.simulation import Outcome, RunFunction, execute
 from tidings.simulator.zone_simulation import ZONES, draw_zones
 from tidings.testing.loop import SimLoop, new_loop

@@ -10,8 +10,8 @@ from tests.support.mutants.integrity import INTEGRITY_MUTANTS
 from tests.support.mutants.runner import Mutant
 from tests.support.mutants.transactions import TRANSACTION_MUTANTS
 from tests.support.mutants.upkeep import UPKEEP_MUTANTS
-from tidings.simulator.faults.rollback import RESTORED
 from tidings.simulator.focused_plans import PUBLISHING, UPKEEP
+from tidings.simulator.rollback_simulation import RESTORED
 
 PUBLISHER = "engine/write/publisher.py"
 STATE = "core/state.py"

@@ -1,8 +1,8 @@
 """Planted bugs that let old work outlast a failover or a lost connection."""
 
 from tests.support.mutants.runner import Mutant
-from tidings.simulator.failover_simulation import FAILOVER
 from tidings.simulator.resend_simulation import RESENDS
+from tidings.simulator.rollback_simulation import FAILOVER
 
 PUBLISHER = "engine/write/publisher.py"
 ROLLBACK = "tests/engine/test_store_rollback.py::"

@@ -27,7 +27,7 @@ A16  a backup is consistent, however often it was interrupted and resumed. If th
         stopped, the backup has the same state and returns the same records;
 A19  while stores keep failing a little, records are delivered, the journal stays short, garbage is
         deleted, and each store gets at most twice the requests that it would get without faults;
-A20  a failover of the order store costs only the slots that the replica lacks: every node serves
+A20  a failover or restore of the order store costs only the slots that it lacks: every node serves
         the records of all others, and retention deletes no more than allowed;
 A24  a non-idempotent producer with one request in flight may store a record twice, but never after
         a newer one. What it sent with `acks=0` before it closed its connection is stored.

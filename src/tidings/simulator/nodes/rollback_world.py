@@ -20,7 +20,7 @@ from tidings.simulator.plan import Plan
 from tidings.simulator.trace import Trace
 from tidings.stores.memory import MemoryOrderStore
 from tidings.testing.clock import SimClock
-from tidings.types import Slot
+from tidings.types import Offset, Slot, TopicPartition
 
 RESTART_S_MAX: Final = 3.0
 
@@ -235,6 +235,8 @@ class RollbackWorld:
         self.slots = RecordedSlots(self.storage)
         self.page_format = PageFormat(plan.page_slots, 2**31, 2**31, has_segments=plan.trims)
         self.has_gone_back = False
+        # The acknowledged batches that were sent since the last rollback, which begins a new list.
+        self.acknowledged: list[tuple[TopicPartition, Offset, bytes]] = []
         # Whether all nodes are cut off from the stores.
         self.is_away = False
         self.nodes = [RestartingNode(self, f"n{number}") for number in range(plan.node_count)]
@@ -243,7 +245,7 @@ class RollbackWorld:
         """Roll the order store back."""
         snapshot.restore_order(self.storage)
         del self.slots.entries[snapshot.end :]
-        self.has_gone_back = True
+        self.has_gone_back, self.acknowledged = True, []
         self.trace.count("store went back")
         self.trace.add("world", "goes back", f"to slot {snapshot.end}")
 
