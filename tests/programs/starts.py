@@ -14,7 +14,7 @@ from itertools import count
 
 import click
 
-from tests.support.cluster.operator import new_database
+from tests.support.cluster.operator import postgres_tool
 from tests.support.servers import databases
 from tests.support.stores.small_s3 import small_s3
 from tidings.deployment.location import ClusterLocation
@@ -110,7 +110,10 @@ def main() -> None:
         s3.handle_error = lambda *_: None
 
         def on_postgres(relay: str) -> tuple[str, str]:
-            url = new_database(postgres, next(names)).replace(postgres.address, relay)
+            postgres_tool(
+                postgres, "psql", "-c", "DROP SCHEMA IF EXISTS tidings CASCADE", "postgres"
+            )
+            url = databases.postgres_url(relay)
             return url, url
 
         def on_etcd(order: str, blobs: str) -> tuple[str, str]:
