@@ -50,7 +50,7 @@ class Renewed(Generic[T]):
                 logger.info("reloaded %s", ", ".join(map(str, self._paths.values())))
         except InvalidRequest as error:
             if str(error) != self._failure:
-                logger.warning("keeping the store's previous credentials: %s", error)
+                logger.warning("keeping the previous credentials: %s", error)
             self._failure = str(error)
         else:
             self._failure = ""

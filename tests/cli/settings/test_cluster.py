@@ -112,7 +112,7 @@ def test_all_cluster_options_are_applied(command: Command, tmp_path: Path) -> No
     place = command.place(*options, "--cluster-secret-file", str(file))
     assert (place.node_id, place.rack, place.gossip_port) == (1, "r", 9094)
     assert place.gossip_advertised == ("inside", 1)
-    assert place.secret == SECRET.encode()
+    assert (place.secret, place.secret_file) == (SECRET.encode(), file)
     assert SECRET not in repr(place)
 
 

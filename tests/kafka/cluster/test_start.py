@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from itertools import count
+from pathlib import Path
 from random import Random
 
 import pytest
@@ -26,6 +27,7 @@ from tidings.simulator.brokers.tcp import TcpNetwork
 from tidings.simulator.clone_simulation import draw_clones
 from tidings.simulator.faults.tcp_fault_model import TcpFaultModel
 from tidings.simulator.trace import Trace
+from tidings.stores import credential_files
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.clock import SimClock
 from tidings.topics.workers import NoThreads
@@ -76,6 +78,7 @@ class Cluster:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.stores = {"order": MemoryOrderStore(inline_bytes_max=-1), "blobs": MemoryBlobStore()}
+        self.secret_file: Path | None = None
         self._monkeypatch = monkeypatch
         self._loop = asyncio.get_running_loop()
         trace = Trace(is_kept=False)
@@ -108,7 +111,10 @@ class Cluster:
             make_workers=NoThreads,
         )
         location = ClusterLocation(
-            order="postgres://db/log", blobs=f"s3://log?endpoint=http://{host}", gossip_port=9093
+            order="postgres://db/log",
+            blobs=f"s3://log?endpoint=http://{host}",
+            gossip_port=9093,
+            secret_file=self.secret_file,
         )
         settings = BrokerSettings(
             host=host, port=9092, declared_topics=(DeclaredTopic(host, None, 1, ()),)
@@ -174,3 +180,31 @@ def test_broker_starts_although_the_nth_request_fails(other, store, failure, mon
             loop.cancel_all()
             loop.close()
     assert number > (20 if store == "order" else 4)
+
+
+def test_running_broker_accepts_a_peer_with_the_renewed_secret(tmp_path, monkeypatch) -> None:
+    async def peers_with(cluster: Cluster, host: str, secret: str) -> list[str]:
+        cluster.secret_file = tmp_path / host
+        cluster.secret_file.write_text(secret)
+        async with cluster.broker(host) as server:
+            await asyncio.sleep(5)
+            return list(server.around.peers.connected())
+
+    async def main() -> None:
+        cluster, old, new = Cluster(monkeypatch), "old" * 8, "new" * 8
+        file = cluster.secret_file = tmp_path / "first"
+        file.write_text(old)
+        async with cluster.broker("first"):
+            file.write_text("half written")
+            assert await peers_with(cluster, "second", old) == ["n1"]
+            file.write_text(f"{new}\n")
+            assert await peers_with(cluster, "third", new) == ["n1"]
+            assert await peers_with(cluster, "fourth", old) == []
+
+    monkeypatch.setattr(credential_files, "CHECK_INTERVAL_S", 0)
+    loop = new_process_loop()
+    try:
+        loop.run_until_complete(main())
+    finally:
+        loop.cancel_all()
+        loop.close()

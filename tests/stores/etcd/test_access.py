@@ -111,7 +111,7 @@ def test_renewed_tls_files_are_used_for_the_next_connection(tmp_path, monkeypatc
                 assert outcome in (Appended(), Occupied(b"%d" % slot))
                 await listener.wait_for(slot)
             following.cancel()
-        assert caplog.text.count("keeping the store's previous credentials") == 1
+        assert caplog.text.count("keeping the previous credentials") == 1
 
     issue()
     options = [f"--cert-file={own}", f"--key-file={own}", f"--trusted-ca-file={own_ca}"]

@@ -65,7 +65,7 @@ class Node:
         self.peers = TcpPeers(
             name,
             cluster=cluster,
-            secret=secret,
+            secret=lambda: secret,
             rng=random.SystemRandom(),
             settings=settings,
             encryption=None if encryption is None else lambda: encryption,

@@ -104,6 +104,7 @@ def cluster_location(context: click.Context, values: dict[str, object]) -> "Clus
         gossip_port=values["gossip_port"],  # type: ignore[arg-type]
         gossip_advertised=values["gossip_advertise"],  # type: ignore[arg-type]
         secret=_secret(values),
+        secret_file=values["cluster_secret_file"],  # type: ignore[arg-type]
     )
 
 

@@ -3,9 +3,10 @@
 import asyncio
 import logging
 import socket
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 from tidings.core.levels import NEWEST_LEVEL
@@ -20,12 +21,19 @@ from tidings.errors import InvalidRequest
 from tidings.kafka.broker import Broker
 from tidings.kafka.cluster.metrics import families
 from tidings.kafka.cluster.node_ids import register
-from tidings.kafka.cluster.peers import Encryption, PeerAddress, PeerSettings, TcpPeers
+from tidings.kafka.cluster.peers import (
+    SECRET_BYTES_MIN,
+    Encryption,
+    PeerAddress,
+    PeerSettings,
+    TcpPeers,
+)
 from tidings.kafka.cluster.presence import Presence
 from tidings.kafka.cluster.settings import RECALL_INTERVAL_S, PresenceSettings
 from tidings.kafka.known_brokers import Listener
 from tidings.kafka.server.runtime import Runtime
 from tidings.kafka.settings import BrokerSettings
+from tidings.stores.credential_files import Renewed
 from tidings.types import Slot
 from tidings.web.prometheus import Family
 
@@ -101,7 +109,7 @@ async def join(
     peers = TcpPeers(
         _name(own.node_id),
         cluster=storage.cluster_id,
-        secret=location.secret or storage.identity.secret,
+        secret=_secret(location.secret or storage.identity.secret, location.secret_file),
         rng=rng,
         settings=peer_settings,
         encryption=_encryption(settings),
@@ -128,6 +136,19 @@ def _listen_for_brokers(runtime: Runtime, host: str, port: int) -> socket.socket
             f"Cannot listen for other brokers on {host}:{port}: {error.strerror}. "
             "Choose another port with --gossip-port."
         ) from error
+
+
+def _secret(first: bytes, file: Path | None) -> Callable[[], bytes]:
+    """Return a provider of the cluster secret, which reads its file again unless that is a pipe."""
+    if file is None or not file.is_file():
+        return lambda: first
+
+    def parse(contents: Mapping[str, bytes]) -> bytes:
+        if len(secret := contents["secret"].strip()) < SECRET_BYTES_MIN:
+            raise InvalidRequest(f"the secret in {file} has fewer than {SECRET_BYTES_MIN} bytes")
+        return secret
+
+    return Renewed({"secret": file}, parse).current
 
 
 def _encryption(settings: BrokerSettings) -> Callable[[], Encryption] | None:

@@ -338,4 +338,6 @@ def test_idle_unauthenticated_connections_do_not_block_peers() -> None:
 
 def test_short_secret_is_rejected() -> None:
     with pytest.raises(InvalidRequest, match="openssl rand"):
-        TcpPeers("n0", cluster=CLUSTER, secret=SECRET[: SECRET_BYTES_MIN - 1], rng=SystemRandom())
+        TcpPeers(
+            "n0", cluster=CLUSTER, secret=lambda: SECRET[: SECRET_BYTES_MIN - 1], rng=SystemRandom()
+        )

@@ -60,7 +60,7 @@ class TcpPeers:
         node_id: str,
         *,
         cluster: str,
-        secret: bytes,
+        secret: Callable[[], bytes],
         rng: Random,
         settings: PeerSettings | None = None,
         encryption: Callable[[], Encryption] | None = None,
@@ -71,7 +71,7 @@ class TcpPeers:
         Args:
             node_id: The node's unique name.
             cluster: The name of the cluster; not secret.
-            secret: The secret of the cluster.
+            secret: Returns the current secret of the cluster.
             rng: A cryptographically secure generator, such as `random.SystemRandom`.
             settings: Intervals.
             encryption: Returns the current TLS certificate. None disables TLS.
@@ -80,9 +80,9 @@ class TcpPeers:
         Raises:
             InvalidRequest: The secret is too short, or the name too long or empty.
         """
-        if len(secret) < SECRET_BYTES_MIN:
+        if len(secret()) < SECRET_BYTES_MIN:
             raise InvalidRequest(
-                f"The cluster secret has {len(secret)} bytes; use at least {SECRET_BYTES_MIN} "
+                f"The cluster secret has {len(secret())} bytes; use at least {SECRET_BYTES_MIN} "
                 "random bytes: openssl rand -hex 32."
             )
         if not 0 < len(node_id) <= NODE_ID_CHARACTERS_MAX:
@@ -90,7 +90,8 @@ class TcpPeers:
         self.node_id = node_id
         # The list object never changes; only its contents do.
         self.node_ids = [node_id]
-        self._identity = NodeIdentity(cluster, node_id, secret, incarnation=incarnation)
+        self._identity = NodeIdentity(cluster, node_id, secret(), incarnation=incarnation)
+        self._secret = secret
         self._rng = rng
         self._encryption = encryption
         self._settings = settings or PeerSettings()
@@ -232,10 +233,11 @@ class TcpPeers:
 
     def _presented(self) -> tuple[Encryption | None, NodeIdentity]:
         """Return this node's identity for a new connection."""
+        identity = replace(self._identity, secret=self._secret())
         if self._encryption is None:
-            return None, self._identity
+            return None, identity
         own = self._encryption()
-        return own, replace(self._identity, certificate=own.fingerprint)
+        return own, replace(identity, certificate=own.fingerprint)
 
     async def _encrypt(
         self, writer: asyncio.StreamWriter, role: Role, own: Encryption | None, keys: Keys
