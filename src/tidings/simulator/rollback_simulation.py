@@ -219,7 +219,9 @@ async def _judged(world: RollbackWorld, topics: Sequence[str]) -> AsyncIterator[
     plan, may_write = world.plan, asyncio.Event()
     async with asyncio.TaskGroup() as tasks:
         running = [tasks.create_task(node.run(), name=node.node_id) for node in world.nodes]
-        await _create_topics(world.nodes[0], topics)
+        # Otherwise an append creates the topic. In some restores, all calls fail until the end.
+        if any(TOPICS[topic] for topic in topics):
+            await _create_topics(world.nodes[0], topics)
         writing = [
             tasks.create_task(_write(world, topics, may_write, number))
             for number in range(plan.client_count)
@@ -282,7 +284,8 @@ async def _append(
     with suppress(TidingsError, TimeoutError):
         async with asyncio.timeout(world.plan.client_timeout_s):
             if node.log is not None:
-                acknowledged.append((name, await node.log.append(name, batch), batch))
+                offset = await node.log.append(name, batch, create_topic=not TOPICS[topic])
+                acknowledged.append((name, offset, batch))
                 world.trace.count("append acknowledged")
                 return True
     return False
