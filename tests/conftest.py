@@ -2,18 +2,41 @@
 
 import gc
 import logging
+import os
+import shutil
+from pathlib import Path
 
 import pytest
 from hypothesis import settings
+from hypothesis.internal.conjecture import providers
 
 settings.register_profile("repeatable", derandomize=True, database=None, deadline=None)
 settings.load_profile("repeatable")
+
+# Hypothesis would parse all imported modules, and mix their literals into its examples. Any edit,
+# or another selection of tests, would then change the examples. No setting turns that off.
+pytest.MonkeyPatch().setattr(providers, "_get_local_constants", providers.Constants)
+
+# Store servers are only killed, which keeps unsynced writes too, so a disk would only add waits.
+SHARED_MEMORY = Path("/dev/shm")
+if os.access(SHARED_MEMORY, os.W_OK) and shutil.disk_usage(SHARED_MEMORY).free > 4 * 1024**3:
+    os.environ.setdefault("TIDINGS_TEST_SERVER_FOLDER", str(SHARED_MEMORY))
 
 # With the default thresholds, scanning the collected tests takes a tenth of a worker's CPU time.
 gc.set_threshold(20_000, 10, 50)
 
 # On a busy machine any request may hold the event loop, and the warning would join a captured log.
 logging.getLogger("tidings.kafka.state.loop_holds").setLevel(logging.ERROR)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """Pause the garbage collector, because collecting tests creates little garbage."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.enable()
 
 
 @pytest.fixture(autouse=True)

@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -115,6 +116,7 @@ def test_terminated_benchmark_leaves_no_process_behind() -> None:
         # Wait for PostgreSQL and for a broker that the benchmark has not registered yet.
         while len(started) < 2:
             assert process.poll() is None, "the benchmark exited early"
+            time.sleep(0.01)
             started = _children(process.pid)
         process.terminate()
         assert process.wait(WAIT_TIMEOUT_S) == 1

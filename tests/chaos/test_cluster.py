@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+import time
 from pathlib import Path
 from typing import cast
 
@@ -147,7 +148,7 @@ def cluster_with_exited_broker(tmp_path: Path, program: str) -> Cluster:
     broker = BrokerProcess("127.0.0.1:1", [], tmp_path / "log", ["-c", program])
     broker.start()
     while broker.exit_status() is None:
-        pass
+        time.sleep(0.01)
     member = Member("b1", LOOPBACK, broker, tmp_path / "clock")
     return Cluster(cast("Network", None), [member], [], cast("Server", None), tmp_path / "s3")
 
@@ -175,6 +176,6 @@ def test_broker_exit_during_startup_causes_restart_without_violation(tmp_path: P
     cluster = cluster_with_exited_broker(tmp_path, f"open({str(start_log)!r}, 'a').write('x')")
     assert supervise_once(cluster) == []
     while cluster.members[0].broker.exit_status() is None:
-        pass
+        time.sleep(0.01)
     assert start_log.read_text() == "xx"
     cluster.members[0].broker.kill()

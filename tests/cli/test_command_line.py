@@ -6,6 +6,7 @@ import socket
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -214,6 +215,7 @@ def test_single_line_is_produced_without_waiting_for_more_input(kafka: RunningBr
         process.stdin.write(b"one\ntwo")
         process.stdin.flush()
         while not kafka.records("news"):
+            time.sleep(0.01)
             assert process.poll() is None
         process.stdin.close()
         assert process.wait(WAIT_TIMEOUT_S) == 0

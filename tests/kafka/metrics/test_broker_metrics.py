@@ -5,6 +5,7 @@ import re
 import signal
 import subprocess
 import sys
+import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
@@ -246,7 +247,7 @@ def test_health_and_readiness_are_served_until_the_broker_stops(tmp_path: Path) 
     with running_broker(tmp_path) as broker:
         assert get(f"{broker.base_url}/healthz") == "ok\n"
         while not is_ready(broker):
-            pass
+            time.sleep(0.01)
         broker.process.send_signal(signal.SIGTERM)
         assert broker.process.wait(WAIT_TIMEOUT_S) == 0
 
@@ -256,7 +257,7 @@ def test_metrics_after_a_restart_exclude_earlier_appends(tmp_path: Path) -> None
         run_workload(broker.address)
     with running_broker(tmp_path) as broker:
         while not is_ready(broker):
-            pass
+            time.sleep(0.01)
         exported = scrape(broker)
     assert value(exported["tidings_appended_records"]) == 0
     labels = {"topic": "news", "partition": "0"}

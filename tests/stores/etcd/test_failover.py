@@ -3,6 +3,7 @@
 The deadlines are long, so a call that waits for a failed member fails the test.
 """
 
+import asyncio
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager
 
@@ -104,8 +105,9 @@ async def wait_for_leader(store: EtcdOrderStore) -> None:
         try:
             await store.read_cell("any")
         except Unavailable:
-            continue
-        return
+            await asyncio.sleep(0.01)
+        else:
+            return
 
 
 @pytest.mark.parametrize("index", range(3))

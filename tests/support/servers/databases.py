@@ -191,7 +191,10 @@ def kill_descendants() -> None:
 
 @contextlib.contextmanager
 def _folder(user: str | None) -> Iterator[Path]:
-    with tempfile.TemporaryDirectory(prefix="tidings-server-", ignore_cleanup_errors=True) as name:
+    parent = os.environ.get("TIDINGS_TEST_SERVER_FOLDER")
+    with tempfile.TemporaryDirectory(
+        prefix="tidings-server-", dir=parent, ignore_cleanup_errors=True
+    ) as name:
         if user:
             shutil.chown(name, user, user)
         yield Path(name)
