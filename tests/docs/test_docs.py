@@ -334,6 +334,13 @@ def test_documented_paths_exist() -> None:
     assert {name: paths for name, paths in missing.items() if paths} == {}
 
 
+def test_pages_named_in_source_and_examples_exist() -> None:
+    files = [*SOURCE.rglob("*.py"), *filter(Path.is_file, (ROOT / "examples").iterdir())]
+    pages = {page for file in files for page in re.findall(r"docs/[\w/-]+\.md", file.read_text())}
+    assert pages
+    assert [page for page in pages if not (ROOT / page).exists()] == []
+
+
 def test_path_check_reports_missing_paths() -> None:
     missing = ["src/tidings/console/<name>.js", "core/nowhere.py", "nowhere.js", "engine/nowhere/"]
     existing = ["src/tidings/stores/<name>.py", "core/state.py", "state.py", "engine/read/", "a/b"]
