@@ -210,12 +210,21 @@ collection: setup
 imports: setup
 	$(BIN)/lint-imports
 
-# More workers than cores, because tests with real servers and clients mostly wait.
-WORKERS := 5
-
 unit: setup
 	tests/support/servers/install_from_debian
-	$(BIN)/pytest -n $(WORKERS) --dist worksteal --durations 20
+	@$(MAKE) --no-print-directory --jobs 2 --keep-going real-tests other-tests
+
+# More workers than cores, because tests with real servers and clients mostly wait.
+WORKERS := 6
+PYTEST := $(BIN)/pytest --dist worksteal --durations 20
+
+real-tests: setup
+	$(PYTEST) -n $(WORKERS) -m real
+
+# These only compute, and get the CPU time that the real tests leave. Their report is printed whole.
+other-tests: setup
+	@report=$$(nice -n 5 $(PYTEST) -n logical --maxprocesses $(WORKERS) -m "not real" 2>&1); status=$$?; \
+	  printf '\n%s\n' "$$report"; exit $$status
 
 format: setup
 	$(BIN)/ruff check --fix-only .

@@ -4,6 +4,7 @@ import gc
 import logging
 import os
 import shutil
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -37,6 +38,23 @@ def pytest_collection():
         return (yield)
     finally:
         gc.enable()
+
+
+@cache
+def may_have_real_tests(file: Path) -> bool:
+    return b"mark.real" in file.read_bytes()
+
+
+def pytest_ignore_collect(collection_path, config):
+    """With `-m real`, skip the other files. Importing them would take each worker ten seconds."""
+    is_candidate = config.option.markexpr == "real" and collection_path.match("test_*.py")
+    return True if is_candidate and not may_have_real_tests(collection_path) else None
+
+
+def pytest_itemcollected(item):
+    """Reject a test that neither `-m real` nor `-m "not real"` would run."""
+    if item.get_closest_marker("real") and not may_have_real_tests(item.path):
+        raise pytest.UsageError(f"{item.nodeid}: write `pytest.mark.real` in the test's own file.")
 
 
 @pytest.fixture(autouse=True)

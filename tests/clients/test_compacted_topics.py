@@ -109,6 +109,7 @@ def read_repeatedly(read: Callable[[str], Records], address: str) -> Iterator[Re
     deadline = time.monotonic() + WAIT_TIMEOUT_S  # noqa: TID251 -- a real broker
     while time.monotonic() < deadline:  # noqa: TID251 -- as above
         yield read(address)
+        time.sleep(0.2)
 
 
 @pytest.mark.parametrize(
