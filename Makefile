@@ -218,12 +218,14 @@ unit: setup
 WORKERS := 6
 PYTEST := $(BIN)/pytest --dist worksteal --durations 20
 
+# Query and table processes lower their own priority by 10, and would starve beside the other
+# workers. From 15, they can fall only to 19.
 real-tests: setup
-	$(PYTEST) -n $(WORKERS) -m real
+	nice -n 15 $(PYTEST) -n $(WORKERS) -m real
 
 # These only compute, and get the CPU time that the real tests leave. Their report is printed whole.
 other-tests: setup
-	@report=$$(nice -n 5 $(PYTEST) -n logical --maxprocesses $(WORKERS) -m "not real" 2>&1); status=$$?; \
+	@report=$$(nice -n 19 $(PYTEST) -n logical --maxprocesses $(WORKERS) -m "not real" 2>&1); status=$$?; \
 	  printf '\n%s\n' "$$report"; exit $$status
 
 format: setup

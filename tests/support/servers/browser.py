@@ -16,7 +16,15 @@ from typing import Any, Final
 
 import pytest
 
-EXECUTABLE_NAMES: Final = ("chromium", "chromium-browser", "google-chrome", "chrome")
+EXECUTABLE_NAMES: Final = (
+    "chromium-headless-shell",
+    "chromium",
+    "chromium-browser",
+    "google-chrome",
+    "chrome",
+)
+"""The first has the same engine without the browser's own interface, and takes less CPU time."""
+
 MESSAGE_BYTES_MAX: Final = 64 * 2**20
 
 _LAUNCH: Final = """

@@ -4,7 +4,7 @@ import json
 
 from tests.support.servers.browser import Browser
 
-WAIT_TIMEOUT_MS = 20_000
+WAIT_TIMEOUT_MS = 60_000
 
 
 class Page:

@@ -12,7 +12,7 @@ from tidings.ports import BlobStore, OrderStore
 from tidings.stores.files import FileBlobStore
 from tidings.stores.sqlite import SqliteOrderStore
 
-WAIT_TIMEOUT_S = 60
+WAIT_TIMEOUT_S = 300
 """A safety timeout. No assertion depends on it."""
 
 
