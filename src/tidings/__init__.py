@@ -12,6 +12,8 @@ with `core` and reaches its `stores` through `ports`.
   stores.
 - `inputs` parses what users type, `web` serves HTTP, and `system` has helpers for the process.
 - `types`, `errors` and `crc` are used by every layer. `clock` is the system's wall clock.
+- `pacing` yields to the event loop during long work.
+- `image` has the container image's programs, and `kafka_config` reads Kafka's configuration.
 - `maelstrom` and `trouble` are public aliases of modules in `challenge` and `testing`.
 """
 
