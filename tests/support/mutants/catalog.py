@@ -128,6 +128,7 @@ MUTANTS = [
         "slot, data, entry.before, needed",
         'slot, data, b"", needed',
         RESTORED,
+        "tests/engine/test_store_rollback.py::test_node_detects_rollback_after_slots_are_refilled",
     ),
     Mutant(
         "an entry refers to a blob that a replica lacks",
