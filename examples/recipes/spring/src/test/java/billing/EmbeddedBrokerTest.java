@@ -1,6 +1,7 @@
 package billing;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.annotation.Autowired;
@@ -14,10 +15,19 @@ import tidings.EmbeddedKafka; // The only line that has changed.
 
 /** A test that injects the embedded broker, and expects it to be empty. */
 @SpringBootTest(classes = KafkaAutoConfiguration.class)
-@EmbeddedKafka(topics = "refunds", partitions = 1)
+@EmbeddedKafka(
+    topics = "refunds",
+    partitions = 3,
+    brokerProperties = {"log.dir=unused", "message.max.bytes=999"})
 class EmbeddedBrokerTest {
   @Autowired EmbeddedKafkaBroker broker;
   @Autowired KafkaTemplate<String, String> kafka;
+
+  @Test
+  void brokerHasTheSettingsOfTheAnnotation() {
+    assertEquals(3, kafka.partitionsFor("unlisted").size());
+    assertThrows(Exception.class, () -> kafka.send("unlisted", "x".repeat(2000)).get());
+  }
 
   @Test
   void firstRefundHasOffsetZero() {

@@ -12,9 +12,13 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.CompletionException;
 import java.util.regex.Pattern;
 import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.AlterConfigOp;
+import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.common.config.ConfigResource;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
 import org.springframework.kafka.test.EmbeddedKafkaKraftBroker;
@@ -32,7 +36,7 @@ import org.springframework.util.Assert;
  * Import this instead of Spring's annotation. Each test class gets the emptied broker of `tidings
  * run`, as an EmbeddedKafkaBroker. It needs Spring Boot 3.2 or newer.
  *
- * <p>The broker's settings are options of `tidings run`, so the last five attributes set nothing.
+ * <p>The last four attributes set nothing, since `tidings run` has started the broker.
  */
 @Target(ElementType.TYPE)
 @Retention(RetentionPolicy.RUNTIME)
@@ -78,6 +82,11 @@ public @interface EmbeddedKafka {
       Assert.state(
           port.equals("0") || broker.getBrokersAsString().endsWith(":" + port),
           "Run the tests with `tidings run --port " + port + "`.");
+      broker.configure("num.partitions=" + kafka.partitions());
+      Arrays.stream(kafka.brokerProperties())
+          .map(context.getEnvironment()::resolvePlaceholders)
+          .filter(property -> !property.matches("(listeners|port)=.*"))
+          .forEach(broker::configure);
       broker.addTopics(
           Arrays.stream(kafka.topics())
               .map(context.getEnvironment()::resolvePlaceholders)
@@ -102,6 +111,20 @@ public @interface EmbeddedKafka {
         request.getInputStream().close();
       } catch (IOException error) {
         throw new IllegalStateException("Cannot reset the broker", error);
+      }
+    }
+
+    /** Sets NAME=VALUE until the next reset, or warns that a running broker cannot. */
+    void configure(String property) {
+      String[] parts = property.trim().split("\\s*[=:]\\s*", 2);
+      var entry = new ConfigEntry(parts[0], parts.length > 1 ? parts[1] : "");
+      var change = new AlterConfigOp(entry, AlterConfigOp.OpType.SET);
+      var cluster = new ConfigResource(ConfigResource.Type.BROKER, "");
+      try (Admin admin = Admin.create(Map.of("bootstrap.servers", getBrokersAsString()))) {
+        var result = admin.incrementalAlterConfigs(Map.of(cluster, List.of(change)));
+        result.all().toCompletionStage().toCompletableFuture().join();
+      } catch (CompletionException error) {
+        System.err.println("Tidings has not applied " + property + ": " + error.getCause());
       }
     }
 
