@@ -152,6 +152,14 @@ def test_command_with_a_port_of_the_running_stack_is_refused():
     assert (status, "$DB_5432" in output, Path("ran").exists()) == (2, True, False), output
 
 
+def test_service_that_keeps_writing_the_input_is_named(monkeypatch):
+    monkeypatch.setenv("COMPOSE_PROFILES", "samples")
+    off = [f"--role={name}=off" for name in ("ledger", "migration", "db")]
+    status, output = tidings(*SEARCH, "--role=generator=service", *off)
+    assert status == 2, output
+    assert "generator keeps writing records to orders" in output
+
+
 def test_next_command_removes_what_a_killed_one_left():
     before = resources()
     command = [*TIDINGS, "run", "--compose=compose.yaml"]

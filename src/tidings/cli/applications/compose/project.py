@@ -120,8 +120,15 @@ class Project:
         self.front.listen(chain(self.replaced.ports, [routes.outside_port], *ports.values()))
 
     def _provide_images(self, *, builds: bool) -> None:
-        built = [entry for entry in self.started if "build" in entry.spec]
-        for definition in self.started:
+        # A service may use the image that another builds, even if that one is not started.
+        borrowed = {entry.spec.get("image") for entry in self.started if "build" not in entry.spec}
+        built = [
+            entry
+            for entry in self.model.services.values()
+            if "build" in entry.spec
+            and (entry in self.started or entry.spec.get("image") in borrowed)
+        ]
+        for definition in (*self.started, *built):
             default = f"{self.model.document['name']}-{definition.name}".lower()
             self.images[definition.name] = definition.spec.get("image") or default
         if builds and built:

@@ -5,7 +5,8 @@ it only generates records. Any other is a dependency.
 """
 
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from tidings.cli.applications.compose.containers import Container
@@ -21,6 +22,7 @@ from tidings.cli.applications.compose.roles import (
     with_role,
 )
 from tidings.cli.applications.compose.startup import POLL_S, SILENCE_S, STARTS_MAX, Startup
+from tidings.embedded import EmbeddedLog
 from tidings.errors import InvalidRequest
 from tidings.system import extras
 from tidings.testing.broker_thread import BrokerThread
@@ -86,7 +88,7 @@ def take_survey(project: Project, declared: Roles, thread: BrokerThread, task: T
             has_commands = bool(task.application.input_command or task.setup)
             names = generators(project.model, roles, behaviors, has_commands=has_commands)
             roles |= {name: Role.OFF for name in names if declared[name] is None}
-            notes += _unprompted_records(roles, behaviors)
+            notes += _unprompted_records(roles, behaviors, partial(_growing_inputs, thread, task))
         compared: list[Compared] = []
         for name, container in {entry.definition.name: entry for entry in containers}.items():
             if task.is_short_form and roles[name] is Role.DEPENDENCY:
@@ -168,17 +170,39 @@ def generators(
     return [entry.name for entry in with_role(model, roles, Role.SERVICE) if is_generator(entry)]
 
 
-def _unprompted_records(roles: Roles, behaviors: Mapping[str, Behavior]) -> Iterator[str]:
+def _growing_inputs(thread: BrokerThread, task: Task) -> list[str]:
+    """Return the topics for the user's input to which the running services keep writing."""
+    topics = thread.with_log(lambda log: log.topics())
+    read = list(filter(thread.trouble.cluster.instances.is_reading, topics))
+    names = [source.topic for source in task.application.inputs]
+    if task.unknown_sources is not None:
+        names = read if len(read) == 1 else list(task.unknown_sources.file_names)
+
+    async def ends(log: EmbeddedLog) -> dict[str, object]:
+        return {name: await log.offsets(name) for name in names if name in topics}
+
+    before = thread.with_log(ends)
+    time.sleep(SETTLING_S)
+    return [name for name, end in thread.with_log(ends).items() if end != before[name]]
+
+
+def _unprompted_records(
+    roles: Roles, behaviors: Mapping[str, Behavior], growing_inputs: Callable[[], list[str]]
+) -> Iterator[str]:
+    """Say who has written records. Raise InvalidRequest if no run could end for that reason."""
     active = [name for name, behavior in behaviors.items() if behavior.has_records]
     for name in active:
         if roles[name] is Role.OFF:
             yield f"{name} only generates records, so your input takes its place."
     if active and all(roles[name] is Role.SERVICE for name in active):
         writers = [name for name in active if not behaviors[name].has_fetched] or active
-        yield (
-            f"{' or '.join(writers)} writes records without any input. If these are sample data, "
-            "turn them off with the service's own settings, or with --role NAME=off."
-        )
+        subject = " or ".join(writers)
+        advice = "turn them off with the service's own settings, or with --role NAME=off."
+        if topics := growing_inputs():
+            raise InvalidRequest(
+                f"{subject} keeps writing records to {topics[0]}, so no run could end: {advice}"
+            )
+        yield f"{subject} writes records without any input. If these are sample data, {advice}"
 
 
 def _compared(
