@@ -83,7 +83,8 @@ def take_survey(project: Project, declared: Roles, thread: BrokerThread, task: T
             range(len(plans)), project.replaced.host
         )
         behaviors = _observe(project, Startup(project, containers, declared, output), thread)
-        roles, notes = observed_roles(project.model, declared, behaviors), []
+        roles = observed_roles(project.model, declared, behaviors)
+        notes: list[str] = []
         if task.promise is not None and not task.application.command:
             has_commands = bool(task.application.input_command or task.setup)
             names = generators(project.model, roles, behaviors, has_commands=has_commands)
