@@ -73,6 +73,16 @@ async def test_b8_other_topics_neither_wait_nor_share_a_blob():
 
 
 @on_virtual_time
+async def test_lagging_reader_gets_the_batches_of_its_partition_with_one_read_per_blob():
+    async with lingering_node(fresh_blob_bytes=0) as node:
+        records = [b"record %d" % number for number in range(50)]
+        for results in [node.send(data, name) for data in records for name in (CHEAP, CHEAPER)]:
+            await results
+        assert await read_all(node.log, CHEAP) == await read_all(node.log, CHEAPER) == records
+        assert node.blobs.get_count == 2
+
+
+@on_virtual_time
 async def test_request_for_both_kinds_of_topic_is_split():
     async with lingering_node() as node:
         batches = [NewBatch(CHEAP, RECORD), NewBatch(FIRST, SMALL)]

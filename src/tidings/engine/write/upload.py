@@ -49,10 +49,15 @@ class Upload:
 
     def fix_contents(self) -> list[Operation]:
         """Return the operations for a new blob."""
-        self._contents = [
-            operation for request in self.requests for operation in request.operations
-        ]
-        arrivals = [arrival for request in self.requests for arrival in request.arrivals]
+        operations: dict[int, Operation] = {}
+        for request in self.requests:
+            operations.update(zip(request.arrivals, request.operations, strict=True))
+        arrivals = list(operations)
+        if self.lingers:
+            # Such a blob has many batches of each partition. If they are adjacent, a reader that
+            # lags needs one request for all of them.
+            arrivals.sort(key=lambda arrival: _partition_of(operations[arrival]))
+        self._contents = [operations[arrival] for arrival in arrivals]
         self._positions = dict(zip(arrivals, range(len(arrivals)), strict=True))
         self.vacancies = {}
         return self._contents
@@ -123,6 +128,10 @@ class Upload:
         """Hand the blob back to the uploader."""
         self.blob = None
         self.fate.set_result(fate)
+
+
+def _partition_of(operation: Operation) -> tuple[str, int]:
+    return operation.partition if type(operation) is Append else ("", 0)
 
 
 def _shape_of(batch: Operation) -> Hashable:
