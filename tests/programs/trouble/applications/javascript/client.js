@@ -101,6 +101,8 @@ async function main(name, broker) {
     await producer.disconnect();
     process.exit(0);
   });
+  // After an error that it does not retry, KafkaJS stops the consumer but not the process.
+  consumer.on(consumer.events.CRASH, ({ payload }) => payload.restart || process.exit(1));
   await consumer.run(applications[name](producer));
 }
 
