@@ -143,6 +143,20 @@ def test_restarted_process_is_at_work_although_it_gets_only_redeliveries(kafka) 
             assert instances.working == {0}, "its requests to dependencies would get no faults"
 
 
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+def test_subscription_creates_its_topic_in_the_short_form(kafka, protocol: str) -> None:
+    with forced():
+        start_run(kafka)
+        kafka.thread.trouble.create_requested_topics()
+        consumer = create_consumer(kafka, group_protocol=protocol)
+        consumer.subscribe(["orders"])
+        deadline_s = perf_counter() + TIMEOUT_S
+        while not consumer.assignment() and perf_counter() < deadline_s:
+            consumer.poll(0.02)
+        assert [partition.topic for partition in consumer.assignment()] == ["orders"]
+        consumer.close()
+
+
 NEW_FAULTS = {"deadlock", "hung dependency", "registry outage", "server error"}
 NEW_FAULTS |= {"split redelivery", "empty rebalance"}
 BAD_RECORDS = {"malformed input", "null input"}

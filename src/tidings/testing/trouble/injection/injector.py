@@ -193,7 +193,7 @@ class _Run:
         if cluster.is_application(exchange.instance):
             cluster.instances.note_request(exchange.instance, request, cluster.broker.log.state)
             await cluster.instances.start_together(exchange.instance, request)
-            if request.module == "metadata" and self.creates_topics:
+            if self.creates_topics:
                 await self._create_topics(request)
             if request.module == "offset_fetch":
                 await self._position(request)
@@ -260,7 +260,11 @@ class _Run:
 
     async def _create_topics(self, request: ClientRequest) -> None:
         broker = self.cluster.broker
-        for name in (topic.name for topic in request.body.topics or ()):
+        # With group.protocol=consumer, librdkafka names its topics only in heartbeats.
+        names: Sequence[str] = field(request.body, "subscribed_topic_names", ()) or ()
+        if request.module == "metadata":
+            names = [topic.name for topic in request.body.topics or ()]
+        for name in names:
             # A stream processor creates its internal topics itself, with its own configs.
             is_wanted = name and not name_refusal(name) and not is_internal(name)
             if is_wanted and name not in broker.log.state.topics:
