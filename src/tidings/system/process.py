@@ -6,11 +6,12 @@ the grace period, all remaining processes get SIGKILL.
 """
 
 import os
+import signal
 import subprocess
 import threading
 import time
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from typing import IO
 
 from tidings.errors import InvalidRequest
@@ -50,17 +51,18 @@ class Process:
         is_attached = output is None
         self.group = ProcessGroup()
         try:
-            self._main = subprocess.Popen(  # noqa: S603 -- the user asked to run it
-                command,
-                stdin=None if is_attached else subprocess.DEVNULL,
-                stdout=output,
-                stderr=None if is_attached else errors or subprocess.STDOUT,
-                close_fds=not is_attached,
-                env={**os.environ, **variables},
-                start_new_session=not is_attached,
-                process_group=0 if is_attached else None,
-                preexec_fn=self.group.registration(),  # noqa: PLW1509 -- see there
-            )
+            with _interrupts_postponed():
+                self._main = subprocess.Popen(  # noqa: S603 -- the user asked to run it
+                    command,
+                    stdin=None if is_attached else subprocess.DEVNULL,
+                    stdout=output,
+                    stderr=None if is_attached else errors or subprocess.STDOUT,
+                    close_fds=not is_attached,
+                    env={**os.environ, **variables},
+                    start_new_session=not is_attached,
+                    process_group=0 if is_attached else None,
+                    preexec_fn=self.group.registration(),  # noqa: PLW1509 -- see there
+                )
         except OSError as error:
             self.group.release()
             raise CannotStart(f"cannot run {command[0]}: {error.strerror}") from error
@@ -111,3 +113,23 @@ class Process:
     def release(self) -> None:
         """Stop supervising a command that has exited, and leave its remaining children running."""
         self.group.release()
+
+
+@contextmanager
+def _interrupts_postponed() -> Iterator[None]:
+    """Raise KeyboardInterrupt only after a block. Python discards one in the hooks of a fork."""
+    interrupt = signal.default_int_handler
+    numbers = (
+        signal.valid_signals() if threading.current_thread() is threading.main_thread() else ()
+    )
+    postponed = [number for number in numbers if signal.getsignal(number) is interrupt]
+    received: list[int] = []
+    try:
+        for number in postponed:
+            signal.signal(number, lambda number, _frame: received.append(number))
+        yield
+    finally:
+        for number in postponed:
+            signal.signal(number, interrupt)
+        if received:
+            raise KeyboardInterrupt
