@@ -177,13 +177,16 @@ class Parts:
     @property
     def tasks(self) -> dict[str, Callable[[], Coroutine[None, None, None]]]:
         """Return the background tasks of the node, by name."""
+        for_peers: dict[str, Callable[[], Coroutine[None, None, None]]] = {
+            "gossip": self.gossip.run,
+            "blob gossip": self.blob_gossip.run,
+            "reader announcements": partial(self.gossip.announce_readers, self.watchers),
+        }
         return {
             "journal": self.journal.run,
             "publisher": self.publisher.run,
             "submitter": self.submitter.run,
-            "gossip": self.gossip.run,
-            "blob gossip": self.blob_gossip.run,
-            "reader announcements": partial(self.gossip.announce_readers, self.watchers),
+            **({} if self.journal.store.is_exclusive else for_peers),
             "read-ahead": self.reader.read_ahead.run,
             "background reads": self.background_reads.run,
             "upkeep": self.trimming.run,

@@ -529,12 +529,13 @@ class TopicDefaults:
 
     def __init__(self, static: Mapping[str, str] | None = None) -> None:
         """`static` holds defaults that apply unless `update` replaces them."""
-        self._static = self._defaults = static or {}
+        self._static = self.configured = static or {}
+        """The defaults that the cluster sets, by name."""
         self._resolved: dict[tuple[tuple[str, str], ...], TopicConfig] = {}
 
     def update(self, defaults: Mapping[str, str]) -> None:
         """Replace the defaults of the previous call."""
-        self._defaults = {**self._static, **defaults}
+        self.configured = {**self._static, **defaults}
         self._resolved.clear()
 
     def resolve(self, overrides: Mapping[str, str]) -> TopicConfig:
@@ -545,12 +546,12 @@ class TopicDefaults:
             if len(self._resolved) >= RESOLVED_MAX:
                 self._resolved.clear()
             values = {field_of(config): self._value(config, overrides) for config in _RESOLVED}
-            configured = frozenset([*overrides, *self._defaults])
+            configured = frozenset([*overrides, *self.configured])
             resolved = self._resolved[key] = TopicConfig(configured=configured, **values)
         return resolved
 
     def _value(self, config: Config, overrides: Mapping[str, str]) -> Any:  # noqa: ANN401
-        for source in (overrides, self._defaults):
+        for source in (overrides, self.configured):
             if config.name in source:
                 with suppress(ValueError, InvalidRequest):
                     return config.value_of(source[config.name])

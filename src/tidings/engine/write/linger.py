@@ -28,7 +28,7 @@ class LingerTimes:
     def is_configured(self) -> bool:
         """Whether any topic may have a linger time."""
         names = self._journal.state.topic_table.config_names
-        return BLOB_LINGER in names or self._defaults.resolve({}).blob_linger_ms > 0
+        return BLOB_LINGER in names or BLOB_LINGER in self._defaults.configured
 
     def of(self, operations: Sequence[Operation]) -> Sequence[float]:
         """Return each operation's linger time in seconds, or nothing if none of them lingers."""

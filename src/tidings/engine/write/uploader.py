@@ -155,6 +155,7 @@ class Uploader:
 
     async def _upload_lingering(self, tasks: asyncio.TaskGroup) -> None:
         queue = self._queue
+        await self._lingering_wakeup.wait()
         while True:
             self._lingers_until_s = due_s = queue.lingering_due_s
             self._lingering_wakeup.clear()

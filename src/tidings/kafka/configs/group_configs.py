@@ -5,6 +5,7 @@ settings.
 """
 
 from collections.abc import Mapping
+from functools import cache
 
 import msgspec
 
@@ -207,6 +208,7 @@ SESSION_CONFIGS = (
 """Pairs of session timeout and heartbeat interval configs. The interval must be the shorter."""
 
 
+@cache
 def field_of(broker_config: str) -> str:
     """Return the name of the `BrokerSettings` field for a group-related broker config."""
     return broker_config.replace(".", "_")
