@@ -63,7 +63,8 @@ def etcd_bill(traffic: Traffic, limits: Limits, prices: Prices, retention_s: flo
 def etcd_crossing(traffic: Traffic, limits: Limits) -> float:
     """Return the bytes per second that brokers and etcd send to other zones."""
     rates = calls(traffic, limits)
-    entries = _entry_bytes(traffic, rates) * _etcd_crossings(limits.brokers)
+    crossings = _etcd_crossings(limits.brokers, uses_own_member=traffic.linger_s > 0)
+    entries = _entry_bytes(traffic, rates) * crossings
     return entries + rates.sent_blob_bytes * (limits.brokers - 1)
 
 
@@ -75,12 +76,16 @@ def _entry_bytes(traffic: Traffic, rates: CallRates) -> float:
     return batches * REFERENCE_BYTES + rates.publishes * ENTRY_BYTES
 
 
-def _etcd_crossings(brokers: int) -> float:
-    """Return how many times each byte of an entry crosses a zone boundary."""
+def _etcd_crossings(brokers: int, *, uses_own_member: bool) -> float:
+    """Return how many times each byte of an entry crosses a zone boundary.
+
+    With `uses_own_member`, each broker is connected to etcd's member in its zone.
+    """
     gossip = _gossip_crossings(brokers)
-    to_member = to_leader = _ELSEWHERE
+    to_member = 0 if uses_own_member else _ELSEWHERE
+    to_leader = _ELSEWHERE
     to_followers = 2
-    notifications = brokers * _ELSEWHERE
+    notifications = brokers * to_member
     return gossip + to_member + to_leader + to_followers + notifications
 
 
