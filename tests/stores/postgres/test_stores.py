@@ -176,10 +176,11 @@ def test_write_error_is_definite_only_if_statement_was_not_applied(
 
     async def main() -> None:
         async with pool(postgres_server.address) as connections:
-            with pytest.raises(expected):
-                await connections.write(fail)
-            with pytest.raises(Unavailable):
-                await connections.read(fail)
+            for _ in range(2):  # This would use up the pool if a failure kept its permit.
+                with pytest.raises(expected):
+                    await connections.write(fail)
+                with pytest.raises(Unavailable):
+                    await connections.read(fail)
             assert await connections.write(lambda session: session.fetch("SELECT 1"))
 
     run_real(main())
@@ -202,7 +203,7 @@ def test_fatal_error_is_indeterminate(
 
 
 @asynccontextmanager
-async def pool(address: str, count_max: int = 1) -> AsyncIterator[Connections]:
+async def pool(address: str, count_max: int = 2) -> AsyncIterator[Connections]:
     """Yield a connection pool for one or more comma-separated servers."""
     servers = Servers(PostgresAddress.parse(databases.postgres_url(address)))
     async with asyncio.TaskGroup() as tasks:

@@ -85,7 +85,8 @@ class Connections:
         self._loop = asyncio.get_running_loop()
         self._permits = asyncio.Semaphore(count_max)
         # One connection is reserved for reads, which also notice a new primary.
-        self._write_permits = asyncio.Semaphore(max(count_max - 1, 1))
+        assert count_max > 1, "an interrupted write keeps its permit until a read has checked it"
+        self._write_permits = asyncio.Semaphore(count_max - 1)
         # The most recently used connection is last, and is taken first, so that spare ones expire.
         self._idle: list[Session] = []
         self._expiry: asyncio.TimerHandle | None = None
