@@ -119,6 +119,14 @@ async def test_round_answers_other_topics_before_lingering_ones():
         assert clients.rounds == [1, 1]
 
 
+@on_virtual_time
+async def test_connection_keeps_the_usual_limit_without_lingering_topics():
+    async with slow_uploads(pipelined_requests_max=2) as clients:
+        clients.send(request({0: LARGE}), request({1: OLD}), request({1: NEW}))
+        await asyncio.sleep(1)
+        assert await stored(clients, 1) == [OLD]
+
+
 @pytest.mark.parametrize("acks", [0, 1])
 @on_virtual_time
 async def test_lingering_requests_of_a_connection_share_a_blob_beyond_the_usual_limit(acks):

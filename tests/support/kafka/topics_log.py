@@ -40,6 +40,9 @@ class TopicsLog(ConfiguredLog):
         for name, partition_count in partition_counts.items():
             self._add(name, partition_count)
 
+    def has_room_to_linger(self) -> bool:
+        return False
+
     async def barrier(self) -> None:
         self.barriers += 1
 
