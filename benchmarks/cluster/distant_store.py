@@ -42,11 +42,13 @@ def measure(urls: tuple[str, str], conditions: Path, load: Load) -> Figures:
         puts_before = _put_count(brokers)
         mixed = _latencies_s(brokers, [SMALL, LARGE], load.seconds)
         puts = _put_count(brokers) - puts_before
+        in_order = _latencies_s(brokers, [SMALL, LARGE], load.seconds, is_idempotent=False)
         set_conditions(conditions, latency_s=LATENCY_S, hanging_share=HANGING_SHARE)
         hanging = _latencies_s(brokers, [SMALL, LARGE], 2 * load.seconds)
         figures |= {
             "S3 of 100 ms: small record alone, p50 ms": 1e3 * median(alone[SMALL]),
             "S3 of 100 ms: small record beside large ones, p50 ms": 1e3 * median(mixed[SMALL]),
+            "S3 of 100 ms: the same without idempotence, p50 ms": 1e3 * median(in_order[SMALL]),
             "S3 of 100 ms: large record, p50 ms": 1e3 * median(mixed[LARGE]),
             "S3 of 100 ms: PUTs per large record": puts / len(mixed[LARGE]),
             "3 % of PUTs hang: small record, maximum ms": 1e3 * max(hanging[SMALL]),
@@ -79,7 +81,9 @@ def _put_count(brokers: Brokers) -> float:
     return brokers.store_counters().get(("calls", "blob", "put"), 0.0)
 
 
-def _latencies_s(brokers: Brokers, sizes: list[int], seconds: float) -> Mapping[int, list[float]]:
+def _latencies_s(
+    brokers: Brokers, sizes: list[int], seconds: float, *, is_idempotent: bool = True
+) -> Mapping[int, list[float]]:
     """Run a producer for each record size, and return the time until each acknowledgement."""
     latencies_s: dict[int, list[float]] = {size: [] for size in sizes}
     topic = brokers.new_topic(1)
@@ -93,7 +97,11 @@ def _latencies_s(brokers: Brokers, sizes: list[int], seconds: float) -> Mapping[
         while not stopped.is_set():
             producer.poll(0.1)
 
-    config = {**clients.client_config(brokers.address), "linger.ms": 0}
+    config = {
+        **clients.client_config(brokers.address),
+        "linger.ms": 0,
+        "enable.idempotence": is_idempotent,
+    }
     producers = {Random(size).randbytes(size): Producer(config) for size in sizes}
     for value, producer in producers.items():
         producer.produce(topic, value)

@@ -28,7 +28,8 @@ LEGEND = """
 - *Publishes*, *receives* and *folds* show the CPU cost of a journal entry and of each batch in it,
   by the broker's role. *With a core each* is the predicted throughput under evenly spread load.
 - *S3 of 100 ms*: a relay delays every S3 request. Two producers each send 50 records per second to
-  one partition, one with 100 B records and one with 100 kB records.
+  one partition, one with 100 B records and one with 100 kB records. They are idempotent, unless
+  the row says otherwise.
 - *kill -9* kills the publishing broker. One record is sent directly to another broker, while
   librdkafka has to discover the partition's new leader.
 """
