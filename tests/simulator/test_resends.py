@@ -8,7 +8,8 @@ from tidings.simulator.runs import draw_plan, simulate
 
 def test_no_record_is_stored_after_a_newer_one() -> None:
     counts: Counter[str] = Counter()
-    for seed in range(8):
+    # In the last two, a broker is late to introduce itself, or to learn of the topic.
+    for seed in (*range(8), 770018, 770116):
         outcome = simulate(draw_plan(RESENDS, seed))
         assert outcome.failure is None, f"seed {seed}\n{outcome.failure}"
         counts += outcome.counts
