@@ -186,3 +186,13 @@ async def test_b7_batches_with_acks_0_outlive_their_timeout_and_their_connection
         clients.send(request({1: NEW}))
         await asyncio.sleep(2 * PUT_S)
         assert await stored(clients, 0) == [LARGE, OLD, NEW]
+
+
+@on_virtual_time
+async def test_b7_wide_request_with_acks_0_outlives_its_timeout_and_its_connection():
+    async with slow_uploads() as clients:
+        sent = clients.send(request(dict.fromkeys(range(WIDE), OLD) | {0: LARGE}, 1000, acks=0))
+        await asyncio.sleep(2)
+        sent.abort()
+        await asyncio.sleep(2 * PUT_S)
+        assert await stored(clients, 0) == [LARGE]

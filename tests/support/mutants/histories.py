@@ -71,6 +71,8 @@ HISTORY_MUTANTS = [
         "sender, timeout_s = None, math.inf",
         "timeout_s = math.inf",
         RESENDS,
+        test="tests/kafka/server/test_arrival_order.py::"
+        "test_b7_wide_request_with_acks_0_outlives_its_timeout_and_its_connection",
     ),
     Mutant(
         "a batch is not bound to its transaction",
