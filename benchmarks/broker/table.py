@@ -1,7 +1,10 @@
 """Collects the results of all rounds, and renders medians, worst rounds and ratios as Markdown."""
 
+import re
 from collections.abc import Sequence
 from statistics import median
+
+_MORE_IS_BETTER = re.compile(r"(?:/s|/s, \d+ at a time|share of healthy)$")
 
 
 class Table:
@@ -67,7 +70,7 @@ class Table:
         if not figures:
             return "-"
         text = format_figure(median(figures))
-        worst = min(figures) if name.endswith("/s") else max(figures)
+        worst = min(figures) if _MORE_IS_BETTER.search(name) else max(figures)
         return f"{text} [{format_figure(worst)}]" if len(figures) > 1 else text
 
     def markdown(self) -> str:

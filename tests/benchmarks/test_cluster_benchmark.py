@@ -30,6 +30,14 @@ def test_table_shows_medians_worst_rounds_and_ratios_to_reference_column() -> No
     assert table.median("latency", "nowhere") is None
 
 
+def test_worst_round_of_a_rate_is_the_lowest() -> None:
+    table = Table(["a"], "a")
+    names = ["MB/s", "writes/s, 64 at a time", "reads, share of healthy", "at 500/s, p99 ms"]
+    for figure in (1.0, 2.0, 3.0):
+        table.add("a", dict.fromkeys(names, figure))
+    assert [table.cell(name, "a") for name in names] == ["2 [1]"] * 3 + ["2 [3]"]
+
+
 def test_table_reports_rows_that_grew_or_were_not_compared() -> None:
     table = Table(["now", "released"], "now")
     assert table.increases("released", 3) == ["nothing was measured"]
