@@ -3,6 +3,7 @@
 import gzip
 import random
 import struct
+from functools import partial
 from typing import Any
 
 import cramjam
@@ -28,6 +29,8 @@ from tidings.protocol.batches.records import decode_batch
 from tidings.topics.append_rules import (
     Accepted,
     AppendRules,
+    DecompressionBudget,
+    TooSlowForLoop,
     accept,
     accept_plain,
     rules_of,
@@ -283,3 +286,18 @@ def test_decompressed_limit_applies_to_each_record_of_a_compressed_batch(compres
         refusal = rejected(large, **limit)
         assert refusal.error_code is ErrorCode.invalid_record
         assert "57 bytes" in refusal.text
+
+
+@pytest.mark.parametrize(
+    ("codec", "level", "count"),
+    [("lz4", {}, 7), ("snappy", {}, 7), ("zstd", {}, 7), ("gzip", {}, 0)]
+    + [(codec, {f"compression.{codec}.level": "4"}, 0) for codec in ("lz4", "zstd")],
+)
+def test_event_loop_compresses_only_a_few_batches_with_a_quick_codec(codec, level, count) -> None:
+    rules = rules_of(TopicDefaults().resolve({"compression.type": codec, **level}))
+    batch = batch_of([SampleRecord(value=bytes(10_000))])
+    check = partial(accept, batch, rules, produce_version=9, now_ms=NOW_MS)
+    budget = DecompressionBudget(10**6, is_on_loop=True)
+    assert [check(budget=budget) for _ in range(count)] == [check()] * count
+    with pytest.raises(TooSlowForLoop):
+        check(budget=budget)

@@ -75,6 +75,13 @@ class AppendRules(msgspec.Struct, frozen=True, gc=False):
     decompressed_record_bytes_max: int = KAFKA_DEFAULTS.max_decompressed_message_bytes
     """The maximum size of a record in a compressed batch, excluding its length prefix."""
 
+    @property
+    def compresses_quickly(self) -> bool:
+        """Whether compressing a small batch takes less time than passing it to another thread."""
+        if self.compression is Compression.ZSTD:
+            return (self.compression_level or 0) <= KAFKA_DEFAULTS.compression_zstd_level
+        return self.compression is not Compression.GZIP and self.compression_level is None
+
     def limits(self, now_ms: int) -> WalkLimits:
         """Return the per-record constraints: the timestamp range and whether a key is required."""
         if self.log_append_time:
@@ -102,6 +109,9 @@ class TooSlowForLoop(Exception):
 
 COMPRESSED_ON_LOOP_BYTES_MAX = 256 * 1024
 """Above this compressed size, typical records would block the event loop for too long."""
+
+COMPRESSION_COST = 12
+"""On the event loop, a byte that a quick codec compresses counts as this many decompressed ones."""
 
 
 class DecompressionBudget:
@@ -211,7 +221,9 @@ def accept(
     max_ms = now_ms if rules.log_append_time else newest_ms
     is_compressed_again = rules.compression not in (None, header.compression_code)
     if budget.is_on_loop and (is_compressed_again or not is_numbered):
-        raise TooSlowForLoop
+        budget.bytes_left -= COMPRESSION_COST * len(records)
+        if budget.bytes_left <= 0 or not (is_numbered and rules.compresses_quickly):
+            raise TooSlowForLoop
     if not is_numbered:
         records = memoryview(_numbered(records, header.record_count))
     stored = _as_stored(data, header, rules, max_ms, records, is_changed=not is_numbered)
