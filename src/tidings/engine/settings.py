@@ -142,7 +142,7 @@ class Settings:
     Beyond this limit, durable entries are evicted even if consumers need them.
     """
     fetch_batches_max: int = 1000
-    """The maximum number of record batches per fetch. Joined batches count as one."""
+    """The maximum number of record batches per fetch. 16 KiB of joined batches count as one."""
     concurrent_reads_max: int = 64
     """The maximum number of concurrent reads from each store."""
 

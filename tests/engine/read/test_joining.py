@@ -5,13 +5,19 @@ from itertools import accumulate
 
 import msgspec
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from tidings.core.entry import NO_CHECKSUM, InBlob
 from tidings.core.pages import IndexEntry, InEntry, Section, SectionRef, decode_section
 from tidings.crc import crc32c
-from tidings.engine.read.joining import IS_COMPILED, JOINED_BYTES_MAX, join_entries, join_section
+from tidings.engine.read.joining import (
+    CHOSEN_BYTES_MAX,
+    IS_COMPILED,
+    JOINED_BYTES_MAX,
+    join_entries,
+    join_section,
+)
 from tidings.errors import Corrupt
 
 pytestmark = pytest.mark.skipif(
@@ -19,7 +25,7 @@ pytestmark = pytest.mark.skipif(
     reason="the C extension is not built",
 )
 
-BLOB = bytes(range(251)) * 2000
+BLOB = memoryview(bytes(range(251)) * 11_000)
 CHILD = SectionRef(3, 4, 5, 6, 1)
 BREAKS = ("offset gap", "position gap", "other blob", "inline", "no checksum", "large")
 
@@ -31,7 +37,7 @@ def entries_of(sizes, breaks=None, start=0):
         kind = (breaks or {}).get(index)
         offset += kind == "offset gap"
         position += kind == "position gap"
-        size = 4097 if kind == "large" else size  # noqa: PLW2901
+        size = 65537 if kind == "large" else size  # noqa: PLW2901
         checksum = NO_CHECKSUM if kind == "no checksum" else crc32c(BLOB[position:][:size])
         where = InBlob("b" * (41 if kind == "other blob" else 40), position, size, checksum)
         if kind == "inline":
@@ -55,11 +61,18 @@ def test_compiled_code_is_used_when_available():
     assert IS_COMPILED
 
 
-@given(st.lists(st.integers(1, 4096), min_size=1, max_size=40), st.sampled_from([0, 2**31, 2**62]))
-def test_joined_entries_cover_their_batches_and_have_their_checksum(sizes, start):
+@pytest.mark.parametrize(
+    ("join", "size_max"), [(joined, JOINED_BYTES_MAX), (join_entries, CHOSEN_BYTES_MAX)]
+)
+@given(
+    sizes=st.lists(st.integers(1, 4097) | st.integers(1, 65536), min_size=4, max_size=40),
+    start=st.sampled_from([0, 2**31, 2**62]),
+)
+@example(sizes=[65536] * 20, start=0)
+def test_joined_entries_cover_their_batches_and_have_their_checksum(join, size_max, sizes, start):
     entries = entries_of(sizes, start=start)
     remaining = entries
-    for entry in joined(entries):
+    for entry in join(entries):
         parts = [part for part in remaining if part.last_offset <= entry.last_offset]
         first, last, remaining = parts[0], parts[-1], remaining[len(parts) :]
         size = sum(part.where.size_bytes for part in parts)
@@ -67,17 +80,17 @@ def test_joined_entries_cover_their_batches_and_have_their_checksum(sizes, start
         where = InBlob(first.where.name, first.where.position, size, checksum)
         changes = {"base_offset": first.base_offset, "max_timestamp_ms": first.max_timestamp_ms}
         assert entry == msgspec.structs.replace(last, where=where, **changes)
-        assert size <= JOINED_BYTES_MAX
-        assert not remaining or size + remaining[0].where.size_bytes > JOINED_BYTES_MAX
+        assert size <= size_max or len(parts) == 1
+        assert not remaining or size + remaining[0].where.size_bytes > size_max
     assert not remaining
-    assert len(entries) < 8 or join_entries(entries) == joined(entries)
 
 
 @pytest.mark.parametrize("kind", BREAKS)
-def test_batch_that_does_not_continue_a_run_begins_a_new_entry(kind):
+@pytest.mark.parametrize("join", [joined, join_entries])
+def test_batch_that_does_not_continue_a_run_begins_a_new_entry(kind, join):
     entries = entries_of([10] * 5, {2: kind})
     starts = [0, 2] if kind.endswith("gap") else [0, 2, 3]
-    assert [entry.base_offset for entry in joined(entries)] == [
+    assert [entry.base_offset for entry in join(entries)] == [
         entries[index].base_offset for index in starts
     ]
 

@@ -13,7 +13,7 @@ from tests.support.kafka.broker_in_memory import CLUSTER_ID, call
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.pages import PageFormat
 from tidings.engine.read import surplus
-from tidings.engine.read.joining import IS_COMPILED
+from tidings.engine.read.joining import IS_COMPILED, JOINED_BYTES_MAX
 from tidings.kafka.broker import Broker
 from tidings.kafka.settings import BrokerSettings
 from tidings.protocol.batches.fetched import batches_of, end_of
@@ -101,6 +101,21 @@ async def test_small_batches_are_read_as_few(index_entries_max):
     async with broker_with_backlog(index_entries_max=index_entries_max) as (broker, _):
         await fill(broker.log, b"new")
         assert len(await broker.log.fetch(A, 0, 10**6, joins=True)) < 20
+
+
+@on_virtual_time
+async def test_read_joins_only_the_entries_that_fit():
+    async with broker_with_backlog(index_entries_max=10_000) as (broker, _):
+        index = await broker.log._reader._locate(A, 0, 1000, joins=True)
+        assert 900 < sum(entry.where.size_bytes for entry in index) <= 1000
+
+
+@on_virtual_time
+async def test_joined_batches_count_towards_the_limit_by_their_size():
+    async with broker_with_backlog(fetch_batches_max=10) as (broker, _):
+        offset = broker.log.state.end_offset(A)
+        await fill(broker.log, bytes(1000))
+        assert 0 < len((await fetch(broker, offset, 10**7)).records) <= 11 * JOINED_BYTES_MAX
 
 
 @on_virtual_time

@@ -10,8 +10,9 @@
 #include <stdint.h>
 #include <string.h>
 
-#define VERSION 1 /* must match joining.py */
-#define BATCH_BYTES_MAX 4096 /* larger batches are not joined */
+#define VERSION 2 /* must match joining.py */
+#define BATCH_BYTES_MAX 65536 /* larger batches are not joined */
+#define SHIFT_BYTES_MAX 4096
 #define SECTION_BYTES_MAX (64 << 20) /* keeps sizes within 32 bits */
 #define CRC32C_POLYNOMIAL 0x82F63B78u
 
@@ -24,7 +25,7 @@ enum { ENTRY_FIELDS = 7, IN_ENTRY_TAG = 0, IN_ENTRY_FIELDS = 6, IN_BLOB_TAG = 1,
 /* Checksums ----------------------------------------------------------------------------------- */
 
 /* For each size, the polynomial x^(8 size), which moves a checksum past that many bytes. */
-static uint32_t shifts[BATCH_BYTES_MAX + 1];
+static uint32_t shifts[SHIFT_BYTES_MAX + 1];
 
 static inline uint32_t times_x(uint32_t polynomial)
 {
@@ -34,6 +35,8 @@ static inline uint32_t times_x(uint32_t polynomial)
 /* Return the CRC-32C of two byte strings in a row, from their checksums and the second's size. */
 static uint32_t combine(uint32_t first, uint32_t second, int64_t second_bytes)
 {
+    for (; second_bytes > SHIFT_BYTES_MAX; second_bytes -= SHIFT_BYTES_MAX)
+        first = combine(first, 0, SHIFT_BYTES_MAX);
     for (uint32_t shift = shifts[second_bytes]; shift; shift <<= 1) {
         second ^= first & -(shift >> 31);
         first = times_x(first);
@@ -258,7 +261,7 @@ static PyMethodDef methods[] = {
 static int initialize(PyObject *module)
 {
     uint32_t power = 1u << 31; /* x^0 */
-    for (int size = 0; size <= BATCH_BYTES_MAX; size++) {
+    for (int size = 0; size <= SHIFT_BYTES_MAX; size++) {
         shifts[size] = power;
         for (int bit = 0; bit < 8; bit++)
             power = times_x(power);

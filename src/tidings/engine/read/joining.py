@@ -2,8 +2,11 @@
 
 A topic whose producers send one record at a time has thousands of batches in each fetch. Decoding,
 locating, verifying and cutting out each of them would take several times as long as the client
-needs for it. A joined entry has the offsets and the byte range of up to `JOINED_BYTES_MAX` of such
-batches. Its checksum is computed from theirs, so every byte is still verified.
+needs for it. A joined entry has the offsets and the byte range of many such batches. Its checksum
+is computed from theirs, so every byte is still verified.
+
+A section is joined into small entries, from which a fetch chooses those that fit. These are then
+joined into large ones.
 
 Nothing joined is stored. Without `_joining.c`, entries stay as they are, because Python would need
 as long to join them as to read them.
@@ -14,15 +17,18 @@ from typing import Final
 
 import msgspec
 
-from tidings.core.pages import IndexEntry, Section
+from tidings.core.pages import IndexEntry, InEntry, Section
 
 JOINED_BYTES_MAX: Final = 16 * 1024
-"""The maximum size of joined batches. A fetch may return this much less than its limit."""
+"""The maximum size of joined batches in a section. A fetch may end this far below its limit."""
 
-ENTRIES_MIN: Final = 8
-"""Fewer entries in memory are not worth joining."""
+CHOSEN_BYTES_MAX: Final = 1024 * 1024
+"""The maximum size of joined batches that a fetch has chosen."""
 
-_NATIVE_VERSION = 1
+ENTRIES_MIN: Final = 4
+"""Fewer entries are not worth joining."""
+
+_NATIVE_VERSION = 2
 """The version of `_joining.c` that matches this module."""
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -36,10 +42,11 @@ def join_section(stored: msgspec.Raw) -> msgspec.Raw:
 
 
 def join_entries(entries: list[IndexEntry]) -> list[IndexEntry]:
-    """Join consecutive entries of the index in memory."""
-    if not IS_COMPILED or len(entries) < ENTRIES_MIN:
+    """Join the consecutive entries that a fetch has chosen."""
+    # If the oldest is still in the journal, so are the others.
+    if not IS_COMPILED or len(entries) < ENTRIES_MIN or isinstance(entries[0].where, InEntry):
         return entries
-    joined = _join(_encode(Section(entries, None, None)), JOINED_BYTES_MAX)
+    joined = _join(_encode(Section(entries, None, None)), CHOSEN_BYTES_MAX)
     return entries if joined is None else _decode(joined)[0]
 
 

@@ -34,7 +34,7 @@ from tidings.engine.journal import Journal, Missing
 from tidings.engine.read.cache import Cache
 from tidings.engine.read.fresh_blobs import FreshBlobs
 from tidings.engine.read.index_pages import IndexPages
-from tidings.engine.read.joining import join_entries, unjoined_count
+from tidings.engine.read.joining import JOINED_BYTES_MAX, join_entries, unjoined_count
 from tidings.engine.read.read_ahead import ReadAhead
 from tidings.engine.read.record_bytes import IsIntact, RecordBytes
 from tidings.engine.read.sections import SectionFinder
@@ -368,15 +368,15 @@ class Reader:
     ) -> list[IndexEntry]:
         """Return the index entries of the batches that a fetch returns."""
         chosen: list[IndexEntry] = []
-        count_max = self._settings.fetch_batches_max
+        count_left = self._settings.fetch_batches_max
         topic = self._journal.state.topics.get(name.topic)
         # Once the limit is exceeded, the next page is not read: it may be the one that is lost.
-        while len(chosen) < count_max and (size_bytes_max >= 0 or not chosen):
+        while count_left > 0 and (size_bytes_max >= 0 or not chosen):
             if chosen and not self._still_contains(name, topic, offset):
                 break
             if offset == self._readable(name, offset).end_offset:
                 break
-            entries = await self.find(name, covers(offset), count_max - len(chosen), joins=joins)
+            entries = await self.find(name, covers(offset), count_left, joins=joins)
             await pause_after(unjoined_count(entries) if joins else len(entries))
             if chosen and not self._still_contains(name, topic, offset):
                 break
@@ -385,10 +385,14 @@ class Reader:
             if chosen and entries[0].where.size_bytes > size_bytes_max:
                 break
             fitting = entries[: end_within(entries, 0, size_bytes_max)]
-            chosen += fitting
+            joined = join_entries(fitting) if joins else fitting
+            chosen += joined
             if len(fitting) < len(entries):
                 break
-            size_bytes_max -= size_of(fitting)
+            size_bytes = size_of(fitting)
+            size_bytes_max -= size_bytes
+            # Joined batches count by their size, because the response copies them in one step.
+            count_left -= max(len(joined), min(len(fitting), size_bytes // JOINED_BYTES_MAX))
             offset = Offset(chosen[-1].last_offset + 1)
         return chosen
 
@@ -426,7 +430,7 @@ class Reader:
         if partition.start_offset <= compacted or (
             in_memory and in_memory[0] is not partition.entries[0]
         ):
-            return join_entries(in_memory) if joins else in_memory
+            return in_memory
 
         def reaches_left(part: IndexEnd) -> bool:
             return part.last_offset >= compacted and reaches(part)
@@ -434,7 +438,7 @@ class Reader:
         # An earlier match may exist among the entries that were pruned from memory.
         found = await self.sections.search(name, partition.spine, reaches_left, joins=joins)
         if found is None:
-            return join_entries(in_memory) if joins else in_memory
+            return in_memory
         return found.entries(bisect_left(found.section.entries, 1, key=reaches_left), count_max)
 
     async def first(
