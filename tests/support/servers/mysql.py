@@ -26,6 +26,8 @@ def mysql() -> Iterator[Server]:
     with tempfile.TemporaryDirectory() as folder, tempfile.TemporaryFile() as output:
         port = free_port()
         common = ["--no-defaults", f"--datadir={folder}/data", "--innodb-flush-log-at-trx-commit=0"]
+        # A server that starts deletes the temporary tables that it finds, even those of another.
+        common += [f"--tmpdir={folder}"]
         common += ["--user=root"] * (os.geteuid() == 0)
         options = [f"--port={port}", "--bind-address=127.0.0.1", f"--socket={folder}/socket"]
         if "maria" in Path(program).resolve().name:
