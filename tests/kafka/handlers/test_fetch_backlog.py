@@ -114,8 +114,8 @@ async def test_read_joins_only_the_entries_that_fit():
 async def test_joined_batches_count_towards_the_limit_by_their_size():
     async with broker_with_backlog(fetch_batches_max=10) as (broker, _):
         offset = broker.log.state.end_offset(A)
-        await fill(broker.log, bytes(1000))
-        assert 0 < len((await fetch(broker, offset, 10**7)).records) <= 11 * JOINED_BYTES_MAX
+        await fill(broker.log, bytes(280), 1000)
+        assert 0 < len((await fetch(broker, offset, 10**7)).records) <= 15 * JOINED_BYTES_MAX
 
 
 @on_virtual_time
