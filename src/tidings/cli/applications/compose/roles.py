@@ -54,8 +54,11 @@ _BROKER_VARIABLE = re.compile(
 )
 _STARTS_BROKER = re.compile(
     r"kafka-server-start|start-kafka|docker/run\b|/run\.sh|(?:^|redpanda\s+)start\b|--kafka-addr"
+    r"|(?:^|tidings\s+)serve\b"
 )
 _STARTS_CLIENT = re.compile(r"connect-(?:distributed|standalone|mirror)|kafka-mirror-maker")
+_RUNS_SCRIPT = re.compile(r"^(?:\S*/)?(?:ba|a)?sh\s|^\S+\.sh\b")
+_RUNS_APPLICATION = re.compile(r"kafka-run-class|\bjava\s")
 USES_TOOL = re.compile(r"kafka-(?:topics|configs|acls|console|consumer)|\brpk\s+(?:-|topic)")
 _WATCHES = re.compile("kafka-console-consumer")
 IDLES = re.compile(r"tail -[fF] /dev/null|sleep (?:infinity|inf\b|[0-9]{4})|kafka-console-consumer")
@@ -112,15 +115,16 @@ def _role_of_command(command: str, *, is_configured: bool) -> Role | None:
     """Return the role of a container that has Kafka's programs."""
     if _STARTS_CLIENT.search(command):
         return Role.SERVICE
-    if _STARTS_BROKER.search(command):
+    is_tool = USES_TOOL.search(command)
+    if _STARTS_BROKER.search(command) or (is_configured and not is_tool):
         return Role.KAFKA
-    if _WATCHES.search(command) and not USES_TOOL.search(_WATCHES.sub("", command)):
-        return Role.OFF
-    if USES_TOOL.search(command):
+    if USES_TOOL.search(_WATCHES.sub("", command)):
         return Role.JOB
-    if is_configured:
-        return Role.KAFKA
-    return Role.OFF if IDLES.search(command) else Role.JOB
+    if IDLES.search(command):
+        return Role.OFF
+    # A script may sleep for longer than a survey watches it, before it creates the topics.
+    is_script = _RUNS_SCRIPT.search(command) and not _RUNS_APPLICATION.search(command)
+    return Role.JOB if is_script else None
 
 
 def with_role(model: Model, roles: Roles, *wanted: Role | None) -> list[Definition]:
