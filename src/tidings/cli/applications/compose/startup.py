@@ -108,6 +108,7 @@ class Startup:
         self._output = output
         self._ports = ports
         self._next_check_s: dict[str, float] = {}
+        self._resolvable: set[str] = set()
 
     def may_start(self, container: Container) -> bool:
         """Whether all that a container waits for is ready, or has finished."""
@@ -133,8 +134,13 @@ class Startup:
         unready = [container for container in containers if not self.is_ready(container)]
         for container in unready:
             if container.start_count and _age_s(container) > START_TIMEOUT_S:
-                state = "finished" if self._is_job(container) else "become healthy"
-                raise self._failure(container, f"has not {state} within {START_TIMEOUT_S:g} s")
+                problem = f"has not become healthy within {START_TIMEOUT_S:g} s"
+                if self._is_job(container):
+                    problem = (
+                        f"has not finished within {START_TIMEOUT_S:g} s. If it is not a job, add "
+                        f"--role {container.definition.name}=service"
+                    )
+                raise self._failure(container, problem)
         return not unready
 
     def complete(
@@ -191,7 +197,7 @@ class Startup:
     def _is_serving(self, container: Container) -> bool:
         if self._ports is not None:
             ports = self._ports[container.definition.name]
-            return all(self._project.front.reaches(container.name, port) for port in ports)
+            return all(self._reaches(container, port) for port in ports)
         is_client = container.name in self._project.routes.clients
         return is_client or _age_s(container) > SILENCE_S or bool(self.open_ports(container))
 
@@ -200,7 +206,14 @@ class Startup:
         if (ports := container.listening_ports()) is not None:
             return ports
         declared = declared_ports(container, self._project.started)
-        return [port for port in declared if self._project.front.reaches(container.name, port)]
+        return [port for port in declared if self._reaches(container, port)]
+
+    def _reaches(self, container: Container, port: int) -> bool:
+        # The engine passes a name that it does not know yet to the outside DNS, which takes long.
+        if container.name not in self._resolvable and not container.is_running():
+            return False
+        self._resolvable.add(container.name)
+        return self._project.front.reaches(container.name, port)
 
 
 def declared_ports(container: Container, others: Sequence[Definition]) -> list[int]:
