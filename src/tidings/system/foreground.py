@@ -31,12 +31,19 @@ TERMINAL_RETRY_S = 0.1
 _SIGNALED = 128
 """Shells report death by a signal as this number plus the signal's."""
 
+Launch = Callable[[Callable[[], Process]], Process]
+"""Calls the function that starts a process, perhaps on another thread."""
+
 
 class _PortableJob:
     """A command without job control, as on Windows, where Ctrl-C reaches all of a console."""
 
     def __init__(
-        self, command: Sequence[str], variables: Mapping[str, str], on_exit: Callable[[], None]
+        self,
+        command: Sequence[str],
+        variables: Mapping[str, str],
+        on_exit: Callable[[], None],
+        launch: Launch,
     ) -> None:
         """Start a command from the main thread's event loop, which later calls `on_exit`.
 
@@ -46,7 +53,7 @@ class _PortableJob:
         self._loop = asyncio.get_running_loop()
         # The command may cause a signal as soon as it runs. The loop handles that after this call.
         self._catch_signals()
-        self._process = Process(self._resolved(command), variables, None)
+        self._process = launch(lambda: Process(self._resolved(command), variables, None))
         self.status = 1
         """The exit status, once the command has exited; negative for a signal."""
         self._hand_over_terminal()

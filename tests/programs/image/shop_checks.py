@@ -152,6 +152,18 @@ def test_command_with_a_port_of_the_running_stack_is_refused():
     assert (status, "$DB_5432" in output, Path("ran").exists()) == (2, True, False), output
 
 
+@pytest.mark.parametrize("word", ["run", "trouble --runs=1"])
+def test_suite_with_a_port_of_the_running_stack_is_denied_it(word, own_stack):
+    before = own_stack()
+    suite = 'psql "postgres://shop:pa%24word@localhost:$DB_PORT/shop" -c "delete from entries"'
+    off = [f"--role={name}=off" for name in ("billing", "ledger", "topics", "migration")]
+    status, output = tidings(
+        *TIDINGS, *word.split(), "--compose=compose.yaml", *off, "sh", "-c", suite
+    )
+    assert (bool(status), "was denied port" in output) == (True, True), output
+    assert own_stack() == before
+
+
 def test_service_that_keeps_writing_the_input_is_named(monkeypatch):
     monkeypatch.setenv("COMPOSE_PROFILES", "samples")
     off = [f"--role={name}=off" for name in ("ledger", "migration", "db")]

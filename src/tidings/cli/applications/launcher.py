@@ -1,7 +1,7 @@
 """Starts what `run` and `trouble` have in common: brokers, and the services around a command."""
 
 import signal
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
@@ -12,6 +12,7 @@ from click.decorators import FC
 from tidings.cli.applications.temporary_broker import TemporaryBroker
 from tidings.cli.logs import logs
 from tidings.cli.settings.values import FilePath
+from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
 
 if TYPE_CHECKING:
@@ -32,6 +33,13 @@ class System(Protocol):
 
         Raises:
             InvalidRequest: A service or a job has failed to start.
+        """
+
+    def launch(self, start: Callable[[], Process]) -> Process:
+        """Start the user's command, so that it cannot reach the originals of the services.
+
+        Raises:
+            InvalidRequest: That cannot be ensured.
         """
 
     def under_trouble(self, thread: BrokerThread, task: "Task") -> "Task":

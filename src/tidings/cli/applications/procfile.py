@@ -4,7 +4,7 @@ import os
 import re
 import shlex
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
@@ -78,6 +78,10 @@ class Procfile:
                 if status := process.wait(0):
                     say(f"The service {name} has exited with status {status}.", err=True)
                 process.terminate()
+
+    def launch(self, start: Callable[[], Process]) -> Process:
+        """See `System`."""
+        return start()
 
     def under_trouble(self, thread: BrokerThread, task: Task) -> Task:
         """See `System`."""

@@ -1,6 +1,7 @@
 """`tidings run`: a temporary broker around a command."""
 
 import asyncio
+import operator
 import signal
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -39,7 +40,7 @@ from tidings.kafka.server.connections import Connections
 from tidings.kafka.server.listeners import Listening
 from tidings.kafka.server.request_handler import RequestHandler
 from tidings.kafka.settings import DeclaredTopic
-from tidings.system.foreground import Job
+from tidings.system.foreground import Job, Launch
 from tidings.system.process import CannotStart
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.environment import RESET_VARIABLE
@@ -117,6 +118,7 @@ class _Suite:
         self.variable_names = variable_names
         self.had_clients = False
         self.command = command
+        self.launch: Launch = operator.call
         self._job: Job | None = None
         self._failure: CannotStart | None = None
         self._variables: Mapping[str, str] = {}
@@ -125,7 +127,7 @@ class _Suite:
     def start(self, variables: Mapping[str, str], port: int, on_exit: Callable[[], None]) -> None:
         self._variables, self._port = variables, port
         try:
-            self._job = Job(self.command, variables, on_exit)
+            self._job = Job(self.command, variables, on_exit, self.launch)
         except CannotStart as error:
             self._failure = error
             on_exit()
@@ -190,6 +192,7 @@ def _services(
     if system is None:
         yield {}
         return
+    suite.launch = system.launch
     log = Path(tempfile.mkdtemp(prefix="tidings-run-"), "services.log")
     with system.around_command(suite.command, thread, variables, log) as more_variables:
         yield more_variables

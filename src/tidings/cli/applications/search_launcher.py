@@ -6,10 +6,11 @@ the names are equal. Trouble does not read the variables of `serve`.
 
 import os
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from functools import partial
 from itertools import islice
+from typing import IO
 
 import click
 
@@ -138,7 +139,9 @@ def _with_services(task: Task, system: System, thread: BrokerThread) -> Task:
     application = task.application
     services = list(application.services)
     if application.command:
-        start = partial(Process, application.command)
+
+        def start(variables: Mapping[str, str], output: IO[bytes]) -> Process:
+            return system.launch(partial(Process, task.application.command, variables, output))
 
         def may_start() -> bool:
             return application.stack is None or application.stack.is_ready()

@@ -10,4 +10,5 @@
   `survey`, which observes the roles that the file does not show.
 - `system` puts this together for both commands. For trouble, `stack` gives every run the same
   state, and `databases` names the tables to compare.
+- `published_ports` leads a suite to the test's services, and away from the user's own.
 """

@@ -12,6 +12,7 @@ from tidings.cli.applications.compose.engine import Compose
 from tidings.cli.applications.compose.gateway import HOST
 from tidings.cli.applications.compose.model import read_model
 from tidings.cli.applications.compose.project import Project, restart_as_cluster
+from tidings.cli.applications.compose.published_ports import PublishedPorts
 from tidings.cli.applications.compose.replaced import describe_replaced
 from tidings.cli.applications.compose.roles import STARTED, Role, declared_roles, with_role
 from tidings.cli.applications.compose.stack import ComposeStack, variable_for
@@ -24,6 +25,7 @@ from tidings.errors import InvalidRequest
 from tidings.kafka.settings import ListenerSettings
 from tidings.services.registry.web_part import NAME as REGISTRY_PART
 from tidings.system import extras
+from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.environment import BROKER_VARIABLES, REGISTRY_VARIABLES, reachable_host
 from tidings.testing.trouble.databases import Database
@@ -54,6 +56,7 @@ class ComposeSystem:
         self._roles = declared_roles(model, roles)
         started = with_role(model, self._roles, *STARTED)
         self._project = Project(compose, model, started, describe_replaced(model, self._roles))
+        self._ports = PublishedPorts()
         # The registry's host, if the services get one.
         self._registry_host = ""
 
@@ -115,6 +118,10 @@ class ComposeSystem:
                 if status := container.wait(0):
                     say(f"The service {container.label} has exited with status {status}.", err=True)
 
+    def launch(self, start: Callable[[], Process]) -> Process:
+        """See `System`."""
+        return self._ports.launch(start)
+
     def _refuse_foreign_ports(self, commands: Sequence[str], thread: BrokerThread) -> None:
         """Raise InvalidRequest if a command names a port of the user's running stack."""
         project = self._project
@@ -144,13 +151,15 @@ class ComposeSystem:
                 listen = partial(gateway.publish, project.front, definition.name, port)
                 variables[name] = f"{HOST}:{listen()}"
                 if outer_port:
-                    _claim(outer_port, name, listen)
+                    self._ports.claim(outer_port, name, listen)
         registry = project.routes.registry
         for port, role in project.replaced.published.items():
             if role is Role.KAFKA and port != broker()[1]:
-                _claim(port, BROKER_VARIABLES[0], partial(gateway.redirect, broker))
+                self._ports.claim(port, BROKER_VARIABLES[0], partial(gateway.redirect, broker))
             elif role is Role.REGISTRY and registry and port != registry[1]:
-                _claim(port, REGISTRY_VARIABLES[0], partial(gateway.redirect, lambda: registry))
+                self._ports.claim(
+                    port, REGISTRY_VARIABLES[0], partial(gateway.redirect, lambda: registry)
+                )
         return variables
 
     def under_trouble(self, thread: BrokerThread, task: Task) -> Task:
@@ -193,21 +202,6 @@ class ComposeSystem:
             ),
             databases=list(_databases(survey)),
         )
-
-
-def _claim(port: int, variable: str, listen: Callable[[int], object]) -> None:
-    """Listen on a port that the file publishes, or warn that it leads elsewhere."""
-    if is_taken(port):
-        say(
-            f"Port {port} belongs to another program, perhaps your own stack. A command that uses "
-            f"it does not reach the test's service, whose address is in ${variable}.",
-            err=True,
-        )
-        return
-    try:
-        listen(port)
-    except OSError as error:
-        say(f"Cannot listen on port {port}: {error.strerror}. Use ${variable}.", err=True)
 
 
 def _databases(survey: Survey) -> Iterator[Database]:
