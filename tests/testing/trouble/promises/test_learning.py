@@ -89,6 +89,22 @@ def test_generated_ids_and_random_values_are_ignored_and_all_else_is_compared(na
     ]
 
 
+def test_input_with_generated_ids_is_recognized_by_its_other_fields() -> None:
+    def posted(salt: str, orders: Sequence[dict] = ORDERS, row_count: int = 6) -> list[Event]:
+        events = [{"id": f"{salt}{n}", **order} for n, order in enumerate(orders)]
+        return run({TABLE: events[1:row_count], "dead": events[:1]}, events)
+
+    rules = Rules(has_fixed_input=False)
+    learned = learn(SHORT_FORM, [posted("a"), posted("b")], rules).promise
+    assert learned.baseline.generated_fields == ("id",)
+    verdict = verdict_of(learned, posted("c"))
+    assert (verdict.is_kept, verdict.warnings) == (True, {})
+    assert "lacks {order_id: 5" in str(verdict_of(learned, posted("c", row_count=5)))
+    assert "input" in verdict_of(learned, posted("c", ORDERS[:5])).warnings
+    for first, second in ((ORDERS, ORDERS[:5]), (ORDERS[:1] * 6, ORDERS[:1] * 6)):
+        assert not learn(SHORT_FORM, [posted("a", first), posted("b", second)], rules).has_one_input
+
+
 def test_serial_ids_are_ignored_although_the_baselines_have_one_order() -> None:
     lesson = lesson_of(TABLE, invoices(), invoices(salt="b"))
     assert not violations(lesson, {TABLE: invoices([0, 1, 1, 2, 3, 4, 5])})

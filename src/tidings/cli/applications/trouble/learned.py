@@ -24,6 +24,8 @@ def describe_learned(learner: Learner) -> str:
         return ""
     baseline = promise.baseline
     lines = [f"source: {', '.join(promise.origins)}"]
+    if baseline.generated_fields:
+        lines[0] += f"; new in each run: {_listed(baseline.generated_fields)}"
     lines += [_describe_output(output) for output in baseline.outputs[:OUTPUTS_SHOWN_MAX]]
     if len(baseline.outputs) > OUTPUTS_SHOWN_MAX:
         lines.append(f"and {counted(len(baseline.outputs) - OUTPUTS_SHOWN_MAX, 'more output')}")

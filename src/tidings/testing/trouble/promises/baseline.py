@@ -157,6 +157,8 @@ class Baseline(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The ids of the dead letters that exist even without trouble."""
     input_digest: str = ""
     """Identifies the input, if it may differ between runs."""
+    generated_fields: tuple[str, ...] = ()
+    """The fields of the input that have new values in each run, such as ids and timestamps."""
 
     @property
     def has_listed_values(self) -> bool:

@@ -3,7 +3,7 @@
 import base64
 import hashlib
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 import msgspec
 
@@ -13,12 +13,18 @@ from tidings.testing.trouble.history.outputs import Medium, medium_of
 from tidings.testing.trouble.promises import columns
 from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.promises.records import LoggedRecord
-from tidings.testing.trouble.promises.rows import KEY, Fact, facts_of, leaf_of
+from tidings.testing.trouble.promises.rows import KEY, Fact, facts_of, leaf_of, rows_without
 
 
-def digest_of(contents: Iterable[Content]) -> str:
-    """Identify some records by their keys and values, in whichever order."""
-    encoded = sorted(msgspec.json.encode((content.key, content.value)) for content in contents)
+def digest_of(records: Iterable[LoggedRecord], generated: Collection[str] = ()) -> str:
+    """Identify distinct records, in whichever order, and without their `generated` fields."""
+    encoded = sorted(
+        msgspec.json.encode(
+            rows_without(record, generated) if generated else (content.key, content.value),
+            order="sorted",
+        )
+        for content, record in {record.content: record for record in records}.items()
+    )
     return hashlib.sha256(b"".join(encoded)).hexdigest()[:16]
 
 
@@ -92,13 +98,14 @@ def new_dead_letters(flow: Flow) -> list[tuple[LoggedRecord, str]]:
     return [
         (record, name)
         for record, name in dead_letters(flow)
-        if not record.is_withdrawn and dead_letter_id(record, name) not in usual
+        if not record.is_withdrawn and dead_letter_id(flow, record, name) not in usual
     ]
 
 
-def dead_letter_id(record: LoggedRecord, output: str) -> str:
+def dead_letter_id(flow: Flow, record: LoggedRecord, output: str) -> str:
     """Identify a dead letter across runs."""
-    return f"{output} {digest_of([record.content])}"
+    generated = flow.promise.baseline.generated_fields if flow.promise.baseline else ()
+    return f"{output} {digest_of([record], generated)}"
 
 
 def _encodings(content: Content) -> list[str]:

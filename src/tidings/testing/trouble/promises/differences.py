@@ -66,13 +66,14 @@ def output_rows(flow: Flow, name: str) -> list[tuple[Row, LoggedRecord]]:
     ]
 
 
-def input_digest(flow: Flow) -> str:
-    """Identify the committed input of a run."""
-    return digest_of({record.content for record in flow.inputs if not record.is_withdrawn})
+def input_digest(flow: Flow, generated: Sequence[str] = ()) -> str:
+    """Identify the committed input of a run, without its `generated` fields."""
+    return digest_of((record for record in flow.inputs if not record.is_withdrawn), generated)
 
 
 def _has_other_input(flow: Flow, baseline: Baseline) -> bool:
-    return bool(baseline.input_digest) and baseline.input_digest != input_digest(flow)
+    digest = baseline.input_digest
+    return bool(digest) and digest != input_digest(flow, baseline.generated_fields)
 
 
 def find_differences(flow: Flow) -> list[Difference]:

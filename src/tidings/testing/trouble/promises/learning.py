@@ -17,7 +17,7 @@ from tidings.testing.trouble.history.keys import FIELD, RECORD_KEY, key_of
 from tidings.testing.trouble.history.outputs import TABLE_PREFIX, Medium, medium_of
 from tidings.testing.trouble.promises import columns
 from tidings.testing.trouble.promises.baseline import Baseline, Output, Reduction
-from tidings.testing.trouble.promises.dead_letters import dead_letter_id, dead_letters
+from tidings.testing.trouble.promises.dead_letters import dead_letter_id, dead_letters, digest_of
 from tidings.testing.trouble.promises.differences import find_differences, input_digest, output_rows
 from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.promises.judge import verdict_of
@@ -25,7 +25,7 @@ from tidings.testing.trouble.promises.losses import name_of
 from tidings.testing.trouble.promises.order import judge_order
 from tidings.testing.trouble.promises.promise import Promise
 from tidings.testing.trouble.promises.records import LoggedRecord
-from tidings.testing.trouble.promises.rows import KEY, rows_of
+from tidings.testing.trouble.promises.rows import KEY, rows_of, rows_without
 from tidings.testing.trouble.promises.verdict import Breach, Verdict
 from tidings.testing.trouble.promises.views import BY_OPTION, Conflict, Inputs, OutputLearner
 
@@ -73,9 +73,10 @@ def learn(
         restless: The outputs that keep changing while there is no input.
     """
     flows = [Flow(stated, history) for history in histories]
-    if not rules.has_fixed_input and len(set(map(input_digest, flows))) > 1:
+    generated = () if rules.has_fixed_input else _generated_fields(flows)
+    if generated is None:
         return Lesson(stated, has_one_input=False)
-    outputs, ignored, conflicts = _learn_outputs(flows, rules, restless)
+    outputs, ignored, conflicts = _learn_outputs(flows, rules, restless, generated)
     baseline = Baseline(
         outputs=tuple(outputs),
         ignored=tuple(ignored.items()),
@@ -88,7 +89,8 @@ def learn(
             for record in flow.inputs
         ),
         has_stages=len(outputs) + len(ignored) > 1 or not stated.offsets,
-        input_digest="" if rules.has_fixed_input else input_digest(flows[0]),
+        input_digest="" if rules.has_fixed_input else input_digest(flows[0], generated),
+        generated_fields=generated,
     )
     promise = msgspec.structs.replace(stated, baseline=baseline)
     if stated.sinks:
@@ -104,7 +106,8 @@ def learn(
     if not stated.sinks:
         ends_at_stop = any(find_differences(Flow(promise, _before_stop(h))) for h in histories)
         promise = _with(promise, ends_at_stop=ends_at_stop)
-    letters = [dead_letter_id(*letter) for letter in dead_letters(Flow(promise, histories[0]))]
+    flow = Flow(promise, histories[0])
+    letters = [dead_letter_id(flow, *letter) for letter in dead_letters(flow)]
     return Lesson(_with(promise, dead_letters=tuple(letters)), conflicts)
 
 
@@ -164,15 +167,32 @@ def _with(promise: Promise, **changes: object) -> Promise:
     return msgspec.structs.replace(promise, baseline=baseline)
 
 
+def _generated_fields(flows: Sequence[Flow]) -> tuple[str, ...] | None:
+    """Return the fields in which the baselines' inputs differ; None if they are other records.
+
+    A service that turns requests into records adds ids and timestamps. The remaining fields must
+    still tell each record from the others.
+    """
+    if len(set(map(input_digest, flows))) == 1:
+        return ()
+    inputs = [[record for record in flow.inputs if not record.is_withdrawn] for flow in flows]
+    first, *others = (Inputs(list(map(rows_of, records))).values for records in inputs)
+    names = tuple(name for name in first if any(first[name] != other[name] for other in others))
+    identities = {record.content: digest_of([record], names) for record in inputs[0]}
+    is_identified = len(names) < len(first) and len(set(identities.values())) == len(identities)
+    is_same = len({input_digest(flow, names) for flow in flows}) == 1
+    return names if flows[0].promise.is_learned and is_identified and is_same else None
+
+
 def _learn_outputs(
-    flows: Sequence[Flow], rules: Rules, restless: Sequence[str]
+    flows: Sequence[Flow], rules: Rules, restless: Sequence[str], generated: Sequence[str]
 ) -> tuple[list[Output], dict[str, str], list[Conflict]]:
     promise = flows[0].promise
     distinct = {record.content: record for record in flows[0].inputs if not record.is_withdrawn}
     records = distinct.values() if promise.duplicate_inputs else flows[0].inputs
     is_named = promise.sinks or promise.key != (RECORD_KEY,)
     inputs = Inputs(
-        [rows_of(record) for record in records if not record.is_withdrawn],
+        [rows_without(record, generated) for record in records if not record.is_withdrawn],
         [name.removeprefix(FIELD) or KEY for name in promise.key] if is_named else (),
     )
     read = {event.topic for flow in flows for event in flow.events if event.what is What.FETCHED}

@@ -4,7 +4,7 @@ Nested fields get dotted names, also within strings that hold JSON. A list gives
 element, so that a batch of three items equals three batches of one.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from urllib.parse import parse_qsl, unquote
 
@@ -45,6 +45,11 @@ def rows_of(record: LoggedRecord) -> list[Row]:
     elif medium is not Medium.TABLE:
         common |= _flatten(KEY, _parsed(content.key_json or content.key), 0)[0]
     return [common | row for value in values for row in _flatten("", value, 0)]
+
+
+def rows_without(record: LoggedRecord, columns: Collection[str]) -> list[Row]:
+    """Return the rows of a record without some columns."""
+    return [{name: row[name] for name in row if name not in columns} for row in rows_of(record)]
 
 
 def facts_of(record: LoggedRecord) -> set[Fact]:
