@@ -73,7 +73,7 @@ public class Applications {
 
     /** Simulates a price lookup, which is slow on the first attempt for some orders. */
     private static String invoice(String order) {
-        int id = Integer.parseInt(order.replaceAll("\\D", ""));
+        int id = Integer.parseInt(order.replaceAll(".*\"order_id\":\\s*(\\d+).*", "$1"));
         boolean isFirst;
         synchronized (attempted) {
             isFirst = attempted.add(id);
