@@ -22,9 +22,10 @@ from tidings.cli.applications.procfile import Procfile
 from tidings.cli.applications.wrappers import advice_on
 from tidings.errors import InvalidRequest
 from tidings.testing import broker
+from tidings.testing.trouble.injection import instances
 from tidings.testing.trouble.injection.moments import At
 from tidings.testing.trouble.injection.plan import Plan
-from tidings.testing.trouble.supervision import deployment
+from tidings.testing.trouble.supervision import deployment, sources
 
 PYTHON = shlex.quote(sys.executable)
 
@@ -227,7 +228,7 @@ def test_client_of_a_container_engine_is_stopped_instead_of_killed():
 
 SHIPPING = """
 import os, sys
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 common = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"], "log_level": 0}
 group = {"group.id": "shipping", "enable.auto.commit": False, "auto.offset.reset": "earliest"}
 consumer, producer = Consumer({**common, **group}), Producer(common)
@@ -257,6 +258,51 @@ def test_services_of_a_procfile_are_killed_and_restarted_one_by_one(monkeypatch)
     for name in ("billing", "shipping"):
         assert log.count(f"--- tidings: {name} was shut down; restarting it") == 1, log
     assert log.count("shipping | started on 5100 migrated") == 2
+
+
+@pytest.mark.real
+@pytest.mark.parametrize(("has_group", "join_delay_s"), [(True, 0), (False, 0), (False, 1000)])
+def test_later_service_that_starts_slowly_and_at_the_end_misses_nothing(
+    has_group, join_delay_s, monkeypatch
+):
+    monkeypatch.setattr(instances, "START_DELAY_MAX_S", join_delay_s)
+    shipping = "import time; time.sleep(2)" + SHIPPING.replace("earliest", "latest")
+    if not has_group:
+        assignment = 'assign([TopicPartition("invoices", 0, -1)])'
+        shipping = shipping.replace('subscribe(["invoices"])', assignment)
+        shipping = shipping.replace("consumer.commit(invoice, asynchronous=False)", "")
+    Path("shipping.py").write_text(shipping)
+    Path("released").touch()
+    billing = shlex.join(service("send(order); commit(order)"))
+    Path("Procfile").write_text(f"billing: {billing}\nshipping: {PYTHON} shipping.py\n")
+    write_orders()
+    options = ["--topic=orders:1", "--topic=invoices:1", "--runs=1", "--idle-timeout=2"]
+    result = trouble("--input=orders=orders", "--procfile=Procfile", *options)
+    assert result.exit_code == 0, result.output
+    assert "parcels: 4 records" in result.output
+    assert not (has_group and "written once it reads" in result.output)
+
+
+@pytest.mark.real
+def test_source_is_not_chosen_before_all_services_read(monkeypatch):
+    monkeypatch.setattr(sources, "SUBSCRIPTION_WAIT_S", 0)
+    Path("shipping.py").write_text(f"import time; time.sleep(1){SHIPPING}")
+    Path("released").touch()
+    billing = shlex.join(service("send(order)", reset="end"))
+    Path("Procfile").write_text(f"billing: {billing}\nshipping: {PYTHON} shipping.py\n")
+    Path("input").write_text("{}\n")
+    result = trouble("--input=input", "--procfile=Procfile", "--runs=1")
+    assert "the application reads invoices, orders" in result.output
+
+
+@pytest.mark.real
+def test_records_that_a_named_service_skips_after_a_kill_are_lost():
+    Path("Procfile").write_text(f"billing: {shlex.join(service('send(order)', reset='end'))}\n")
+    options = ["--sink=invoices", "--procfile=Procfile", "--no-shrink", "--idle-timeout=2"]
+    with forced(kind_named("killed application", "before", At.PRODUCE)):
+        result = trouble(*write_orders(), *options)
+    assert "lost: id 3" in result.output
+    assert "add --no-restart" in result.output
 
 
 @pytest.mark.real

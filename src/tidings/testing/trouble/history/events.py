@@ -59,7 +59,8 @@ class What(Enum):
     REFUSED = "refused"
     """A request failed with the error in `words`. For a commit, `first` is the offset."""
     RESTARTED = "restarted"
-    """The application's process ended as `words` says, and was restarted."""
+    """The application's process ended as `words` says, and was restarted. For one of several
+    services, `topic` is the source that it was reading, if any."""
     READY = "ready"
     """A supervised application finished its start or restart."""
     STOPPED = "stopped"

@@ -402,15 +402,15 @@ class Trouble:
         """
         self._instance_count, self._has_input_ports = count, has_input_command
 
-    def position_groups(self, sources: Sequence[str]) -> None:
-        """Let consumer groups find committed offsets at the start of the sources.
+    def position_groups(self, sources: Sequence[str], *, in_sources: bool = True) -> None:
+        """Let consumer groups find committed offsets at the start of the sources, if `in_sources`.
 
         A deployed group has such offsets, so `auto.offset.reset` does not apply to it. The same
         goes for topics that are still empty, in which the application may pass records to itself.
         """
         state = self._run.cluster.broker.log.state
         filled = {name.topic for name in list(state.partitions) if state.end_offset(name)}
-        self._run.is_positioned = lambda topic: topic in sources or topic not in filled
+        self._run.is_positioned = lambda name: in_sources if name in sources else name not in filled
 
     def create_requested_topics(self) -> None:
         """Create each topic that the application asks for, as its operators would have done."""

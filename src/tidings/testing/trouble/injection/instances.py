@@ -65,6 +65,10 @@ class Instances:
         """Whether an instance's current process has sent a fetch. Thread-safe."""
         return any(instance in readers for readers in self._readers.copy().values())
 
+    def topics_of(self, instance: int) -> set[str]:
+        """Return the topics that an instance's current process has fetched. Thread-safe."""
+        return {name.topic for name, readers in self._readers.copy().items() if instance in readers}
+
     def may_own(self, instance: int, id_: str) -> bool:
         """Whether a member id or transactional id belongs to an instance, or to no known one."""
         return self._owners.get(id_, instance) == instance
@@ -82,10 +86,14 @@ class Instances:
 
         Kafka's `group.initial.rebalance.delay.ms` has the same purpose.
         """
-        if request.module not in _JOIN_APIS or self._all_joining.is_set():
+        # One of several services may read without a group, and so never join.
+        has_no_group = request.module == "fetch" and bool(self.names)
+        if not (request.module in _JOIN_APIS or has_no_group) or self._all_joining.is_set():
             return
         self._joining.add(instance)
         if len(self._joining) < self.count:
+            if has_no_group:
+                return
             with suppress(TimeoutError):
                 async with asyncio.timeout(START_DELAY_MAX_S):
                     await self._all_joining.wait()

@@ -31,11 +31,11 @@ class GroupPositions:
         self._rejected: dict[int, int] = {}
         self._first_fetched: dict[int, int] = {}
         self._last_fetched: dict[int, int] = {}
-        # By partition: the lowest fetch of the latest process, if the only instance was restarted.
+        # By partition: the lowest fetch of the latest process, if the reader was restarted.
         self._resumed: dict[int, int] | None = None
         groups: dict[str, None] = {}
         for index, event in enumerate(events):
-            if event.what is What.RESTARTED and not event.client:
+            if event.what is What.RESTARTED and (not event.client or event.topic == topic):
                 self._resumed = {}
             if event.topic != topic:
                 continue

@@ -47,6 +47,8 @@ class Application(NamedTuple):
     stack: Stack | None = None
     awaits_reader: bool = False
     """Whether the input is written only once the application reads, since it starts at the end."""
+    stages: Sequence[str] = ()
+    """The topics that it reads besides its sources. Input that is held back waits for these too."""
     is_fenced: bool = True
     """Whether it is denied the originals of its databases."""
 

@@ -52,8 +52,8 @@ NOTHING_STABLE = (
     "If its outputs are outside Kafka, add --database, --relay, --sink-command or --check."
 )
 _OTHER_INPUT = (
-    "Nothing can be compared, because the input differs between runs. Use --input, or state a "
-    "promise with --source, --key and --sink."
+    "Nothing can be compared, because the input differs between runs. Give each record a "
+    "fixed value of its own, use --input, or state a promise with --source, --key and --sink."
 )
 
 _ONE_PARTITION = "the same order in one partition"
@@ -171,6 +171,8 @@ class Learner:
         task = self.task
         promise = result.promises[0] if result.promises and task.learns_sinks else task.promise
         application = task.application._replace(timing=result.timing)
+        if task.is_short_form and not application.stages:
+            application = application._replace(stages=sources.stages_of(result.history))
         self.task = task._replace(application=application, promise=promise, learns_sinks=False)
         self._restless = tuple(dict.fromkeys((*self._restless, *result.restless)))
         if promise is not None and promise.baseline is None:
@@ -212,8 +214,10 @@ class Learner:
         if not topics and run.has_failed:
             raise _BaselineFailed(run)
         chosen = sources.choose_sources(topics, unknown.file_names)
+        others = [topic for topic in topics if topic not in chosen]
+        task = task._replace(application=task.application._replace(stages=others))
         self.task = unknown.bind(task, chosen)._replace(unknown_sources=None)
-        return [topic for topic in topics if topic not in chosen]
+        return others
 
     def _require_usable(self, run: Run[Result]) -> None:
         if not _is_usable(run):

@@ -143,6 +143,8 @@ class CommandRunner:
                 is_paced = role.variation is not None and role.variation.is_paced
                 if self.learner.starts_at_end or application.input_command or is_paced:
                     broker.thread.trouble.position_groups(task.promise.sources)
+                elif task.is_short_form or application.services:
+                    broker.thread.trouble.position_groups(task.promise.sources, in_sources=False)
             elif role.until is not None:
                 broker.thread.record()
             if task.is_short_form:

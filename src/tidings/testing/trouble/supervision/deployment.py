@@ -141,10 +141,15 @@ class Deployment:
     @property
     def is_busy(self) -> bool:
         """Whether an instance is paused, about to be restarted, or behind the other services."""
-        return bool(self._rolling or self._waiting or self._has_unfinished_jobs) or any(
-            instance.is_interrupted or instance.paused_s is not None or instance.is_starting
+        return bool(self._rolling or self.is_starting or self._has_unfinished_jobs) or any(
+            instance.is_interrupted or instance.paused_s is not None
             for instance in self.instances.values()
         )
+
+    @property
+    def is_starting(self) -> bool:
+        """Whether one of several services has yet to start, or may yet begin to read."""
+        return bool(self._waiting) or any(entry.is_starting for entry in self.instances.values())
 
     def continue_interruptions(self, is_work_done: Callable[[], bool]) -> None:
         """Take the next step of a start, a pause or a rolling restart."""
@@ -254,7 +259,9 @@ class Deployment:
     def restart(self, number: int, words: str) -> None:
         """Start an instance again that ended as `words` says. Its sessions and all outages end."""
         self._log(number, f"{words}; restarting it")
-        self._note(What.RESTARTED, number, words)
+        read = self._cluster.instances.topics_of(number) if self._services[number].name else ()
+        sources = [source.topic for source in self._application.inputs if source.topic in read]
+        self._note(What.RESTARTED, number, words, *sources[:1])
         self._forget(number)
         self._thread.call(self._cluster.outages.end_all)
         self.start(number)
@@ -282,8 +289,9 @@ class Deployment:
         self._output.write(f"--- tidings: {name} {words} ---\n".encode())
         self._output.flush()
 
-    def _note(self, what: What, number: int, words: str) -> None:
+    def _note(self, what: What, number: int, words: str, topic: str = "") -> None:
         if (recorder := self._thread.recorder) is not None:
+            name = self._name(number)
             recorder.note(
-                Event(at=recorder.now(), what=what, client=self._name(number), words=words)
+                Event(at=recorder.now(), what=what, client=name, topic=topic, words=words)
             )

@@ -41,6 +41,24 @@ def topics_read(events: Sequence[Event]) -> list[str]:
     ] or read
 
 
+def stages_of(events: Sequence[Event]) -> list[str]:
+    """Return the topics in which the application passes records to itself."""
+    written = {event.topic for event in events if event.what is What.PRODUCED and event.client}
+    read = {event.topic for event in events if event.what is What.FETCHED}
+    return [topic for topic in sorted(read & written) if not columns.is_internal(topic)]
+
+
+def has_skipped_stage(events: Sequence[Event]) -> bool:
+    """Whether the application began to read one of its stages after records that it had written."""
+    stages = stages_of(events)
+    firsts = {(e.what, e.topic, e.partition): e.first for e in reversed(events) if e.client}
+    return any(
+        offset > firsts.get((What.PRODUCED, topic, partition), offset)
+        for (what, topic, partition), offset in firsts.items()
+        if what is What.FETCHED and topic in stages
+    )
+
+
 def choose_sources(topics: Sequence[str], file_names: Sequence[str]) -> list[str]:
     """Return the topic of each input file, or without files, that of an input command.
 

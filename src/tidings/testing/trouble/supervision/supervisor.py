@@ -50,10 +50,11 @@ from tidings.testing.trouble.supervision.application import INSTANCE_VARIABLE, A
 from tidings.testing.trouble.supervision.database_guard import DatabaseGuard
 from tidings.testing.trouble.supervision.deployment import Deployment, Instance
 from tidings.testing.trouble.supervision.fatal_errors import FatalErrors
-from tidings.testing.trouble.supervision.feeder import Feeder
+from tidings.testing.trouble.supervision.feeder import READER_WAIT_S, Feeder
 from tidings.testing.trouble.supervision.input_command import InputCommand
 from tidings.testing.trouble.supervision.readiness import STARTS_PER_TIMEOUT, Readiness
 from tidings.testing.trouble.supervision.result import End, Result, Timing
+from tidings.testing.trouble.supervision.sources import SUBSCRIPTION_WAIT_S, has_skipped_stage
 from tidings.testing.trouble.supervision.variations import Role
 
 POLL_S = 0.04
@@ -171,6 +172,7 @@ class Supervisor:
             databases, self._relays, self._note_transaction, needs_use=role.guards_databases
         )
         self._has_begun_input = False
+        self._stage_deadline_s = inf
         if any(promise.is_learned for promise in promises):
             thread.record().shows_progress = lambda event: output_of(event) not in self._restless
         self._deployment: Deployment
@@ -281,10 +283,12 @@ class Supervisor:
                 self._thread.call(partial(self._thread.trouble.note_transaction, variable, number))
 
     def _relay_hints(self) -> list[str]:
+        # In a compose file, every port of a dependency has a relay.
+        may_be_unused = self._role.until or self._application.stack
         hints = [
             f"The relay for {relay.dependency.variable} {relay.error or 'got no connection'}."
             for relay in self._relays
-            if relay.error or not (relay.connection_count or self._role.until)
+            if relay.error or not (relay.connection_count or may_be_unused)
         ]
         return hints + [
             f"Not judged: requests to {relay.dependency.variable}, because {relay.unread_requests}."
@@ -312,7 +316,7 @@ class Supervisor:
                 return End.OUTPUT_LIMIT
             if self._readiness is not None:
                 self._readiness.update()
-                if not self._readiness.is_starting:
+                if not self._readiness.is_starting and self._have_stages_started():
                     self._feed()
             if self._role.settles:
                 self._find_restless_outputs()
@@ -320,6 +324,14 @@ class Supervisor:
             if end := next(steps):
                 return end
         return End.TIME_LIMIT
+
+    def _have_stages_started(self) -> bool:
+        """Whether input may flow. A later consumer that starts at the end would miss it before."""
+        now_s, instances = time.perf_counter(), self._cluster.instances
+        if not self._deployment.is_starting:
+            wait_s = READER_WAIT_S * (not all(map(instances.is_reading, self._application.stages)))
+            self._stage_deadline_s = min(self._stage_deadline_s, now_s + wait_s)
+        return now_s >= self._stage_deadline_s
 
     def _feed(self) -> None:
         """Pace the input of an application that is ready."""
@@ -424,9 +436,7 @@ class Supervisor:
     def _steps(self) -> Iterator[End | None]:
         """Yield None for as long as the application must keep running, then the reason to stop."""
         if (until := self._role.until) is not None:
-            recorder = self._thread.record()
-            while not until(recorder.events, recorder.now()):
-                yield None
+            yield from self._await_subscriptions(until)
             yield End.FINISHED
         if not self._promises:
             yield from repeat(None)
@@ -443,6 +453,15 @@ class Supervisor:
         while self._thread.trouble.is_rejoin_overdue:
             yield None if recorder.now() < deadline_s else End.STALLED
         yield End.FINISHED
+
+    def _await_subscriptions(
+        self, until: Callable[[Sequence[Event], float], bool]
+    ) -> Iterator[None]:
+        recorder, earliest_s = self._thread.record(), 0.0
+        while recorder.now() < earliest_s or not until(recorder.events, recorder.now()):
+            if self._deployment.is_starting:
+                earliest_s = recorder.now() + SUBSCRIPTION_WAIT_S
+            yield None
 
     def _wait(
         self, quiet_s: float, idle_timeout_s: float | None, until: Callable[[], object] = bool
@@ -480,7 +499,7 @@ class Supervisor:
         assert readiness is not None
         if self._awaited_topics:
             yield from self._wait(0, None, until=lambda: not readiness.is_starting)
-            while self._guard.withholds_input:
+            while self._guard.withholds_input or not self._have_stages_started():
                 yield None
 
         def is_finished() -> bool:
@@ -576,6 +595,8 @@ class Supervisor:
         return sum(flow.has_passed(record) for flow in flows for record in flow.inputs)
 
     def _has_skipped_input(self) -> bool:
+        if self._role.settles and has_skipped_stage(self._thread.record().events):
+            return True
         flows = [Flow(promise, self._thread.record().events) for promise in self._promises]
         return any(
             flow.positions[record.topic].has_skipped(record)
