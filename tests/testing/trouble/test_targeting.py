@@ -96,6 +96,12 @@ def test_19_runs_try_each_fault_once_at_each_step_of_the_work(migration_count: i
     assert len({key[0] for key in counts if key[0].is_startup}) <= STARTUP_CLASSES_MAX
 
 
+def test_one_run_has_fetches_that_end_at_each_kind_of_gap() -> None:
+    run, wanted = consumer_moments(), {"aborted input", "compacted input", "empty batches"}
+    runs = [{kind.name for _, kind in events_of(p, run)} for p in plan_runs(*baseline(run), 19)]
+    assert any(names >= {"small batches", *wanted} for names in runs)
+
+
 def test_plan_hits_the_same_steps_after_a_longer_start() -> None:
     def hits(plan: Plan, run: Sequence[Moment], shift: int):
         return [

@@ -128,6 +128,8 @@ def cases() -> Iterator[Case]:
         url = "jdbc:postgresql://{postgres}/postgres"
         copies = [o.replace("relay", "database").replace("{jdbc_url}", url) for o in relays]
         options = [*_unlearnable(service.options), *copies]
+        if "no-deduplication" in service.bugs:  # Unlike its rows, its dead letters may repeat.
+            options += [option for option in service.options if option.startswith("--check")]
         command = partial(_framework_command, service)
         yield Case(service.name, options, command, (SOUND, *service.bugs), frameworks.INPUTS)
     for app in collection.ALL:
@@ -142,6 +144,8 @@ def cases() -> Iterator[Case]:
         excluded = (*trial.exclude, *trial.buggy_exclude, "outage", "failed delivery")
         kinds = [f"--only={k}" for k in trial.only] or [f"--exclude={k}" for k in excluded]
         options = [_INPUT, _KEYS, *filter(flags.get, flags), *kinds]
+        if bug.name == "kafka-go 686":  # That writer never names a topic that does not exist.
+            options.append("--topic=invoices")
         yield Case(bug.name.replace(" ", "-"), options, partial(_library_command, bug), ["faulty"])
 
 

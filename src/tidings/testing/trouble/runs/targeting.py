@@ -33,6 +33,8 @@ from tidings.testing.trouble.kinds import Kind
 from tidings.testing.trouble.kinds.dependencies import FailedRequest, HungDependency
 from tidings.testing.trouble.kinds.fetch import SmallBatches, SplitRedelivery
 from tidings.testing.trouble.kinds.inputs import (
+    CompactedInput,
+    EmptyBatches,
     LateInput,
     MorePartitions,
     ReturningPartition,
@@ -154,6 +156,9 @@ def _round(
             draft.add(_of_type(pairs, MorePartitions, LateInput))
         if draft.early_failure is not None and draft.early_failure.has_small_fetches:
             draft.add(_of_type(pairs, SingleRecords, SmallBatches))
+        if draft.pairs[0].kind.role is KindRole.ALONE:
+            # A consumer gets stuck at a gap only if a fetch ends there.
+            draft.add(_of_type(pairs, SmallBatches, CompactedInput, EmptyBatches))
         if any(pair.kind.role in _FAULT_ROLES for pair in draft.pairs):
             if number % RUNS_PER_BASELINE_LAYOUT or draft.early_failure is not None:
                 draft.add(_of_type(pairs, MorePartitions))
