@@ -102,6 +102,29 @@ def test_fresh_baseline_that_leaves_nothing_to_compare_excuses_nothing() -> None
     assert "has {balance: 71} instead of {balance: 70}" in result.output
 
 
+def test_crash_at_a_missing_topic_names_the_option() -> None:
+    result = short_form(step="sys.exit('[3] Unknown Topic Or Partition')", source="orders=")
+    assert "add --topic NAME" in result.output
+
+
+def test_order_that_the_baselines_break_is_pointed_out() -> None:
+    Path("input").write_text("".join(f'{{"id": {id_}, "shop": "a"}}\n' for id_ in range(4)))
+    step = "held.append(order); held[3:] and [*map(send, held[::-1]), commit(order)]"
+    options = ["--input=orders=input", "--input-key=shop", "--partitions=1", "--runs=1"]
+    result = CliRunner().invoke(main, ["trouble", "--output=runs", *options, *service(step)])
+    assert "out of order even without trouble: invoices." in result.output
+
+
+def test_run_with_other_input_says_that_it_was_not_compared() -> None:
+    # The baselines are the runs 2 and 3.
+    record = '{\\"id\\": $((TROUBLE_RUN > 1))}'
+    write = f'echo "{record}" | {sys.executable} -m tidings produce orders'
+    options = [DATABASE, "--source=orders", f"--input-command={write}", "--seed=1:"]
+    command = service(updating("70") + "commit(order)")
+    result = CliRunner().invoke(main, ["trouble", "--output=runs", *options, *command])
+    assert "no trouble, results not compared, " in result.output
+
+
 def test_input_without_keys_stays_in_order_if_the_results_depend_on_that() -> None:
     step = updating("100 * :id") + "commit(order)"
     result = short_form(DATABASE, "--runs=1", step=step, source="orders=")

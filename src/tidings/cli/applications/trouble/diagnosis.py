@@ -4,6 +4,7 @@ A service that fails without trouble is more often described incompletely than b
 shows what it read and wrote, and each kind of mismatch has an option that describes it.
 """
 
+import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
@@ -18,9 +19,14 @@ from tidings.testing.trouble.supervision.result import Result
 TOPICS_MAX = 10
 """The most topics or fields that a sentence names."""
 
+_UNKNOWN_TOPIC = re.compile(r"unknown.?topic.?or.?part", re.IGNORECASE)
+
 
 def diagnose_baseline(result: Result) -> list[str]:
     """Return lines that show what the application did, and the options that would describe it."""
+    # kafka-go looks for its topic among all that exist, so no request has the name.
+    if result.status and _UNKNOWN_TOPIC.search(result.describe()):
+        return ["If it needs a topic that does not exist, add --topic NAME."]
     if not result.breaches:
         return []
     flows = _flows(result)

@@ -34,6 +34,10 @@ def describe_learned(learner: Learner) -> str:
         lines.append(f"ignored: whatever matches {_listed(learner.task.rules.ignored)} (--ignore)")
     if promise.is_learned:
         lines += _describe_skipped(Flow(promise, learner.samples[0][1].details.history))
+        if names := _listed(output.name for output in baseline.outputs if output.is_disordered):
+            lines.append(
+                f"out of order even without trouble: {names}. Check that this is intended."
+            )
         has_offsets = promise.offsets and promise.source not in learner.task.listings
         lines += _describe_commits(baseline, is_judged=has_offsets)
     if learner.needs_one_partition:

@@ -16,6 +16,7 @@ from tidings.testing.environment import BROKER_VARIABLES
 from tidings.testing.trouble.history import What
 from tidings.testing.trouble.injection.injector import TroubleEvent
 from tidings.testing.trouble.injection.plan import BASELINE, Plan
+from tidings.testing.trouble.promises.differences import NOT_COMPARED
 from tidings.testing.trouble.promises.judge import topics_with
 from tidings.testing.trouble.promises.losses import SHARED_ROWS
 from tidings.testing.trouble.promises.order import UNSORTED_LISTING
@@ -133,10 +134,12 @@ class Session:
         if (learned := describe_learned(self._runner.learner)) != self._learned:
             self._learned = learned
             say_text(learned)
+        is_uncompared = any(NOT_COMPARED in verdict.warnings for verdict in result.verdicts)
         facts = [
             f"seed {run.plan}",
             counted(len(run.events), "event") if run.events else "no trouble",
             *([f"restarted after {counted(result.exits, 'exit')}"] if result.exits else []),
+            *["results not compared"] * (is_uncompared and self._task.is_short_form),
             f"{result.seconds:.1f} s",
         ]
         say(f"{', '.join(facts)}: {result.failure or 'passed'}")

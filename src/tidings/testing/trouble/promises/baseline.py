@@ -127,6 +127,8 @@ class Output(msgspec.Struct, frozen=True, kw_only=True):
     """Whether a row that occurs more often than in a baseline is a repeated effect."""
     is_ordered: bool = False
     """Whether its records must be in the order of their inputs."""
+    is_disordered: bool = False
+    """Whether a baseline has broken the order of a key."""
 
 
 class Baseline(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

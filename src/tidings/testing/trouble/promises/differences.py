@@ -29,6 +29,9 @@ from tidings.testing.trouble.promises.records import LoggedRecord
 from tidings.testing.trouble.promises.rows import Row, describe_row, rows_of
 from tidings.testing.trouble.promises.verdict import Breach, Verdict, Violation
 
+NOT_COMPARED = "input"
+"""The key of the warning that a run's results were not compared."""
+
 _OTHER_INPUT = "The results of some runs were not compared, since their input was different."
 
 _IDEMPOTENCY_KEY = f"{HEADER}idempotency-key"
@@ -95,7 +98,7 @@ def judge_results(flow: Flow, verdict: Verdict) -> None:
     baseline = flow.promise.baseline
     assert baseline is not None
     if _has_other_input(flow, baseline):
-        verdict.warnings["input"] = _OTHER_INPUT
+        verdict.warnings[NOT_COMPARED] = _OTHER_INPUT
         return
     missing = {record.location for _, record in flow.missing()}
     pending = {record.location for record in flow.inputs if not flow.is_settled(record)}

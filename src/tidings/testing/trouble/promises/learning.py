@@ -325,10 +325,7 @@ def _learn_habits(promise: Promise, histories: Sequence[History]) -> Promise:
     strictest = _with(promise, commits_after_output=True, commits_promptly=True)
     flows = [Flow(strictest, history) for history in histories]
     breaches = {kind for flow in flows for kind in verdict_of(flow).counts}
-    outputs = [
-        msgspec.structs.replace(output, is_ordered=_keeps_order(flows, output))
-        for output in baseline.outputs
-    ]
+    outputs = [_with_order(output, flows) for output in baseline.outputs]
     # A record without an output yet, as in an open window, rightly holds back later commits.
     is_one_to_one = all(any(matched.outputs) for matched in flows[0].matches)
     has_commits = any(event.what is What.COMMITTED for event in histories[0])
@@ -344,13 +341,14 @@ def _learn_habits(promise: Promise, histories: Sequence[History]) -> Promise:
     )
 
 
-def _keeps_order(flows: Sequence[Flow], output: Output) -> bool:
+def _with_order(output: Output, flows: Sequence[Flow]) -> Output:
     if not flows[0].promise.ordered or medium_of(output.name) is not Medium.TOPIC:
-        return False
+        return output
     verdict = Verdict(source="", sink="", inputs=2, outputs=2)
     for flow in flows:
         judge_order(flow, verdict, output.name)
-    return verdict.is_kept and len(verdict.notes) < len(flows)
+    is_ordered = verdict.is_kept and len(verdict.notes) < len(flows)
+    return msgspec.structs.replace(output, is_ordered=is_ordered, is_disordered=not verdict.is_kept)
 
 
 def _unfinished_work(promise: Promise, history: History) -> Iterator[Conflict]:
