@@ -52,6 +52,10 @@ INPUTS = dict.fromkeys(
 )
 
 _INPUT = "--input=orders.jsonl"
+_REQUESTS = (
+    '--input-command=cd "$TROUBLE_FOLDER"; for n in $(seq 20); do '
+    "curl -fsS -X POST --unix-socket api http://localhost/item$n || sleep 2; done"
+)
 _KEYS = "--input-key=customer"
 _POSTGRES = "--database=DATABASE_URL=postgres://tidings@{postgres}/postgres"
 _MYSQL = "--database=DATABASE_URL=mysql://root@{mysql}/shop"
@@ -119,6 +123,7 @@ def _library_command(bug: libraries.Bug, _variant: str) -> list[str]:
 def cases() -> Iterator[Case]:
     for name, options in TEMPTING.items():
         yield Case(name, (_INPUT, *options), partial(_own_command, name))
+    yield Case("api", (_REQUESTS, _POSTGRES), partial(_own_command, "api"))
     for bug in services.BUGS:
         options = [o.replace("{orders}", "orders.jsonl") for o in _unlearnable(bug.options)]
         shop = "--database=DATABASE_URL=postgres://tidings@{postgres}/shop?sslmode=disable"

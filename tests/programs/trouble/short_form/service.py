@@ -6,7 +6,9 @@ that it does not handle, and relies on being restarted.
 
 import json
 import os
+import select
 import signal
+import socket
 import sys
 import threading
 import time
@@ -15,6 +17,7 @@ import uuid
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import cache
+from pathlib import Path
 from urllib.parse import urlsplit
 
 from confluent_kafka import Consumer, KafkaException, Message, Producer
@@ -284,6 +287,32 @@ def heartbeats() -> None:
             if not IS_FAULTY:
                 raise
             connection.cache_clear()
+
+
+def api() -> None:
+    """Each request becomes an order with a random id, whose event then becomes an invoice."""
+    create(orders="id text, item text", outbox="payload text", invoices="id text, item text")
+    os.chdir(os.environ["TROUBLE_FOLDER"])
+    Path("api").unlink(missing_ok=True)
+    server = socket.create_server("api", family=socket.AF_UNIX)
+
+    def serve() -> None:
+        if select.select([server], [], [], 0)[0]:
+            with server.accept()[0] as client:
+                order = {"id": str(uuid.uuid1()), "item": client.recv(4096).decode().split()[1]}
+                with transaction():
+                    sql("insert into orders values (?, ?)", *order.values())
+                    if not IS_FAULTY:
+                        sql("insert into outbox values (?)", json.dumps(order))
+                if IS_FAULTY:
+                    send("orders", order)
+                client.sendall(b"HTTP/1.0 204 No Content\r\n\r\n")
+        for (payload,) in sql("select payload from outbox"):
+            send("orders", json.loads(payload))
+            sql("delete from outbox where payload = ?", payload)
+
+    for order in orders(idle=serve):
+        sql("insert into invoices values (?, ?)", *order.values())
 
 
 if __name__ == "__main__":

@@ -105,6 +105,19 @@ def test_input_with_generated_ids_is_recognized_by_its_other_fields() -> None:
         assert not learn(SHORT_FORM, [posted("a", first), posted("b", second)], rules).has_one_input
 
 
+def test_part_of_the_input_needs_exactly_its_rows() -> None:
+    rules = Rules(has_fixed_input=False)
+    learned = lesson_of(TABLE, invoices(), invoices(salt="b"), rules=rules).promise
+    histories = [run({TABLE: invoices(IDS[:count])}, ORDERS[:3]) for count in (2, 3, 4)]
+    fewer, equal, more = (verdict_of(learned, history) for history in histories)
+    assert "lost: table invoices lacks {order_id: 2}" in str(fewer)
+    assert equal.is_kept
+    assert verdict_of(learned, run({TABLE: invoices(total="failed")}, ORDERS[:3])).is_kept
+    assert "lost: table invoices has {order_id: 3}, but its record never reached" in str(more)
+    # An outbox may yet send it.
+    assert progress_of(learned, histories[2]) is Progress.WORKING
+
+
 def test_serial_ids_are_ignored_although_the_baselines_have_one_order() -> None:
     lesson = lesson_of(TABLE, invoices(), invoices(salt="b"))
     assert not violations(lesson, {TABLE: invoices([0, 1, 1, 2, 3, 4, 5])})

@@ -125,6 +125,8 @@ class Output(msgspec.Struct, frozen=True, kw_only=True):
     """The columns that are not compared, each with the reason."""
     counts_repeats: bool = False
     """Whether a row that occurs more often than in a baseline is a repeated effect."""
+    mirrors_input: bool = False
+    """Whether every input record has rows of its own here, which also holds for a part of them."""
     is_ordered: bool = False
     """Whether its records must be in the order of their inputs."""
     is_disordered: bool = False

@@ -33,6 +33,7 @@ NOT_COMPARED = "input"
 """The key of the warning that a run's results were not compared."""
 
 _OTHER_INPUT = "The results of some runs were not compared, since their input was different."
+_PART_OF_INPUT = "Some runs had other input, so only missing rows and records were looked for."
 
 _IDEMPOTENCY_KEY = f"{HEADER}idempotency-key"
 
@@ -79,15 +80,26 @@ def _has_other_input(flow: Flow, baseline: Baseline) -> bool:
     return bool(digest) and digest != input_digest(flow, baseline.generated_fields)
 
 
+def _mirrors(flow: Flow, baseline: Baseline) -> tuple[Output, ...]:
+    """Return the outputs that can be judged with other input. A listing may have missed some."""
+    is_certain = flow.promise.is_learned and {*map(medium_of, flow.promise.origins)} == {
+        Medium.TOPIC
+    }
+    return tuple(output for output in baseline.outputs if output.mirrors_input and is_certain)
+
+
 def find_differences(flow: Flow) -> list[Difference]:
     """Return the differences from the promise's baseline, except those of dead letters."""
     baseline = flow.promise.baseline
-    if baseline is None or not baseline.outputs or _has_other_input(flow, baseline):
+    if baseline is None or not baseline.outputs:
         return []
+    outputs, compare = baseline.outputs, _Comparison.differences
+    if _has_other_input(flow, baseline):
+        outputs, compare = _mirrors(flow, baseline), _Comparison.unpaired
     differences = [
         difference
-        for output in baseline.outputs
-        for difference in _Comparison(flow, baseline, output).differences()
+        for output in outputs
+        for difference in compare(_Comparison(flow, baseline, output))
     ]
     given_up = {record.location for record, _ in new_dead_letters(flow)} if differences else ()
     return [d for d in differences if len(d.inputs) != 1 or d.inputs[0].location not in given_up]
@@ -98,8 +110,10 @@ def judge_results(flow: Flow, verdict: Verdict) -> None:
     baseline = flow.promise.baseline
     assert baseline is not None
     if _has_other_input(flow, baseline):
-        verdict.warnings[NOT_COMPARED] = _OTHER_INPUT
-        return
+        if not _mirrors(flow, baseline):
+            verdict.warnings[NOT_COMPARED] = _OTHER_INPUT
+            return
+        verdict.warnings["part of the input"] = _PART_OF_INPUT
     missing = {record.location for _, record in flow.missing()}
     pending = {record.location for record in flow.inputs if not flow.is_settled(record)}
     sinks, last_trouble = flow.promise.sinks, _last_trouble(flow)
@@ -182,6 +196,22 @@ class _Comparison:
         if all(difference.kind is Breach.REPEATED for difference in found):
             for view in others:
                 yield from self._compare(view)
+
+    def unpaired(self) -> Iterator[Difference]:
+        """Yield the inputs that lack their rows, and the rows that lack their input."""
+        name, link, view = self._output.name, self._output.link, self._output.views[0]
+        assert link is not None
+        records = {row.get(link.column): record for row, record in self._rows}
+        # A row with other values may say that its request has failed.
+        actual = view.apply(row for row, _ in self._rows)
+        complete = {row.values[0] for row in view.rows if row.values in actual}
+        for (value,) in view.groups:
+            row, inputs = describe_row({link.column: value}), self._inputs.get(value)
+            if inputs and value not in records:
+                yield Difference(Breach.LOST, f"{name} lacks {row}", inputs)
+            elif value in complete and not inputs:
+                sentence = f"{name} has {row}, but its record never reached the source topic"
+                yield Difference(Breach.LOST, sentence, (), records[value])
 
     def _compare(self, view: View) -> Iterator[Difference]:
         actual = view.apply(row for row, _ in self._rows)

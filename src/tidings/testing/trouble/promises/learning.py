@@ -77,6 +77,8 @@ def learn(
     if generated is None:
         return Lesson(stated, has_one_input=False)
     outputs, ignored, conflicts = _learn_outputs(flows, rules, restless, generated)
+    # The application may write its own source, from an outbox.
+    may_relay = stated.is_learned and not rules.has_fixed_input
     baseline = Baseline(
         outputs=tuple(outputs),
         ignored=tuple(ignored.items()),
@@ -88,7 +90,7 @@ def learn(
             for flow in flows
             for record in flow.inputs
         ),
-        has_stages=len(outputs) + len(ignored) > 1 or not stated.offsets,
+        has_stages=len(outputs) + len(ignored) > 1 or not stated.offsets or may_relay,
         input_digest="" if rules.has_fixed_input else input_digest(flows[0], generated),
         generated_fields=generated,
     )
@@ -223,7 +225,9 @@ def _learn_outputs(
         elif isinstance(output, str):
             ignored[name] = output
         else:
-            outputs.append(output)
+            is_unique = output.link is not None and output.link.is_unique
+            is_mirror = is_unique and len(output.views[0].groups) == len(inputs.records)
+            outputs.append(msgspec.structs.replace(output, mirrors_input=is_mirror))
     return outputs, ignored, all_conflicts
 
 
