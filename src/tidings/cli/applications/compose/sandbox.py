@@ -193,7 +193,7 @@ class Sandbox:
             query = [f"--filter=reference={project}-*", "--format={{.Repository}}"]
             images = docker("images", *query).split()
             _remove_all(["rmi"], [name for name in images if not name.endswith("-helper")])
-            succeeds("rm", "--force", project)
+            succeeds("rm", "--force", "--volumes", project)
             _remove_all(["rmi"], [name for name in images if name.endswith("-helper")])
 
     def _remove_folder(self, folder: Path) -> None:
@@ -204,7 +204,7 @@ class Sandbox:
                 self.start_mirror(name, [mount_option("bind", folder, "/folder")]).copy(
                     "", "/folder"
                 )
-            succeeds("rm", "--force", name)
+            succeeds("rm", "--force", "--volumes", name)
             shutil.rmtree(folder, ignore_errors=True)
 
 
