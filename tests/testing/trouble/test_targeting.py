@@ -96,6 +96,14 @@ def test_19_runs_try_each_fault_once_at_each_step_of_the_work(migration_count: i
     assert len({key[0] for key in counts if key[0].is_startup}) <= STARTUP_CLASSES_MAX
 
 
+def test_every_step_gets_faults_although_the_runs_cannot_hold_all_pairs() -> None:
+    steps = [f"insert {letter}" for letter in "abcdefghijkl"]
+    run = moments(steps=steps)
+    events = [event for plan in plan_runs(*baseline(run), 19) for event in events_of(plan, run)]
+    counts = Counter(class_of(at).shape for at, kind in events if kind.role is not KindRole.MINOR)
+    assert min(counts[step] for step in steps) >= 2
+
+
 def test_one_run_has_fetches_that_end_at_each_kind_of_gap() -> None:
     run, wanted = consumer_moments(), {"aborted input", "compacted input", "empty batches"}
     runs = [{kind.name for _, kind in events_of(p, run)} for p in plan_runs(*baseline(run), 19)]

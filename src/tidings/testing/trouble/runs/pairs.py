@@ -1,13 +1,14 @@
 """The pairs of a step and a fault that a baseline offers, which planned runs have to cover."""
 
 import re
-from collections import Counter
-from collections.abc import Sequence
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
 from itertools import chain
 from typing import NamedTuple
 
 from tidings.testing.trouble.injection.moments import At
 from tidings.testing.trouble.kinds import Kind
+from tidings.testing.trouble.kinds.kind import KindRole
 from tidings.testing.trouble.runs.moment_classes import MomentClass, ObservedClass
 from tidings.testing.trouble.runs.seeds import Opportunity
 
@@ -60,7 +61,29 @@ def pairs_of(classes: Sequence[ObservedClass], opportunities: Sequence[Opportuni
             if pair.kind.is_tried_once:
                 tried.add((observed.identity.subject, pair.kind))
             ranked.append((turns[key] / pair.kind.weight, pair))
-    return [pair for _, pair in sorted(ranked, key=lambda entry: entry[0])]
+    return list(_spread([pair for _, pair in sorted(ranked, key=lambda entry: entry[0])]))
+
+
+def _spread(pairs: Sequence[Pair]) -> Iterator[Pair]:
+    """Keep the order of the kinds, but give each to the step that has had the fewest faults.
+
+    A service may have more pairs than its runs can hold. Its last steps would then get none.
+    """
+    remaining: dict[tuple[str, str], list[Pair]] = defaultdict(list)
+    for pair in pairs:
+        remaining[pair.key[1:]].append(pair)
+    counts: Counter[MomentClass] = Counter()
+
+    def rank(pair: Pair) -> tuple[bool, bool, int]:
+        step = pair.observed.identity
+        return step.is_startup, not step.is_startup and _is_incidental(pair.observed), counts[step]
+
+    for pair in pairs:
+        candidates = remaining[pair.key[1:]]
+        chosen = min(candidates, key=rank)
+        candidates.remove(chosen)
+        counts[chosen.observed.identity] += chosen.kind.role is not KindRole.MINOR
+        yield chosen
 
 
 def _is_incidental(observed: ObservedClass) -> bool:
