@@ -104,6 +104,16 @@ def test_every_step_gets_faults_although_the_runs_cannot_hold_all_pairs() -> Non
     assert min(counts[step] for step in steps) >= 2
 
 
+def test_no_run_has_two_pauses() -> None:
+    counts = {
+        [kind.name for _, kind in events_of(plan, run)].count("paused instance")
+        for run in (consumer_moments(), moments(steps="abc"))
+        for run_count in range(2, 12)
+        for plan in plan_runs(*baseline(run), run_count)
+    }
+    assert counts == {0, 1}
+
+
 def test_one_run_has_fetches_that_end_at_each_kind_of_gap() -> None:
     run, wanted = consumer_moments(), {"aborted input", "compacted input", "empty batches"}
     runs = [{kind.name for _, kind in events_of(p, run)} for p in plan_runs(*baseline(run), 19)]

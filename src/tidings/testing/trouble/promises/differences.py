@@ -82,9 +82,8 @@ def _has_other_input(flow: Flow, baseline: Baseline) -> bool:
 
 def _mirrors(flow: Flow, baseline: Baseline) -> tuple[Output, ...]:
     """Return the outputs that can be judged with other input. A listing may have missed some."""
-    is_certain = flow.promise.is_learned and {*map(medium_of, flow.promise.origins)} == {
-        Medium.TOPIC
-    }
+    media = set(map(medium_of, flow.promise.origins))
+    is_certain = flow.promise.is_learned and media == {Medium.TOPIC}
     return tuple(output for output in baseline.outputs if output.mirrors_input and is_certain)
 
 

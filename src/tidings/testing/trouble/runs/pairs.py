@@ -61,10 +61,10 @@ def pairs_of(classes: Sequence[ObservedClass], opportunities: Sequence[Opportuni
             if pair.kind.is_tried_once:
                 tried.add((observed.identity.subject, pair.kind))
             ranked.append((turns[key] / pair.kind.weight, pair))
-    return list(_spread([pair for _, pair in sorted(ranked, key=lambda entry: entry[0])]))
+    return [pair for _, pair in sorted(ranked, key=lambda entry: entry[0])]
 
 
-def _spread(pairs: Sequence[Pair]) -> Iterator[Pair]:
+def spread_over_steps(pairs: Sequence[Pair]) -> Iterator[Pair]:
     """Keep the order of the kinds, but give each to the step that has had the fewest faults.
 
     A service may have more pairs than its runs can hold. Its last steps would then get none.

@@ -43,13 +43,14 @@ from tidings.testing.trouble.kinds.inputs import (
 from tidings.testing.trouble.kinds.kind import KindRole
 from tidings.testing.trouble.kinds.produce import FailedDelivery
 from tidings.testing.trouble.kinds.rebalances import EmptyRebalance, SecondMemberJoins
+from tidings.testing.trouble.kinds.restarts import PausedInstance
 from tidings.testing.trouble.runs.moment_classes import (
     MomentClass,
     ObservedClass,
     Occurrence,
     target_name,
 )
-from tidings.testing.trouble.runs.pairs import Pair, pairs_of
+from tidings.testing.trouble.runs.pairs import Pair, pairs_of, spread_over_steps
 from tidings.testing.trouble.runs.seeds import Opportunity, choose_seeds
 
 MAJOR_EVENTS_MAX = 3
@@ -118,8 +119,10 @@ def plan_runs(
         return [Plan(seed) for seed in choose_seeds(opportunities, run_count)]
     sequences = list(islice(_sequences(pairs, random.Random(0)), run_count))
     round_size = run_count - min(len(sequences), run_count // RUNS_PER_SEQUENCE)
-    if sum(len(draft.pairs) for draft in _distribute(pairs, round_size)) < len(pairs):
+    if not _all_fit(pairs, round_size):
         round_size = run_count
+    if not _all_fit(pairs, round_size):
+        pairs = list(spread_over_steps(pairs))
     second_faults = _second_faults(classes)
     rounds = (_round(pairs, round_size, random.Random(n), second_faults) for n in count())
     planned: list[Targets | int] = [*next(rounds), *sequences[: run_count - round_size]]
@@ -136,6 +139,10 @@ def plan_runs(
     return [
         Plan(entry) if isinstance(entry, int) else Plan(next(numbers), entry) for entry in planned
     ]
+
+
+def _all_fit(pairs: Sequence[Pair], run_count: int) -> bool:
+    return sum(len(draft.pairs) for draft in _distribute(pairs, run_count)) == len(pairs)
 
 
 def _of_type(pairs: Sequence[Pair], *kinds: type[Kind]) -> list[Pair]:
@@ -245,6 +252,8 @@ def _cost(draft: _Draft, pair: Pair) -> int | None:
     joined = _Draft([*run, pair])
     if joined.has(FailedDelivery) and joined.has(FailedRequest):
         return None  # An exit after one of them would repeat the records that the other has lost.
+    if sum(other.kind.name == PausedInstance.name for other in joined.pairs) > 1:
+        return None  # No instance is paused while another one is.
     if len(run) >= MAJOR_EVENTS_MAX or (
         role is KindRole.REPEATS and draft.early_failure is not None
     ):
