@@ -1,6 +1,6 @@
 """The S3 blob store, tested against a real server."""
 
-import asyncio
+import socket
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -254,20 +254,10 @@ def test_object_names_are_safe_short_and_distinct() -> None:
 
 def test_unresponsive_s3_times_out() -> None:
     async def main() -> None:
-        ended = asyncio.Event()
-
-        async def never_respond(
-            _reader: asyncio.StreamReader, writer: asyncio.StreamWriter
-        ) -> None:
-            await ended.wait()
-            writer.close()
-
-        server = await asyncio.start_server(never_respond, "127.0.0.1", 0)
-        async with server:
-            port = server.sockets[0].getsockname()[1]
+        with socket.create_server(("127.0.0.1", 0)) as silent:
+            port = silent.getsockname()[1]
             with pytest.raises(Unavailable):
                 async with open_s3(databases.s3_url(f"127.0.0.1:{port}"), timeout_s=0.2):
                     pass
-            ended.set()
 
     run_real(main())

@@ -1,6 +1,7 @@
 """The etcd order store, tested against real servers."""
 
 import asyncio
+import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager
 from functools import partial
@@ -380,21 +381,11 @@ def test_request_over_max_request_bytes_names_the_option() -> None:
 
 def test_unresponsive_etcd_times_out() -> None:
     async def main() -> None:
-        ended = asyncio.Event()
-
-        async def never_respond(
-            _reader: asyncio.StreamReader, writer: asyncio.StreamWriter
-        ) -> None:
-            await ended.wait()
-            writer.close()
-
-        server = await asyncio.start_server(never_respond, "127.0.0.1", 0)
-        async with server:
-            port = server.sockets[0].getsockname()[1]
+        with socket.create_server(("127.0.0.1", 0)) as silent:
+            port = silent.getsockname()[1]
             with pytest.raises(Unavailable):
                 async with open_etcd(f"etcd://127.0.0.1:{port}", timeout_s=0.2):
                     pass
-            ended.set()
 
     run_real(main())
 

@@ -1,7 +1,7 @@
 """A TCP gateway that loses connections without telling either end, as a firewall or NAT may."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable
 from contextlib import asynccontextmanager, suppress
 
 
@@ -14,7 +14,8 @@ class Gateway:
         self.connection_count = 0
         self._lost_count = 0
         self._last_bytes = b""
-        self.writers: list[asyncio.StreamWriter] = []
+        self._writers: list[asyncio.StreamWriter] = []
+        self._is_closed = False
 
     def lose_connections(self) -> None:
         """Stop forwarding for all open connections. New ones work."""
@@ -22,21 +23,38 @@ class Gateway:
 
     def close_connections(self) -> None:
         """Close both ends of all open connections, as a proxy does at its timeout."""
-        while self.writers:
-            self.writers.pop().transport.abort()
+        while self._writers:
+            self._writers.pop().transport.abort()
 
     def lose_connections_at(self, data: bytes) -> None:
         """Lose them when a client next sends a message that ends with `data`, without that end."""
         self._last_bytes = data
 
-    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    def close(self) -> None:
+        """Close all connections, including those that are still being opened."""
+        self._is_closed = True
+        self.lose_connections()
+        self.close_connections()
+
+    def _own(self, writer: asyncio.StreamWriter) -> None:
+        self._writers.append(writer)
+        if self._is_closed:
+            self.close_connections()
+
+    def accept(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> Awaitable[None] | None:
+        # Not a coroutine, which could be cancelled before it has taken the writer.
+        self._own(writer)
+        return None if self._is_closed else self._serve(reader, writer)
+
+    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.connection_count += 1
         number = self.connection_count
         # Python 3.11 logs an error for a connection handler that is cancelled.
         with suppress(asyncio.CancelledError):
-            self.writers.append(writer)
             server_reader, server_writer = await asyncio.open_connection(self._host, self._port)
-            self.writers.append(server_writer)
+            self._own(server_writer)
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._carry(reader, server_writer, number))
                 tasks.create_task(self._carry(server_reader, writer, number))
@@ -58,10 +76,10 @@ class Gateway:
 async def gateway(target: str) -> AsyncIterator[Gateway]:
     """Run a gateway to HOST:PORT on a free port."""
     opened = Gateway(target)
-    server = await asyncio.start_server(opened.serve, "127.0.0.1", 0)
+    server = await asyncio.start_server(opened.accept, "127.0.0.1", 0)
     opened.address = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
     try:
         yield opened
     finally:
         server.close()
-        opened.close_connections()
+        opened.close()

@@ -1,0 +1,25 @@
+"""The gateway of the stores' tests. A connection that it leaked would fail an unrelated test."""
+
+import asyncio
+import gc
+import socket
+
+import pytest
+
+from tests.support.servers.gateway import gateway
+from tests.support.stores.real_loop import run_real
+from tidings.inputs.addresses import read_address
+
+
+@pytest.mark.parametrize("iteration_count", range(1, 4))
+def test_connection_that_arrives_during_shutdown_is_closed(iteration_count, recwarn) -> None:
+    async def main() -> None:
+        async with gateway(f"127.0.0.1:{server.getsockname()[1]}") as firewall:
+            client.connect(read_address(firewall.address))
+            for _ in range(iteration_count):
+                await asyncio.sleep(0)
+
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.socket() as client:
+        run_real(main())
+        gc.collect()
+    assert [str(warning.message) for warning in recwarn] == []
