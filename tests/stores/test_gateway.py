@@ -23,3 +23,19 @@ def test_connection_that_arrives_during_shutdown_is_closed(iteration_count, recw
         run_real(main())
         gc.collect()
     assert [str(warning.message) for warning in recwarn] == []
+
+
+def test_lost_connection_is_closed_after_both_ends_have_left(recwarn) -> None:
+    async def main() -> None:
+        async with gateway(f"127.0.0.1:{server.getsockname()[1]}") as firewall:
+            tasks = asyncio.all_tasks()
+            with socket.create_connection(read_address(firewall.address)):
+                accepted, _ = await asyncio.get_running_loop().run_in_executor(None, server.accept)
+                firewall.lose_connections()
+                accepted.close()
+            for task in asyncio.all_tasks() - tasks:
+                await task
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        run_real(main())
+    assert [str(warning.message) for warning in recwarn] == []

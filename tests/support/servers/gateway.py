@@ -23,8 +23,9 @@ class Gateway:
 
     def close_connections(self) -> None:
         """Close both ends of all open connections, as a proxy does at its timeout."""
-        while self._writers:
-            self._writers.pop().transport.abort()
+        for writer in self._writers:
+            writer.transport.abort()
+        self._writers.clear()  # A writer warns if it is freed before it is closed.
 
     def lose_connections_at(self, data: bytes) -> None:
         """Lose them when a client next sends a message that ends with `data`, without that end."""
