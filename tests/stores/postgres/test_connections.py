@@ -1,9 +1,12 @@
 """The bound on server processes and the replacement of lost connections, in each kind of setup."""
 
 import asyncio
+import types
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
+from functools import partial
+from itertools import count
 from random import Random
 from typing import Any
 
@@ -303,6 +306,28 @@ def test_every_write_is_marked_while_it_commits(setup: Setup, name: str) -> None
                     pass
                 marked = await admin.fetch("SELECT pid FROM pg_locks WHERE locktype = 'advisory'")
                 assert {row["pid"] for row in marked} == waiting
+
+    run_real(main())
+
+
+@only("direct", "transaction pooler")
+def test_connection_that_is_closed_at_any_step_of_a_call_fails_only_the_call(setup: Setup) -> None:
+    @types.coroutine
+    def close_at(closing_step: int, session: Any) -> Any:
+        for step, response in enumerate(session.fetch("SELECT 1").__await__()):
+            yield response
+            if step == closing_step:
+                session.close()
+
+    async def main() -> None:
+        async with setup.open(timeout_s=LONG_TIMEOUT_S) as stores:
+            pool = stores.order._connections
+            for step in count():
+                with suppress(Unavailable):
+                    await pool.read(partial(close_at, step))
+                    break
+            assert step > 0
+            assert await read(stores.order) == []
 
     run_real(main())
 

@@ -220,7 +220,7 @@ class Connections:
                 session,
             )
         try:
-            result = await call(session)
+            result = await _run(call, session)
         except FAILURES as error:
             self._keep_or_close(error, session)
             may_be_open = busy is self._writing and _is_unsettled(error)
@@ -334,6 +334,17 @@ class Connections:
             watch.cancel()
         for session in (*self._reading, *self._writing):
             session.close()
+
+
+async def _run(call: SessionCall[T], session: Session) -> T:
+    """Run a call, which raises one of `FAILURES` if another task closes its connection."""
+    try:
+        return await call(session)
+    except AttributeError as error:
+        # asyncpg does not check the connection between the requests of one statement.
+        if session.connection.is_closed():
+            raise ConnectionAbortedError("the connection was closed") from error
+        raise
 
 
 def _failure(error: Exception, kind: type[Unavailable | Indeterminate]) -> Exception:
