@@ -3,6 +3,7 @@
 import logging
 import ssl
 import subprocess
+import tracemalloc
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -224,6 +225,18 @@ def test_key_of_a_different_algorithm_is_reported_as_a_mismatch(
     other.write_bytes(key)
     with pytest.raises(InvalidRequest, match="not the private key"):
         Certificates(TlsSettings(certificate, other))
+
+
+def test_read_does_not_allocate_all_that_it_asks_for(authority: Authority) -> None:
+    context = Certificates(authority.settings()).context
+    server = context.wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), server_side=True)
+    tracemalloc.start()
+    try:
+        with pytest.raises(ssl.SSLWantReadError):
+            server.read(64 * 1024 * 1024)
+        assert tracemalloc.get_traced_memory()[1] < 32 * 1024 * 1024
+    finally:
+        tracemalloc.stop()
 
 
 def accepts(settings: TlsSettings, certificate: Path) -> bool:

@@ -9,10 +9,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-RECORD_BYTES = 16 * 1024
-"""The maximum size of a TLS record. Smaller buffers are joined, because each would become a record,
-and a response may have thousands: a header and many small batches.
-"""
+from tidings.protocol.security.protocols import TLS_RECORD_BYTES
 
 PART_BYTES = 1024 * 1024
 """The maximum number of bytes to encrypt per event loop iteration."""
@@ -33,7 +30,7 @@ class EncryptedOutput(asyncio.Transport):
         """Queue buffers for sending."""
         is_idle = not self._waiting
         buffers = tuple(list_of_data)
-        if is_idle and sum(map(len, buffers)) < RECORD_BYTES:
+        if is_idle and sum(map(len, buffers)) < TLS_RECORD_BYTES:
             # Most responses fit one record, and need no queue.
             self._transport.write(b"".join(buffers))
             return
@@ -87,15 +84,18 @@ class EncryptedOutput(asyncio.Transport):
 
 
 def joined(buffers: Iterable[bytes | memoryview]) -> Iterator[bytes | memoryview]:
-    """Yield the same bytes, with small buffers joined and large ones split at `PART_BYTES`."""
+    """Yield the same bytes, with small buffers joined and large ones split at `PART_BYTES`.
+
+    Each buffer becomes at least one TLS record, and a response may have thousands of small ones.
+    """
     small: list[bytes | memoryview] = []
     size = 0
     for buffer in buffers:
-        if len(buffer) >= RECORD_BYTES or size >= RECORD_BYTES:
+        if len(buffer) >= TLS_RECORD_BYTES or size >= TLS_RECORD_BYTES:
             if small:
                 yield b"".join(small)
             small, size = [], 0
-        if len(buffer) >= RECORD_BYTES:
+        if len(buffer) >= TLS_RECORD_BYTES:
             view = memoryview(buffer)
             for start in range(0, len(view), PART_BYTES):
                 yield view[start : start + PART_BYTES]

@@ -11,10 +11,12 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from tidings.errors import InvalidRequest
 from tidings.ports import Clock
 from tidings.protocol.security.pem import as_file, read_pem
+from tidings.protocol.security.protocols import TLS_RECORD_BYTES
 from tidings.protocol.security.settings import ClientAuth, PemSource, TlsSettings
 
 logger = logging.getLogger(__name__)
@@ -130,6 +132,17 @@ def _with_current_password(settings: TlsSettings) -> TlsSettings:
     return settings
 
 
+class _RecordReader(ssl.SSLObject):
+    """Allocates no more for a read than the one record that it can return.
+
+    Event loops ask for 256 KiB each time. Under a memory limit, each such buffer is mapped and
+    unmapped, which nearly halves the rate of small requests.
+    """
+
+    def read(self, len: int = 1024, buffer: Any = None) -> bytes:  # noqa: A002, ANN401 -- as in `ssl`
+        return super().read(min(len, TLS_RECORD_BYTES), buffer)
+
+
 def server_context(settings: TlsSettings) -> ssl.SSLContext:
     """Return a server SSL context for TLS 1.2 and 1.3, with Python's defaults.
 
@@ -139,6 +152,7 @@ def server_context(settings: TlsSettings) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.options |= ssl.OP_NO_RENEGOTIATION
+    context.sslobject_class = _RecordReader
     load_certificate(context, settings.certificate, settings.key, settings.key_password)
     context.verify_mode = _MODES[settings.client_auth]
     if settings.client_auth is not ClientAuth.NONE:

@@ -2,6 +2,9 @@
 
 from enum import StrEnum
 
+TLS_RECORD_BYTES = 16 * 1024
+"""The maximum size of a TLS record."""
+
 
 class SecurityProtocol(StrEnum):
     """The security protocol of a listener."""
