@@ -120,6 +120,15 @@ def test_one_run_has_fetches_that_end_at_each_kind_of_gap() -> None:
     assert any(names >= {"small batches", *wanted} for names in runs)
 
 
+@pytest.mark.parametrize("run_count", [9, 14, 19])
+def test_one_run_takes_the_only_partition_away_before_late_input(run_count: int) -> None:
+    run = consumer_moments()
+    runs = [events_of(plan, run) for plan in plan_runs(*baseline(run), run_count)]
+    visited = [events for events in runs if any(kind.at is At.IDLE for _, kind in events)]
+    names = [{kind.name for _, kind in events} for events in visited]
+    assert any("late input" in named and "more partitions" not in named for named in names)
+
+
 def test_plan_hits_the_same_steps_after_a_longer_start() -> None:
     def hits(plan: Plan, run: Sequence[Moment], shift: int):
         return [

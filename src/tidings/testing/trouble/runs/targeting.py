@@ -42,7 +42,11 @@ from tidings.testing.trouble.kinds.inputs import (
 )
 from tidings.testing.trouble.kinds.kind import KindRole
 from tidings.testing.trouble.kinds.produce import FailedDelivery
-from tidings.testing.trouble.kinds.rebalances import EmptyRebalance, SecondMemberJoins
+from tidings.testing.trouble.kinds.rebalances import (
+    EmptyRebalance,
+    SecondMemberJoins,
+    SecondMemberJoinsIdleGroup,
+)
 from tidings.testing.trouble.kinds.restarts import PausedInstance
 from tidings.testing.trouble.runs.moment_classes import (
     MomentClass,
@@ -173,6 +177,9 @@ def _round(
                 draft.add(_of_type(pairs, SingleRecords, SplitRedelivery))
         if draft.early_failure is None:  # Otherwise paced input could leave nothing to lose.
             draft.add([pair for pair in layouts if rng.random() < LAYOUT_CHANCE])
+    for draft in [draft for draft in drafts if not draft.has(MorePartitions)][-1:]:
+        # If there is only one partition, this leaves the application without any for a while.
+        draft.add(_of_type(pairs, SecondMemberJoinsIdleGroup, LateInput))
     return [
         frozenset(
             (*_targets(draft, rng), *(next(second_faults) if draft.has(FailedRequest) else ()))
