@@ -30,8 +30,9 @@ from tidings.testing.trouble.injection import redeliveries
 from tidings.testing.trouble.injection.messages import ClientRequest
 from tidings.testing.trouble.injection.moments import At
 from tidings.testing.trouble.injection.scope import UNLIMITED
-from tidings.testing.trouble.kinds import KIND_NAMES, dependencies
+from tidings.testing.trouble.kinds import KIND_NAMES, dependencies, holds
 from tidings.testing.trouble.relays.relay import RelayedRequest
+from tidings.testing.trouble.supervision import supervisor
 
 pytestmark = pytest.mark.real
 
@@ -43,7 +44,7 @@ def kafka():
 
 
 def test_slow_request_is_held_until_a_slow_commit_has_been_checked(monkeypatch) -> None:
-    monkeypatch.setattr(dependencies, "DELAY_S", 0)
+    monkeypatch.setattr(holds, "DELAY_S", 0)
     cluster = Cluster(UNLIMITED, print)
     recorder = cluster.recorder = Recorder(perf_counter)
     recorder.add_listing(Listing("rows", list, ["id"]), is_sink=True, is_unused=True)
@@ -220,3 +221,18 @@ def test_documented_search_loses_an_invoice_after_a_kill(tmp_path, monkeypatch) 
         options = "--seed=1", f"--output={tmp_path}"
         result = CliRunner().invoke(main, ["trouble", *options, *arguments])
     assert "lost: order_id 1 (orders/0 offset 0)" in result.output
+
+
+@pytest.mark.parametrize(("status", "end_offset"), [(1, 3), (0, 4)])
+def test_late_input_stays_late_after_a_crash(status, end_offset, monkeypatch, tmp_path) -> None:
+    shorten_runs(monkeypatch, tmp_path)
+    monkeypatch.setattr(supervisor, "PAUSE_TIMEOUT_S", TIMEOUT_S)
+    step = (
+        "_, end = consumer.get_watermark_offsets(TopicPartition('orders', 0)); "
+        "print(order.offset(), 'of', end, flush=True); insert(order); commit(order); "
+        f"order.offset() or os._exit({status})"
+    )
+    with forced(kind_named("late input")):
+        result = run_trouble(*TABLE_OPTIONS, "--seed=1", step=step)
+    assert result.exit_code == 0, result.output
+    assert f"1 of {end_offset}" in Path("runs/run-1.log").read_text().splitlines()

@@ -93,6 +93,19 @@ def test_kill_lands_between_two_transactions_on_sqlite(mode: str) -> None:
     assert (first, "killed before" in kill, "restarting it" in restart) == ("first", True, True)
 
 
+def test_kill_before_a_write_waits_for_a_timer_if_baselines_commit_early() -> None:
+    step = (
+        "from threading import Timer; is_last = order.offset() == 3; "
+        "timer = Timer(0.6 * is_last, commit, [order]); timer.start(); "
+        "is_last or timer.join(); send(order); timer.join()"
+    )
+    with forced(kind_named("killed application", "before", At.PRODUCE), position=4):
+        options = "--seed=1", "--partitions=1", "--idle-timeout=2"
+        result = short_form(*options, step=step, source="orders=")
+    assert "commits: some precede their output" in result.output
+    assert (result.exit_code, "lost: " in result.output) == (1, True), result.output
+
+
 def test_fresh_baseline_that_leaves_nothing_to_compare_excuses_nothing() -> None:
     # The runs 2 and 3 are the first baselines, 1 has the seed, and 4 is the fresh baseline.
     step = updating("' + {'1': '71', '4': '74'}.get(os.environ['TROUBLE_RUN'], '70') + '")

@@ -16,6 +16,8 @@ class CommitActivity:
     """Counts the commits of transactions and of new offsets in a run."""
 
     def __init__(self) -> None:
+        self.may_be_early = False
+        """Whether the judge accepts commits before their outputs, so only a loss exposes them."""
         self.finished_count = 0
         self._arrived_count = 0
         self._recent: deque[object] = deque(maxlen=RECENT_MAX)

@@ -3,7 +3,7 @@
 `produce`, `fetch` and `transactions` hit those requests. `leaders` holds elections, `coordinators`
 fails requests to coordinators, and `rebalances` changes a group's membership. `restarts` interrupts
 the application's processes, `dependencies` hits their requests to other servers, and `inputs`
-changes the layout of their input. `kind` has the base classes.
+changes the layout of their input. `kind` has the base classes, and `holds` the waits for commits.
 
 Nothing may happen here that a Kafka cluster cannot cause, and each docstring says how it can. Where
 a cluster would first wait for a timeout, the wait is skipped.

@@ -2,31 +2,20 @@
 
 # ruff: noqa: ARG002 -- kinds share one signature, and most need only a part of it
 
-import asyncio
-from contextlib import suppress
 from http import HTTPStatus
 
 from kio.schema.errors import ErrorCode
 
-from tidings.errors import InvalidRequest
 from tidings.testing.trouble.cluster.model import Cluster, Interruption
 from tidings.testing.trouble.injection.moments import At, Moment
 from tidings.testing.trouble.injection.outages import REGISTRY_REQUESTS, HttpRequestsOf, RequestsOf
+from tidings.testing.trouble.kinds.holds import hold_before_kill, hold_until_judged
 from tidings.testing.trouble.kinds.kind import DependencyKind, Kind, KindRole
 from tidings.testing.trouble.kinds.restarts import KilledApplication, PausedInstance
 from tidings.testing.trouble.relays.relay import RelayedRequest
 
-DELAY_S = 0.3
-"""A slow request is held until the application has been still for this long."""
-
-HOLD_MAX_S = 30.0
-"""The longest that a slow request is held, including the reading of the sinks."""
-
 HANG_S = 11.0
 """How long a connection hangs. It outlasts the common request timeouts of up to 10 s."""
-
-AUTO_COMMIT_S = 5.5
-"""Outlasts the default `auto.commit.interval.ms`."""
 
 OUTAGE_S = 4.0
 """How long a dependency is unreachable. It outlasts a few retries."""
@@ -67,7 +56,7 @@ class KilledAtRequest(_BeforeOrAfter):
 
     async def apply(self, call: RelayedRequest) -> None:
         """See `DependencyKind`."""
-        await (call.link.execute() if self._is_executed else _hold(call.cluster, reads_sinks=False))
+        await (call.link.execute() if self._is_executed else hold_before_kill(call.cluster))
         call.cluster.interrupt_now(Interruption.KILL, call.instance)
         raise ConnectionResetError
 
@@ -126,47 +115,10 @@ class SlowDependency(DependencyKind):
 
     async def apply(self, call: RelayedRequest) -> None:
         """See `DependencyKind`."""
-        await _hold(call.cluster, reads_sinks=True)
+        await hold_until_judged(call.cluster)
         if call.link.has_client_left:
             # It has timed out and may have retried, and this kind is not about reordering.
             raise ConnectionResetError
-
-
-async def _hold(cluster: Cluster, *, reads_sinks: bool) -> None:
-    """Wait until the application has committed what it will without this request's response.
-
-    With `reads_sinks`, also record which outputs are missing after those commits. The readings at
-    commits cannot be relied on for that, since they are given up if they are slow.
-    """
-    recorder, commit_count = cluster.recorder, cluster.commits.finished_count
-    with cluster.busy(), suppress(TimeoutError):
-        async with asyncio.timeout(HOLD_MAX_S):
-            await _await_commits(cluster)
-            while reads_sinks and recorder and cluster.commits.finished_count > commit_count:
-                commit_count = cluster.commits.finished_count
-                with suppress(InvalidRequest):  # The final reading reports an error that lasts.
-                    await asyncio.get_running_loop().run_in_executor(None, recorder.read_listings)
-                # A commit in between leaves open whether the reading came after it.
-                while cluster.commits.is_in_progress:  # noqa: ASYNC110 -- commits have no event
-                    await asyncio.sleep(DELAY_S)
-
-
-async def _await_commits(cluster: Cluster) -> None:
-    """Wait until no commit arrives any more, and none is to be expected from a timer."""
-    commits, relayed_count = cluster.commits, cluster.relayed_count
-    is_commit_due = not cluster.moments.has_committed
-    timeout_s = AUTO_COMMIT_S
-    while True:
-        finished_count = commits.finished_count
-        await asyncio.sleep(DELAY_S)
-        if commits.is_in_progress or commits.finished_count > finished_count:
-            is_commit_due, relayed_count = not cluster.moments.has_committed, cluster.relayed_count
-            continue
-        # Requests that have overtaken this one may be committed by a timer.
-        is_commit_due |= cluster.relayed_count > relayed_count
-        timeout_s -= DELAY_S
-        if not is_commit_due or not cluster.members.subscribers or timeout_s < 0:
-            return
 
 
 class HungDependency(FailedRequest):

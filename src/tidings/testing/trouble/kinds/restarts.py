@@ -8,6 +8,7 @@ from tidings.protocol.wire.codec import Buffers
 from tidings.testing.trouble.cluster.model import Cluster, Interruption
 from tidings.testing.trouble.injection.exchange import Exchange
 from tidings.testing.trouble.injection.moments import At, Moment
+from tidings.testing.trouble.kinds.holds import hold_before_kill
 from tidings.testing.trouble.kinds.kind import Effect, KindRole, RequestKind
 
 STOP_DELAY_S = 0.05
@@ -55,6 +56,8 @@ class KilledApplication(_Restart):
         """See `RequestKind`."""
         if not self._is_before:
             await exchange.proceed()
+        elif self.at is At.PRODUCE and exchange.cluster.commits.may_be_early:
+            await hold_before_kill(exchange.cluster)
         exchange.cluster.interrupt_now(Interruption.KILL, exchange.instance)
         exchange.disconnect()
 

@@ -247,6 +247,9 @@ class Supervisor:
             stack.callback(thread.call, partial(setattr, self._cluster, "announce", None))
         if application.is_restarted:
             self._cluster.interrupt = self._deployment.interrupt
+            self._cluster.commits.may_be_early = any(
+                promise.offsets and not promise.forbids_early_commits for promise in self._promises
+            )
             # Trouble must not interrupt the stop, after which nothing restarts the process.
             stack.callback(setattr, self._cluster, "interrupt", None)
         if self._feeder.is_scaling:
@@ -392,7 +395,9 @@ class Supervisor:
         futile_exits_max = FUTILE_EXITS_MAX * self._application.instance_count
         if self._futile_exits >= futile_exits_max or self._restarts >= RESTARTS_MAX:
             return False
-        if self._guard.is_satisfied:
+        # A job that exits for lack of input needs the rest now. After a crash, later faults do.
+        has_crashed = status and has_trouble and not is_futile
+        if self._guard.is_satisfied and not has_crashed:
             self._feeder.finish()
         if status:
             # With the work done and no trouble to blame, the failure is the command's own.
