@@ -30,6 +30,9 @@ EPHEMERAL_PORT_MIN = 32768
 
 _RETRY_S = 0.05
 
+_KILLED_STATUS = 137
+"""The status of a container after SIGKILL. Any other may be an error of the attached client."""
+
 _POSTGRES_CHECK = ("sh", "-c", "pg_isready; [ $? != 1 ]")
 """PostgreSQL listens a moment before it accepts logins. The status is 1 during that time."""
 
@@ -130,11 +133,11 @@ class Container:
         is_graceful = self._is_killed or self.wait(timeout_s) is not None
         if not is_graceful:
             self.kill()
-        self.wait(KILL_TIMEOUT_S)
+        status = self.wait(KILL_TIMEOUT_S)
         self.release()
         # No signal of this start may hit the next one.
         self._signals.submit(bool).result()
-        if self._is_killed and self.is_running():
+        if self._is_killed and status != _KILLED_STATUS and self.is_running():
             raise EngineError(f"the engine has not killed the container of {self.label}")
         self._gateway.drop(self.name)
         return is_graceful

@@ -188,8 +188,10 @@ class Startup:
         elif time.perf_counter() < self._next_check_s.get(container.name, 0):
             return False
         else:
-            is_ready = self._is_serving(container) and container.is_healthy()
-            self._next_check_s[container.name] = time.perf_counter() + CHECK_INTERVAL_S
+            is_serving = self._is_serving(container)
+            is_ready = is_serving and container.is_healthy()
+            if is_serving or self._ports is None:  # A probe of known ports starts no process.
+                self._next_check_s[container.name] = time.perf_counter() + CHECK_INTERVAL_S
         if is_ready:
             self.ready_s[container.name] = time.perf_counter()
         return is_ready
