@@ -172,6 +172,17 @@ async def test_small_fetches_share_a_read(monkeypatch):
         assert len(reads) <= 2 + len(records) // (SURPLUS_BYTES // 2)
 
 
+@on_virtual_time
+async def test_successive_consumers_do_not_fill_the_surplus_with_used_reads():
+    async with broker_with_backlog() as (broker, _):
+        await fill(broker.log, bytes(200))
+        sizes = set()
+        for _ in range(3):
+            await consume(broker, 0, 2000)
+            sizes.add(broker.log._reader._surplus.size_bytes)
+        assert len(sizes) == 1
+
+
 @pytest.mark.parametrize("change", ["recreate", "delete records", "compact"])
 @on_virtual_time
 async def test_surplus_is_not_served_after_its_records_are_gone(change):
@@ -201,5 +212,5 @@ async def test_surplus_stays_within_its_memory_and_gives_way_when_it_is_old():
             await fetch(broker, offset, 500)
             assert 0 < kept.size_bytes <= 150_000
         await asyncio.sleep(surplus.KEPT_S + 1)
-        kept.has_use(A, 0, 500)
+        kept.has_use(500)
         assert kept.size_bytes == 0

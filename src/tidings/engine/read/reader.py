@@ -137,7 +137,7 @@ class Reader:
             if attempts > 1:
                 # Of many batches, another may move during each attempt, or be the damaged one.
                 _, batches = await self._read_from(name, offset, 0, joins=False)
-            elif joins and self._surplus.has_use(name, offset, size_bytes_max):
+            elif joins and self._surplus.has_use(size_bytes_max):
                 batches = await self._read_with_surplus(name, offset, size_bytes_max)
             else:
                 _, batches = await self._read_from(name, offset, size_bytes_max, joins=joins)

@@ -45,14 +45,13 @@ class Surplus(Generic[T]):
         # The partitions and their reads, oldest first.
         self._reads: dict[TopicPartition, list[_Read[T]]] = {}
 
-    def has_use(self, name: TopicPartition, offset: Offset, fetch_bytes: int) -> bool:
-        """Whether a fetch should read a surplus. Drops the reads that are old or used up.
+    def has_use(self, fetch_bytes: int) -> bool:
+        """Whether a fetch should read a surplus. Drops the reads that are old.
 
         Reads in use are not evicted, or with many partitions every surplus would be read in vain.
         """
         if not 0 < 2 * fetch_bytes <= self._read_bytes:
             return False
-        self._keep(name, lambda read: read.entries[-1].last_offset + 1 != offset)
         now_s = asyncio.get_running_loop().time()
         while self._reads:
             oldest, reads = next(iter(self._reads.items()))
@@ -62,7 +61,7 @@ class Surplus(Generic[T]):
         return self.size_bytes + self._read_bytes <= self._size_bytes_max
 
     def _keep(self, name: TopicPartition, is_kept: Callable[[_Read[T]], bool]) -> None:
-        if reads := self._reads.get(name):
+        if (reads := self._reads.get(name)) and not all(map(is_kept, reads)):
             self.size_bytes -= sum(read.size_bytes for read in reads if not is_kept(read))
             reads[:] = filter(is_kept, reads)
             if not reads:
@@ -88,7 +87,11 @@ class Surplus(Generic[T]):
             self.size_bytes -= reads.pop(0).size_bytes
 
     def get(self, name: TopicPartition, offset: Offset, size_bytes_max: int) -> list[T] | None:
-        """Return the batches for a fetch, or None. They end with the read that found them."""
+        """Return the batches for a fetch, or None. They end with the read that found them.
+
+        Drops the reads that end right before `offset`, which its consumer has used up.
+        """
+        self._keep(name, lambda read: read.entries[-1].last_offset + 1 != offset)
         for read in self._reads.get(name, ()):
             if read.offset <= offset <= read.entries[-1].last_offset and read.is_current():
                 first = bisect_left(read.entries, offset, key=last_offset_of)
