@@ -148,9 +148,9 @@ WORKLOADS: dict[str, tuple[Workload, int]] = {
     "one OffsetCommit": (commits(1), 100),
     "OffsetCommit, 16 at once on one connection": (commits(16), 20),
     "OffsetCommit, 200 at once on one connection": (commits(200), 5),
-    "Heartbeat": (classic_heartbeats, 100),
-    "ConsumerGroupHeartbeat": (consumer_heartbeats, 100),
-    "the average request of a transaction": (transactions, 150),
+    "Heartbeat": (classic_heartbeats, 500),
+    "ConsumerGroupHeartbeat": (consumer_heartbeats, 500),
+    "the average request of a transaction": (transactions, 600),
 }
 """Each workload and the number of bursts to count, after a warm-up of the same length.
 
