@@ -172,6 +172,31 @@ def test_service_that_keeps_writing_the_input_is_named(monkeypatch):
     assert "generator keeps writing records to orders" in output
 
 
+LATE_CLIENT = """
+import os, socket, time
+server = socket.create_server(("", 8000))
+while not os.path.exists("/runs/run-1.log"):
+    time.sleep(0.1)
+connection = socket.create_connection(("broker", 29092))
+time.sleep(600)
+"""
+
+
+def test_dependency_that_connects_to_kafka_only_in_a_run_is_named():
+    Path("runs").mkdir()
+    Path("late.py").write_text(LATE_CLIENT)
+    late = {
+        "image": IMAGE,
+        "entrypoint": ["python3", "/late.py"],
+        "healthcheck": {"disable": True},
+        "volumes": ["./late.py:/late.py:ro", "./runs:/runs:ro"],
+    }
+    Path("late.yaml").write_text(json.dumps({"services": {"late": late}}))
+    off = [f"--role={name}=off" for name in ("ledger", "migration", "db")]
+    status, output = tidings(*SEARCH, "--compose=late.yaml", "--runs=1", *off)
+    assert (status, "--role late=service" in output) == (2, True), output
+
+
 def test_next_command_removes_what_a_killed_one_left():
     before = resources()
     command = [*TIDINGS, "run", "--compose=compose.yaml"]
