@@ -138,19 +138,18 @@ async def missing_replica(administrator: Any) -> AsyncIterator[None]:
     async def require(names: str) -> None:
         await administrator.execute(f"ALTER SYSTEM SET synchronous_standby_names = '{names}'")
         await administrator.execute("SELECT pg_reload_conf()")
-
-    await require("absent")
-    try:
-        # The checkpointer applies the setting, and reloads it before it takes a checkpoint.
-        while not await administrator.fetchval("SHOW synchronous_standby_names"):
+        while await administrator.fetchval("SHOW synchronous_standby_names") != names:
             pass
+        # The checkpointer applies the setting, and reloads it before it takes a checkpoint.
         await administrator.execute("CHECKPOINT")
+
+    try:
+        # The checkpointer is signalled after the sessions. A second reload proves that it has been.
+        await require("down")
+        await require("absent")
         yield
     finally:
         await require("")
-        while await administrator.fetchval("SHOW synchronous_standby_names"):
-            pass
-        await administrator.execute("CHECKPOINT")
 
 
 async def put_on_all_connections(stores: PostgresStores, prefix: str = "blob") -> None:
@@ -301,9 +300,9 @@ def test_every_write_is_marked_while_it_commits(setup: Setup, name: str) -> None
                 move = "UPDATE tidings.journal SET below = 1 WHERE name = $1"
                 await admin.execute(move, stores.order._journal)
             async with asyncio.TaskGroup() as tasks, missing_replica(admin):
-                tasks.create_task(WRITES[name](stores))
+                write = tasks.create_task(WRITES[name](stores))
                 while not (waiting := await process_ids(admin, "wait_event = 'SyncRep'")):
-                    pass
+                    assert not write.done(), write
                 marked = await admin.fetch("SELECT pid FROM pg_locks WHERE locktype = 'advisory'")
                 assert {row["pid"] for row in marked} == waiting
 
