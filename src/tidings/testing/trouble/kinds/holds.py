@@ -17,14 +17,14 @@ AUTO_COMMIT_S = 5.5
 
 
 async def hold_before_kill(cluster: Cluster) -> None:
-    """Wait for those commits, so that a kill loses the records that they cover too early."""
+    """Wait for pending commits, so that a kill loses the records that were committed early."""
     with cluster.busy(), suppress(TimeoutError):
         async with asyncio.timeout(HOLD_MAX_S):
             await _await_commits(cluster, is_commit_due=cluster.commits.may_be_early)
 
 
 async def hold_until_judged(cluster: Cluster) -> None:
-    """Wait for those commits, and record which outputs are missing after them.
+    """Wait for pending commits, and record which outputs are missing after them.
 
     The readings at commits cannot be relied on for that, since they are given up if they are slow.
     """
