@@ -193,13 +193,30 @@ def test_starting_service_reaches_only_the_copy(shop, script, is_denied, tmp_pat
     assert sql(shop, "select * from accounts order by id") == [(1, 10), (2, 20)]
 
 
-@SERVERS
-def test_generated_ids_skip_ahead(shop: str, tmp_path: Path) -> None:
-    with ExitStack() as stack:
-        copy = copy_of(shop, stack, tmp_path)
-        copy.advance_sequences(1000)
-        sql(copy.variables["URL"], "insert into accounts (balance) values (30)")
-        assert changes(copy)["accounts"][0]["id"] > 1000
+@pytest.mark.parametrize(
+    ("shop", "sequence", "key", "unshiftable"),
+    [
+        ("postgres", "create sequence s maxvalue 9", "smallserial", "int default nextval('s')"),
+        ("mysql", "select 1", "smallint auto_increment key", "tinyint auto_increment key"),
+        ("mysql", "create sequence s", "int default nextval(s)", "tinyint auto_increment key"),
+        ("sqlite", "select 1", "integer primary key autoincrement", "integer primary key"),
+    ],
+    indirect=["shop"],
+)
+def test_each_sequence_and_step_has_its_own_ids(shop, sequence, key, unshiftable, tmp_path):
+    tables = {"a": key, "b": key, "c": unshiftable}
+    sql(shop, "drop table accounts", sequence)
+    sql(shop, *(f"create table {name} (id {kind}, n int)" for name, kind in tables.items()))
+    ids = []
+    for step in (1000, 2000):
+        with ExitStack() as stack:
+            copy = copy_of(shop, stack, tmp_path)
+            assert copy.advance_sequences(step) == [("c", "id")]
+            sql(copy.variables["URL"], *(f"insert into {name} (n) values (0)" for name in "ab"))
+            ids += [changes(copy)[name][0]["id"] for name in "ab"]
+    assert len(set(ids)) == 4
+    assert min(ids) > 1000
+    assert sql(shop, "insert into a (n) values (0)", "select id from a") == [(1,)]
 
 
 @SERVERS

@@ -7,6 +7,11 @@ The original is only read, and none of its sessions is ended. A database is drop
 search that has created it, or if it is marked as a scratch copy and its search has ended.
 """
 
-from tidings.testing.trouble.databases.database import Database, RunDatabase, changes_of
+from tidings.testing.trouble.databases.database import (
+    Database,
+    RunDatabase,
+    advance_sequences_of,
+    changes_of,
+)
 
-__all__ = ["Database", "RunDatabase", "changes_of"]
+__all__ = ["Database", "RunDatabase", "advance_sequences_of", "changes_of"]

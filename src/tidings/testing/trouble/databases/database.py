@@ -13,7 +13,15 @@ import msgspec
 from tidings.errors import InvalidRequest
 from tidings.system import extras
 from tidings.system.fence import Server, WriteLock
-from tidings.testing.trouble.databases.engine import Engine, IsIgnored, Location, Table, Tables
+from tidings.testing.trouble.databases.engine import (
+    SEQUENCE_GAP,
+    Column,
+    Engine,
+    IsIgnored,
+    Location,
+    Table,
+    Tables,
+)
 from tidings.testing.trouble.databases.sqlite import Sqlite, begins_transaction, is_sqlite
 from tidings.testing.trouble.history.events import Content
 from tidings.testing.trouble.relays.addresses import (
@@ -189,10 +197,15 @@ class RunDatabase:
             for name in {**self._initial, **tables}
         }
 
-    def advance_sequences(self, step: int) -> None:
-        """Skip some generated ids, so that they differ from those of other runs."""
-        with suppress(InvalidRequest):  # Such ids are then recognized by their names.
-            self._engine.advance_sequences(self._location, step)
+    def advance_sequences(self, step: int) -> list[Column]:
+        """Skip some generated ids; return the generated columns for which that is impossible.
+
+        Each sequence skips its own amount. Steps should be multiples of `SEQUENCE_GAP`.
+
+        Raises:
+            InvalidRequest: The schema cannot be read.
+        """
+        return self._engine.advance_sequences(self._location, step)
 
     def watch_original(self) -> None:
         """Note the original's sessions and rows, for `has_original_changed`."""
@@ -215,6 +228,17 @@ def changes_of(databases: Sequence[RunDatabase]) -> dict[str, list[Content]]:
         for database in databases
         for name, rows in database.changes().items()
     }
+
+
+def advance_sequences_of(databases: Sequence[RunDatabase], step: int) -> list[Column]:
+    """Call `advance_sequences` of all databases. Tables are named as by `changes_of`."""
+    return [
+        (f"{database.variable}." * (len(databases) > 1) + table, column)
+        for index, database in enumerate(databases)
+        for table, column in database.advance_sequences(
+            step + index * SEQUENCE_GAP // len(databases)
+        )
+    ]
 
 
 def _is_local(ip_address: str) -> bool:

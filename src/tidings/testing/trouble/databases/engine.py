@@ -22,6 +22,12 @@ CONNECT_TIMEOUT_S = 10
 
 READ_TIMEOUT_S = 30
 
+SEQUENCE_GAP = 1000
+"""The distance between the amounts by which two sequences are shifted."""
+
+Column = tuple[str, str]
+"""The names of a table and of one of its columns."""
+
 
 class Table(NamedTuple):
     """The contents of a table."""
@@ -66,8 +72,8 @@ class Engine(Protocol):
     def reader(self, location: Location) -> AbstractContextManager[Callable[[IsIgnored], Tables]]:
         """Provide a function that reads all tables at one point in time, in any one thread."""
 
-    def advance_sequences(self, location: Location, step: int) -> None:
-        """Make a copy skip some generated ids, as rollbacks do."""
+    def advance_sequences(self, location: Location, step: int) -> list[Column]:
+        """Make a copy skip generated ids by `shift_of`; return the columns that cannot."""
 
     def is_at(self, path: Path) -> bool:
         """Whether a resolved path is the original's file, or its server's Unix socket."""
@@ -79,6 +85,15 @@ class Engine(Protocol):
 def new_search_name() -> str:
     """Return the name of a search's snapshot, which no other search has."""
     return PREFIX + secrets.token_hex(6)
+
+
+def shift_of(step: int, rank: int, count: int, room: int) -> int:
+    """Return the shift for one of `count` sequences, which has `room` values left; 0 if none fits.
+
+    Shifts differ for all ranks and steps. They are small, since ids may be formatted to a width.
+    """
+    shift = step * count + rank * SEQUENCE_GAP
+    return next((amount for amount in (shift, shift // 10) if 2 * amount < room), 0)
 
 
 def check_size(tables: Tables) -> None:

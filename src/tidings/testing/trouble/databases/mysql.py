@@ -22,12 +22,14 @@ from tidings.testing.trouble.databases.engine import (
     CONNECT_TIMEOUT_S,
     COPY_NAME,
     MARK,
+    Column,
     IsIgnored,
     Location,
     Table,
     Tables,
     check_size,
     new_search_name,
+    shift_of,
 )
 from tidings.testing.trouble.history.listings import ROWS_MAX
 from tidings.testing.trouble.relays.addresses import Dependency
@@ -64,8 +66,20 @@ where trigger_schema = database() order by action_order
 """
 
 _COUNTERS = """
-select table_name, column_name from information_schema.columns
-where table_schema = database() and extra like '%auto_increment%' and data_type in ('int', 'bigint')
+select table_name, column_name, data_type from information_schema.columns
+where table_schema = database() and extra like '%auto_increment%' order by 1
+"""
+
+_INTEGER_BITS = {"tinyint": 7, "smallint": 15, "mediumint": 23, "bigint": 63}
+
+_SEQUENCES = """
+select table_name from information_schema.tables
+where table_schema = database() and table_type = 'SEQUENCE' order by 1
+"""
+
+_SEQUENCE_COLUMNS = """
+select table_name, column_name, data_type, column_default from information_schema.columns
+where table_schema = database() and column_default like '%nextval(`%'
 """
 
 
@@ -174,10 +188,16 @@ class Mysql:
             writer.fetch("set session transaction isolation level read committed")
             writer.fetch("set foreign_key_checks = 0, sql_mode = 'NO_AUTO_VALUE_ON_ZERO'")
             reader.fetch("set sql_mode = ''")
+            for sequence in map(_quoted, reader.column(_SEQUENCES)):
+                writer.fetch(reader.fetch(f"show create sequence {sequence}")[0][1])
+                (start,) = reader.column(f"select next_not_cached_value from {sequence}")
+                writer.fetch(f"select setval({sequence}, {start}, 0)")
             for name in reader.column(_TABLES):
                 if name != _MARK_TABLE:
                     table = _quoted(name)
                     definition = reader.fetch(f"show create table {table}")[0][1]
+                    # MariaDB qualifies the sequence in a column's default.
+                    definition = definition.replace(f"val({_quoted(source)}.", "val(")
                     writer.fetch(self._isolated(f"table {name}", definition))
                     columns = ", ".join(map(_quoted, reader.column(_STORED_COLUMNS, name)))
                     writer.fetch(
@@ -231,13 +251,25 @@ class Mysql:
             session.fetch("set session transaction isolation level repeatable read")
             yield partial(_read, session)
 
-    def advance_sequences(self, location: Location, step: int) -> None:
+    def advance_sequences(self, location: Location, step: int) -> list[Column]:
         """See `Engine`."""
         with closing(_Session(self._server, location.name)) as session:
             session.fetch("set lock_wait_timeout = 1")
-            for table, column in session.fetch(_COUNTERS):
-                (last,) = session.column(f"select max({_quoted(column)}) from {_quoted(table)}")
-                session.fetch(f"alter table {_quoted(table)} auto_increment = {(last or 0) + step}")
+            counters, sequences = session.fetch(_COUNTERS), session.column(_SEQUENCES)
+            count, defaults = len(counters) + len(sequences), session.fetch(_SEQUENCE_COLUMNS)
+            unshifted = [
+                (table, column)
+                for rank, (table, column, kind) in enumerate(counters)
+                if not _advance_counter(session, table, kind, partial(shift_of, step, rank, count))
+            ]
+            for rank, name in enumerate(sequences, len(counters)):
+                own = [
+                    row for row in defaults if f"{_quoted(location.name)}.{_quoted(name)}" in row[3]
+                ]
+                kinds = [row[2] for row in own]
+                if _advance_sequence(session, name, kinds, partial(shift_of, step, rank, count)):
+                    defaults = [row for row in defaults if row not in own]
+            return unshifted + [row[:2] for row in defaults]
 
     def is_at(self, path: Path) -> bool:
         """See `Engine`."""
@@ -248,6 +280,36 @@ class Mysql:
         with closing(_Session(self._server)) as session:
             query = "select id from information_schema.processlist where db = %s"
             return session.column(query, self._server.database)
+
+
+def _advance_counter(
+    session: _Session, table: str, kind: str, shift_for: Callable[[int], int]
+) -> bool:
+    with suppress(InvalidRequest):
+        definition = session.fetch(f"show create table {_quoted(table)}")[0][1]
+        counter = re.search(r"\n\).* AUTO_INCREMENT=(\d+)", definition)
+        next_id = int(counter[1]) if counter else 1
+        if shift := shift_for(_largest(kind) - next_id):
+            session.fetch(f"alter table {_quoted(table)} auto_increment = {next_id + shift}")
+            return True
+    return False
+
+
+def _advance_sequence(
+    session: _Session, name: str, kinds: list[str], shift_for: Callable[[int], int]
+) -> bool:
+    with suppress(InvalidRequest):
+        sequence = _quoted(name)
+        (last,) = session.column(f"select nextval({sequence})")
+        ((end, increment),) = session.fetch(f"select maximum_value, increment from {sequence}")
+        if increment >= 0 and (shift := shift_for(min([end, *map(_largest, kinds)]) - last)):
+            session.fetch(f"select setval({sequence}, {last + shift + -shift % (increment or 1)})")
+            return True
+    return False
+
+
+def _largest(kind: str) -> int:
+    return (1 << _INTEGER_BITS.get(kind, 31)) - 1
 
 
 def _read(session: _Session, is_ignored: IsIgnored) -> Tables:

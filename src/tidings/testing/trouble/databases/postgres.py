@@ -13,6 +13,7 @@ import tempfile
 from collections.abc import Callable, Collection, Coroutine, Iterator
 from contextlib import closing, contextmanager, suppress
 from functools import partial
+from math import ceil
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -24,12 +25,14 @@ from tidings.testing.trouble.databases.engine import (
     COPY_NAME,
     MARK,
     READ_TIMEOUT_S,
+    Column,
     IsIgnored,
     Location,
     Table,
     Tables,
     check_size,
     new_search_name,
+    shift_of,
 )
 from tidings.testing.trouble.history.listings import ROWS_MAX
 from tidings.testing.trouble.relays.addresses import Dependency
@@ -52,12 +55,20 @@ where relkind in ('r', 'p') and not relispartition
 order by 1
 """
 
-_ADVANCE = """
-select setval(format('%I.%I', schemaname, sequencename),
-    coalesce(last_value, start_value) + $1 * increment_by)
-from pg_sequences
-where increment_by > 0
-    and max_value::numeric - coalesce(last_value, start_value) > 100::numeric * $1 * increment_by
+_SEQUENCES = """
+select format('%I.%I', schemaname, sequencename), coalesce(last_value, start_value), increment_by,
+    case when increment_by > 0 then max_value else min_value end
+from pg_sequences where schemaname !~ '^pg_' order by 1
+"""
+
+_SEQUENCE_COLUMNS = """
+select case nspname when 'public' then relname else nspname || '.' || relname end, attname, attlen
+from pg_attribute join pg_class c on c.oid = attrelid join pg_namespace n on n.oid = relnamespace
+where (attrelid, attnum) in (
+    select refobjid, refobjsubid from pg_depend
+    where classid = 'pg_class'::regclass and objid = $1::text::regclass
+    union select adrelid, adnum from pg_attrdef d join pg_depend on objid = d.oid
+    where classid = 'pg_attrdef'::regclass and refobjid = $1::text::regclass)
 """
 
 _SETTINGS = """
@@ -242,10 +253,23 @@ class Postgres:
             session.fetch("set row_security = off")  # A policy must not hide rows silently.
             yield partial(_read, session)
 
-    def advance_sequences(self, location: Location, step: int) -> None:
+    def advance_sequences(self, location: Location, step: int) -> list[Column]:
         """See `Engine`."""
+        unshifted = []
         with self._connect(location.name) as session:
-            session.fetch(_ADVANCE, step)
+            session.fetch(f"set lock_timeout = '{CONNECT_TIMEOUT_S}s'")
+            sequences = session.fetch(_SEQUENCES)
+            for rank, (name, last, increment, end) in enumerate(sequences):
+                columns = session.fetch(_SEQUENCE_COLUMNS, name)
+                rooms = [2 ** (8 * size - 1) - abs(last) for _, _, size in columns if size > 0]
+                shift = shift_of(step, rank, len(sequences), min([abs(end - last), *rooms]))
+                with suppress(InvalidRequest):
+                    if shift:
+                        value = last + ceil(shift / abs(increment)) * increment
+                        session.fetch("select setval($1::text, $2)", name, value)
+                        continue
+                unshifted += [(table, column) for table, column, _ in columns]
+        return unshifted
 
     def is_at(self, path: Path) -> bool:
         """See `Engine`."""

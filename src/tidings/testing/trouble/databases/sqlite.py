@@ -17,7 +17,15 @@ import msgspec
 
 from tidings.errors import InvalidRequest
 from tidings.system.fence import WriteLock
-from tidings.testing.trouble.databases.engine import IsIgnored, Location, Table, Tables, check_size
+from tidings.testing.trouble.databases.engine import (
+    Column,
+    IsIgnored,
+    Location,
+    Table,
+    Tables,
+    check_size,
+    shift_of,
+)
 from tidings.testing.trouble.history.listings import ROWS_MAX
 
 FILE_BYTES_MAX = 256 * 1024 * 1024
@@ -29,6 +37,13 @@ _WRITE_LOCKS = (("", 0x40000001), ("-shm", 120))
 """The file suffix and the byte that a writer locks: with a rollback journal, and with a WAL."""
 
 _SUFFIXES = ("-journal", "-wal", "")
+
+_ROWID_ALIASES = """
+select t.name, c.name, t.sql from sqlite_master t, pragma_table_info(t.name) c
+where t.type = 'table' and t.rootpage and c.pk
+    and not exists (select 1 from pragma_index_list(t.name) where origin = 'pk')
+order by 1
+"""
 
 _ADDRESSES = (
     re.compile(r"(?:jdbc:)?(?:sqlite3?(?:\+\w+)?:|file:)+(?P<slashes>/*)(?P<path>[^?]+)(\?.*)?"),
@@ -93,8 +108,23 @@ class Sqlite:
         """See `Engine`."""
         yield partial(_read, Path(location.name))
 
-    def advance_sequences(self, location: Location, step: int) -> None:
-        """Do nothing: a rollback leaves no gap in SQLite's row ids."""
+    def advance_sequences(self, location: Location, step: int) -> list[Column]:
+        """See `Engine`. Only a table with AUTOINCREMENT has a counter."""
+        with _recovered(Path(location.name)) as connection:
+            aliases = connection.execute(_ROWID_ALIASES).fetchall()
+        counted = [table for table, _, sql in aliases if re.search(r"(?i)\bautoincrement\b", sql)]
+        try:
+            if counted:
+                with closing(sqlite3.connect(location.name)) as connection, connection:
+                    for rank, table in enumerate(counted):
+                        values = shift_of(step, rank, len(counted), 2**63), table
+                        update = "update sqlite_sequence set seq = seq + ? where name = ?"
+                        if not connection.execute(update, values).rowcount:
+                            insert = "insert into sqlite_sequence (seq, name) values (?, ?)"
+                            connection.execute(insert, values)
+        except sqlite3.Error:  # The application holds a lock.
+            counted = []
+        return [(table, column) for table, column, _ in aliases if table not in counted]
 
     def is_at(self, path: Path) -> bool:
         """See `Engine`."""
@@ -135,12 +165,18 @@ def _write(path: Path, contents: Mapping[str, bytes]) -> None:
 
 
 def _read(path: Path, is_ignored: IsIgnored) -> Tables:
+    with _recovered(path) as connection:
+        return _tables(connection, is_ignored)
+
+
+@contextmanager
+def _recovered(path: Path) -> Iterator[sqlite3.Connection]:
     with tempfile.TemporaryDirectory() as folder:
         _write(Path(folder, "copy"), _stable_contents(path))
         try:
             with closing(sqlite3.connect(Path(folder, "copy"))) as connection:
                 connection.text_factory = lambda data: data.decode(errors="replace")
-                return _tables(connection, is_ignored)
+                yield connection
         except sqlite3.Error as error:
             raise InvalidRequest(f"{path}: {error}") from error
 
