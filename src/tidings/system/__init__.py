@@ -4,6 +4,7 @@
 - `extras` detects optional dependencies, and explains how to install them.
 - `fence` keeps a user's command away from some servers and files.
 - `foreground` runs a `process` with our terminal and signals, as a shell runs a job.
+- `local_ports` finds out whether a port is in use.
 - `log_throttle` limits how often a recurring problem is logged.
 - `memory_limit` reads the limit of the process's cgroup.
 - `open_files` keeps some file descriptors in reserve.

@@ -151,14 +151,11 @@ def launched(
 
             system = Procfile(options.procfile)
         elif options.compose:
-            from tidings.cli.applications.compose.engine import failed_output_shown  # noqa: PLC0415
-            from tidings.cli.applications.compose.system import ComposeSystem  # noqa: PLC0415
+            from tidings.cli.applications.compose import opened_compose  # noqa: PLC0415
 
-            stack.enter_context(failed_output_shown())
-            roles = dict(choice.partition("=")[::2] for choice in options.role)
-            system = compose = ComposeSystem(options.compose, roles)
-            compose.configure(broker)
-            stack.enter_context(compose.opened(builds=not options.no_build))
+            system = stack.enter_context(
+                opened_compose(options.compose, options.role, broker, builds=not options.no_build)
+            )
         threads = [
             stack.enter_context(broker.running(has_trouble=has_trouble)) for _ in range(count)
         ]

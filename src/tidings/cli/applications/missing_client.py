@@ -4,16 +4,15 @@ The project's files show where a suite looks for its broker: in a variable of it
 port of localhost.
 """
 
-import errno
 import os
 import re
 import shlex
-import socket
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from itertools import islice
 from pathlib import Path
 
+from tidings.system.local_ports import is_taken
 from tidings.testing.environment import BROKER_VARIABLES
 
 KAFKA_PORT = 9092
@@ -44,20 +43,6 @@ _BROKER_PORT = re.compile(r"(?:localhost|127\.0\.0\.1):([1-5]?909[2-4])\b")
 _REGISTRY_PORT = re.compile(
     r"(?i:schema|registry)[^\n]{0,80}?http://(?:localhost|127\.0\.0\.1):([1-5]?[0-9]{4})\b"
 )
-
-
-def is_taken(port: int) -> bool:
-    """Whether a server listens on a port of localhost. The server notices nothing."""
-    for host in ("127.0.0.1", "0.0.0.0", "::1"):  # noqa: S104 -- nothing listens
-        try:
-            with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
-                if os.name != "nt":  # Connections that have just been closed do not count.
-                    probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                probe.bind((host, port))
-        except OSError as error:
-            if error.errno == errno.EADDRINUSE:
-                return True
-    return False
 
 
 def describe_missing_client(

@@ -4,35 +4,28 @@ import re
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from tidings.cli.applications.compose.engine import Compose
-from tidings.cli.applications.compose.gateway import HOST
-from tidings.cli.applications.compose.model import read_model
-from tidings.cli.applications.compose.project import Project, restart_as_cluster
-from tidings.cli.applications.compose.published_ports import PublishedPorts
-from tidings.cli.applications.compose.replaced import describe_replaced
-from tidings.cli.applications.compose.roles import STARTED, Role, declared_roles, with_role
-from tidings.cli.applications.compose.stack import ComposeStack, variable_for
-from tidings.cli.applications.compose.startup import Startup
-from tidings.cli.applications.compose.survey import LOG_NAME, Survey, describe_roles, take_survey
-from tidings.cli.applications.missing_client import is_taken
-from tidings.cli.applications.temporary_broker import TemporaryBroker
-from tidings.cli.output import say, say_text
 from tidings.errors import InvalidRequest
-from tidings.kafka.settings import ListenerSettings
 from tidings.services.registry.web_part import NAME as REGISTRY_PART
 from tidings.system import extras
+from tidings.system.local_ports import is_taken
 from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
-from tidings.testing.environment import BROKER_VARIABLES, REGISTRY_VARIABLES, reachable_host
+from tidings.testing.environment import BROKER_VARIABLES, REGISTRY_VARIABLES
+from tidings.testing.trouble.compose.engine import Compose
+from tidings.testing.trouble.compose.gateway import HOST
+from tidings.testing.trouble.compose.model import read_model
+from tidings.testing.trouble.compose.project import Project, restart_as_cluster
+from tidings.testing.trouble.compose.published_ports import PublishedPorts
+from tidings.testing.trouble.compose.replaced import describe_replaced
+from tidings.testing.trouble.compose.roles import STARTED, Role, declared_roles, with_role
+from tidings.testing.trouble.compose.stack import ComposeStack, variable_for
+from tidings.testing.trouble.compose.startup import Startup
+from tidings.testing.trouble.compose.survey import LOG_NAME, Survey, describe_roles, take_survey
 from tidings.testing.trouble.databases import Database
 from tidings.testing.trouble.supervision.task import Task
-
-LISTENER = "CONTAINERS"
-"""The broker's listener for the containers that get no trouble."""
 
 SETTLING_S = 1.0
 """How long `run` waits after the last container is ready, since a job may be about to finish."""
@@ -45,38 +38,25 @@ _SQL_IMAGES = ("postgres", "postgresql", "mysql", "mariadb")
 class ComposeSystem:
     """The services of a compose file. Enter `opened` first."""
 
-    def __init__(self, files: Sequence[Path], roles: Mapping[str, str]) -> None:
-        """Read the files. `roles` are those that the user has chosen.
+    def __init__(
+        self, files: Sequence[Path], roles: Mapping[str, str], say: Callable[[str], None]
+    ) -> None:
+        """Read the files. `roles` are those that the user has chosen; `say` shows a line.
 
         Raises:
-            InvalidRequest, UsageError: A file is invalid, or needs what Tidings does not support.
+            InvalidRequest: A file is invalid, or needs what Tidings does not support.
         """
         compose = Compose()
         model = read_model(compose, files)
         self._roles = declared_roles(model, roles)
         started = with_role(model, self._roles, *STARTED)
-        self._project = Project(compose, model, started, describe_replaced(model, self._roles))
-        self._ports = PublishedPorts()
-        # The registry's host, if the services get one.
-        self._registry_host = ""
-
-    def configure(self, broker: TemporaryBroker) -> None:
-        """Give the broker the names, topics and defaults of the one in the file."""
-        replaced = self._project.replaced
-        broker.fall_back_to(replaced.settings)
-        settings = broker.settings
-        if settings.is_secure:
-            raise InvalidRequest("--compose does not support a broker with TLS or SASL")
-        if Role.REGISTRY in self._roles.values():
-            extras.REGISTRY.require("Replacing the schema registry")
-        if broker.values["schema_registry"] and extras.REGISTRY.is_installed():
-            self._registry_host = reachable_host(str(broker.values["schema_registry_host"]))
-        broker.host_names = replaced.host_names
-        broker.settings = replace(
-            settings,
-            listeners=(*settings.listeners, ListenerSettings(LISTENER, HOST, 0, replaced.host)),
-            declared_topics=(*settings.declared_topics, *replaced.topics),
-        )
+        self._project = Project(compose, model, started, describe_replaced(model, self._roles), say)
+        self._ports = PublishedPorts(say)
+        self._say = say
+        self.replaced = self._project.replaced
+        self.needs_registry = Role.REGISTRY in self._roles.values()
+        self.registry_host = ""
+        """The host of our schema registry, if the services get one."""
 
     def opened(self, *, builds: bool) -> AbstractContextManager[None]:
         """See `Project.opened`."""
@@ -85,14 +65,15 @@ class ComposeSystem:
     def _connect(self, thread: BrokerThread) -> None:
         project, routes = self._project, self._project.routes
         routes.node_host, routes.outside_port = thread.host, thread.listening[-1].address.port
-        if self._registry_host:
+        if self.registry_host:
             part = thread.parts.get(REGISTRY_PART)
-            routes.registry = self._registry_host, part.port if part else thread.registry_port()
+            routes.registry = self.registry_host, part.port if part else thread.registry_port()
         project.route_instances(thread, ())
 
     def _report(self, lines: Sequence[str]) -> None:
         notes = (*self._project.replaced.notes, *self._project.isolation.notes)
-        say_text("\n".join((*lines, *notes)), err=True)
+        for line in (*lines, *notes):
+            self._say(line)
 
     @contextmanager
     def around_command(
@@ -116,7 +97,7 @@ class ComposeSystem:
             yield self._publish(lambda: (thread.host, thread.port))
             for container in containers:
                 if status := container.wait(0):
-                    say(f"The service {container.label} has exited with status {status}.", err=True)
+                    self._say(f"The service {container.label} has exited with status {status}.")
 
     def launch(self, start: Callable[[], Process]) -> Process:
         """See `System`."""

@@ -9,11 +9,15 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from tidings.cli.applications.compose.containers import Container
-from tidings.cli.applications.compose.databases import SqlServer, login_of, protocol_of
-from tidings.cli.applications.compose.model import Definition, Model
-from tidings.cli.applications.compose.project import Project, restart_as_cluster
-from tidings.cli.applications.compose.roles import (
+from tidings.embedded import EmbeddedLog
+from tidings.errors import InvalidRequest
+from tidings.system import extras
+from tidings.testing.broker_thread import BrokerThread
+from tidings.testing.trouble.compose.containers import Container
+from tidings.testing.trouble.compose.databases import SqlServer, login_of, protocol_of
+from tidings.testing.trouble.compose.model import Definition, Model
+from tidings.testing.trouble.compose.project import Project, restart_as_cluster
+from tidings.testing.trouble.compose.roles import (
     REPLACED,
     STARTED,
     Role,
@@ -21,11 +25,7 @@ from tidings.cli.applications.compose.roles import (
     seems_client,
     with_role,
 )
-from tidings.cli.applications.compose.startup import POLL_S, SILENCE_S, STARTS_MAX, Startup
-from tidings.embedded import EmbeddedLog
-from tidings.errors import InvalidRequest
-from tidings.system import extras
-from tidings.testing.broker_thread import BrokerThread
+from tidings.testing.trouble.compose.startup import POLL_S, SILENCE_S, STARTS_MAX, Startup
 from tidings.testing.trouble.supervision.task import Task
 
 SETTLING_S = 4.0

@@ -8,8 +8,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from tidings.cli.applications.compose.engine import Compose
 from tidings.errors import InvalidRequest
+from tidings.testing.trouble.compose.engine import Compose
 
 SERVICES_MAX = 64
 

@@ -6,10 +6,10 @@ from functools import partial
 
 import pytest
 
-from tidings.cli.applications.compose.published_ports import PublishedPorts
 from tidings.errors import InvalidRequest
 from tidings.system import fence
 from tidings.system.process import Process
+from tidings.testing.trouble.compose.published_ports import PublishedPorts
 
 
 def connect(ports: PublishedPorts, server: socket.socket) -> int | None:
@@ -29,16 +29,16 @@ def own_database():
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the fence needs Linux")
 def test_suite_is_denied_only_the_ports_of_the_running_stack(own_database, capfd):
-    ports = PublishedPorts()
+    ports = PublishedPorts(print)
     ports.claim(own_database.getsockname()[1], "DB_5432", pytest.fail)
     with socket.create_server(("127.0.0.1", 0)) as other:
         assert (connect(ports, own_database), connect(ports, other)) == (1, 0)
-    assert "let the command read $DB_5432" in capfd.readouterr().err
+    assert "let the command read $DB_5432" in capfd.readouterr().out
 
 
 def test_suite_is_refused_beside_the_running_stack_without_a_fence(own_database, monkeypatch):
     monkeypatch.setattr(fence, "KERNEL_MIN", (999, 0))
-    ports = PublishedPorts()
+    ports = PublishedPorts(print)
     assert connect(ports, own_database) == 0
     ports.claim(own_database.getsockname()[1], "DB_5432", pytest.fail)
     with pytest.raises(InvalidRequest, match="Stop the program that listens there"):

@@ -7,8 +7,8 @@ import socket
 
 import pytest
 
-from tidings.cli.applications.compose.helpers.mirror import mirror
-from tidings.cli.applications.compose.helpers.tunnel import Tunnel
+from tidings.testing.trouble.compose.helpers.mirror import mirror
+from tidings.testing.trouble.compose.helpers.tunnel import Tunnel
 
 TIMEOUT_S = 120
 

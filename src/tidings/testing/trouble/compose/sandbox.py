@@ -19,14 +19,14 @@ from contextlib import suppress
 from importlib.resources import files
 from pathlib import Path
 
-from tidings.cli.applications.compose.engine import (
+from tidings.testing.trouble.compose.engine import (
     BUILD_TIMEOUT_S,
     DOCKER,
     EngineError,
     docker,
     succeeds,
 )
-from tidings.cli.applications.compose.isolation import LABEL
+from tidings.testing.trouble.compose.isolation import LABEL
 
 PYTHON_IMAGE = "python:3.13-alpine"
 """Runs the helpers if the engine cannot run this machine's Python, as on macOS."""

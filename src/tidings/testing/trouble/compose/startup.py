@@ -11,11 +11,11 @@ from itertools import product
 from pathlib import Path
 from typing import IO
 
-from tidings.cli.applications.compose.containers import Container
-from tidings.cli.applications.compose.engine import EngineError
-from tidings.cli.applications.compose.model import Definition, Model
-from tidings.cli.applications.compose.project import Project, log_end
-from tidings.cli.applications.compose.roles import (
+from tidings.testing.trouble.compose.containers import Container
+from tidings.testing.trouble.compose.engine import EngineError
+from tidings.testing.trouble.compose.model import Definition, Model
+from tidings.testing.trouble.compose.project import Project, log_end
+from tidings.testing.trouble.compose.roles import (
     IDLES,
     STARTED,
     Role,

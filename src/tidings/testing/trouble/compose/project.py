@@ -1,14 +1,17 @@
 """A private copy of a compose project, with a stand-in for its Kafka."""
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
 
-from tidings.cli.applications.compose.containers import Container
-from tidings.cli.applications.compose.engine import (
+from tidings.errors import InvalidRequest
+from tidings.testing.broker_thread import BrokerThread
+from tidings.testing.real_broker import RunningBroker
+from tidings.testing.trouble.compose.containers import Container
+from tidings.testing.trouble.compose.engine import (
     BUILD_TIMEOUT_S,
     Compose,
     EngineError,
@@ -16,16 +19,12 @@ from tidings.cli.applications.compose.engine import (
     inspect,
     succeeds,
 )
-from tidings.cli.applications.compose.gateway import HOST, Gateway, StandIn
-from tidings.cli.applications.compose.isolation import Isolation
-from tidings.cli.applications.compose.model import Definition, Model, Spec, write_document
-from tidings.cli.applications.compose.replaced import Replaced
-from tidings.cli.applications.compose.roles import Role
-from tidings.cli.applications.compose.sandbox import Mirror, Sandbox, mount_option
-from tidings.cli.output import say
-from tidings.errors import InvalidRequest
-from tidings.testing.broker_thread import BrokerThread
-from tidings.testing.real_broker import RunningBroker
+from tidings.testing.trouble.compose.gateway import HOST, Gateway, StandIn
+from tidings.testing.trouble.compose.isolation import Isolation
+from tidings.testing.trouble.compose.model import Definition, Model, Spec, write_document
+from tidings.testing.trouble.compose.replaced import Replaced
+from tidings.testing.trouble.compose.roles import Role
+from tidings.testing.trouble.compose.sandbox import Mirror, Sandbox, mount_option
 from tidings.testing.trouble.injection.plan import BASELINE
 
 _NAME_CHARS_MAX = 30
@@ -69,8 +68,14 @@ class Project:
     """Creates the containers of a compose file. Enter `opened` first."""
 
     def __init__(
-        self, compose: Compose, model: Model, started: Sequence[Definition], replaced: Replaced
+        self,
+        compose: Compose,
+        model: Model,
+        started: Sequence[Definition],
+        replaced: Replaced,
+        say: Callable[[str], None],
     ) -> None:
+        self._say = say
         self.model = model
         self.started = started
         """The services that get containers."""
@@ -99,7 +104,7 @@ class Project:
             isolation = Isolation(self.model, self.started, sandbox.project, sandbox.folder)
             self.isolation = isolation
             if abandoned := sandbox.open():
-                say(f"Removed what an earlier command had left: {', '.join(abandoned)}.", err=True)
+                self._say(f"Removed what an earlier command had left: {', '.join(abandoned)}.")
             self._provide_images(builds=builds)
             networks = isolation.networks
             sandbox.create_networks({networks[key]: isolation.is_internal(key) for key in networks})
@@ -139,7 +144,7 @@ class Project:
                 continue
             if definition in built:
                 raise InvalidRequest(f"the image {image} does not exist: omit --no-build")
-            say(f"Pulling {image}.", err=True)
+            self._say(f"Pulling {image}.")
             platform = [f"--platform={name}" for name in [definition.spec.get("platform")] if name]
             try:
                 docker("pull", *platform, "--", image, timeout_s=BUILD_TIMEOUT_S)
@@ -149,7 +154,7 @@ class Project:
 
     def _build(self, built: Sequence[Definition]) -> None:
         """Build under names of our own, since the user's stack may run the present images."""
-        say(f"Building {', '.join(definition.name for definition in built)}.", err=True)
+        self._say(f"Building {', '.join(definition.name for definition in built)}.")
         names = {
             self.images[definition.name]: f"{self.sandbox.project}-build-{index}"
             for index, definition in enumerate(built)

@@ -13,9 +13,9 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, TypeVar
 
-from tidings.cli.applications.compose.engine import DOCKER, TIMEOUT_S, EngineError, docker
-from tidings.cli.applications.compose.helpers.tunnel import CHUNK_BYTES, Connection, Tunnel
-from tidings.cli.applications.compose.sandbox import Sandbox
+from tidings.testing.trouble.compose.engine import DOCKER, TIMEOUT_S, EngineError, docker
+from tidings.testing.trouble.compose.helpers.tunnel import CHUNK_BYTES, Connection, Tunnel
+from tidings.testing.trouble.compose.sandbox import Sandbox
 
 HOST = "127.0.0.1"
 

@@ -4,17 +4,17 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from ipaddress import ip_address
 
-from tidings.cli.applications.missing_client import is_taken
-from tidings.cli.output import say
 from tidings.errors import InvalidRequest
 from tidings.system.fence import Server, Target, fence
+from tidings.system.local_ports import is_taken
 from tidings.system.process import Process
 
 
 class PublishedPorts:
     """Serves those that are free, and keeps a suite away from the others."""
 
-    def __init__(self) -> None:
+    def __init__(self, say: Callable[[str], None]) -> None:
+        self._say = say
         # The variable that leads to the test's service, for each port of another program.
         self._foreign: dict[int, str] = {}
         self._reported: set[int] = set()
@@ -23,16 +23,15 @@ class PublishedPorts:
         """Listen on a port, or warn that it leads elsewhere."""
         if is_taken(port):
             self._foreign[port] = variable
-            say(
+            self._say(
                 f"Port {port} belongs to another program, perhaps your own stack. The address of "
-                f"the test's service is in ${variable}.",
-                err=True,
+                f"the test's service is in ${variable}."
             )
             return
         try:
             listen(port)
         except OSError as error:
-            say(f"Cannot listen on port {port}: {error.strerror}. Use ${variable}.", err=True)
+            self._say(f"Cannot listen on port {port}: {error.strerror}. Use ${variable}.")
 
     def launch(self, start: Callable[[], Process]) -> Process:
         """Start a process that cannot connect to the ports of other programs.
@@ -61,9 +60,8 @@ class PublishedPorts:
             return True
         if port not in self._reported:
             self._reported.add(port)
-            say(
+            self._say(
                 f"The command was denied port {port}, which belongs to another program. Stop that "
-                f"program, or let the command read ${self._foreign[port]}.",
-                err=True,
+                f"program, or let the command read ${self._foreign[port]}."
             )
         return False

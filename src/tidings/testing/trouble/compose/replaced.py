@@ -1,11 +1,12 @@
 """The addresses and settings of the Kafka, ZooKeeper and schema registry that Tidings replaces."""
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import NamedTuple
 
-from tidings.cli.applications.compose.model import Definition, Model
-from tidings.cli.applications.compose.roles import (
+from tidings.errors import InvalidRequest
+from tidings.testing.trouble.compose.model import Definition, Model
+from tidings.testing.trouble.compose.roles import (
     REPLACED,
     STARTED,
     USES_TOOL,
@@ -13,14 +14,6 @@ from tidings.cli.applications.compose.roles import (
     Roles,
     with_role,
 )
-from tidings.cli.settings.serve import FIELDS
-from tidings.errors import InvalidRequest
-from tidings.inputs.setting_keys import ResolvedValue
-from tidings.kafka.settings import DeclaredTopic
-from tidings.kafka_config.environment import add_variables
-from tidings.kafka_config.properties import Properties
-from tidings.kafka_config.topics import translate_topics
-from tidings.kafka_config.translation import translate_configs
 
 _DEFAULT_PORTS = {Role.KAFKA: 9092, Role.ZOOKEEPER: 2181, Role.REGISTRY: 8081}
 
@@ -28,9 +21,6 @@ _ENDPOINT = re.compile(r"([\w-]+)://[^,\s]*:([0-9]{1,5})\b")
 
 _REDPANDA_REGISTRY = re.compile(r"--schema-registry-addr[= ](\S+)")
 _REDPANDA_KAFKA = re.compile(r"--(?:advertise-)?kafka-addr[= ](\S+)")
-
-_APPLIED = ("auto_create", "partitions", "topic_defaults")
-"""The settings that are taken from the file. Others suit a deployment rather than a test."""
 
 
 class Replaced(NamedTuple):
@@ -42,8 +32,7 @@ class Replaced(NamedTuple):
     ports: dict[int, Role]
     published: dict[int, Role]
     """The ports of the user's machine."""
-    settings: Mapping[str, ResolvedValue]
-    topics: tuple[DeclaredTopic, ...]
+    brokers: list[Definition]
     notes: list[str]
 
 
@@ -51,7 +40,7 @@ def describe_replaced(model: Model, roles: Roles) -> Replaced:
     """Return what Tidings has to provide.
 
     Raises:
-        InvalidRequest, UsageError: The services need TLS, SASL or ZooKeeper, or a value is invalid.
+        InvalidRequest: The services need TLS, SASL or ZooKeeper.
     """
     clients = with_role(model, roles, *STARTED)
     for client in clients:
@@ -73,18 +62,12 @@ def describe_replaced(model: Model, roles: Roles) -> Replaced:
             outer: own[port] for port, outer in definition.published.items() if port in own
         }
     brokers = with_role(model, roles, Role.KAFKA)
-    properties = Properties()
-    for broker in brokers:
-        add_variables(properties, broker.environment)
-    topics = translate_topics(properties)
-    configs = translate_configs(properties, FIELDS)
     return Replaced(
         brokers[0].name,
         [name for entry in with_role(model, roles, *REPLACED) for name in entry.host_names],
         ports,
         {port: role for port, role in published.items() if port and role is not Role.ZOOKEEPER},
-        {key: value for key, value in configs.items() if key in _APPLIED},
-        tuple(topic._replace(replication_factor=1) for topic in topics),
+        brokers,
         list(_notes(brokers)),
     )
 

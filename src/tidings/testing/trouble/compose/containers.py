@@ -12,10 +12,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import IO, Any, Self
 
-from tidings.cli.applications.compose.engine import DOCKER, EngineError, docker, inspect, succeeds
-from tidings.cli.applications.compose.gateway import Gateway
-from tidings.cli.applications.compose.model import Definition
 from tidings.system.process import Process
+from tidings.testing.trouble.compose.engine import DOCKER, EngineError, docker, inspect, succeeds
+from tidings.testing.trouble.compose.gateway import Gateway
+from tidings.testing.trouble.compose.model import Definition
 from tidings.testing.trouble.supervision.services import labelled
 
 GRACE_PERIOD_S = 10.0

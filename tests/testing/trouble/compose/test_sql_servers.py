@@ -5,8 +5,8 @@ import pytest
 from tests.support.servers.databases import postgres
 from tests.support.servers.mysql import mysql
 from tests.support.servers.skipping import start_or_skip
-from tidings.cli.applications.compose.databases import SqlServer
 from tidings.errors import InvalidRequest
+from tidings.testing.trouble.compose.databases import SqlServer
 from tidings.testing.trouble.relays.addresses import MYSQL, POSTGRESQL
 
 

@@ -11,20 +11,20 @@ from functools import partial
 from pathlib import Path
 from typing import IO
 
-from tidings.cli.applications.compose.containers import Container
-from tidings.cli.applications.compose.databases import keeps_state_in_files, protocol_of
-from tidings.cli.applications.compose.engine import BUILD_TIMEOUT_S, EngineError, docker, inspect
-from tidings.cli.applications.compose.gateway import HOST, StandIn
-from tidings.cli.applications.compose.model import Definition
-from tidings.cli.applications.compose.project import Planned, Project, restart_as_cluster
-from tidings.cli.applications.compose.roles import Role, with_role
-from tidings.cli.applications.compose.sandbox import Mirror, mount_option
-from tidings.cli.applications.compose.startup import Startup, needs_of, reached_from
-from tidings.cli.applications.compose.survey import Survey
 from tidings.embedded import EmbeddedLog, NewRecord, Record, TopicInfo
 from tidings.errors import InvalidRequest
 from tidings.inputs.addresses import read_address
 from tidings.testing.broker_thread import BrokerThread
+from tidings.testing.trouble.compose.containers import Container
+from tidings.testing.trouble.compose.databases import keeps_state_in_files, protocol_of
+from tidings.testing.trouble.compose.engine import BUILD_TIMEOUT_S, EngineError, docker, inspect
+from tidings.testing.trouble.compose.gateway import HOST, StandIn
+from tidings.testing.trouble.compose.model import Definition
+from tidings.testing.trouble.compose.project import Planned, Project, restart_as_cluster
+from tidings.testing.trouble.compose.roles import Role, with_role
+from tidings.testing.trouble.compose.sandbox import Mirror, mount_option
+from tidings.testing.trouble.compose.startup import Startup, needs_of, reached_from
+from tidings.testing.trouble.compose.survey import Survey
 from tidings.testing.trouble.relays.addresses import Dependency, read_dependency
 from tidings.testing.trouble.supervision.services import Service
 

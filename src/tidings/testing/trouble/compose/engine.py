@@ -3,11 +3,9 @@
 import json
 import shutil
 import subprocess
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from typing import Any
 
-from tidings.cli.output import say_text
 from tidings.errors import InvalidRequest
 
 TIMEOUT_S = 120.0
@@ -31,17 +29,6 @@ class EngineError(InvalidRequest):
     def with_advice(self, advice: str) -> "EngineError":
         """Return the same error with a further sentence."""
         return EngineError(f"{self}. {advice}", self.output)
-
-
-@contextmanager
-def failed_output_shown() -> Iterator[None]:
-    """Print the output of an `EngineError`, since an error message has only one line."""
-    try:
-        yield
-    except EngineError as error:
-        if error.output:
-            say_text(error.output, keep="\n\t", err=True)
-        raise
 
 
 def docker(*arguments: str, stdin: bytes = b"", timeout_s: float = TIMEOUT_S) -> str:

@@ -8,14 +8,15 @@ from pathlib import Path
 import pytest
 
 from tests.support.cli.compose_files import COMPOSE_FILES
-from tidings.cli.applications.compose.databases import protocol_of
-from tidings.cli.applications.compose.isolation import LABEL, Isolation
-from tidings.cli.applications.compose.model import Model, write_document
-from tidings.cli.applications.compose.replaced import describe_replaced
-from tidings.cli.applications.compose.roles import Role, declared_roles, seems_client
-from tidings.cli.applications.compose.startup import needs_of
-from tidings.cli.applications.compose.survey import Behavior, generators, observed_roles
+from tidings.cli.applications.compose import settings_of
 from tidings.errors import InvalidRequest
+from tidings.testing.trouble.compose.databases import protocol_of
+from tidings.testing.trouble.compose.isolation import LABEL, Isolation
+from tidings.testing.trouble.compose.model import Model, write_document
+from tidings.testing.trouble.compose.replaced import describe_replaced
+from tidings.testing.trouble.compose.roles import Role, declared_roles, seems_client
+from tidings.testing.trouble.compose.startup import needs_of
+from tidings.testing.trouble.compose.survey import Behavior, generators, observed_roles
 
 KAFKA = {"image": "apache/kafka:4.1.0"}
 
@@ -101,7 +102,7 @@ def test_broker_of_a_public_file_is_replaced_at_its_ports(case):
     roles = declared_roles(model, {})
     replaced = describe_replaced(model, roles)
     assert set(case["expected"].get("listeners", ())) <= set(replaced.ports)
-    topics = {topic.name: topic.partition_count for topic in replaced.topics}
+    topics = {topic.name: topic.partition_count for topic in settings_of(replaced)[1]}
     assert topics.items() >= case["expected"].get("topics", {}).items()
 
 

@@ -7,9 +7,9 @@ from contextlib import closing
 from typing import NamedTuple
 from urllib.parse import quote
 
-from tidings.cli.applications.compose.gateway import HOST
-from tidings.cli.applications.compose.model import Definition
 from tidings.errors import InvalidRequest
+from tidings.testing.trouble.compose.gateway import HOST
+from tidings.testing.trouble.compose.model import Definition
 from tidings.testing.trouble.relays.addresses import HTTP, MYSQL, POSTGRESQL
 
 QUERY_TIMEOUT_S = 60

@@ -10,8 +10,8 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path, PurePosixPath
 
-from tidings.cli.applications.compose.model import Definition, Model, Spec
 from tidings.errors import InvalidRequest
+from tidings.testing.trouble.compose.model import Definition, Model, Spec
 
 LABEL = "tidings.project"
 """The label of every container, network and volume that we create. Its value is the project."""

@@ -4,8 +4,8 @@ import re
 from collections.abc import Mapping
 from enum import StrEnum
 
-from tidings.cli.applications.compose.model import Definition, Model
 from tidings.errors import InvalidRequest
+from tidings.testing.trouble.compose.model import Definition, Model
 
 
 class Role(StrEnum):
