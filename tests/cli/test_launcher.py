@@ -22,9 +22,9 @@ from tidings.cli.applications.procfile import Procfile
 from tidings.cli.applications.wrappers import advice_on
 from tidings.errors import InvalidRequest
 from tidings.testing import broker
-from tidings.testing.trouble.injection import instances
-from tidings.testing.trouble.injection.moments import At
-from tidings.testing.trouble.injection.plan import Plan
+from tidings.testing.trouble.cluster import instances
+from tidings.testing.trouble.cluster.moments import At
+from tidings.testing.trouble.planning.plan import Plan
 from tidings.testing.trouble.supervision import deployment, sources
 
 PYTHON = shlex.quote(sys.executable)

@@ -20,12 +20,12 @@ from tidings.protocol.security.acls import Permission
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.environment import reachable_host
 from tidings.testing.faults import Fault, FaultKind, code_of_name
+from tidings.testing.trouble.cluster.scope import UNLIMITED, Scope
 from tidings.testing.trouble.history import Event, Recorder
 from tidings.testing.trouble.injection.injector import Setup, TroubleEvent
-from tidings.testing.trouble.injection.plan import Plan
-from tidings.testing.trouble.injection.scope import UNLIMITED, Scope
+from tidings.testing.trouble.planning.plan import Plan
+from tidings.testing.trouble.planning.seeds import Opportunity
 from tidings.testing.trouble.runs.active_brokers import ACTIVE_BROKERS
-from tidings.testing.trouble.runs.seeds import Opportunity
 
 if TYPE_CHECKING:
     from tidings.testing.judging import SourceOrSink

@@ -28,7 +28,7 @@ from tidings.cli.applications.trouble.short_form import ResultOptions
 from tidings.cli.promise_options import PromiseOptions
 from tidings.testing.real_broker import RunningBroker
 from tidings.testing.trouble.history import Event, save_events
-from tidings.testing.trouble.injection.plan import BASELINE, Plan, read_plan
+from tidings.testing.trouble.planning.plan import BASELINE, Plan, read_plan
 from tidings.testing.trouble.runs.search import Run, plans_after
 from tidings.testing.trouble.supervision.commands import CommandRunner
 from tidings.testing.trouble.supervision.task import Task

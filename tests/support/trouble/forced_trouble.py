@@ -4,9 +4,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from unittest.mock import patch
 
-from tidings.testing.trouble.injection import injector, schedule
-from tidings.testing.trouble.injection.moments import At
+from tidings.testing.trouble.cluster.moments import At
+from tidings.testing.trouble.injection import injector
 from tidings.testing.trouble.kinds import KINDS, Kind
+from tidings.testing.trouble.planning import schedule
 
 
 def kind_named(name: str, variant: str | None = None, at: At | None = None) -> Kind:

@@ -32,10 +32,10 @@ from tests.support.trouble.raw_client import call
 from tidings.clock import SystemClock
 from tidings.embedded import NewRecord
 from tidings.testing.real_broker import RunningBroker
+from tidings.testing.trouble.cluster.moments import At
+from tidings.testing.trouble.cluster.scope import Scope
 from tidings.testing.trouble.injection.input_writer import Input
-from tidings.testing.trouble.injection.moments import At
-from tidings.testing.trouble.injection.plan import Plan
-from tidings.testing.trouble.injection.scope import Scope
+from tidings.testing.trouble.planning.plan import Plan
 from tidings.testing.trouble.promises import promise
 from tidings.testing.trouble.supervision.application import Application
 from tidings.testing.trouble.supervision.commands import CommandRunner

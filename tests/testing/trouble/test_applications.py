@@ -5,7 +5,7 @@ import pytest
 import tidings.testing
 from tests.programs.trouble.applications.collection import PYTHON
 from tests.programs.trouble.applications.harness import run
-from tidings.testing.trouble.injection.plan import Plan
+from tidings.testing.trouble.planning.plan import Plan
 from tidings.testing.trouble.promises.verdict import Breach
 from tidings.testing.trouble.runs import idle_detection
 

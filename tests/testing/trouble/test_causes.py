@@ -4,7 +4,7 @@ from pathlib import Path
 from xml.etree import ElementTree as ET
 
 from tidings.testing.trouble.injection.injector import TroubleEvent
-from tidings.testing.trouble.injection.plan import Plan
+from tidings.testing.trouble.planning.plan import Plan
 from tidings.testing.trouble.runs.causes import group_by_cause
 from tidings.testing.trouble.runs.junit import Case, write_junit
 from tidings.testing.trouble.runs.search import Run, Search

@@ -14,9 +14,9 @@ from click.testing import CliRunner, Result
 
 from tests.support.trouble.forced_trouble import forced, kind_named
 from tidings.cli import main
+from tidings.testing.trouble.cluster.moments import At
 from tidings.testing.trouble.history import Content, Event, Recorder, What
 from tidings.testing.trouble.injection.injector import Trouble
-from tidings.testing.trouble.injection.moments import At
 from tidings.testing.trouble.promises import promise
 from tidings.testing.trouble.runs import idle_detection, search
 from tidings.testing.trouble.runs.idle_detection import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S, Waiter

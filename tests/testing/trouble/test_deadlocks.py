@@ -12,7 +12,7 @@ from tests.support.servers.dependencies import Missing
 from tests.support.servers.mysql import mysql
 from tests.support.trouble.forced_trouble import kind_named
 from tidings.testing.trouble.cluster.model import Cluster
-from tidings.testing.trouble.injection.scope import UNLIMITED
+from tidings.testing.trouble.cluster.scope import UNLIMITED
 from tidings.testing.trouble.relays.addresses import read_dependency
 from tidings.testing.trouble.relays.deadlocks import MySqlDeadlocks
 from tidings.testing.trouble.relays.relay import Relay

@@ -21,7 +21,7 @@ from tests.support.trouble.table_service import (
 )
 from tidings.cli import main
 from tidings.testing.environment import REGISTRY_VARIABLES
-from tidings.testing.trouble.injection.moments import At
+from tidings.testing.trouble.cluster.moments import At
 from tidings.testing.trouble.kinds import excluded_kinds
 from tidings.testing.trouble.runs import idle_detection, search
 from tidings.testing.trouble.supervision import commands, input_command, supervisor

@@ -23,16 +23,16 @@ from tests.support.trouble.table_service import TABLE_OPTIONS, run_trouble, shor
 from tests.testing.trouble.test_kinds import TIMEOUT_S, create_consumer, start_run
 from tidings.cli import main
 from tidings.testing import broker
+from tidings.testing.trouble.cluster import redeliveries
 from tidings.testing.trouble.cluster.model import Cluster
+from tidings.testing.trouble.cluster.moments import At
+from tidings.testing.trouble.cluster.scope import UNLIMITED
 from tidings.testing.trouble.history import Event, Recorder, What
 from tidings.testing.trouble.history.listings import Listing
-from tidings.testing.trouble.injection import redeliveries
-from tidings.testing.trouble.injection.messages import ClientRequest
-from tidings.testing.trouble.injection.moments import At
-from tidings.testing.trouble.injection.scope import UNLIMITED
 from tidings.testing.trouble.kinds import KIND_NAMES, dependencies, holds
 from tidings.testing.trouble.relays.relay import RelayedRequest
 from tidings.testing.trouble.supervision import supervisor
+from tidings.testing.trouble.wire.messages import ClientRequest
 
 pytestmark = pytest.mark.real
 

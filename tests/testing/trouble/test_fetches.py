@@ -11,7 +11,7 @@ from tidings.deployment.standalone import in_memory
 from tidings.embedded.opening import running
 from tidings.testing.clock import SimClock
 from tidings.testing.loop import run
-from tidings.testing.trouble.injection import fetches
+from tidings.testing.trouble.wire import fetches
 
 FETCH_REQUEST = SimpleNamespace(
     topics=[

@@ -23,14 +23,14 @@ from tidings.protocol.batches.fetched import batches_of
 from tidings.protocol.batches.record_batch import read_header
 from tidings.testing import broker
 from tidings.testing.real_broker import RunningBroker
+from tidings.testing.trouble.cluster.moments import At
+from tidings.testing.trouble.cluster.rejoins import REPEATED_COMMITS_MAX
+from tidings.testing.trouble.cluster.scope import UNLIMITED, Scope
 from tidings.testing.trouble.history import What
 from tidings.testing.trouble.injection import injector
 from tidings.testing.trouble.injection.input_writer import Input
-from tidings.testing.trouble.injection.moments import At
-from tidings.testing.trouble.injection.plan import BASELINE, Plan
-from tidings.testing.trouble.injection.rejoins import REPEATED_COMMITS_MAX
-from tidings.testing.trouble.injection.scope import UNLIMITED, Scope
-from tidings.testing.trouble.runs.seeds import choose_seeds
+from tidings.testing.trouble.planning.plan import BASELINE, Plan
+from tidings.testing.trouble.planning.seeds import choose_seeds
 from tidings.testing.trouble.supervision.feeder import Feeder
 
 pytestmark = pytest.mark.real

@@ -19,7 +19,7 @@ from tests.support.servers.ports import free_port
 from tests.support.trouble.forced_trouble import forced, kind_named
 from tests.testing.trouble.test_plugin import run_pytest
 from tidings.cli import main
-from tidings.testing.trouble.injection.moments import At
+from tidings.testing.trouble.cluster.moments import At
 from tidings.testing.trouble.runs import search
 from tidings.testing.trouble.supervision import feeder
 

@@ -11,9 +11,9 @@ import pytest
 
 from tests.support.trouble.forced_trouble import kind_named
 from tidings.testing.trouble.cluster.model import Cluster
+from tidings.testing.trouble.cluster.moments import At
+from tidings.testing.trouble.cluster.scope import UNLIMITED
 from tidings.testing.trouble.history import Recorder
-from tidings.testing.trouble.injection.moments import At
-from tidings.testing.trouble.injection.scope import UNLIMITED
 from tidings.testing.trouble.kinds import dependencies
 from tidings.testing.trouble.relays import http_traffic
 from tidings.testing.trouble.relays.addresses import HOST, read_dependency

@@ -14,15 +14,15 @@ from tidings.embedded import NewRecord
 from tidings.testing import broker
 from tidings.testing.real_broker import RunningBroker
 from tidings.testing.trouble.cluster import second_member
+from tidings.testing.trouble.cluster.libraries import AIOKAFKA_IGNORES_ERROR
+from tidings.testing.trouble.cluster.moments import At
+from tidings.testing.trouble.cluster.scope import Scope
 from tidings.testing.trouble.history import What
 from tidings.testing.trouble.injection.input_writer import Input
-from tidings.testing.trouble.injection.libraries import AIOKAFKA_IGNORES_ERROR
-from tidings.testing.trouble.injection.moments import At
-from tidings.testing.trouble.injection.plan import BASELINE, Plan, read_plan
-from tidings.testing.trouble.injection.scope import Scope
 from tidings.testing.trouble.kinds import INPUT_KINDS, KIND_NAMES, KINDS, produce
 from tidings.testing.trouble.kinds.inputs import BAD_RECORD_KINDS
-from tidings.testing.trouble.runs.seeds import choose_seeds
+from tidings.testing.trouble.planning.plan import BASELINE, Plan, read_plan
+from tidings.testing.trouble.planning.seeds import choose_seeds
 from tidings.testing.trouble.supervision.feeder import Feeder
 
 pytestmark = pytest.mark.real

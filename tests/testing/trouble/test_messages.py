@@ -8,7 +8,7 @@ import pytest
 from tests.support.trouble.raw_client import API, batch_of, frame_of
 from tidings.kafka.server.request_handler import Pending
 from tidings.protocol.wire.codec import read_prefix
-from tidings.testing.trouble.injection import messages
+from tidings.testing.trouble.wire import messages
 
 TOPIC = {"name": "orders", "topic": "orders", "topic_id": uuid.UUID(int=7)}
 BODIES = {

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 from tidings.core.state import State
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
-from tidings.testing.trouble.injection.messages import ClientRequest
-from tidings.testing.trouble.injection.moments import STEP_MAX, Moments
+from tidings.testing.trouble.cluster.moments import STEP_MAX, Moments
+from tidings.testing.trouble.wire.messages import ClientRequest
 
 STATE = State()
 

@@ -3,7 +3,7 @@
 import pytest
 
 from tidings.errors import InvalidRequest
-from tidings.testing.trouble.injection.plan import BASELINE, Plan, read_plan
+from tidings.testing.trouble.planning.plan import BASELINE, Plan, read_plan
 
 
 @pytest.mark.parametrize(

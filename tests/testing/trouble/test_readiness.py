@@ -6,13 +6,13 @@ import pytest
 from msgspec.structs import replace
 
 from tests.support.trouble.histories import SINK, SOURCE, History
+from tidings.testing.trouble.cluster.instances import Instances
+from tidings.testing.trouble.cluster.moments import NO_REQUEST
 from tidings.testing.trouble.history import Recorder, What
-from tidings.testing.trouble.injection import fetches
-from tidings.testing.trouble.injection.instances import Instances
-from tidings.testing.trouble.injection.moments import NO_REQUEST
 from tidings.testing.trouble.promises import promise
 from tidings.testing.trouble.runs.idle_detection import WORK_TIMEOUT_S, Waiter, longest_pause_s
 from tidings.testing.trouble.supervision.readiness import Readiness
+from tidings.testing.trouble.wire import fetches
 from tidings.types import TopicPartition
 
 PROMISES = [promise(SOURCE, SINK, "order_id", once=True)]

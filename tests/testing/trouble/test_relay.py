@@ -10,8 +10,8 @@ import pytest
 
 from tests.support.trouble.forced_trouble import kind_named
 from tidings.testing.trouble.cluster.model import Cluster, Interruption
-from tidings.testing.trouble.injection.moments import At
-from tidings.testing.trouble.injection.scope import UNLIMITED
+from tidings.testing.trouble.cluster.moments import At
+from tidings.testing.trouble.cluster.scope import UNLIMITED
 from tidings.testing.trouble.kinds import dependencies
 from tidings.testing.trouble.relays.addresses import HOST, read_dependency
 from tidings.testing.trouble.relays.relay import REPEATS_MAX, Relay

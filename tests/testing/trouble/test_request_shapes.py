@@ -5,7 +5,8 @@ import struct
 
 import pytest
 
-from tidings.testing.trouble.relays.request_shapes import RequestShape, ShapeReader
+from tidings.testing.trouble.cluster.moments import RequestShape
+from tidings.testing.trouble.relays.request_shapes import ShapeReader
 
 POSTGRES_START = struct.pack(">II", 40, 196608) + b"user\0secret\0\0"
 

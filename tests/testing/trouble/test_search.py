@@ -7,7 +7,7 @@ import pytest
 
 from tidings.testing.trouble.injection.consequences import ENABLE_IDEMPOTENCE
 from tidings.testing.trouble.injection.injector import TroubleEvent
-from tidings.testing.trouble.injection.plan import Plan
+from tidings.testing.trouble.planning.plan import Plan
 from tidings.testing.trouble.promises import Verdict
 from tidings.testing.trouble.promises.verdict import Breach
 from tidings.testing.trouble.runs.search import (

@@ -19,10 +19,10 @@ from tests.support.trouble.table_service import (
 from tidings.cli import main
 from tidings.errors import InvalidRequest
 from tidings.testing import broker
+from tidings.testing.trouble.cluster.moments import At
 from tidings.testing.trouble.history import What
-from tidings.testing.trouble.injection.moments import At
-from tidings.testing.trouble.injection.plan import Plan
 from tidings.testing.trouble.kinds import produce
+from tidings.testing.trouble.planning.plan import Plan
 
 pytestmark = pytest.mark.real
 

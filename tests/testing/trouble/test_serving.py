@@ -12,9 +12,9 @@ from tidings.deployment.standalone import in_memory
 from tidings.kafka.serve import serving
 from tidings.kafka.server.listeners import open_listeners
 from tidings.kafka.settings import BrokerSettings
-from tidings.testing.trouble.injection.moments import At
-from tidings.testing.trouble.injection.plan import Plan
-from tidings.testing.trouble.injection.schedule import RATES
+from tidings.testing.trouble.cluster.moments import At
+from tidings.testing.trouble.planning.plan import Plan
+from tidings.testing.trouble.planning.schedule import RATES
 from tidings.testing.trouble.runs.continuous_mode import EndlessTrouble
 
 pytestmark = pytest.mark.real

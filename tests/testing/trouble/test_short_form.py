@@ -21,8 +21,8 @@ from tests.support.trouble.table_service import (
 )
 from tidings.cli import main
 from tidings.errors import InvalidRequest
+from tidings.testing.trouble.cluster.moments import At
 from tidings.testing.trouble.history import Content, Event, What
-from tidings.testing.trouble.injection.moments import At
 from tidings.testing.trouble.promises import Promise, progress
 from tidings.testing.trouble.runs import idle_detection
 from tidings.testing.trouble.supervision import database_guard, feeder, sources, supervisor

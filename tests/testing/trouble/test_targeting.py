@@ -6,18 +6,17 @@ from collections.abc import Sequence
 import pytest
 
 from tests.support.trouble.forced_trouble import kind_named
-from tidings.testing.trouble.injection.moments import At, Moment
-from tidings.testing.trouble.injection.plan import Plan, read_plan
-from tidings.testing.trouble.injection.schedule import Schedule
+from tidings.testing.trouble.cluster.moments import At, Moment, RequestShape
 from tidings.testing.trouble.kinds import INPUT_KINDS, KINDS, Kind
 from tidings.testing.trouble.kinds.dependencies import FailedRequest
 from tidings.testing.trouble.kinds.inputs import MorePartitions
 from tidings.testing.trouble.kinds.kind import KindRole
-from tidings.testing.trouble.relays.request_shapes import RequestShape
-from tidings.testing.trouble.runs.moment_classes import MomentClasses, class_of, foreseen_write
-from tidings.testing.trouble.runs.pairs import STARTUP_CLASSES_MAX, pairs_of
-from tidings.testing.trouble.runs.seeds import Profile, avoid, choose_seeds
-from tidings.testing.trouble.runs.targeting import RUNS_PER_SEQUENCE, plan_runs
+from tidings.testing.trouble.planning.moment_classes import MomentClasses, class_of, foreseen_write
+from tidings.testing.trouble.planning.pairs import STARTUP_CLASSES_MAX, pairs_of
+from tidings.testing.trouble.planning.plan import Plan, read_plan
+from tidings.testing.trouble.planning.schedule import Schedule
+from tidings.testing.trouble.planning.seeds import Profile, avoid, choose_seeds
+from tidings.testing.trouble.planning.targeting import RUNS_PER_SEQUENCE, plan_runs
 
 RECORD_COUNT = 12
 

@@ -44,7 +44,7 @@ from tidings.protocol.security.protocols import SecurityProtocol
 
 if TYPE_CHECKING:
     from tidings.deployment.location import ClusterLocation
-    from tidings.testing.trouble.injection.plan import Plan
+    from tidings.testing.trouble.planning.plan import Plan
 
 _CONTEXT = {"auto_envvar_prefix": PREFIX, "show_default": True}
 

@@ -43,7 +43,7 @@ from tidings.kafka.configs.broker_configs import (
 )
 from tidings.kafka.settings import BrokerSettings
 from tidings.protocol.security.principal import read_principals
-from tidings.testing.trouble.injection.plan import read_plan
+from tidings.testing.trouble.planning.plan import read_plan
 
 _PORT = Integer(0, 2**16 - 1)
 _COUNT = Integer(1, 2**31 - 1)

@@ -15,8 +15,8 @@ from confluent_kafka import Producer
 
 from tidings.testing.judging import wait_until_done
 from tidings.testing.real_broker import RunningBroker
-from tidings.testing.trouble.injection.plan import Plan
-from tidings.testing.trouble.injection.scope import Scope
+from tidings.testing.trouble.cluster.scope import Scope
+from tidings.testing.trouble.planning.plan import Plan
 from tidings.testing.trouble.promises import Verdict, judge, promise
 
 logger = logging.getLogger(__name__)

@@ -19,7 +19,7 @@ from tests.programs.trouble.series import (
     write_section,
 )
 from tidings.testing import broker
-from tidings.testing.trouble.injection.plan import Plan
+from tidings.testing.trouble.planning.plan import Plan
 from tidings.testing.trouble.runs.search import Run
 
 

@@ -18,8 +18,8 @@ from tests.programs.trouble.series import (
 )
 from tidings.embedded import NewRecord
 from tidings.testing import broker
+from tidings.testing.trouble.cluster.scope import Scope
 from tidings.testing.trouble.injection.input_writer import Input
-from tidings.testing.trouble.injection.scope import Scope
 from tidings.testing.trouble.kinds import excluded_kinds
 from tidings.testing.trouble.promises import promise
 from tidings.testing.trouble.supervision.application import Application

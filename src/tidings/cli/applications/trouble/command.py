@@ -38,7 +38,7 @@ from tidings.system import extras
 from tidings.system.process import STOP_TIMEOUT_S
 from tidings.testing.environment import BROKER_VARIABLES, REGISTRY_VARIABLES
 from tidings.testing.trouble.injection.input_writer import Input
-from tidings.testing.trouble.injection.plan import Plan, read_plan
+from tidings.testing.trouble.planning.plan import Plan, read_plan
 from tidings.testing.trouble.promises.learning import Rules
 from tidings.testing.trouble.relays.addresses import Dependency, read_dependency
 from tidings.testing.trouble.runs.idle_detection import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S

@@ -3,18 +3,18 @@
 from collections.abc import Iterator, Sequence
 
 from tidings.cli.output import counted
+from tidings.testing.trouble.cluster.moments import At
 from tidings.testing.trouble.history import What
 from tidings.testing.trouble.injection.injector import TroubleEvent
-from tidings.testing.trouble.injection.moments import At
 from tidings.testing.trouble.kinds import OPTIONAL_KINDS
 from tidings.testing.trouble.kinds.dependencies import CutDependency, Deadlock, HungDependency
 from tidings.testing.trouble.kinds.inputs import BAD_RECORD_KINDS, DuplicateInput, MalformedInput
 from tidings.testing.trouble.kinds.produce import FailedDelivery, Outage
 from tidings.testing.trouble.kinds.rebalances import EmptyRebalance, SecondMemberJoins
 from tidings.testing.trouble.kinds.restarts import KilledApplication, PausedInstance
+from tidings.testing.trouble.planning.moment_classes import describe_step
+from tidings.testing.trouble.planning.pairs import Pair, pairs_of
 from tidings.testing.trouble.relays.addresses import MYSQL, POSTGRESQL
-from tidings.testing.trouble.runs.moment_classes import describe_step
-from tidings.testing.trouble.runs.pairs import Pair, pairs_of
 from tidings.testing.trouble.runs.search import Run
 from tidings.testing.trouble.supervision.result import Result
 from tidings.testing.trouble.supervision.task import Task

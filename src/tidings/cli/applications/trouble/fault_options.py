@@ -8,7 +8,7 @@ import click
 from click.decorators import FC
 
 from tidings.cli.options import SECONDS_ABOVE_ZERO
-from tidings.testing.trouble.injection.scope import OUTAGE_S, Scope
+from tidings.testing.trouble.cluster.scope import OUTAGE_S, Scope
 from tidings.testing.trouble.kinds import OPTIONAL_KINDS, excluded_kinds
 from tidings.testing.trouble.kinds.inputs import BAD_RECORD_KINDS
 from tidings.testing.trouble.kinds.produce import FailedDelivery, Outage

@@ -15,7 +15,7 @@ from tidings.cli.output import counted, say, say_text
 from tidings.testing.environment import BROKER_VARIABLES
 from tidings.testing.trouble.history import What
 from tidings.testing.trouble.injection.injector import TroubleEvent
-from tidings.testing.trouble.injection.plan import BASELINE, Plan
+from tidings.testing.trouble.planning.plan import BASELINE, Plan
 from tidings.testing.trouble.promises.differences import NOT_COMPARED
 from tidings.testing.trouble.promises.judge import topics_with
 from tidings.testing.trouble.promises.losses import SHARED_ROWS

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 from tidings.protocol.wire.codec import field
 from tidings.testing.trouble.history.commit_checks import COMMIT_APIS
-from tidings.testing.trouble.injection.messages import ClientRequest
+from tidings.testing.trouble.wire.messages import ClientRequest
 
 RECENT_MAX = 64
 """The number of commits that are kept, to recognize automatic ones that repeat their offsets."""

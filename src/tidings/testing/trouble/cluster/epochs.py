@@ -14,7 +14,7 @@ from tidings.kafka.partitions import NO_LEADER_EPOCH
 from tidings.protocol.batches.fetched import batches_of
 from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.schema import Entity
-from tidings.testing.trouble.injection.messages import (
+from tidings.testing.trouble.wire.messages import (
     RESPONSE_LAYOUTS,
     ClientRequest,
     map_partitions,

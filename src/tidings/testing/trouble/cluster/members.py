@@ -18,7 +18,7 @@ from tidings.kafka.broker import Broker
 from tidings.kafka.groups.live_groups import document_of
 from tidings.kafka.handlers.classic_groups import claim_of
 from tidings.protocol.wire.codec import field
-from tidings.testing.trouble.injection.messages import ClientRequest
+from tidings.testing.trouble.wire.messages import ClientRequest
 
 GROUPS_MAX = 1000
 """The maximum number of tracked groups."""

@@ -11,22 +11,22 @@ from tidings.kafka.broker import Broker
 from tidings.kafka.state.encoded_topics import EncodedTopics
 from tidings.testing.trouble.cluster.commit_activity import CommitActivity
 from tidings.testing.trouble.cluster.epochs import LeaderEpochs
+from tidings.testing.trouble.cluster.instances import Instances
+from tidings.testing.trouble.cluster.libraries import Libraries
 from tidings.testing.trouble.cluster.members import (
     ConsumerGroup,
     Members,
     Subscriber,
     expire_clients,
 )
+from tidings.testing.trouble.cluster.moments import Moments
 from tidings.testing.trouble.cluster.nodes import ThreeNodes
+from tidings.testing.trouble.cluster.outages import Outages
+from tidings.testing.trouble.cluster.redeliveries import Redeliveries
+from tidings.testing.trouble.cluster.rejoins import Rejoins
+from tidings.testing.trouble.cluster.scope import Scope
 from tidings.testing.trouble.cluster.second_member import CLIENT_ID, SecondMember
 from tidings.testing.trouble.history import Event, Recorder, What
-from tidings.testing.trouble.injection.instances import Instances
-from tidings.testing.trouble.injection.libraries import Libraries
-from tidings.testing.trouble.injection.moments import Moments
-from tidings.testing.trouble.injection.outages import Outages
-from tidings.testing.trouble.injection.redeliveries import Redeliveries
-from tidings.testing.trouble.injection.rejoins import Rejoins
-from tidings.testing.trouble.injection.scope import Scope
 from tidings.types import TopicPartition
 
 

@@ -25,7 +25,7 @@ from tidings.testing.trouble.compose.model import Definition, Model, Spec, write
 from tidings.testing.trouble.compose.replaced import Replaced
 from tidings.testing.trouble.compose.roles import Role
 from tidings.testing.trouble.compose.sandbox import Mirror, Sandbox, mount_option
-from tidings.testing.trouble.injection.plan import BASELINE
+from tidings.testing.trouble.planning.plan import BASELINE
 
 _NAME_CHARS_MAX = 30
 """How much of a service's name is in a container's name, which must be a valid host name."""

@@ -11,7 +11,7 @@ from tidings.errors import InvalidRequest
 from tidings.protocol.wire.codec import field
 from tidings.testing.trouble.history.events import Event, What
 from tidings.testing.trouble.history.listings import Listing
-from tidings.testing.trouble.injection.messages import ClientRequest
+from tidings.testing.trouble.wire.messages import ClientRequest
 
 COMMIT_APIS = ("offset_commit", "end_txn")
 

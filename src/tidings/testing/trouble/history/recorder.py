@@ -31,7 +31,7 @@ from tidings.testing.trouble.history.requests import (
     is_recorded,
 )
 from tidings.testing.trouble.history.stored import event_of, final_state, stored_events
-from tidings.testing.trouble.injection import messages
+from tidings.testing.trouble.wire import messages
 from tidings.types import Json
 
 if TYPE_CHECKING:

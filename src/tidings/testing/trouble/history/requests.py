@@ -15,7 +15,7 @@ from tidings.protocol.batches.records import decode_batch
 from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.schema import Entity
 from tidings.testing.trouble.history.events import NO_OFFSET, Content, Event, What, content_of
-from tidings.testing.trouble.injection import fetches
+from tidings.testing.trouble.wire import fetches
 from tidings.types import TopicPartition
 
 _LENGTH_PREFIX_BYTES = 12

@@ -8,10 +8,10 @@ from tidings.core.state import State
 from tidings.errors import InvalidRequest
 from tidings.protocol.batches.record_batch import read_header
 from tidings.protocol.batches.records import decode_batch
-from tidings.testing.trouble.injection import fetches
-from tidings.testing.trouble.injection.messages import ClientRequest
-from tidings.testing.trouble.injection.moments import At, Moment, batches
+from tidings.testing.trouble.cluster.moments import At, Moment, batches
 from tidings.testing.trouble.kinds.kind import Effect
+from tidings.testing.trouble.wire import fetches
+from tidings.testing.trouble.wire.messages import ClientRequest
 
 WATCHED_MAX = 100
 """The most events whose consequences are awaited at once."""

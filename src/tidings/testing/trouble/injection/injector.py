@@ -20,44 +20,50 @@ from tidings.kafka.server.request_handler import (
     RequestHandler,
 )
 from tidings.protocol.wire.codec import Buffers, field
-from tidings.testing.trouble.cluster.model import Cluster, Interruption
-from tidings.testing.trouble.cluster.nodes import with_nodes
-from tidings.testing.trouble.history import Event, Recorder, What
-from tidings.testing.trouble.history.events import NO_OFFSET
-from tidings.testing.trouble.injection import fetches
-from tidings.testing.trouble.injection.consequences import Consequences
-from tidings.testing.trouble.injection.exchange import (
+from tidings.testing.trouble.cluster.exchange import (
     COORDINATOR_APIS,
     LEADER_APIS,
     Disconnect,
     Exchange,
 )
+from tidings.testing.trouble.cluster.instances import Instances
+from tidings.testing.trouble.cluster.model import Cluster, Interruption
+from tidings.testing.trouble.cluster.moments import (
+    LAYOUT_MOMENTS,
+    At,
+    Moment,
+    RequestShape,
+    group_of,
+)
+from tidings.testing.trouble.cluster.nodes import with_nodes
+from tidings.testing.trouble.cluster.outages import REGISTRY_REQUESTS
+from tidings.testing.trouble.cluster.rejoins import COMMIT_LATENCY_S
+from tidings.testing.trouble.cluster.scope import UNLIMITED, Scope
+from tidings.testing.trouble.history import Event, Recorder, What
+from tidings.testing.trouble.history.events import NO_OFFSET
+from tidings.testing.trouble.injection.consequences import Consequences
 from tidings.testing.trouble.injection.input_writer import Input
-from tidings.testing.trouble.injection.instances import Instances
-from tidings.testing.trouble.injection.messages import ClientRequest
-from tidings.testing.trouble.injection.moments import LAYOUT_MOMENTS, At, Moment, group_of
-from tidings.testing.trouble.injection.outages import REGISTRY_REQUESTS
-from tidings.testing.trouble.injection.plan import BASELINE, Plan
-from tidings.testing.trouble.injection.rejoins import COMMIT_LATENCY_S
-from tidings.testing.trouble.injection.schedule import DrawnEvent, Schedule
-from tidings.testing.trouble.injection.scope import UNLIMITED, Scope
 from tidings.testing.trouble.kinds import INPUT_KINDS, KINDS, Kind
 from tidings.testing.trouble.kinds.dependencies import KilledBeforeTransaction, RegistryOutage
 from tidings.testing.trouble.kinds.inputs import EmptyBatches, MorePartitions
 from tidings.testing.trouble.kinds.kind import DependencyKind, RequestKind
 from tidings.testing.trouble.kinds.rebalances import SecondMemberJoinsIdleGroup
-from tidings.testing.trouble.promises.columns import is_internal
-from tidings.testing.trouble.relays.addresses import Dependency
-from tidings.testing.trouble.relays.relay import Relay, RelayedRequest
-from tidings.testing.trouble.relays.request_shapes import RequestShape, http_shape
-from tidings.testing.trouble.runs.moment_classes import (
+from tidings.testing.trouble.planning.moment_classes import (
     MomentClass,
     MomentClasses,
     ObservedClass,
     class_of,
     describe_step,
 )
-from tidings.testing.trouble.runs.seeds import Opportunity, Profile, avoid
+from tidings.testing.trouble.planning.plan import BASELINE, Plan
+from tidings.testing.trouble.planning.schedule import DrawnEvent, Schedule
+from tidings.testing.trouble.planning.seeds import Opportunity, Profile, avoid
+from tidings.testing.trouble.promises.columns import is_internal
+from tidings.testing.trouble.relays.addresses import Dependency
+from tidings.testing.trouble.relays.relay import Relay, RelayedRequest
+from tidings.testing.trouble.relays.request_shapes import http_shape
+from tidings.testing.trouble.wire import fetches
+from tidings.testing.trouble.wire.messages import ClientRequest
 from tidings.topics.names import name_refusal
 from tidings.types import Offset, TopicPartition
 

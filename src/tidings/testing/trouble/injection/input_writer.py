@@ -22,8 +22,8 @@ from tidings.protocol.batches.record_batch import (
 )
 from tidings.protocol.batches.records import NO_PRODUCER, RecordFields, encode_batch
 from tidings.protocol.batches.walk import read_record
+from tidings.testing.trouble.cluster.transaction_writer import TransactionWriter
 from tidings.testing.trouble.history.events import BAD_RECORD_HEADER
-from tidings.testing.trouble.injection.transaction_writer import TransactionWriter
 from tidings.testing.trouble.kinds import Kind
 from tidings.testing.trouble.kinds.inputs import (
     AbortedInput,

@@ -16,7 +16,7 @@ from http import HTTPStatus
 from kio.schema.errors import ErrorCode
 
 from tidings.errors import InvalidRequest
-from tidings.testing.trouble.injection.moments import At
+from tidings.testing.trouble.cluster.moments import At
 from tidings.testing.trouble.kinds import (
     coordinators,
     dependencies,

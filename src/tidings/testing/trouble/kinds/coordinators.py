@@ -6,9 +6,9 @@ from kio.schema.errors import ErrorCode
 
 from tidings.kafka.known_brokers import group_key
 from tidings.protocol.wire.codec import Buffers
+from tidings.testing.trouble.cluster.exchange import Exchange
 from tidings.testing.trouble.cluster.model import Cluster
-from tidings.testing.trouble.injection.exchange import Exchange
-from tidings.testing.trouble.injection.moments import At, Moment
+from tidings.testing.trouble.cluster.moments import At, Moment
 from tidings.testing.trouble.kinds.kind import ErrorKind, RequestKind
 
 

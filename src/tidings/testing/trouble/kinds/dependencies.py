@@ -7,8 +7,8 @@ from http import HTTPStatus
 from kio.schema.errors import ErrorCode
 
 from tidings.testing.trouble.cluster.model import Cluster, Interruption
-from tidings.testing.trouble.injection.moments import At, Moment
-from tidings.testing.trouble.injection.outages import REGISTRY_REQUESTS, HttpRequestsOf, RequestsOf
+from tidings.testing.trouble.cluster.moments import At, Moment
+from tidings.testing.trouble.cluster.outages import REGISTRY_REQUESTS, HttpRequestsOf, RequestsOf
 from tidings.testing.trouble.kinds.holds import hold_before_kill, hold_until_judged
 from tidings.testing.trouble.kinds.kind import DependencyKind, Kind, KindRole
 from tidings.testing.trouble.kinds.restarts import KilledApplication, PausedInstance

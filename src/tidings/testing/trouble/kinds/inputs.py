@@ -3,7 +3,7 @@
 # ruff: noqa: ARG002 -- kinds share one signature, and most need only a part of it
 
 from tidings.testing.trouble.cluster.model import Cluster
-from tidings.testing.trouble.injection.moments import At, Moment
+from tidings.testing.trouble.cluster.moments import At, Moment
 from tidings.testing.trouble.kinds.kind import Effect, Kind, KindRole
 
 

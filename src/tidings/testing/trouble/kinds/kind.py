@@ -7,9 +7,9 @@ from typing import ClassVar
 from kio.schema.errors import ErrorCode
 
 from tidings.protocol.wire.codec import Buffers
+from tidings.testing.trouble.cluster.exchange import Exchange
 from tidings.testing.trouble.cluster.model import Cluster
-from tidings.testing.trouble.injection.exchange import Exchange
-from tidings.testing.trouble.injection.moments import At, Moment
+from tidings.testing.trouble.cluster.moments import At, Moment
 from tidings.testing.trouble.relays.relay import RelayedRequest
 
 

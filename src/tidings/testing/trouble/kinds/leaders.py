@@ -6,11 +6,11 @@ from kio.schema.errors import ErrorCode
 
 from tidings.kafka.partitions import NO_LEADER_EPOCH
 from tidings.protocol.wire.codec import Buffers, field
+from tidings.testing.trouble.cluster.exchange import Exchange
 from tidings.testing.trouble.cluster.model import Cluster
-from tidings.testing.trouble.injection.exchange import Exchange
-from tidings.testing.trouble.injection.messages import requested
-from tidings.testing.trouble.injection.moments import At, Moment
+from tidings.testing.trouble.cluster.moments import At, Moment
 from tidings.testing.trouble.kinds.kind import Effect, ErrorKind
+from tidings.testing.trouble.wire.messages import requested
 
 _STORAGE_ERROR_VERSIONS = {At.PRODUCE: 4, At.FETCH: 6}
 """Older versions get NOT_LEADER_OR_FOLLOWER instead of KAFKA_STORAGE_ERROR."""

@@ -6,9 +6,9 @@ from tidings.core.membership.document import ConsumerGroupDocument, GroupDocumen
 from tidings.core.membership.messages import Claim
 from tidings.kafka.handlers.classic_groups import claim_of
 from tidings.protocol.wire.codec import Buffers, field
+from tidings.testing.trouble.cluster.exchange import Exchange
 from tidings.testing.trouble.cluster.model import Cluster
-from tidings.testing.trouble.injection.exchange import Exchange
-from tidings.testing.trouble.injection.moments import At, Moment
+from tidings.testing.trouble.cluster.moments import At, Moment
 from tidings.testing.trouble.kinds.kind import Kind, KindRole, RequestKind
 
 

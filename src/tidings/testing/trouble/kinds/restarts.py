@@ -5,9 +5,9 @@
 import asyncio
 
 from tidings.protocol.wire.codec import Buffers
+from tidings.testing.trouble.cluster.exchange import Exchange
 from tidings.testing.trouble.cluster.model import Cluster, Interruption
-from tidings.testing.trouble.injection.exchange import Exchange
-from tidings.testing.trouble.injection.moments import At, Moment
+from tidings.testing.trouble.cluster.moments import At, Moment
 from tidings.testing.trouble.kinds.holds import hold_before_kill
 from tidings.testing.trouble.kinds.kind import Effect, KindRole, RequestKind
 

@@ -9,11 +9,11 @@ from tidings.errors import TidingsError
 from tidings.protocol.batches.record_batch import TRANSACTIONAL, Compression, read_header
 from tidings.protocol.batches.records import decode_batch, encode_batch
 from tidings.protocol.wire.codec import Buffers
+from tidings.testing.trouble.cluster.exchange import Exchange
 from tidings.testing.trouble.cluster.model import Cluster
+from tidings.testing.trouble.cluster.moments import At, Moment
+from tidings.testing.trouble.cluster.transaction_writer import TransactionWriter
 from tidings.testing.trouble.history import Event, What
-from tidings.testing.trouble.injection.exchange import Exchange
-from tidings.testing.trouble.injection.moments import At, Moment
-from tidings.testing.trouble.injection.transaction_writer import TransactionWriter
 from tidings.testing.trouble.kinds.kind import Effect, KindRole, RequestKind
 
 

@@ -6,10 +6,11 @@ from contextlib import suppress
 from http import HTTPStatus
 from typing import NoReturn
 
+from tidings.testing.trouble.cluster.moments import RequestShape
 from tidings.testing.trouble.relays.addresses import MYSQL, POSTGRESQL
 from tidings.testing.trouble.relays.deadlocks import MySqlDeadlocks, PostgresDeadlocks
 from tidings.testing.trouble.relays.http_traffic import HttpRequest, HttpTraffic, error_response
-from tidings.testing.trouble.relays.request_shapes import RequestShape, ShapeReader
+from tidings.testing.trouble.relays.request_shapes import ShapeReader
 
 CHUNK_BYTES = 64 * 1024
 

@@ -11,13 +11,13 @@ from http import HTTPStatus
 from typing import NamedTuple
 
 from tidings.testing.trouble.cluster.model import Cluster
+from tidings.testing.trouble.cluster.moments import At, Moment, RequestShape
+from tidings.testing.trouble.cluster.outages import HttpRequestsOf, RequestsOf
 from tidings.testing.trouble.history.http_requests import request_events
-from tidings.testing.trouble.injection.moments import At, Moment
-from tidings.testing.trouble.injection.outages import HttpRequestsOf, RequestsOf
 from tidings.testing.trouble.relays.addresses import HOST, HTTP, Dependency
 from tidings.testing.trouble.relays.http_traffic import HttpRequest
 from tidings.testing.trouble.relays.link import Link
-from tidings.testing.trouble.relays.request_shapes import RequestShape, selects_database
+from tidings.testing.trouble.relays.request_shapes import selects_database
 
 __all__ = ["Dependency", "Relay", "RelayedRequest"]
 

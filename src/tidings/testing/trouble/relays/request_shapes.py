@@ -12,8 +12,8 @@ of an unknown protocol.
 import re
 import struct
 from collections.abc import Iterator
-from typing import NamedTuple
 
+from tidings.testing.trouble.cluster.moments import RequestShape
 from tidings.testing.trouble.relays.addresses import MYSQL, POSTGRESQL
 
 SCANNED_BYTES_MAX = 16 * 1024
@@ -59,15 +59,6 @@ _SQL_VALUE = re.compile(
 _DOUBLE_QUOTED = re.compile(r'"(?:[^"\\]|\\.?)*(?:"|$)', re.DOTALL)
 _SQL_LIST = re.compile(r"\?(?: ?, ?\?)+")
 _SQL_ROWS = re.compile(r"\(\?\)(?: ?, ?\(\?\))+")
-
-
-class RequestShape(NamedTuple):
-    """The shape of a request."""
-
-    key: str
-    """Equal for requests that differ only in their values. Empty if the request has no effect."""
-    text: str = ""
-    """What a report may show."""
 
 
 _NO_EFFECT = RequestShape("")

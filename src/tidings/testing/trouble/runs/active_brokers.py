@@ -5,11 +5,11 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from tidings.testing.trouble.cluster.scope import UNLIMITED, Scope
 from tidings.testing.trouble.history import Event
 from tidings.testing.trouble.injection.injector import TroubleEvent
-from tidings.testing.trouble.injection.plan import Plan
-from tidings.testing.trouble.injection.scope import UNLIMITED, Scope
-from tidings.testing.trouble.runs.seeds import Opportunity
+from tidings.testing.trouble.planning.plan import Plan
+from tidings.testing.trouble.planning.seeds import Opportunity
 
 
 class TestBroker(Protocol):

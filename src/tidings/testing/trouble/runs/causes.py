@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Generic
 
-from tidings.testing.trouble.injection.plan import Plan
+from tidings.testing.trouble.planning.plan import Plan
 from tidings.testing.trouble.runs.search import Finding, Run, T
 
 CAUSES_MAX = 5

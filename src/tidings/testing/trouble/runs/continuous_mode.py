@@ -7,7 +7,7 @@ from tidings.kafka.server.connections import Connections
 from tidings.kafka.server.listeners import Listening
 from tidings.kafka.server.request_handler import RequestHandler
 from tidings.testing.trouble.injection.injector import Setup, Trouble
-from tidings.testing.trouble.injection.plan import Plan
+from tidings.testing.trouble.planning.plan import Plan
 
 
 class EndlessTrouble:

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 if TYPE_CHECKING:
-    from tidings.testing.trouble.injection.plan import Plan
-    from tidings.testing.trouble.injection.scope import Scope
+    from tidings.testing.trouble.cluster.scope import Scope
+    from tidings.testing.trouble.planning.plan import Plan
     from tidings.testing.trouble.runs.pytest_runner import TroubleRunner
 
 MARK = "kafka_trouble"
@@ -101,7 +101,7 @@ def _replayed_plan(config: pytest.Config) -> "Plan | None":
     if text is None:
         return None
     from tidings.errors import InvalidRequest  # noqa: PLC0415 -- see above
-    from tidings.testing.trouble.injection.plan import read_plan  # noqa: PLC0415
+    from tidings.testing.trouble.planning.plan import read_plan  # noqa: PLC0415
 
     try:
         return read_plan(text)
@@ -140,7 +140,7 @@ def _declares_broker(item: pytest.Item) -> bool:
 def _scope_of(item: pytest.Item) -> "Scope":
     """Return the limits from a test's mark, together with those from the command line."""
     from tidings.errors import InvalidRequest  # noqa: PLC0415 -- see above
-    from tidings.testing.trouble.injection.scope import OUTAGE_S, Scope  # noqa: PLC0415
+    from tidings.testing.trouble.cluster.scope import OUTAGE_S, Scope  # noqa: PLC0415
     from tidings.testing.trouble.kinds import excluded_kinds  # noqa: PLC0415
 
     mark = item.get_closest_marker(MARK)

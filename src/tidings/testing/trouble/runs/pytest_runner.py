@@ -13,9 +13,9 @@ from typing import Any, NamedTuple
 import pytest
 from _pytest.runner import runtestprotocol  # private; see PYTEST_MAJOR_MAX in `pytest_plugin`
 
+from tidings.testing.trouble.cluster.scope import Scope
 from tidings.testing.trouble.history import Event
-from tidings.testing.trouble.injection.plan import BASELINE, Plan
-from tidings.testing.trouble.injection.scope import Scope
+from tidings.testing.trouble.planning.plan import BASELINE, Plan
 from tidings.testing.trouble.promises import PromiseBroken, Verdict
 from tidings.testing.trouble.report import write_report
 from tidings.testing.trouble.runs.active_brokers import ACTIVE_BROKERS

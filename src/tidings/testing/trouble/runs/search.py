@@ -10,10 +10,10 @@ from dataclasses import dataclass, replace
 from typing import Generic, NamedTuple, TypeVar
 
 from tidings.testing.trouble.injection.injector import TroubleEvent
-from tidings.testing.trouble.injection.plan import Plan
-from tidings.testing.trouble.runs.moment_classes import ObservedClass
-from tidings.testing.trouble.runs.seeds import Opportunity, choose_seeds
-from tidings.testing.trouble.runs.targeting import plan_runs
+from tidings.testing.trouble.planning.moment_classes import ObservedClass
+from tidings.testing.trouble.planning.plan import Plan
+from tidings.testing.trouble.planning.seeds import Opportunity, choose_seeds
+from tidings.testing.trouble.planning.targeting import plan_runs
 
 T = TypeVar("T")
 

@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 from tidings.testing.trouble.injection.consequences import ADVICE_ON_DUPLICATES, ADVICE_ON_LOSSES
-from tidings.testing.trouble.injection.plan import Plan
 from tidings.testing.trouble.kinds.produce import Outage
+from tidings.testing.trouble.planning.plan import Plan
 from tidings.testing.trouble.promises import Verdict
 from tidings.testing.trouble.promises.verdict import Breach
 from tidings.testing.trouble.runs.search import Finding, Run

@@ -13,8 +13,9 @@ import msgspec
 
 from tidings.testing.trouble.history import Event, What
 from tidings.testing.trouble.history.events import Content, content_of
-from tidings.testing.trouble.injection.plan import BASELINE, Plan
 from tidings.testing.trouble.kinds.inputs import MorePartitions
+from tidings.testing.trouble.planning.plan import BASELINE, Plan
+from tidings.testing.trouble.planning.seeds import avoid
 from tidings.testing.trouble.promises import Promise
 from tidings.testing.trouble.promises.baseline import Baseline
 from tidings.testing.trouble.promises.dead_letters import new_dead_letters
@@ -28,7 +29,6 @@ from tidings.testing.trouble.promises.learning import (
 )
 from tidings.testing.trouble.promises.parallel_sinks import find_parallel_sinks
 from tidings.testing.trouble.runs.search import Run
-from tidings.testing.trouble.runs.seeds import avoid
 from tidings.testing.trouble.supervision import sources
 from tidings.testing.trouble.supervision.result import End, Result
 from tidings.testing.trouble.supervision.task import Task

@@ -17,11 +17,10 @@ from tidings.errors import InvalidRequest
 from tidings.testing.environment import RESET_VARIABLE
 from tidings.testing.judging import record_promise
 from tidings.testing.real_broker import RunningBroker
+from tidings.testing.trouble.cluster.moments import At
 from tidings.testing.trouble.databases import RunDatabase, changes_of
 from tidings.testing.trouble.history import What
 from tidings.testing.trouble.history.listings import TableListing
-from tidings.testing.trouble.injection.moments import At
-from tidings.testing.trouble.injection.plan import BASELINE, Plan
 from tidings.testing.trouble.kinds import KINDS
 from tidings.testing.trouble.kinds.inputs import (
     IdleRestart,
@@ -31,10 +30,11 @@ from tidings.testing.trouble.kinds.inputs import (
 )
 from tidings.testing.trouble.kinds.produce import FailedDelivery
 from tidings.testing.trouble.kinds.restarts import KilledApplication
+from tidings.testing.trouble.planning.moment_classes import ObservedClass, foreseen_write
+from tidings.testing.trouble.planning.plan import BASELINE, Plan
+from tidings.testing.trouble.planning.seeds import avoid
 from tidings.testing.trouble.runs.idle_detection import COMMIT_TIMEOUT_S
-from tidings.testing.trouble.runs.moment_classes import ObservedClass, foreseen_write
 from tidings.testing.trouble.runs.search import Run
-from tidings.testing.trouble.runs.seeds import avoid
 from tidings.testing.trouble.supervision.application import (
     FOLDER_VARIABLE,
     RUN_VARIABLE,

@@ -10,7 +10,7 @@ from tidings.errors import InvalidRequest
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.judging import IDLE_OPTION, check_sources
 from tidings.testing.trouble.injection.injector import Setup
-from tidings.testing.trouble.injection.plan import BASELINE
+from tidings.testing.trouble.planning.plan import BASELINE
 from tidings.testing.trouble.promises import Promise, PromiseBroken
 from tidings.testing.trouble.relays.addresses import read_dependency
 from tidings.testing.trouble.supervision.application import INSTANCES_MAX, Application

@@ -11,8 +11,8 @@ writes. If it has no work left, it gets a multiple of the time that its first st
 from collections.abc import Callable, Sequence
 from functools import lru_cache
 
+from tidings.testing.trouble.cluster.instances import Instances
 from tidings.testing.trouble.history import Event, Recorder, What
-from tidings.testing.trouble.injection.instances import Instances
 from tidings.testing.trouble.runs.idle_detection import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S
 
 STARTS_PER_TIMEOUT = 3

@@ -25,12 +25,12 @@ from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.judging import judge_all
 from tidings.testing.trouble.cluster.model import Interruption
+from tidings.testing.trouble.cluster.moments import At
 from tidings.testing.trouble.databases import RunDatabase
 from tidings.testing.trouble.history import Event, What
 from tidings.testing.trouble.history.listings import UnreadableListing
 from tidings.testing.trouble.history.outputs import output_of
-from tidings.testing.trouble.injection.moments import At
-from tidings.testing.trouble.injection.plan import BASELINE
+from tidings.testing.trouble.planning.plan import BASELINE
 from tidings.testing.trouble.promises import Promise, Verdict
 from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.promises.parallel_sinks import find_parallel_sinks

@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tidings.embedded import NewRecord
+from tidings.testing.trouble.cluster.scope import UNLIMITED, Scope
 from tidings.testing.trouble.databases import Database
-from tidings.testing.trouble.injection.scope import UNLIMITED, Scope
 from tidings.testing.trouble.promises import Promise
 from tidings.testing.trouble.promises.learning import Rules
 from tidings.testing.trouble.supervision.application import Application

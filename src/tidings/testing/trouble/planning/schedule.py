@@ -13,7 +13,7 @@ from itertools import islice
 from math import log1p
 from typing import NamedTuple
 
-from tidings.testing.trouble.injection.moments import At, Moment
+from tidings.testing.trouble.cluster.moments import At, Moment
 from tidings.testing.trouble.kinds import Kind
 
 

@@ -6,11 +6,11 @@ from collections.abc import Iterator, Sequence
 from itertools import chain
 from typing import NamedTuple
 
-from tidings.testing.trouble.injection.moments import At
+from tidings.testing.trouble.cluster.moments import At
 from tidings.testing.trouble.kinds import Kind
 from tidings.testing.trouble.kinds.kind import KindRole
-from tidings.testing.trouble.runs.moment_classes import MomentClass, ObservedClass
-from tidings.testing.trouble.runs.seeds import Opportunity
+from tidings.testing.trouble.planning.moment_classes import MomentClass, ObservedClass
+from tidings.testing.trouble.planning.seeds import Opportunity
 
 STARTUP_CLASSES_MAX = 6
 """How many of the last classes before a process's first record are tried. They may be the first

@@ -13,10 +13,10 @@ import zlib
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
-from tidings.testing.trouble.injection.moments import LAYOUT_MOMENTS, SUBJECTS_MAX, At, Moment
-from tidings.testing.trouble.injection.plan import TARGET_NAME_CHARS
-from tidings.testing.trouble.injection.schedule import DrawnEvent, without_random_parts
+from tidings.testing.trouble.cluster.moments import LAYOUT_MOMENTS, SUBJECTS_MAX, At, Moment
 from tidings.testing.trouble.kinds import Kind
+from tidings.testing.trouble.planning.plan import TARGET_NAME_CHARS
+from tidings.testing.trouble.planning.schedule import DrawnEvent, without_random_parts
 
 POSITION_MAX = 0xFF
 """The last position that a target can have."""

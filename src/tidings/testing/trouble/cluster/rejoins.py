@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from tidings.protocol.wire.codec import field
 from tidings.testing.trouble.cluster.members import GROUPS_MAX
-from tidings.testing.trouble.injection.messages import ClientRequest
+from tidings.testing.trouble.wire.messages import ClientRequest
 
 REPEATED_COMMITS_MAX = 20
 """A member that repeats a commit more often than this, instead of rejoining, is overdue."""

@@ -15,10 +15,10 @@ from tidings.kafka.server.request_handler import response as response_of
 from tidings.protocol.wire.codec import Buffers, field
 from tidings.protocol.wire.schema import Entity
 from tidings.testing.trouble.cluster.model import Cluster
-from tidings.testing.trouble.injection import messages
-from tidings.testing.trouble.injection.error_responses import error_response, note_rejected_batches
-from tidings.testing.trouble.injection.messages import REQUEST_LAYOUTS, RESPONSE_LAYOUTS, replace
-from tidings.testing.trouble.injection.moments import group_of
+from tidings.testing.trouble.cluster.moments import group_of
+from tidings.testing.trouble.wire import messages
+from tidings.testing.trouble.wire.error_responses import error_response, note_rejected_batches
+from tidings.testing.trouble.wire.messages import REQUEST_LAYOUTS, RESPONSE_LAYOUTS, replace
 from tidings.types import TopicPartition
 
 LEADER_APIS = ("produce", "fetch", "list_offsets", "offset_for_leader_epoch")

@@ -13,7 +13,7 @@ from tidings.core.state import State
 from tidings.engine.log import Log
 from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.schema import Entity
-from tidings.testing.trouble.injection.messages import (
+from tidings.testing.trouble.wire.messages import (
     REQUEST_LAYOUTS,
     ClientRequest,
     Layout,

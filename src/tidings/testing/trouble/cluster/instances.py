@@ -5,8 +5,8 @@ from contextlib import suppress
 
 from tidings.core.state import State
 from tidings.protocol.wire.codec import field
-from tidings.testing.trouble.injection import fetches
-from tidings.testing.trouble.injection.messages import ClientRequest
+from tidings.testing.trouble.wire import fetches
+from tidings.testing.trouble.wire.messages import ClientRequest
 from tidings.types import TopicPartition
 
 OWNERS_MAX = 10_000

@@ -27,8 +27,7 @@ from itertools import chain, count, cycle, filterfalse, islice, product
 from math import ceil
 from typing import NamedTuple
 
-from tidings.testing.trouble.injection.moments import LAYOUT_MOMENTS, At
-from tidings.testing.trouble.injection.plan import Plan
+from tidings.testing.trouble.cluster.moments import LAYOUT_MOMENTS, At
 from tidings.testing.trouble.kinds import Kind
 from tidings.testing.trouble.kinds.dependencies import FailedRequest, HungDependency
 from tidings.testing.trouble.kinds.fetch import SmallBatches, SplitRedelivery
@@ -48,14 +47,15 @@ from tidings.testing.trouble.kinds.rebalances import (
     SecondMemberJoinsIdleGroup,
 )
 from tidings.testing.trouble.kinds.restarts import PausedInstance
-from tidings.testing.trouble.runs.moment_classes import (
+from tidings.testing.trouble.planning.moment_classes import (
     MomentClass,
     ObservedClass,
     Occurrence,
     target_name,
 )
-from tidings.testing.trouble.runs.pairs import Pair, pairs_of, spread_over_steps
-from tidings.testing.trouble.runs.seeds import Opportunity, choose_seeds
+from tidings.testing.trouble.planning.pairs import Pair, pairs_of, spread_over_steps
+from tidings.testing.trouble.planning.plan import Plan
+from tidings.testing.trouble.planning.seeds import Opportunity, choose_seeds
 
 MAJOR_EVENTS_MAX = 3
 """The most events in a run that the application has to handle itself."""

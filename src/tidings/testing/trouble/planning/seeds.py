@@ -11,10 +11,10 @@ from itertools import islice
 from math import sqrt
 from typing import NamedTuple
 
-from tidings.testing.trouble.injection.moments import NO_REQUEST, At, Moment
-from tidings.testing.trouble.injection.schedule import DrawnEvent, Schedule
+from tidings.testing.trouble.cluster.moments import NO_REQUEST, At, Moment
 from tidings.testing.trouble.kinds import KINDS, Kind
 from tidings.testing.trouble.kinds.kind import KindRole
+from tidings.testing.trouble.planning.schedule import DrawnEvent, Schedule
 
 CANDIDATES = 16
 """The number of candidate seeds, each with at least one event, compared for each run."""

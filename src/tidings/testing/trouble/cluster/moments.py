@@ -14,9 +14,8 @@ from tidings.core.membership.messages import JOINS
 from tidings.core.state import State
 from tidings.protocol.batches.record_batch import HEADER_BYTES, read_header
 from tidings.protocol.wire.codec import field
-from tidings.testing.trouble.injection import fetches
-from tidings.testing.trouble.injection.messages import ClientRequest, requested
-from tidings.testing.trouble.relays.request_shapes import RequestShape
+from tidings.testing.trouble.wire import fetches
+from tidings.testing.trouble.wire.messages import ClientRequest, requested
 from tidings.types import TopicPartition
 
 SUBJECTS_MAX = 10_000
@@ -32,6 +31,15 @@ _MEMBER_ID_REQUIRED_VERSION = 4
 """From this version of JoinGroup on, a new member's first request only obtains a member id."""
 
 Filter = Callable[[TopicPartition], bool]
+
+
+class RequestShape(NamedTuple):
+    """What a request to a dependency does, without its values."""
+
+    key: str
+    """Equal for requests that differ only in their values. Empty if the request has no effect."""
+    text: str = ""
+    """What a report may show."""
 
 
 class At(Enum):

@@ -16,7 +16,7 @@ from kio.schema.errors import ErrorCode
 from tidings.protocol.wire.codec import field
 from tidings.testing.trouble.history.events import Event
 from tidings.testing.trouble.history.recorder import OTHER_RECORDS
-from tidings.testing.trouble.injection.messages import ClientRequest
+from tidings.testing.trouble.wire.messages import ClientRequest
 
 CLIENTS_MAX = 10_000
 """The most client ids whose library is remembered."""

@@ -1,0 +1,5 @@
+"""Decides which trouble a run gets.
+
+A `plan` has a seed, from which the `schedule` draws events. From a baseline run, `seeds` chooses
+random seeds, and `targeting` plans runs that cover the `pairs` of faults and `moment_classes`.
+"""
