@@ -20,7 +20,7 @@ from tidings.testing.trouble.injection.injector import Trouble
 from tidings.testing.trouble.promises import promise
 from tidings.testing.trouble.runs import idle_detection, search
 from tidings.testing.trouble.runs.idle_detection import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S, Waiter
-from tidings.testing.trouble.supervision import supervisor
+from tidings.testing.trouble.supervision import phases, supervisor
 
 pytestmark = pytest.mark.real
 
@@ -67,7 +67,7 @@ EXIT_TIMEOUT_S = 100.0
 @pytest.fixture(autouse=True)
 def short_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(search, "REPEATS", 1)
-    monkeypatch.setattr(supervisor, "QUIET_S", 0.1)
+    monkeypatch.setattr(phases, "QUIET_S", 0.1)
 
 
 def invoke(folder: Path, *arguments: str) -> Result:
@@ -147,7 +147,7 @@ def test_crash_hang_and_loss_are_distinguished(
 
 def test_late_input_detects_consumer_that_stopped_reading(tmp_path, monkeypatch) -> None:
     # Late input must wait for the commit, however long that takes.
-    monkeypatch.setattr(supervisor, "PAUSE_TIMEOUT_S", math.inf)
+    monkeypatch.setattr(phases, "PAUSE_TIMEOUT_S", math.inf)
     setup = (
         "orders = [consumer.poll(60)]\n"
         "if consumer.get_watermark_offsets(TopicPartition('orders', 0))[1] == 2:\n"
@@ -166,7 +166,7 @@ def test_late_input_detects_consumer_that_stopped_reading(tmp_path, monkeypatch)
 
 
 def test_late_input_is_produced_after_idle_group_rebalances(tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr(supervisor, "PAUSE_TIMEOUT_S", math.inf)
+    monkeypatch.setattr(phases, "PAUSE_TIMEOUT_S", math.inf)
     step = "print('offset', order.offset(), flush=True); write(order); commit(order)"
     with forced(kind_named("late input"), kind_named("second member", at=At.IDLE)):
         result = run_service(tmp_path, "--seed", "1", step=step)
@@ -178,7 +178,7 @@ def test_late_input_is_produced_after_idle_group_rebalances(tmp_path, monkeypatc
 
 
 def test_batch_job_gets_no_late_input(tmp_path: Path, monkeypatch) -> None:
-    monkeypatch.setattr(supervisor, "QUIET_S", EXIT_TIMEOUT_S)
+    monkeypatch.setattr(phases, "QUIET_S", EXIT_TIMEOUT_S)
     setup = "for order in consumer.consume(2, 60): write(order); commit(order)\nsys.exit()"
     result = run_service(tmp_path, "--runs", "2", "--only", "late-input", setup=setup)
     assert "No trouble could happen" in result.output
@@ -186,7 +186,7 @@ def test_batch_job_gets_no_late_input(tmp_path: Path, monkeypatch) -> None:
 
 def test_member_failing_to_rejoin_is_reported_as_hung(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr(Trouble, "is_rejoin_overdue", True)
-    monkeypatch.setattr(supervisor, "WORK_TIMEOUT_S", 0.1)
+    monkeypatch.setattr(phases, "WORK_TIMEOUT_S", 0.1)
     result = run_service(tmp_path, "--runs", "1")
     assert " s: hung in a rebalance\n" in result.output
     assert "kept repeating its commit" in result.output

@@ -24,7 +24,7 @@ from tidings.testing.environment import REGISTRY_VARIABLES
 from tidings.testing.trouble.cluster.moments import At
 from tidings.testing.trouble.kinds import excluded_kinds
 from tidings.testing.trouble.runs import idle_detection, search
-from tidings.testing.trouble.supervision import commands, input_command, supervisor
+from tidings.testing.trouble.supervision import commands, input_command, phases
 from tidings.testing.trouble.supervision.shell import run_shell
 
 pytestmark = pytest.mark.real
@@ -139,7 +139,7 @@ def test_shell_commands_reach_the_relayed_server_directly(monkeypatch) -> None:
 
 def test_row_does_not_hide_the_loss_of_its_event(monkeypatch) -> None:
     expect_no_delayed_outputs(monkeypatch)
-    monkeypatch.setattr(supervisor, "SETTLE_S", 60)
+    monkeypatch.setattr(phases, "SETTLE_S", 60)
     step = (
         "is_new = str(order.offset()) not in open(f'{folder}/invoices').read(); "
         "is_new and (insert(order), send(order)); commit(order)"
@@ -180,8 +180,8 @@ def test_lines_of_a_listing_are_stripped() -> None:
 
 
 def test_partitions_leave_an_instance_and_return_to_it(monkeypatch) -> None:
-    monkeypatch.setattr(supervisor, "PAUSE_TIMEOUT_S", 60)
-    monkeypatch.setattr(supervisor, "COMMIT_TIMEOUT_S", 60)
+    monkeypatch.setattr(phases, "PAUSE_TIMEOUT_S", 60)
+    monkeypatch.setattr(phases, "COMMIT_TIMEOUT_S", 60)
     Path("orders12").write_text("".join(f'{{"id": {n}}}\n' for n in range(12)))
     step = f"insert(order, os.environ['TROUBLE_INSTANCE']); {CORRECT_STEP}"
     options = "--input=orders12", "--instances=2", "--seed=1"
@@ -196,7 +196,7 @@ def test_partitions_leave_an_instance_and_return_to_it(monkeypatch) -> None:
 
 
 def test_idle_restart_reveals_state_that_is_kept_in_memory(monkeypatch) -> None:
-    monkeypatch.setattr(supervisor, "COMMIT_TIMEOUT_S", 60)
+    monkeypatch.setattr(phases, "COMMIT_TIMEOUT_S", 60)
     step = "held.append(order); print('count', len(held), flush=True); commit(order)"
     with forced(kind_named("idle restart")):
         assert run_trouble("--seed=1", step=step).exit_code == 0

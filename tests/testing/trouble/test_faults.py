@@ -31,7 +31,7 @@ from tidings.testing.trouble.history import Event, Recorder, What
 from tidings.testing.trouble.history.listings import Listing
 from tidings.testing.trouble.kinds import KIND_NAMES, dependencies, holds
 from tidings.testing.trouble.relays.relay import RelayedRequest
-from tidings.testing.trouble.supervision import supervisor
+from tidings.testing.trouble.supervision import phases
 from tidings.testing.trouble.wire.messages import ClientRequest
 
 pytestmark = pytest.mark.real
@@ -226,7 +226,7 @@ def test_documented_search_loses_an_invoice_after_a_kill(tmp_path, monkeypatch) 
 @pytest.mark.parametrize(("status", "end_offset"), [(1, 3), (0, 4)])
 def test_late_input_stays_late_after_a_crash(status, end_offset, monkeypatch, tmp_path) -> None:
     shorten_runs(monkeypatch, tmp_path)
-    monkeypatch.setattr(supervisor, "PAUSE_TIMEOUT_S", TIMEOUT_S)
+    monkeypatch.setattr(phases, "PAUSE_TIMEOUT_S", TIMEOUT_S)
     step = (
         "_, end = consumer.get_watermark_offsets(TopicPartition('orders', 0)); "
         "print(order.offset(), 'of', end, flush=True); insert(order); commit(order); "

@@ -25,7 +25,7 @@ from tidings.testing.trouble.cluster.moments import At
 from tidings.testing.trouble.history import Content, Event, What
 from tidings.testing.trouble.promises import Promise, progress
 from tidings.testing.trouble.runs import idle_detection
-from tidings.testing.trouble.supervision import database_guard, feeder, sources, supervisor
+from tidings.testing.trouble.supervision import database_guard, feeder, phases, sources
 
 pytestmark = pytest.mark.real
 
@@ -40,7 +40,7 @@ FILE = "os.environ['SHOP']"
 def short_runs(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     shorten_runs(monkeypatch, tmp_path)
     expect_no_delayed_outputs(monkeypatch)
-    monkeypatch.setattr(supervisor, "SETTLE_S", 0)
+    monkeypatch.setattr(phases, "SETTLE_S", 0)
     monkeypatch.setattr(sources, "SUBSCRIPTION_WAIT_S", 0)
     monkeypatch.setattr(feeder, "PACE_S", 0)
     monkeypatch.setattr(database_guard, "CHECK_INTERVAL_S", 0.3)

@@ -4,7 +4,8 @@ A `task` has an `application`, and the user's `shell` commands around it. `comma
 for each plan of `tidings trouble`, and `in_test` for a test. `baselines` adds the runs without
 trouble from which its `sources` and results are learned, in several `variations`.
 
-The `supervisor` leads one run to its `result`. The `deployment` starts one of the `services` for
-each instance, and the `feeder` or an `input_command` writes the input. Meanwhile it observes
-`readiness`, `fatal_errors` and the `database_guard`.
+The `supervisor` leads one run through its `phases` to its `result`. The `wiring` has its relays and
+its `database_guard`. The `deployment` starts one of the `services` for each instance, and
+`restarts` replaces those that exit or report `fatal_errors`. The `feeder` or an `input_command`
+writes the input, and `work` and `readiness` tell how far the application has got.
 """

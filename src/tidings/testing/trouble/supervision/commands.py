@@ -43,9 +43,10 @@ from tidings.testing.trouble.supervision.application import (
 from tidings.testing.trouble.supervision.baselines import Learner
 from tidings.testing.trouble.supervision.result import End, Result
 from tidings.testing.trouble.supervision.shell import run_shell
-from tidings.testing.trouble.supervision.supervisor import Supervisor, has_records
+from tidings.testing.trouble.supervision.supervisor import Supervisor
 from tidings.testing.trouble.supervision.task import Task
 from tidings.testing.trouble.supervision.variations import Role
+from tidings.testing.trouble.supervision.work import has_records
 
 
 class CommandRunner:

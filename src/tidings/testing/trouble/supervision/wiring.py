@@ -1,0 +1,99 @@
+"""Connects the instances of one run to their broker, their dependencies and their databases."""
+
+from collections.abc import Sequence
+from contextlib import ExitStack
+from functools import partial
+from typing import IO
+
+from tidings.inputs.addresses import write_address
+from tidings.system.process import Process
+from tidings.testing.broker_thread import BrokerThread
+from tidings.testing.trouble.databases import RunDatabase
+from tidings.testing.trouble.relays.relay import Relay
+from tidings.testing.trouble.supervision.application import INSTANCE_VARIABLE, Application
+from tidings.testing.trouble.supervision.database_guard import DatabaseGuard
+from tidings.testing.trouble.supervision.deployment import Deployment
+from tidings.testing.trouble.supervision.input_command import InputCommand
+
+
+class Wiring:
+    """The relays, variables and processes of one run. Call `deploy` once."""
+
+    def __init__(
+        self,
+        application: Application,
+        thread: BrokerThread,
+        host: str,
+        databases: Sequence[RunDatabase],
+        *,
+        needs_use: bool,
+    ) -> None:
+        """`host` is the broker's host name. For `needs_use`, see `DatabaseGuard`."""
+        self._application = application
+        self._thread = thread
+        self._host = host
+        self.databases = databases
+        self.relays: list[Relay] = []
+        self.guard = DatabaseGuard(
+            databases, self.relays, self._note_transaction, needs_use=needs_use
+        )
+        self.input_command: InputCommand | None = None
+        self.deployment: Deployment
+
+    def deploy(self, output: IO[bytes], stack: ExitStack, *, follows_delivery: bool) -> None:
+        """Prepare the instances without starting them. `stack` stops everything."""
+        application, thread = self._application, self._thread
+        for dependency in application.dependencies:
+            relay = thread.trouble.new_relay(dependency, follows_delivery=follows_delivery)
+            stack.callback(thread.call, relay.close)
+            self.relays.append(relay)
+        variables = [self._variables_of(number) for number in range(application.instance_count)]
+        if application.input_command:
+            # Its ports follow those of the instances.
+            direct = application.shell_variables(self._address_of(application.instance_count))
+            self.input_command = InputCommand(application.input_command, direct, output)
+            stack.callback(self.input_command.close)
+        self.guard.prepare(application, stack)
+        self.deployment = Deployment(
+            application, thread, variables.__getitem__, output, self.guard.launch
+        )
+        stack.callback(self.deployment.kill_all)  # after a second Ctrl-C
+        stack.callback(self.deployment.stop_all)
+
+    def _address_of(self, number: int) -> str:
+        return write_address(self._host, self._thread.trouble.cluster.nodes.ports_of(number)[0])
+
+    def _variables_of(self, number: int) -> dict[str, str]:
+        environment = self._application.environment
+        variables = self._application.shell_variables(self._address_of(number))
+
+        async def add_relays(_: object) -> None:
+            # The first database has the last word on the variables of its command-line client.
+            for relay in reversed(self.relays):
+                port = await relay.listen(number)
+                for database in self.databases:
+                    if database.dependency is relay.dependency:
+                        variables.update(database.relayed_variables(port))
+                variables[relay.dependency.variable] = relay.dependency.value(port, environment)
+
+        self._thread.with_log(add_relays)
+        return variables | {INSTANCE_VARIABLE: str(number + 1)}
+
+    def _note_transaction(self, variable: str, process_group: int) -> None:
+        for number, instance in list(self.deployment.instances.items()):
+            if isinstance(instance.process, Process) and instance.process.pid == process_group:
+                self._thread.call(partial(self._thread.trouble.note_transaction, variable, number))
+
+    def hints(self, *, had_input: bool) -> list[str]:
+        """Return a sentence for each relay that has failed, or that should have been used."""
+        # In a compose file, every port of a dependency has a relay.
+        may_be_unused = not had_input or self._application.stack
+        return [
+            f"The relay for {relay.dependency.variable} {relay.error or 'got no connection'}."
+            for relay in self.relays
+            if relay.error or not (relay.connection_count or may_be_unused)
+        ]
+
+    def unread_stores(self) -> dict[str, str]:
+        """Return why the writes to a dependency are not in the history, by its `--ignore` name."""
+        return {r.dependency.variable: r.unread_requests for r in self.relays if r.unread_requests}
