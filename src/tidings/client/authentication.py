@@ -70,7 +70,7 @@ async def log_in(connection: RequestSender, login: ClientLogin, *, is_encrypted:
                 # The broker reports the failure once its challenge is acknowledged (RFC 7628).
                 await send(b"\x01")
         case _:
-            await _by_scram(Scram(mechanism), login, send)
+            await log_in_by_scram(Scram(mechanism), login.user, login.secret, send)
 
 
 def _best(address: str, offered: Sequence[str], *, is_encrypted: bool) -> str:
@@ -84,10 +84,11 @@ def _best(address: str, offered: Sequence[str], *, is_encrypted: bool) -> str:
     return best
 
 
-async def _by_scram(
-    scram: Scram, login: ClientLogin, send: Callable[[bytes], Awaitable[bytes]]
+async def log_in_by_scram(
+    scram: Scram, user: str, password: str, send: Callable[[bytes], Awaitable[bytes]]
 ) -> None:
-    name = login.user.replace("=", "=3D").replace(",", "=2C")
+    """Perform the client's side of SCRAM. Raises Unavailable if the server's side is invalid."""
+    name = user.replace("=", "=3D").replace(",", "=2C")
     nonce = base64.b64encode(secrets.token_bytes(NONCE_BYTES))
     bare = b"n=%s,r=%s" % (name.encode(), nonce)
     first = await send(b"n,," + bare)
@@ -99,7 +100,7 @@ async def _by_scram(
         raise Unavailable("the broker sent an invalid SCRAM message") from error
     if not whole_nonce.startswith(nonce) or not 0 < iterations <= ITERATIONS_MAX:
         raise Unavailable("the broker sent an invalid SCRAM message")
-    salted = salted_password(scram, login.secret, salt, iterations)
+    salted = salted_password(scram, password, salt, iterations)
     keys = credential(scram, salted, salt, iterations)
     final = b"c=biws,r=" + whole_nonce
     auth_message = b",".join((bare, first, final))

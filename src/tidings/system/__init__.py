@@ -2,9 +2,9 @@
 
 - `child_process` runs a module in another process, and exchanges messages with it.
 - `extras` detects optional dependencies, and explains how to install them.
-- `fence` keeps a user's command away from some servers and files.
+- `fence` keeps a user's command away from some servers and files, or arranges an `interception`.
 - `foreground` runs a `process` with our terminal and signals, as a shell runs a job.
-- `local_ports` finds out whether a port is in use.
+- `local_ports` finds out which addresses are local, and which ports are in use.
 - `log_throttle` limits how often a recurring problem is logged.
 - `memory_limit` reads the limit of the process's cgroup.
 - `open_files` keeps some file descriptors in reserve.

@@ -67,9 +67,10 @@ def _install_command(packages: list[str]) -> str:
 ARROW = Extra("tables", ("pyarrow",))
 """The extra for Arrow tables and Parquet files. The `sql` extra also provides them."""
 AWS = Extra("aws", ("botocore",))
-DATABASES = Extra("databases", ("asyncpg", "pymysql"))
+DATABASE_TLS = Extra("databases", ("cryptography",))
 ETCD = Extra("etcd", ("grpc",))
 KEYSTORES = Extra("oauth", ("cryptography",))
+MYSQL = Extra("databases", ("pymysql", "cryptography"))
 OAUTH = Extra("oauth", ("joserfc",))
 POSTGRES = Extra("postgres", ("asyncpg",))
 REGISTRY = Extra("registry", ("grpc_tools", "jsonschema"))

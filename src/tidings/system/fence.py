@@ -19,10 +19,15 @@ import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from functools import cache
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
+
+from tidings.system.interception import connect_as, socket_pair
+from tidings.system.local_ports import is_same_host
+
+T = TypeVar("T")
 
 
 class Server(NamedTuple):
@@ -30,6 +35,16 @@ class Server(NamedTuple):
 
     ip_address: str
     port: int
+
+    def is_at(self, host: str, port: int) -> bool:
+        """Whether it is this port, at any address of a host."""
+        return self.port == port and is_same_host(self.ip_address, host)
+
+
+class Hidden(NamedTuple):
+    """The unknown target of a process whose memory we may not read."""
+
+    pid: int
 
 
 class WriteLock(NamedTuple):
@@ -40,8 +55,19 @@ class WriteLock(NamedTuple):
     process_group: int
 
 
-Target = Path | Server | WriteLock
-"""A path is that of a file or a Unix socket. All paths are resolved."""
+Target = Path | Server | WriteLock | Hidden
+"""A path is that of a file or a Unix socket. It is resolved, or begins with @ if abstract."""
+
+Interceptor = Callable[[socket.socket, socket.socket], None]
+"""Takes over the sockets to a client, and to the server that it believes to be connected to."""
+
+Decision = bool | Interceptor
+"""Whether a target is allowed, or who gets the connection to it."""
+
+HIDDEN_PROCESS = (
+    "a process has changed its user, and without the capability SYS_PTRACE the fence cannot see "
+    "where it connects to. Give the container --cap-add SYS_PTRACE, or run Tidings as that user"
+)
 
 KERNEL_MIN = (5, 8)
 """Earlier kernels do not report that the last process of a filter has ended."""
@@ -62,6 +88,7 @@ class _Call(NamedTuple):
 _CONNECT, _FCNTL = _Call(), _Call(command=1)
 _OPEN, _OPEN_AT = _Call((0,), flags=1), _Call((1,), has_directories=True, flags=2)
 _UNLINK, _UNLINK_AT = _Call((0,)), _Call((1,), has_directories=True)
+_TRUNCATE = _Call((0,))
 _RENAME, _RENAME_AT = _Call((0, 1)), _Call((1, 3), has_directories=True)
 
 
@@ -76,12 +103,13 @@ _ARCHITECTURES = {
         0xC000003E,
         317,
         {42: _CONNECT, 257: _OPEN_AT, 263: _UNLINK_AT, 264: _RENAME_AT, 316: _RENAME_AT}
-        | {72: _FCNTL, 2: _OPEN, 87: _UNLINK, 82: _RENAME},
+        | {72: _FCNTL, 2: _OPEN, 87: _UNLINK, 82: _RENAME, 76: _TRUNCATE, 85: _TRUNCATE},
     ),
     "aarch64": _Architecture(
         0xC00000B7,
         277,
-        {203: _CONNECT, 25: _FCNTL, 56: _OPEN_AT, 35: _UNLINK_AT, 38: _RENAME_AT, 276: _RENAME_AT},
+        {203: _CONNECT, 25: _FCNTL, 56: _OPEN_AT, 35: _UNLINK_AT, 38: _RENAME_AT, 276: _RENAME_AT}
+        | {45: _TRUNCATE},
     ),
 }
 
@@ -91,15 +119,16 @@ _LOAD, _IF_EQUAL, _IF_ANY_BIT, _RETURN = 0x20, 0x15, 0x45, 0x06
 _NUMBER_OFFSET, _ARCHITECTURE_OFFSET, _ARGUMENTS_OFFSET = 0, 4, 16
 _ALLOW, _NOTIFY = (_RETURN, 0, 0, 0x7FFF0000), (_RETURN, 0, 0, 0x7FC00000)
 _SET_NO_NEW_PRIVILEGES, _SET_FILTER, _NEW_LISTENER, _CONTINUE = 38, 1, 8, 1
-_RECEIVE, _SEND = 0xC0502100, 0xC0182101
+_RECEIVE, _SEND, _ADD_FILE = 0xC0502100, 0xC0182101, 0x40182103
+_REPLACE_FILE, _NEW_FILE = 1, struct.Struct("=Q4I")
 _NOTIFICATION, _RESPONSE = struct.Struct("=QI4xi12x6Q"), struct.Struct("=Q8xiI")
 
 
 @contextmanager
-def fence(is_allowed: Callable[[Target], bool], *, watches_files: bool) -> Iterator[Executor]:
+def fence(decide: Callable[[Target], Decision], *, watches_files: bool) -> Iterator[Executor]:
     """Provide a thread whose child processes get EACCES for a target that is not allowed.
 
-    They cannot gain privileges, as with sudo. `is_allowed` runs in another thread.
+    They cannot gain privileges, as with sudo. `decide` runs in another thread.
 
     Raises:
         OSError: The system has no such filters.
@@ -111,9 +140,23 @@ def fence(is_allowed: Callable[[Target], bool], *, watches_files: bool) -> Itera
     calls = {n: call for n, call in architecture.calls.items() if watches_files or call is _CONNECT}
     with ThreadPoolExecutor(1, "tidings fenced") as thread:
         listener = thread.submit(_install, architecture._replace(calls=calls)).result()
-        arguments = listener, calls, is_allowed
+        arguments = listener, calls, decide
         threading.Thread(target=_serve, args=arguments, name="tidings fence", daemon=True).start()
         yield thread
+
+
+def why_unavailable() -> str:
+    """Return why this system has no fence; empty if it has one."""
+    try:
+        with fence(lambda _: True, watches_files=False):
+            return ""
+    except OSError as error:
+        return str(error.strerror)
+
+
+def blocks_sudo() -> bool:
+    """Whether a program behind the fence would need more privileges to change its user."""
+    return sys.platform == "linux" and os.geteuid() != 0
 
 
 @cache
@@ -150,7 +193,7 @@ def _install(architecture: _Architecture) -> int:
     return _call("syscall", architecture.seccomp, _SET_FILTER, _NEW_LISTENER, header)
 
 
-def _serve(listener: int, calls: Mapping[int, _Call], is_allowed: Callable[[Target], bool]) -> None:
+def _serve(listener: int, calls: Mapping[int, _Call], decide: Callable[[Target], Decision]) -> None:
     """Decide on each call, until no process has the filter any more."""
     if sys.platform == "linux":
         poll = select.poll()
@@ -158,25 +201,72 @@ def _serve(listener: int, calls: Mapping[int, _Call], is_allowed: Callable[[Targ
         try:
             while not poll.poll()[0][1] & select.POLLHUP:
                 with suppress(FileNotFoundError, InterruptedError):  # A signal has ended the call.
-                    _decide(listener, calls, is_allowed)
+                    _answer(listener, calls, decide)
         finally:
             os.close(listener)  # Any further calls fail.
 
 
-def _decide(
-    listener: int, calls: Mapping[int, _Call], is_allowed: Callable[[Target], bool]
+def _answer(
+    listener: int, calls: Mapping[int, _Call], decide: Callable[[Target], Decision]
 ) -> None:
     notification = ctypes.create_string_buffer(_NOTIFICATION.size)
     _call("ioctl", listener, _RECEIVE, notification)
     id_, pid, number, *arguments = _NOTIFICATION.unpack(notification.raw)
+    targets: list[Target]
     try:
-        targets = list(_targets(pid, calls[number], arguments))
-        code = 0 if all(map(is_allowed, targets)) else errno.EACCES
-    except PermissionError:  # The process hides its memory, so the target could be any.
-        code = errno.EACCES
+        targets = _inspected(pid, lambda: list(_targets(pid, calls[number], arguments)))
+    except PermissionError:
+        targets = [Hidden(pid)]
     except (OSError, ValueError, OverflowError, struct.error):  # The call fails by itself.
-        code = 0
-    _call("ioctl", listener, _SEND, _RESPONSE.pack(id_, -code, 0 if code else _CONTINUE))
+        targets = []
+    code, flags = 0, _CONTINUE
+    for target in targets:
+        if (decision := decide(target)) is not True:
+            code, flags = errno.EACCES, 0
+        if callable(decision) and calls[number] is _CONNECT and isinstance(target, Path | Server):
+            try:
+                decision(*_intercept(listener, id_, pid, arguments[0], target))
+                code = 0
+            except OSError as error:
+                code = error.errno or errno.ETIMEDOUT
+    _call("ioctl", listener, _SEND, _RESPONSE.pack(id_, -code, flags))
+
+
+def _intercept(
+    listener: int, id_: int, pid: int, descriptor: int, target: Path | Server
+) -> tuple[socket.socket, socket.socket]:
+    """Replace a process's socket with one that leads to us; see `Interceptor` for the result."""
+    assert sys.platform == "linux"
+    flags = int(_inspected(pid, lambda: _fields(pid, f"fdinfo/{descriptor}", "flags"))[0], 8)
+    theirs, ours = socket_pair(_inspected(pid, lambda: _protocol(pid, descriptor)))
+    with theirs, ExitStack() as unused:
+        unused.enter_context(ours)
+        server = unused.enter_context(connect_as(int(_fields(pid, "status", "Uid")[1]), target))
+        theirs.setblocking(not flags & os.O_NONBLOCK)
+        file = _NEW_FILE.pack(id_, _REPLACE_FILE, theirs.fileno(), descriptor, flags & os.O_CLOEXEC)
+        _call("ioctl", listener, _ADD_FILE, file)
+        unused.pop_all()
+    return ours, server
+
+
+def _inspected(pid: int, read: Callable[[], T]) -> T:
+    """Read a process's files in /proc. Without CAP_SYS_PTRACE, root has to do that as its user."""
+    with suppress(PermissionError):
+        return read()
+    with ExitStack() as stack:
+        for function, field in (("setfsgid", "Gid"), ("setfsuid", "Uid")):  # for this thread only
+            stack.callback(_call, function, _call(function, int(_fields(pid, "status", field)[1])))
+        return read()
+
+
+def _fields(pid: int, file: str, name: str) -> list[str]:
+    text = Path(f"/proc/{pid}/{file}").read_text(errors="replace")
+    return text.partition(f"\n{name}:")[2].partition("\n")[0].split()
+
+
+def _protocol(pid: int, descriptor: int) -> str:
+    assert sys.platform == "linux"
+    return os.getxattr(f"/proc/{pid}/fd/{descriptor}", "system.sockprotoname").decode().strip("\0")
 
 
 def _targets(pid: int, call: _Call, arguments: Sequence[int]) -> Iterator[Target]:
@@ -189,7 +279,8 @@ def _targets(pid: int, call: _Call, arguments: Sequence[int]) -> Iterator[Target
             yield WriteLock(
                 Path(f"/proc/{pid}/fd/{arguments[0]}").readlink(), offset, os.getpgid(pid)
             )
-    if call is _CONNECT:
+    # A resolver connects datagram sockets, only to sort its results.
+    if call is _CONNECT and not _protocol(pid, arguments[0]).startswith("UDP"):
         address = _read(pid, arguments[1], min(arguments[2], PATH_BYTES_MAX))
         family, port = int.from_bytes(address[:2], sys.byteorder), int.from_bytes(address[2:4])
         if family == socket.AF_INET:
@@ -197,7 +288,8 @@ def _targets(pid: int, call: _Call, arguments: Sequence[int]) -> Iterator[Target
         elif family == socket.AF_INET6:
             yield Server(socket.inet_ntop(family, address[8:24]).removeprefix("::ffff:"), port)
         elif sys.platform == "linux" and family == socket.AF_UNIX:
-            yield _resolved(pid, address[2:], -1)
+            abstract = Path(f"@{os.fsdecode(address[3:])}".rstrip("\0"))
+            yield _resolved(pid, address[2:], -1) if address[2:3].strip(b"\0") else abstract
 
 
 def _read(pid: int, address: int, size_bytes: int) -> bytes:

@@ -1,8 +1,12 @@
-"""Finds out whether a port of this machine is in use."""
+"""Finds out which addresses are this machine's, and which of its ports are in use."""
 
 import errno
 import os
 import socket
+from contextlib import suppress
+from functools import lru_cache
+
+HOSTS_MAX = 256
 
 
 def is_taken(port: int) -> bool:
@@ -17,3 +21,26 @@ def is_taken(port: int) -> bool:
             if error.errno == errno.EADDRINUSE:
                 return True
     return False
+
+
+def is_local(ip_address: str) -> bool:
+    """Whether an address belongs to this machine."""
+    family = socket.AF_INET6 if ":" in ip_address else socket.AF_INET
+    with suppress(OSError), socket.socket(family) as probe:
+        probe.bind((ip_address, 0))
+        return True
+    return False
+
+
+def is_same_host(first: str, second: str) -> bool:
+    """Whether two names or addresses lead to one machine."""
+    both = _addresses_of(first), _addresses_of(second)
+    return bool(both[0] & both[1]) or all(any(map(is_local, addresses)) for addresses in both)
+
+
+@lru_cache(HOSTS_MAX)
+def _addresses_of(host: str) -> frozenset[str]:
+    try:
+        return frozenset(str(entry[4][0]) for entry in socket.getaddrinfo(host, None))
+    except (OSError, UnicodeError):
+        return frozenset([host])

@@ -87,7 +87,7 @@ def shop(request: pytest.FixtureRequest, tmp_path: Path) -> str:
 
 def copy_of(shop: str, stack: ExitStack, folder: Path) -> RunDatabase:
     database = Database("URL", shop)
-    stack.enter_context(database.opened(lambda _: False))
+    stack.enter_context(database.opened())
     copy = stack.enter_context(database.copy(1, folder, lambda _: False))
     copy.begin()
     return copy
@@ -300,15 +300,6 @@ def test_sqlite_address_keeps_its_form(shop: str, form: str, tmp_path: Path, mon
     expected = form.replace("shop.db", "{}").format(file)
     assert variables == {"URL": expected, "ALIAS": expected}
     assert sql(str(file), "select count(*) from accounts") == [(2,)]
-
-
-@pytest.mark.parametrize("shop", ["sqlite"], indirect=True)
-def test_database_with_too_many_rows_is_refused_unless_they_are_ignored(shop, monkeypatch) -> None:
-    monkeypatch.setattr(engine, "ROWS_MAX", 1)
-    with pytest.raises(InvalidRequest, match="--ignore accounts"), ExitStack() as stack:
-        stack.enter_context(Database("URL", shop).opened(lambda _: False))
-    with Database("URL", shop).opened(lambda name: name == "accounts"):
-        pass
 
 
 @pytest.mark.parametrize(

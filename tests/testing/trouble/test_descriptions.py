@@ -25,7 +25,7 @@ from tidings.testing.trouble.cluster.moments import At
 from tidings.testing.trouble.kinds import excluded_kinds
 from tidings.testing.trouble.runs import idle_detection, search
 from tidings.testing.trouble.supervision import commands, input_command, phases
-from tidings.testing.trouble.supervision.shell import run_shell
+from tidings.testing.trouble.supervision.shell import Shell
 
 pytestmark = pytest.mark.real
 
@@ -176,7 +176,7 @@ def test_service_that_announces_a_fatal_error_is_restarted() -> None:
 
 
 def test_lines_of_a_listing_are_stripped() -> None:
-    assert run_shell(r"printf ' 1 \n\n  \n2\r\n'", {}) == ["1", "2"]
+    assert Shell().run(r"printf ' 1 \n\n  \n2\r\n'", {}) == ["1", "2"]
 
 
 def test_partitions_leave_an_instance_and_return_to_it(monkeypatch) -> None:

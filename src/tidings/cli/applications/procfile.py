@@ -17,7 +17,7 @@ from tidings.system.foreground import LEFTOVER_TIMEOUT_S
 from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.trouble.supervision.services import Service, labelled
-from tidings.testing.trouble.supervision.shell import SHELL, run_shell
+from tidings.testing.trouble.supervision.shell import SHELL, Shell
 from tidings.testing.trouble.supervision.task import Task
 
 SERVICES_MAX = 32
@@ -65,7 +65,7 @@ class Procfile:
         del command, thread
         if self._release:
             try:
-                run_shell(self._release, variables)
+                Shell().run(self._release, variables)
             except InvalidRequest as error:
                 raise InvalidRequest(f"the Procfile's {RELEASE} failed: {error}") from error
         with log.open("wb") as output, ExitStack() as stack:

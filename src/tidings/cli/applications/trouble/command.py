@@ -48,6 +48,7 @@ from tidings.testing.trouble.supervision.application import (
     Application,
 )
 from tidings.testing.trouble.supervision.commands import CommandRunner
+from tidings.testing.trouble.supervision.protection import Protection
 from tidings.testing.trouble.supervision.task import Task, UnknownSources
 
 _ARGUMENTS = "tidings.trouble.arguments"
@@ -339,6 +340,7 @@ def task_of(
         idle_timeout_s=idle_timeout,
         stop_timeout_s=stop_timeout,
         is_fenced=not results.no_fence,
+        protection=Protection(partial(say, err=True)),
     )
     has_commands = sources or sinks or setup or check or input_command
     is_service = has_commands or relay or max(len(promised.sink), instances) > 1

@@ -10,7 +10,7 @@ import msgspec
 from tidings.cli.applications.trouble.fault_options import repeatable
 from tidings.cli.applications.trouble.input_files import InputOptions
 from tidings.cli.promise_options import PromiseOptions
-from tidings.testing.trouble.databases import Database
+from tidings.testing.trouble.databases import Database, read_databases
 from tidings.testing.trouble.promises import Promise
 from tidings.testing.trouble.supervision.task import Task
 
@@ -29,14 +29,14 @@ class ResultOptions(NamedTuple):
             click.UsageError, InvalidRequest: One is invalid, or `setup` might write it.
         """
         pairs = [option.partition("=")[::2] for option in self.database]
-        variables = [*relayed, *(variable for variable, _ in pairs)]
-        is_valid = all(variable.isidentifier() and address for variable, address in pairs)
+        variables = [*relayed, *(name for names, _ in pairs for name in names.split(","))]
+        is_valid = all(map(str.isidentifier, variables)) and all(address for _, address in pairs)
         if not is_valid or len(set(variables)) < len(variables):
             raise click.UsageError(
                 "Each --database needs NAME=ADDRESS, with a variable that no other --database or "
                 "--relay has, as in DATABASE_URL=postgres://localhost/shop."
             )
-        databases = [Database(*pair) for pair in pairs]
+        databases = read_databases(pairs)
         for index, database in enumerate(databases if setup else ()):
             database.check_setup(setup or "", is_first=not index)
         return databases
@@ -55,7 +55,8 @@ def result_options(command: Callable[..., Any]) -> Callable[..., Any]:
             "--database",
             "NAME=ADDRESS",
             "Give each run a scratch copy of this PostgreSQL, MySQL or SQLite database in the "
-            "variable NAME, and compare its tables with those of runs without trouble.",
+            "variable NAME, and compare its tables with those of runs without trouble. NAME "
+            "can be a list, such as DB_HOST,DB_PORT,DB_NAME.",
         ),
         repeatable(
             "--ignore",

@@ -1,22 +1,19 @@
 """Recognizes the databases among a project's dependencies, and how to log in to them."""
 
-import asyncio
 import re
 from collections.abc import Callable, Sequence
-from contextlib import closing
 from typing import NamedTuple
 from urllib.parse import quote
 
-from tidings.errors import InvalidRequest
 from tidings.testing.trouble.compose.gateway import HOST
 from tidings.testing.trouble.compose.model import Definition
-from tidings.testing.trouble.relays.addresses import HTTP, MYSQL, POSTGRESQL
-
-QUERY_TIMEOUT_S = 60
+from tidings.testing.trouble.databases.engine import ServerEngine
+from tidings.testing.trouble.databases.variables import engine_of
+from tidings.testing.trouble.relays.addresses import HTTP, MYSQL, POSTGRESQL, read_dependency
 
 _MYSQL_X_PORT = 33060
 
-_MYSQL_SCHEMAS = ("mysql", "sys", "information_schema", "performance_schema")
+_OWN_DATABASES = {POSTGRESQL: "postgres", MYSQL: "mysql"}
 
 _STORING_PORTS = (5432, 3306, 27017, 1433, 1521, 9042, 26257)
 """The ports of PostgreSQL, MySQL, MongoDB, SQL Server, Oracle, Cassandra and CockroachDB."""
@@ -53,58 +50,15 @@ class SqlServer(NamedTuple):
 
     def databases(self) -> list[str]:
         """Return those that services may use. Their names need not be in the compose file."""
-        if self.protocol == MYSQL:
-            return [name for name in self._query("show databases") if name not in _MYSQL_SCHEMAS]
-        names = self._query(
-            "select datname from pg_database where datallowconn and not datistemplate order by 1"
-        )
-        if len(names) > 1 and not self._query("select relname from pg_stat_user_tables limit 1"):
-            names.remove("postgres")
-        return names
+        return self._engine().databases()
 
     def create_missing(self, names: Sequence[str]) -> None:
         """Create the databases that a service would create, so that they can be read before."""
-        mark, present = "`" if self.protocol == MYSQL else '"', self.databases()
-        if self.protocol == POSTGRESQL:
-            present.append("postgres")
         for name in names:
-            if name not in present:
-                self._query(f"create database {mark}{name.replace(mark, 2 * mark)}{mark}")
+            self._engine().create(name)
 
-    def _query(self, statement: str) -> list[str]:
-        if self.protocol == MYSQL:
-            return self._query_mysql(statement)
-        return asyncio.run(self._query_postgres(statement))
-
-    def _query_mysql(self, statement: str) -> list[str]:
-        import pymysql  # noqa: PLC0415 -- an extra
-
-        try:
-            connection = pymysql.connect(
-                host=HOST,
-                port=self.port,
-                user=self.user,
-                password=self.password.encode(),
-                read_timeout=QUERY_TIMEOUT_S,
-            )
-            with closing(connection), connection.cursor() as cursor:
-                cursor.execute(statement)
-                return [row[0] for row in cursor.fetchall()]
-        except pymysql.Error as error:
-            raise InvalidRequest(f"MySQL: {error.args[-1]}") from error
-
-    async def _query_postgres(self, statement: str) -> list[str]:
-        import asyncpg  # noqa: PLC0415 -- an extra
-
-        try:
-            async with asyncio.timeout(QUERY_TIMEOUT_S):
-                connection = await asyncpg.connect(self.url("postgres"))
-                try:
-                    return [row[0] for row in await connection.fetch(statement)]
-                finally:
-                    await connection.close()
-        except (asyncpg.PostgresError, asyncpg.InterfaceError, OSError) as error:
-            raise InvalidRequest(f"PostgreSQL: {str(error) or 'no response'}") from error
+    def _engine(self) -> ServerEngine:
+        return engine_of(read_dependency("server", self.url(_OWN_DATABASES[self.protocol])))
 
 
 def login_of(protocol: str, variable: Callable[[str], str]) -> tuple[str, str]:

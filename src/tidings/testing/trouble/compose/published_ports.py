@@ -2,11 +2,10 @@
 
 from collections.abc import Callable
 from contextlib import ExitStack
-from ipaddress import ip_address
 
 from tidings.errors import InvalidRequest
-from tidings.system.fence import Server, Target, fence
-from tidings.system.local_ports import is_taken
+from tidings.system.fence import HIDDEN_PROCESS, Hidden, Server, Target, fence
+from tidings.system.local_ports import is_local, is_taken
 from tidings.system.process import Process
 
 
@@ -43,7 +42,7 @@ class PublishedPorts:
             return start()
         with ExitStack() as stack:
             try:
-                thread = stack.enter_context(fence(self._is_allowed, watches_files=False))
+                thread = stack.enter_context(fence(self.is_allowed, watches_files=False))
             except OSError as error:
                 raise InvalidRequest(
                     f"no fence can keep the command away from port {min(self._foreign)} "
@@ -52,11 +51,15 @@ class PublishedPorts:
                 ) from error
             return thread.submit(start).result()
 
-    def _is_allowed(self, target: Target) -> bool:
+    def is_allowed(self, target: Target) -> bool:
+        """Whether a command may connect to a target. Say why if it may not."""
+        if isinstance(target, Hidden):
+            self._say(f"The command was denied a connection: {HIDDEN_PROCESS}.")
+            return False
         if not isinstance(target, Server) or target.port not in self._foreign:
             return True
-        address, port = ip_address(target.ip_address), target.port
-        if not (address.is_loopback or address.is_unspecified):
+        port = target.port
+        if not is_local(target.ip_address):
             return True
         if port not in self._reported:
             self._reported.add(port)

@@ -11,7 +11,6 @@ from typing import NamedTuple
 
 from tidings.embedded import EmbeddedLog
 from tidings.errors import InvalidRequest
-from tidings.system import extras
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.trouble.compose.containers import Container
 from tidings.testing.trouble.compose.databases import SqlServer, login_of, protocol_of
@@ -26,6 +25,7 @@ from tidings.testing.trouble.compose.roles import (
     with_role,
 )
 from tidings.testing.trouble.compose.startup import POLL_S, SILENCE_S, STARTS_MAX, Startup
+from tidings.testing.trouble.databases.variables import require_driver
 from tidings.testing.trouble.supervision.task import Task
 
 SETTLING_S = 4.0
@@ -213,7 +213,7 @@ def _compared(
     definition, problem = container.definition, "it is neither PostgreSQL nor MySQL"
     for port in ports:
         if protocol := protocol_of(definition, port, ()):
-            extras.DATABASES.require("Comparing the tables of a compose file")
+            require_driver(protocol)
             local_port = project.gateway.publish(project.front, definition.name, port)
             try:
                 server = SqlServer(protocol, local_port, *login_of(protocol, container.variable))

@@ -9,11 +9,11 @@ from pathlib import Path
 
 from tidings.errors import InvalidRequest
 from tidings.services.registry.web_part import NAME as REGISTRY_PART
-from tidings.system import extras
 from tidings.system.local_ports import is_taken
 from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.environment import BROKER_VARIABLES, REGISTRY_VARIABLES
+from tidings.testing.trouble.compose.databases import protocol_of
 from tidings.testing.trouble.compose.engine import Compose
 from tidings.testing.trouble.compose.gateway import HOST
 from tidings.testing.trouble.compose.model import read_model
@@ -25,14 +25,13 @@ from tidings.testing.trouble.compose.stack import ComposeStack, variable_for
 from tidings.testing.trouble.compose.startup import Startup
 from tidings.testing.trouble.compose.survey import LOG_NAME, Survey, describe_roles, take_survey
 from tidings.testing.trouble.databases import Database
+from tidings.testing.trouble.databases.variables import require_driver
 from tidings.testing.trouble.supervision.task import Task
 
 SETTLING_S = 1.0
 """How long `run` waits after the last container is ready, since a job may be about to finish."""
 
 _LOCAL_PORT = re.compile(r"(?:localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1\]):([0-9]{1,5})\b")
-
-_SQL_IMAGES = ("postgres", "postgresql", "mysql", "mariadb")
 
 
 class ComposeSystem:
@@ -154,8 +153,10 @@ class ComposeSystem:
         commands += task.listings.values()
         self._connect(thread)
         self._refuse_foreign_ports(commands, thread)
-        if task.is_short_form and any(entry.image_name in _SQL_IMAGES for entry in project.started):
-            extras.DATABASES.require("Comparing the tables of a compose file")  # before the survey
+        for entry in project.started if task.is_short_form else ():
+            if protocol := protocol_of(entry, 0, ()):
+                require_driver(protocol)  # before the survey
+        application.protection.spares_own_stack = self._ports.is_allowed
         survey = take_survey(project, self._roles, thread, task)
         project.started = with_role(project.model, survey.roles, *STARTED)
         self._report([*describe_roles(survey.roles), *survey.notes])
@@ -191,4 +192,6 @@ def _databases(survey: Survey) -> Iterator[Database]:
             variable = variable_for(definition, port)
             if len(names) > 1:
                 variable += "_" + re.sub("[^A-Z0-9]", "_", name.upper())
-            yield Database(variable, server.url(name), is_disposable=True)
+            yield Database(
+                variable, server.url(name), relay_variable=variable_for(definition, port)
+            )

@@ -2,16 +2,15 @@
 
 import os
 import re
-import socket
-from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from collections import ChainMap, Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from itertools import permutations, starmap
 from pathlib import Path
 
 import msgspec
 
 from tidings.errors import InvalidRequest
-from tidings.system import extras
 from tidings.system.fence import Server, WriteLock
 from tidings.testing.trouble.databases.engine import (
     SEQUENCE_GAP,
@@ -21,52 +20,58 @@ from tidings.testing.trouble.databases.engine import (
     Location,
     Table,
     Tables,
+    check_size,
 )
-from tidings.testing.trouble.databases.sqlite import Sqlite, begins_transaction, is_sqlite
+from tidings.testing.trouble.databases.sqlite import begins_transaction
+from tidings.testing.trouble.databases.variables import Variables
 from tidings.testing.trouble.history.events import Content
 from tidings.testing.trouble.relays.addresses import (
     HOST,
-    MYSQL,
-    POSTGRESQL,
-    Dependency,
-    read_dependency,
 )
+from tidings.testing.trouble.relays.gate import Gate
 
 DELETED = "(deleted)"
 """The column that marks a row which existed before the run, and no longer does."""
-
-_ADDRESS_SUFFIX = re.compile(r"_?(JDBC_)?(URL|URI|DSN)$")
 
 
 class Database:
     """A database whose tables are outputs. Enter `opened` before asking for `copy`."""
 
-    def __init__(self, variable: str, address: str, *, is_disposable: bool = False) -> None:
-        """Describe the database at `address`, which the application finds in `variable`.
+    def __init__(self, names: str, address: str, *, relay_variable: str = "") -> None:
+        """Describe the database at `address`, which the application finds in the variables `names`.
 
-        One that `is_disposable` starts anew in each run, as in a container. It is read in place,
-        and the caller connects the application to it.
+        One with a `relay_variable` is disposable: it starts anew in each run, as in a container,
+        and is read in place. The caller connects the application to it, through that relay.
 
         Raises:
             InvalidRequest: The address is invalid, or its driver is not installed.
         """
-        self.variable = variable
-        self.is_disposable = is_disposable
-        self._engine = Sqlite(address) if is_sqlite(address) else _server_of(variable, address)
-        self.server = None if is_disposable else self._engine.original.dependency
+        self.spellings = [Variables(names, address)]
+        """One for each option that names it."""
+        self.variable = self.spellings[0].names[0]
+        self.relay_variable = relay_variable or self.variable
+        self.is_disposable = bool(relay_variable)
+        self._engine = self.spellings[0].engine
+        self.originals = [self._engine.original.name]
+        """The databases on its server of which the search has copies."""
+        self.server = None if self.is_disposable else self._engine.original.dependency
         """The original's server, if each run gets a relay to it."""
 
     def check_setup(self, command: str, *, is_first: bool) -> None:
         """Raise InvalidRequest unless a shell command evidently works on the copy.
 
-        Only the first database gets the variables of its command-line client.
+        No fence sees a route through a proxy, or through a daemon that is already running. Only the
+        first database gets the variables of its command-line client.
         """
         if self.is_disposable:
             return
         original = self._engine.original
         name = Path(original.name).name
-        variables = [self.variable, *(key for key in original.variables if "DATABASE" in key)]
-        has_variable = re.search(rf"(\${{?|%)({'|'.join(variables[: 1 + is_first])})\b", command)
+        own = [name for spelling in self.spellings for name in spelling.names]
+        variables = [*own, *(key for key in original.variables if "DATABASE" in key)]
+        has_variable = re.search(
+            rf"(\${{?|%)({'|'.join(variables if is_first else own)})\b", command
+        )
         uses_psql = "PGDATABASE" in original.variables and re.search(r"\bpsql\b", command)
         expanded = os.path.expandvars(re.sub(rf"\${{?({'|'.join(variables)})\b", "", command))
         if re.search(rf"(?<![\w.-]){re.escape(name)}(?![\w.-])", expanded):
@@ -81,7 +86,7 @@ class Database:
         )
 
     @contextmanager
-    def opened(self, is_ignored: IsIgnored) -> Iterator[None]:
+    def opened(self) -> Iterator[None]:
         """Take the snapshot of which each run gets a copy, and remove it afterwards.
 
         Raises:
@@ -90,8 +95,7 @@ class Database:
         with ExitStack() as stack:
             if not self.is_disposable:
                 with self._explained():
-                    _read_once(self._engine, self._engine.original, is_ignored)  # Checks its size.
-                    stack.enter_context(self._engine.snapshot())
+                    stack.enter_context(self._engine.snapshot(self.originals))
             yield
 
     @contextmanager
@@ -129,6 +133,8 @@ class RunDatabase:
         is_ignored: IsIgnored,
     ) -> None:
         self.variable = database.variable
+        self.relay_variable = database.relay_variable
+        self._spellings = database.spellings
         self.is_copy = not database.is_disposable
         self.dependency = location.dependency if self.is_copy else None
         """The server for the relay, which gives the application `variable`."""
@@ -140,27 +146,35 @@ class RunDatabase:
         self._is_ignored = is_ignored
         self._initial: Tables = {}
         self._sessions: set[int] = set()
-        self._rows: dict[str, Counter[str]] = {}
+        self._rows: object = None
 
     @property
     def variables(self) -> Mapping[str, str]:
         """The variables that lead to the copy, including all that led to the original."""
         if not self.is_copy:
             return {}
-        original = self._engine.original.address
-        aliases = [name for name, value in os.environ.items() if value == original]
-        addresses = dict.fromkeys((self.variable, *aliases), self._location.address)
-        return {**self._location.variables, **addresses}
+        return {**self._location.variables, **self._values(None, str)}
 
-    def relayed_variables(self, port: int) -> dict[str, str]:
+    def _values(self, port: int | None, adapt: Callable[[str], str]) -> dict[str, str]:
+        values = (spelling.values(self._location.name, port, adapt) for spelling in self._spellings)
+        return dict(ChainMap(*values))
+
+    def gate(self) -> Gate | None:
+        """Return a new gate for a relay to it, if it needs one."""
+        return self._engine.gate()
+
+    def relayed_variables(self, port: int, gate: Gate | None) -> dict[str, str]:
         """Return those of the `variables` that differ behind a relay at `port`."""
-        assert self.dependency is not None
-        direct, relayed = self._location.address, self.dependency.value(port, {})
+        if gate is None or gate.passes_tls:
+            # A client that has the original's name must not find an unchecked route in PGPORT.
+            return self._values(port, str)
+        replaced = {"HOST": HOST, "PORT": str(port)}
+        if gate.tls.has_root_file:
+            replaced["ROOTCERT"] = gate.tls.relay_root
         client = self._location.variables
         return {
-            **{name: HOST for name in client if name.endswith("HOST")},
-            **{name: str(port) for name in client if name.endswith("PORT")},
-            **{name: relayed for name, value in self.variables.items() if value == direct},
+            **{name: replaced[end] for name in client for end in replaced if name.endswith(end)},
+            **self._values(port, gate.tls.trusting_relay),
         }
 
     def begins_transaction(self, lock: WriteLock) -> bool:
@@ -173,17 +187,12 @@ class RunDatabase:
 
     def is_original_at(self, target: Path | Server) -> bool:
         """Whether a target is the original's file, or its server without the relay."""
-        if isinstance(target, Path):
-            return self._engine.is_at(target)
-        (host, port), server = target, self.dependency
-        if server is None or port != server.port:
-            return False
-        hosts = [str(entry[4][0]) for entry in socket.getaddrinfo(server.host, port)]
-        return host in hosts or (_is_local(host) and any(map(_is_local, hosts)))
+        return self._engine.is_at(target)
 
     def begin(self) -> None:
         """Take the present rows for those that the application starts with."""
         self._initial = self._read(self._is_ignored)
+        check_size(self._initial)
 
     def changes(self) -> dict[str, list[Content]]:
         """Return the rows that are new, updated or deleted since `begin`, by table.
@@ -191,6 +200,7 @@ class RunDatabase:
         A record's key is the row's primary key, and its value is the row.
         """
         tables, empty = self._read(self._is_ignored), Table((), ())
+        check_size(tables)
         self.has_changed |= tables != self._initial
         return {
             name: _changed_rows(self._initial.get(name, empty), tables.get(name, empty))
@@ -216,9 +226,26 @@ class RunDatabase:
         has_new_sessions = not self._sessions.issuperset(self._engine.sessions())
         return has_new_sessions or (compares_rows and self._original_rows() != self._rows)
 
-    def _original_rows(self) -> dict[str, Counter[str]]:
-        tables = _read_once(self._engine, self._engine.original, self._is_ignored)
-        return {name: Counter(table.rows) for name, table in tables.items()}
+    def _original_rows(self) -> object:
+        return self._engine.checksums(self._is_ignored)
+
+
+def read_databases(options: Iterable[tuple[str, str]]) -> list[Database]:
+    """Return the databases for pairs of variables and an address. Several may name the same one.
+
+    Raises:
+        InvalidRequest: An address is invalid, or its driver is not installed.
+    """
+    databases: list[Database] = []
+    for new in starmap(Database, options):
+        if same := [old for old in databases if old.spellings[0].is_same(new.spellings[0])]:
+            same[0].spellings += new.spellings
+        else:
+            databases.append(new)
+    for first, second in permutations(databases, 2):
+        if first.spellings[0].is_beside(second.spellings[0]):
+            first.originals.append(second.originals[0])
+    return databases
 
 
 def changes_of(databases: Sequence[RunDatabase]) -> dict[str, list[Content]]:
@@ -241,24 +268,11 @@ def advance_sequences_of(databases: Sequence[RunDatabase], step: int) -> list[Co
     ]
 
 
-def _is_local(ip_address: str) -> bool:
-    family = socket.AF_INET6 if ":" in ip_address else socket.AF_INET
-    with suppress(OSError), socket.socket(family) as probe:
-        probe.bind((ip_address, 0))
-        return True
-    return False
-
-
-def _read_once(engine: Engine, location: Location, is_ignored: IsIgnored) -> Tables:
-    with engine.reader(location) as read:
-        return read(is_ignored)
-
-
 def _changed_rows(before: Table, after: Table) -> list[Content]:
-    if before.rows == after.rows:
+    if before == after:
         return []
     primary_key = after.primary_key or before.primary_key
-    old, new = Counter(before.rows), Counter(after.rows)
+    old, new = Counter((*before.rows, *after.replaced)), Counter((*after.rows, *before.replaced))
 
     def key_of(row: str) -> str:
         fields = msgspec.json.decode(row, type=dict[str, msgspec.Raw])
@@ -272,30 +286,3 @@ def _changed_rows(before: Table, after: Table) -> list[Content]:
         Content(key, f'{{"{DELETED}": true, {key[1:]}') for key in removed if key not in keys
     ]
     return added + deleted if primary_key or len(removed) > len(added) else added
-
-
-def _server_of(variable: str, address: str) -> Engine:
-    server = _with_login(read_dependency(variable, address))
-    if server.protocol not in (POSTGRESQL, MYSQL):
-        raise InvalidRequest(
-            f"{variable} needs a database of PostgreSQL, MySQL or SQLite, such as "
-            "postgres://localhost/shop, mysql://localhost/shop or shop.db. For another "
-            "dependency, use --relay."
-        )
-    server.with_database("copy")  # Refuses an address that would still lead to the original.
-    extras.DATABASES.require("--database with PostgreSQL or MySQL")
-    if server.protocol == MYSQL:
-        from tidings.testing.trouble.databases.mysql import Mysql  # noqa: PLC0415 -- an extra
-
-        return Mysql(server)
-    from tidings.testing.trouble.databases.postgres import Postgres  # noqa: PLC0415 -- an extra
-
-    return Postgres(server)
-
-
-def _with_login(server: Dependency) -> Dependency:
-    """Complete the login from neighboring variables, such as SPRING_DATASOURCE_USERNAME."""
-    prefix = _ADDRESS_SUFFIX.sub("", server.variable)
-    user = os.environ.get(f"{prefix}_USERNAME") or os.environ.get(f"{prefix}_USER", "")
-    password = os.environ.get(f"{prefix}_PASSWORD", "")
-    return server._replace(user=server.user or user, password=server.password or password)

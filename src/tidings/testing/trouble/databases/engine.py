@@ -8,12 +8,14 @@ from pathlib import Path
 from typing import NamedTuple, Protocol
 
 from tidings.errors import InvalidRequest
+from tidings.system.fence import Server
 from tidings.testing.trouble.history.listings import ROWS_MAX
 from tidings.testing.trouble.relays.addresses import Dependency
+from tidings.testing.trouble.relays.gate import Gate
 
 PREFIX = "tidings_trouble_"
 
-COPY_NAME = re.compile(rf"(?P<search>{PREFIX}[0-9a-f]{{12}})(_[0-9]+)?")
+COPY_NAME = re.compile(rf"(?P<search>{PREFIX}[0-9a-f]{{12}})(_[0-9]+(_log)?)?")
 """Matches a search's own copy of the original, and the copies of that one for its runs."""
 
 MARK = "A scratch copy of tidings trouble. It may be dropped once that command has ended."
@@ -21,6 +23,9 @@ MARK = "A scratch copy of tidings trouble. It may be dropped once that command h
 CONNECT_TIMEOUT_S = 10
 
 READ_TIMEOUT_S = 30
+
+SMALL_TABLE_ROWS_MAX = 5000
+"""A table with more rows is not read in full after each commit."""
 
 SEQUENCE_GAP = 1000
 """The distance between the amounts by which two sequences are shifted."""
@@ -35,6 +40,9 @@ class Table(NamedTuple):
     primary_key: Sequence[str]
     rows: Sequence[str]
     """Each is a JSON object."""
+    replaced: Sequence[str] = ()
+    """If `rows` has only what differs from some earlier state: the rows of that state which the
+    table no longer has. Both may also list rows that are unchanged."""
 
 
 Tables = Mapping[str, Table]
@@ -63,8 +71,20 @@ class Engine(Protocol):
     def original(self) -> Location:
         """The user's database."""
 
-    def snapshot(self) -> AbstractContextManager[None]:
-        """Copy the original for a search, after removing the copies of searches that have ended."""
+    def locate(self, name: str) -> Location:
+        """Return the location of the copy with this `Location.name`, in the original's syntax."""
+
+    def gate(self) -> Gate | None:
+        """Return a new gate for a relay to a copy; None if no session can leave the copy."""
+
+    def checksums(self, is_ignored: IsIgnored) -> object:
+        """Return a value that changes with the rows of the original."""
+
+    def snapshot(self, originals: Collection[str]) -> AbstractContextManager[None]:
+        """Copy the original for a search, after removing the copies of searches that have ended.
+
+        `originals` are all databases on this server that gates have to protect.
+        """
 
     def copy(self, number: int, folder: Path) -> AbstractContextManager[Location]:
         """Copy the snapshot for a run, whose files belong in `folder`."""
@@ -75,11 +95,21 @@ class Engine(Protocol):
     def advance_sequences(self, location: Location, step: int) -> list[Column]:
         """Make a copy skip generated ids by `shift_of`; return the columns that cannot."""
 
-    def is_at(self, path: Path) -> bool:
-        """Whether a resolved path is the original's file, or its server's Unix socket."""
+    def is_at(self, target: Path | Server) -> bool:
+        """Whether a target is the original's file, or one of its server's sockets."""
 
     def sessions(self) -> Collection[int]:
         """Return the ids of the other clients' sessions on the original, as far as visible."""
+
+
+class ServerEngine(Engine, Protocol):
+    """An engine whose server has several databases."""
+
+    def databases(self) -> list[str]:
+        """Return those that services may use."""
+
+    def create(self, name: str) -> None:
+        """Create a database, so that it can be read, unless it exists."""
 
 
 def new_search_name() -> str:
@@ -97,10 +127,11 @@ def shift_of(step: int, rank: int, count: int, room: int) -> int:
 
 
 def check_size(tables: Tables) -> None:
-    """Raise InvalidRequest if a database has too many rows to be read after each commit."""
-    if sum(len(table.rows) for table in tables.values()) > ROWS_MAX:
-        largest = max(tables, key=lambda name: len(tables[name].rows))
-        raise InvalidRequest(
-            f"it has too many rows (limit: {ROWS_MAX:,}). Use a smaller database, or leave out "
-            f"large tables, as with --ignore {largest}."
-        )
+    """Raise InvalidRequest if a reading has stopped at its limit."""
+    for name, table in tables.items():
+        if max(len(table.rows), len(table.replaced)) > ROWS_MAX:
+            raise InvalidRequest(
+                f"too many rows of {name} would have to be read after each commit (limit: "
+                f"{ROWS_MAX:,}). Migrate and fill the table before the search, in a database that "
+                f"you own. If it holds no results, add --ignore {name}."
+            )

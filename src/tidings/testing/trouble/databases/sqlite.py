@@ -5,25 +5,27 @@ creates files. A database is therefore never opened in place: its files are copi
 readings agree, and SQLite recovers that copy as it would after a crash.
 """
 
+# ruff: noqa: S608 -- identifiers cannot be parameters, and are quoted instead
+
 import re
 import sqlite3
 import tempfile
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
-from functools import partial
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
 from tidings.errors import InvalidRequest
-from tidings.system.fence import WriteLock
+from tidings.system.fence import Server, WriteLock
 from tidings.testing.trouble.databases.engine import (
+    SMALL_TABLE_ROWS_MAX,
     Column,
     IsIgnored,
     Location,
     Table,
     Tables,
-    check_size,
     shift_of,
 )
 from tidings.testing.trouble.history.listings import ROWS_MAX
@@ -91,9 +93,11 @@ class Sqlite:
         return Location(self._address, str(self._path))
 
     @contextmanager
-    def snapshot(self) -> Iterator[None]:
+    def snapshot(self, originals: Collection[str]) -> Iterator[None]:  # noqa: ARG002
         """See `Engine`."""
         self._snapshot = _stable_contents(self._path)
+        with _recovered(self._path, self._snapshot) as connection:
+            _table_names(connection, lambda _: False)  # Refuses a file that is not a database.
         yield
 
     @contextmanager
@@ -101,12 +105,30 @@ class Sqlite:
         """See `Engine`. The copy stays in the run's folder, where the user can look at it."""
         path = Path(tempfile.mkdtemp(prefix="database-", dir=folder), self._path.name).absolute()
         _write(path, self._snapshot)
-        yield Location(f"{self._prefix}{path.as_posix()}{self._suffix}", str(path))
+        yield self.locate(str(path))
+
+    def locate(self, name: str) -> Location:
+        """See `Engine`."""
+        return Location(f"{self._prefix}{Path(name).as_posix()}{self._suffix}", name)
+
+    def gate(self) -> None:
+        """Return none, since a file has no relay."""
+
+    def checksums(self, is_ignored: IsIgnored) -> object:
+        """See `Engine`."""
+        with _recovered(self._path) as connection:
+            return {
+                name: sum(
+                    hash(repr(row)) for row in connection.execute(f"select * from {_quoted(name)}")
+                )
+                for name in _table_names(connection, is_ignored)
+            }
 
     @contextmanager
     def reader(self, location: Location) -> Iterator[Callable[[IsIgnored], Tables]]:
         """See `Engine`."""
-        yield partial(_read, Path(location.name))
+        with tempfile.TemporaryDirectory() as folder:
+            yield _Reader(Path(location.name), Path(folder, "initial"))
 
     def advance_sequences(self, location: Location, step: int) -> list[Column]:
         """See `Engine`. Only a table with AUTOINCREMENT has a counter."""
@@ -126,9 +148,9 @@ class Sqlite:
             counted = []
         return [(table, column) for table, column, _ in aliases if table not in counted]
 
-    def is_at(self, path: Path) -> bool:
+    def is_at(self, target: Path | Server) -> bool:
         """See `Engine`."""
-        return str(path) in (f"{self._path.resolve()}{suffix}" for suffix in _SUFFIXES)
+        return str(target) in (f"{self._path.resolve()}{suffix}" for suffix in _SUFFIXES)
 
     def sessions(self) -> Collection[int]:
         """Return none, since a file has no sessions."""
@@ -164,15 +186,12 @@ def _write(path: Path, contents: Mapping[str, bytes]) -> None:
         Path(f"{path}{suffix}").write_bytes(data)
 
 
-def _read(path: Path, is_ignored: IsIgnored) -> Tables:
-    with _recovered(path) as connection:
-        return _tables(connection, is_ignored)
-
-
 @contextmanager
-def _recovered(path: Path) -> Iterator[sqlite3.Connection]:
+def _recovered(
+    path: Path, contents: Mapping[str, bytes] | None = None
+) -> Iterator[sqlite3.Connection]:
     with tempfile.TemporaryDirectory() as folder:
-        _write(Path(folder, "copy"), _stable_contents(path))
+        _write(Path(folder, "copy"), _stable_contents(path) if contents is None else contents)
         try:
             with closing(sqlite3.connect(Path(folder, "copy"))) as connection:
                 connection.text_factory = lambda data: data.decode(errors="replace")
@@ -181,20 +200,78 @@ def _recovered(path: Path) -> Iterator[sqlite3.Connection]:
             raise InvalidRequest(f"{path}: {error}") from error
 
 
-def _tables(connection: sqlite3.Connection, is_ignored: IsIgnored) -> Tables:
+def _table_names(connection: sqlite3.Connection, is_ignored: IsIgnored) -> list[str]:
     query = "select name, rootpage from sqlite_master where type = 'table' order by 1"
     listed = connection.execute(query).fetchall()
     # Virtual tables may need an extension, and keep their index in tables named after them.
     hidden = ("sqlite_", *(f"{name}_" for name, page in listed if not page))
-    tables = {}
-    for name, page in listed:
-        if page and not name.startswith(hidden) and not is_ignored(name):
-            keys = connection.execute("select name from pragma_table_info(?) where pk", (name,))
-            quoted = name.replace('"', '""')
-            rows = connection.execute(f'select * from "{quoted}" limit {ROWS_MAX + 1}')  # noqa: S608 -- quoted
-            columns = [column[0] for column in rows.description]
-            objects = (dict(zip(columns, row, strict=True)) for row in rows)
-            encoded = [msgspec.json.encode(row).decode() for row in objects]
-            tables[name] = Table([column for (column,) in keys], encoded)
-            check_size(tables)
-    return tables
+    return [
+        name for name, page in listed if page and not (name.startswith(hidden) or is_ignored(name))
+    ]
+
+
+class _Reader:
+    """Reads a database. SQLite itself compares large tables with those of the first reading."""
+
+    def __init__(self, path: Path, initial: Path) -> None:
+        self._path = path
+        self._initial = initial
+        self._contents: Mapping[str, bytes] | None = None
+        self._tables: Tables = {}
+        self._large: list[str] = []
+
+    def __call__(self, is_ignored: IsIgnored) -> Tables:
+        contents = _stable_contents(self._path)
+        if contents == self._contents:
+            return self._tables
+        with _recovered(self._path, contents) as connection:
+            names = _table_names(connection, is_ignored)
+            if self._contents is None:
+                _write(self._initial, contents)
+                query = f"select 1 from {{}} limit {SMALL_TABLE_ROWS_MAX}, 1"
+                self._large = [
+                    n for n in names if connection.execute(query.format(_quoted(n))).fetchall()
+                ]
+            connection.execute("attach ? as initial", [str(self._initial)])
+            self._tables = {name: self._table(connection, name) for name in names}
+        self._contents = contents
+        return self._tables
+
+    def _table(self, connection: sqlite3.Connection, name: str) -> Table:
+        def column(query: str) -> list[Any]:
+            return [row[0] for row in connection.execute(query, [name])]
+
+        def rows(query: str) -> list[str]:
+            cursor = connection.execute(f"{query} limit {ROWS_MAX + 1}")
+            objects = (dict(zip(names, row, strict=True)) for row in cursor)
+            return [msgspec.json.encode(row).decode() for row in objects]
+
+        table, names = _quoted(name), column("select name from pragma_table_xinfo(?, 'main')")
+        key = column("select name from pragma_table_info(?, 'main') where pk")
+        if name not in self._large:
+            return Table(key, rows(f"select * from main.{table}"))
+        # A column that a migration has added had its default before.
+        former = column("select name from pragma_table_xinfo(?, 'initial')")
+        defaults = column("select coalesce(dflt_value, 'null') from pragma_table_xinfo(?, 'main')")
+        values = [
+            f"old.{_quoted(field)}" if field in former else f"({default})"
+            for field, default in zip(names, defaults, strict=True)
+        ]
+        equal = " and ".join(
+            [
+                f"new.{_quoted(field)} is {value} collate binary"
+                for field, value in zip(names, values, strict=True)
+            ]
+            + [f"new.{field} = old.{field}" for field in [*map(_quoted, key)] or ["_rowid_"]]
+        )
+        new, old = f"main.{table} new", f"initial.{table} old"
+        missing = "select {} from {} where not exists (select 1 from {} where {})"
+        return Table(
+            key,
+            rows(missing.format("*", new, old, equal)),
+            rows(missing.format(", ".join(values), old, new, equal)),
+        )
+
+
+def _quoted(identifier: str) -> str:
+    return '"' + identifier.replace('"', '""') + '"'

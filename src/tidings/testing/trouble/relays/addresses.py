@@ -101,8 +101,8 @@ class Dependency(NamedTuple):
     password: str = ""
     redirection: str = ""
     """A parameter with which the driver may reach another server or database."""
-    original: str = ""
-    """If `database` is a copy: the database that the application must not use instead."""
+    is_copy: bool = False
+    """Whether `database` is a scratch copy, which provides its own variables."""
 
     def __repr__(self) -> str:
         return f"Dependency({self.variable}, {write_address(self.host, self.port)})"
@@ -141,7 +141,7 @@ class Dependency(NamedTuple):
         parts = [
             part._replace(text=name) if part.role is _Role.DATABASE else part for part in self.parts
         ]
-        return self._replace(parts=parts, database=name, original=self.database)
+        return self._replace(parts=parts, database=name, is_copy=True)
 
 
 def read_dependency(variable: str, target: str) -> Dependency:

@@ -82,9 +82,13 @@ class PostgresDeadlocks:
                 data[start + 1 : start + 5]
             ):
                 if kind == b"Q" and _takes_locks(first):
-                    self._victim = start, end, _message(b"Q", b"EXECUTE %s\0" % _MISSING_NAME)
+                    self._victim = (
+                        start,
+                        end,
+                        postgres_message(b"Q", b"EXECUTE %s\0" % _MISSING_NAME),
+                    )
                 elif kind == b"E" and is_bound:
-                    self._victim = start, end, _message(b"E", _MISSING_NAME + bytes(5))
+                    self._victim = start, end, postgres_message(b"E", _MISSING_NAME + bytes(5))
             start = end
 
     def failing_request(self, data: bytes) -> bytes:
@@ -106,7 +110,7 @@ class PostgresDeadlocks:
         code, text = b"40P01", b"deadlock detected"
         if self._is_isolated:
             code, text = b"40001", b"could not serialize access due to concurrent update"
-        error = _message(b"E", b"SERROR\0VERROR\0C%s\0M%s\0\0" % (code, text))
+        error = postgres_message(b"E", b"SERROR\0VERROR\0C%s\0M%s\0\0" % (code, text))
         return data[:start] + error + data[end:]
 
 
@@ -114,7 +118,8 @@ def _takes_locks(statement: bytes) -> bool:
     return bool(_WRITE.match(statement) or _LOCKING_QUERY.match(statement))
 
 
-def _message(kind: bytes, body: bytes) -> bytes:
+def postgres_message(kind: bytes, body: bytes) -> bytes:
+    """Frame a message of PostgreSQL."""
     return kind + struct.pack(">I", 4 + len(body)) + body
 
 
@@ -169,21 +174,22 @@ class MySqlDeadlocks:
         """Undo the transaction of the latest request, and return the client's response."""
         if data[4] == MYSQL_EXECUTE:
             # The server must see it, since clients may send the types of parameters only once.
-            status = await round_trip(_packet(0, bytes([_MYSQL_PING])))
+            status = await round_trip(mysql_packet(0, bytes([_MYSQL_PING])))
             if not int.from_bytes(status[7:9], "little") & _MYSQL_IN_TRANSACTION:
                 await _query(b"BEGIN", round_trip)
             await round_trip(data)
         await _query(b"ROLLBACK", round_trip)
-        return _packet(1, _MYSQL_DEADLOCK)
+        return mysql_packet(1, _MYSQL_DEADLOCK)
 
 
 async def _query(statement: bytes, round_trip: RoundTrip) -> None:
     for prefix in (b"", _MYSQL_NO_ATTRIBUTES):
-        response = await round_trip(_packet(0, bytes([MYSQL_QUERY]) + prefix + statement))
+        response = await round_trip(mysql_packet(0, bytes([MYSQL_QUERY]) + prefix + statement))
         if response[4:5] == _MYSQL_OK:
             return
     raise ConnectionResetError  # That ends the transaction too.
 
 
-def _packet(sequence: int, payload: bytes) -> bytes:
+def mysql_packet(sequence: int, payload: bytes) -> bytes:
+    """Frame a packet of MySQL."""
     return len(payload).to_bytes(3, "little") + bytes([sequence]) + payload

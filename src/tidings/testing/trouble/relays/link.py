@@ -8,11 +8,11 @@ from typing import NoReturn
 
 from tidings.testing.trouble.cluster.moments import RequestShape
 from tidings.testing.trouble.relays.addresses import MYSQL, POSTGRESQL
+from tidings.testing.trouble.relays.channel import Channel
 from tidings.testing.trouble.relays.deadlocks import MySqlDeadlocks, PostgresDeadlocks
+from tidings.testing.trouble.relays.gate import Session
 from tidings.testing.trouble.relays.http_traffic import HttpRequest, HttpTraffic, error_response
 from tidings.testing.trouble.relays.request_shapes import ShapeReader
-
-CHUNK_BYTES = 64 * 1024
 
 RESPONSE_TIMEOUT_S = 2.0
 """How long trouble waits for a response that it withholds. Some requests have none."""
@@ -20,19 +20,21 @@ RESPONSE_TIMEOUT_S = 2.0
 BODY_TIMEOUT_S = 0.5
 """How long the start of an HTTP request waits for the rest, which a client may stream."""
 
-Stream = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-
 
 class Link:
     """The connections to a client and to the server, and the client's current request."""
 
     def __init__(
-        self, client: Stream, server: Stream, on_answered: Callable[[HttpRequest], None]
+        self,
+        client: Channel,
+        server: Channel,
+        session: Session | None,
+        on_answered: Callable[[HttpRequest], None],
     ) -> None:
         """`on_answered` gets each HTTP request before the client gets the server's response."""
-        self._requests, self._client = client
-        self._responses, self._server = server
-        self._shapes = ShapeReader()
+        self._client, self._server, self._session = client, server, session
+        self._requests = session or client
+        self._shapes = ShapeReader(session.protocol if session else "")
         self._deadlocks: PostgresDeadlocks | MySqlDeadlocks | None = None
         self.http = HttpTraffic(on_answered)
         self.request = b""
@@ -46,7 +48,7 @@ class Link:
 
     async def read_request(self) -> bool:
         """Read a chunk, or a whole HTTP request. Return False if the client sends no more."""
-        data = await self._requests.read(CHUNK_BYTES)
+        data = await self._requests.read()
         if not data:
             return False
         self.shape = self._shapes.read(data)
@@ -59,7 +61,7 @@ class Link:
         chunks = [data]
         with suppress(TimeoutError):
             async with asyncio.timeout(BODY_TIMEOUT_S):
-                while self.http.expects_more and (data := await self._requests.read(CHUNK_BYTES)):
+                while self.http.expects_more and (data := await self._requests.read()):
                     self.http.note_request_data(data)
                     chunks.append(data)
         self.request = b"".join(chunks)
@@ -74,7 +76,9 @@ class Link:
 
     async def forward_responses(self) -> NoReturn:
         """Send the server's responses to the client, until either closes its connection."""
-        while data := await self._responses.read(CHUNK_BYTES):
+        while data := await self._server.read():
+            if self._session is not None and not self._session.note_response(data):
+                continue
             self._is_server_busy = False
             self.responded.set()
             self.http.note_response_data(data)
@@ -88,13 +92,12 @@ class Link:
 
     def end_requests(self) -> None:
         """Tell the server that the client sends no more."""
-        if not self._server.is_closing():
-            self._server.write_eof()
+        self._server.end()
 
     @property
     def has_client_left(self) -> bool:
         """Whether the client has closed its connection."""
-        return self._requests.at_eof() or self._client.is_closing()
+        return self._client.has_peer_left
 
     async def abandon(self) -> None:
         """Close the client's connection, and see whether the server accepts its last request."""
@@ -122,7 +125,7 @@ class Link:
         """Discard requests for some time or until the client gives up, then close."""
         with suppress(TimeoutError):
             async with asyncio.timeout(duration_s):
-                while await self._requests.read(CHUNK_BYTES):
+                while await self._client.read():
                     pass
         raise ConnectionResetError
 

@@ -14,14 +14,14 @@ from tidings.testing.trouble.cluster.model import Cluster
 from tidings.testing.trouble.cluster.moments import At, Moment, RequestShape
 from tidings.testing.trouble.cluster.outages import HttpRequestsOf, RequestsOf
 from tidings.testing.trouble.history.http_requests import request_events
-from tidings.testing.trouble.relays.addresses import HOST, HTTP, Dependency
+from tidings.testing.trouble.relays.addresses import HTTP, Dependency
+from tidings.testing.trouble.relays.channel import Channel
+from tidings.testing.trouble.relays.forwarder import Forwarder
+from tidings.testing.trouble.relays.gate import Session
 from tidings.testing.trouble.relays.http_traffic import HttpRequest
 from tidings.testing.trouble.relays.link import Link
-from tidings.testing.trouble.relays.request_shapes import selects_database
 
 __all__ = ["Dependency", "Relay", "RelayedRequest"]
-
-CONNECTIONS_MAX = 1000
 
 REPEATS_MAX = 3
 """After this many consecutive requests that were seen before, the application is only polling."""
@@ -38,7 +38,7 @@ class RelayedRequest(NamedTuple):
     link: Link
 
 
-class Relay:
+class Relay(Forwarder):
     """Forwards connections to one dependency. Use it in the broker's thread only."""
 
     def __init__(
@@ -50,19 +50,12 @@ class Relay:
         follows_delivery: bool,
     ) -> None:
         """With `follows_delivery`, trouble spares a process until it has received records."""
+        super().__init__(dependency)
         self.cluster = cluster
-        self.dependency = dependency
-        self.connection_count = 0
-        self.has_refused_original = False
-        """Whether the application has asked for the original of a database, instead of its copy."""
-        self.error = ""
-        """Why the latest attempt to reach the dependency failed; empty if it succeeded."""
         self.unread_requests = ""
         """Why the history may lack HTTP requests that the dependency has accepted, if it may."""
         self._inject = inject
         self._follows_delivery = follows_delivery
-        self._servers: list[asyncio.Server] = []
-        self._tasks: set[asyncio.Task[object]] = set()
         self._fingerprints: set[int] = set()
         # A process connects while it starts, so these include what sets up a connection.
         self._startup_shapes = {""}
@@ -72,48 +65,15 @@ class Relay:
         self.concurrent_requests = 0
         """The most requests that were in progress at once, while the application was at work."""
 
-    async def listen(self, instance: int) -> int:
-        """Accept an instance's connections on a free port, and return that port."""
-        server = await asyncio.start_server(lambda *pair: self._serve(instance, *pair), HOST, 0)
-        self._servers.append(server)
-        return int(server.sockets[0].getsockname()[1])
-
-    def close(self) -> None:
-        """Stop listening, and close all connections."""
-        for server in self._servers:
-            server.close()
-        for task in self._tasks:
-            task.cancel()
-
-    async def _serve(
-        self, instance: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
-    ) -> None:
-        task = asyncio.current_task()
-        assert task is not None
-        self.connection_count += 1
+    def _accepts(self, instance: int) -> bool:
         if not self._follows_delivery:
             self.cluster.instances.connected.add(instance)
-        self._tasks.add(task)
-        try:
-            if len(self._tasks) <= CONNECTIONS_MAX and not self._is_down:
-                await self._connect(instance, reader, writer)
-        except* (OSError, asyncio.CancelledError):
-            pass  # One side, trouble or `close` has ended the connection.
-        finally:
-            self._tasks.discard(task)
-            writer.close()
+        return super()._accepts(instance) and not self._is_down
 
-    async def _connect(
-        self, instance: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    async def _forward(
+        self, instance: int, client: Channel, server: Channel, session: Session | None
     ) -> None:
-        host, port = self.dependency.host, self.dependency.port
-        try:
-            responses, server = await asyncio.open_connection(host, port)
-        except OSError as error:
-            self.error = f"cannot connect to {host}:{port}: {error.strerror or error}"
-            raise
-        self.error = ""
-        link = Link((reader, writer), (responses, server), self._note_answered)
+        link = Link(client, server, session, self._note_answered)
         self._links.append(link)
         try:
             async with asyncio.TaskGroup() as tasks:
@@ -126,15 +86,10 @@ class Relay:
         finally:
             self._note_unread(link)
             self._links.remove(link)
-            server.close()
 
     async def _forward_requests(self, instance: int, link: Link) -> None:
         variable = self.dependency.variable
-        protocol, original = self.dependency.protocol, self.dependency.original
         while await link.read_request():
-            if original and selects_database(link.request, protocol, original):
-                self.has_refused_original = True
-                raise ConnectionResetError
             self._note_unread(link)
             if self._is_down or self._refuses(instance, link.shape):
                 raise ConnectionResetError

@@ -27,17 +27,6 @@ _POSTGRES_CODES = (196608, 196610, 80877103, 80877104)
 """The first request's code: protocol 3.0 or 3.2, or a request for TLS or GSSAPI."""
 
 MYSQL_QUERY, MYSQL_PREPARE, MYSQL_EXECUTE = 0x03, 0x16, 0x17
-_MYSQL_USE, _MYSQL_WITH_DATABASE, _MYSQL_USER_OFFSET = 0x02, 0x08, 36
-
-_MYSQL_TARGET = re.compile(
-    r"""(?:^|;)[\s?]*(?:
-        (?:use|drop\s(?:database|schema)(?:\sif\sexists)?)[\s`"]+([\w$-]+)
-      | (?:insert|replace|update|delete|truncate|create|alter|drop|call)
-        (?:\s(?:ignore|into|from|table|if|not|exists))*[\s`"]+([\w$-]+)[\s`"]*\.
-    )""",
-    re.IGNORECASE | re.VERBOSE,
-)
-"""Elsewhere in a statement, a qualifier may be a table with the name of its database."""
 
 _TLS_RECORD = re.compile(rb"[\x14-\x17]\x03[\x00-\x04]")
 _TLS_DATA = 0x17
@@ -68,10 +57,12 @@ _NO_EFFECT = RequestShape("")
 class ShapeReader:
     """Finds the shapes of the requests on one connection."""
 
-    def __init__(self) -> None:
-        self.protocol = ""
+    def __init__(self, protocol: str = "") -> None:
+        """`protocol` is that of a connection whose login a gate has read."""
+        self.protocol = protocol
         """`POSTGRESQL` or `MYSQL`, once the connection has shown that."""
-        self._read = self._read_first
+        readers = {POSTGRESQL: self._read_postgres, MYSQL: self._read_mysql}
+        self._read = readers.get(protocol, self._read_first)
         self._statements: dict[bytes, str] = {}
 
     def read(self, chunk: bytes) -> RequestShape:
@@ -121,27 +112,6 @@ class ShapeReader:
     def _prepare(self, name: bytes, text: str) -> None:
         if name in self._statements or len(self._statements) < STATEMENTS_MAX:
             self._statements[name] = text
-
-
-def selects_database(chunk: bytes, protocol: str, database: str) -> bool:
-    """Whether a request logs in to a database, switches to it, or writes it by its name."""
-    name = database.encode()
-    if protocol == POSTGRESQL:
-        if int.from_bytes(chunk[4:8]) not in _POSTGRES_CODES:
-            return False
-        strings = chunk[8:].split(b"\0")
-        parameters = dict(zip(strings[::2], strings[1::2], strict=False))
-        return (parameters.get(b"database") or parameters.get(b"user")) == name
-    if len(chunk) < 5:
-        return False
-    if chunk[3] == 1 and chunk[4] & _MYSQL_WITH_DATABASE:
-        # The user's name is followed by the length of a password's hash, and by that hash.
-        rest = chunk[_MYSQL_USER_OFFSET:].partition(b"\0")[2]
-        return rest[1 + int.from_bytes(rest[:1]) :].startswith(name + b"\0")
-    if chunk[3] or chunk[4] not in (MYSQL_QUERY, MYSQL_PREPARE):
-        return chunk[3:] == bytes((0, _MYSQL_USE)) + name
-    text = _sql_text(chunk[5:SCANNED_BYTES_MAX])
-    return any(database in match for match in _MYSQL_TARGET.findall(text))
 
 
 def postgres_messages(chunk: bytes) -> Iterator[tuple[bytes, bytes]]:

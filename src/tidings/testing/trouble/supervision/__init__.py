@@ -8,4 +8,6 @@ The `supervisor` leads one run through its `phases` to its `result`. The `wiring
 its `database_guard`. The `deployment` starts one of the `services` for each instance, and
 `restarts` replaces those that exit or report `fatal_errors`. The `feeder` or an `input_command`
 writes the input, and `work` and `readiness` tell how far the application has got.
+
+The user's own databases have the `protection` of that guard, and of the `fenced_shell`.
 """

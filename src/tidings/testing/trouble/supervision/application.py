@@ -7,8 +7,10 @@ from tidings.system.process import STOP_TIMEOUT_S
 from tidings.testing.environment import BROKER_VARIABLES
 from tidings.testing.trouble.injection.input_writer import Input
 from tidings.testing.trouble.relays.addresses import Dependency
+from tidings.testing.trouble.supervision.protection import Protection
 from tidings.testing.trouble.supervision.result import Timing
 from tidings.testing.trouble.supervision.services import Service, Stack
+from tidings.testing.trouble.supervision.shell import Shell
 
 RUN_VARIABLE = "TROUBLE_RUN"
 FOLDER_VARIABLE = "TROUBLE_FOLDER"
@@ -51,10 +53,16 @@ class Application(NamedTuple):
     """The topics that it reads besides its sources. Input that is held back waits for these too."""
     is_fenced: bool = True
     """Whether it is denied the originals of its databases."""
+    protection: Protection = Protection()
+    """A search with databases needs one of its own."""
+    shell: Shell = Shell()
+    """Runs the user's commands around the current run."""
 
     def shell_variables(self, broker_address: str) -> dict[str, str]:
         """Return the variables of a command that reaches the dependencies without their relays."""
         direct = {
-            server.variable: server.value(None, self.environment) for server in self.dependencies
+            server.variable: server.value(None, self.environment)
+            for server in self.dependencies
+            if not server.is_copy
         }
         return {**dict.fromkeys(self.variables, broker_address), **self.environment, **direct}

@@ -2,7 +2,7 @@
 
 import tempfile
 import threading
-from collections.abc import Generator, Mapping, Sequence
+from collections.abc import Callable, Generator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from functools import partial, reduce
@@ -41,12 +41,14 @@ from tidings.testing.trouble.supervision.application import (
     Application,
 )
 from tidings.testing.trouble.supervision.baselines import Learner
+from tidings.testing.trouble.supervision.fenced_shell import fenced_shell
 from tidings.testing.trouble.supervision.result import End, Result
-from tidings.testing.trouble.supervision.shell import run_shell
 from tidings.testing.trouble.supervision.supervisor import Supervisor
 from tidings.testing.trouble.supervision.task import Task
 from tidings.testing.trouble.supervision.variations import Role
 from tidings.testing.trouble.supervision.work import has_records
+
+_RunShell = Callable[[str], list[str]]
 
 
 class CommandRunner:
@@ -81,7 +83,8 @@ class CommandRunner:
         """
         broker = self._idle_brokers.get()
         try:
-            return self.learner.run(plan, partial(self._run, broker, cancelled))
+            settle = self.task.application.protection.settle
+            return self.learner.run(plan, partial(settle, self._run, broker, cancelled))
         finally:
             self._idle_brokers.put(broker)
 
@@ -132,9 +135,13 @@ class CommandRunner:
                     idle_timeout_s=None, work_timeout_s=COMMIT_TIMEOUT_S
                 )
             variables = application.shell_variables(broker.bootstrap_servers)
-            _set_up(task, broker, variables)
+            lines = [task.setup, task.check, application.input_command, *task.listings.values()]
+            shell = stack.enter_context(fenced_shell(application, broker.thread, databases, lines))
+            application = application._replace(shell=shell)
+            run_shell = partial(shell.run, variables=variables)
+            _set_up(task, broker, run_shell)
             if task.promise is not None:
-                _record(task, broker, variables, databases)
+                _record(task, broker, run_shell, databases)
                 if task.restarts_if_set_up and any(
                     broker.thread.with_log(partial(has_records, topic=topic))
                     for topic in task.promise.origins
@@ -162,7 +169,7 @@ class CommandRunner:
             )
             result = supervisor.run(task.folder / f"{name}.log")
             events, opportunities = broker.trouble(), broker.opportunities()
-            result = _checked(result, task, broker, variables)
+            result = _checked(result, task, broker, run_shell)
         with suppress(OSError):  # The folder stays if the run has used it.
             folder.rmdir()
         if result.end is End.EXITED:
@@ -209,7 +216,7 @@ def _stamped(record: NewRecord, now_ms: int) -> NewRecord:
     return NewRecord(record.value, record.key, record.headers, now_ms)
 
 
-def _set_up(task: Task, broker: RunningBroker, variables: Mapping[str, str]) -> None:
+def _set_up(task: Task, broker: RunningBroker, run_shell: _RunShell) -> None:
     for topic, partition_count in task.topics.items():
         broker.create_topic(topic, partition_count)
     if task.schemas:
@@ -218,7 +225,7 @@ def _set_up(task: Task, broker: RunningBroker, variables: Mapping[str, str]) -> 
     if task.setup:
         try:
             with broker.without_trouble():
-                run_shell(task.setup, variables)
+                run_shell(task.setup)
         except InvalidRequest as error:
             raise InvalidRequest(f"--setup failed: {error}") from error
 
@@ -226,12 +233,12 @@ def _set_up(task: Task, broker: RunningBroker, variables: Mapping[str, str]) -> 
 def _record(
     task: Task,
     broker: RunningBroker,
-    variables: Mapping[str, str],
+    run_shell: _RunShell,
     databases: Sequence[RunDatabase],
 ) -> None:
     """Start the history, with the outputs outside Kafka."""
     assert task.promise is not None
-    listings = {name: partial(run_shell, line, variables) for name, line in task.listings.items()}
+    listings = {name: partial(run_shell, line) for name, line in task.listings.items()}
     record_promise(task.promise, broker.thread, listings, is_unused=True)
     for database in databases:
         database.begin()
@@ -240,15 +247,13 @@ def _record(
         broker.thread.record().add_listing(tables, is_sink=True, is_unused=True)
 
 
-def _checked(
-    result: Result, task: Task, broker: RunningBroker, variables: Mapping[str, str]
-) -> Result:
+def _checked(result: Result, task: Task, broker: RunningBroker, run_shell: _RunShell) -> Result:
     """Run the user's check, unless the run has failed in a way that no baseline can excuse."""
     may_pass = not result.failure or result.has_only_differences or result.has_only_repeats
     if task.check and may_pass and result.end is not End.CANCELLED:
         try:
             with broker.without_trouble():
-                run_shell(task.check, variables)
+                run_shell(task.check)
         except InvalidRequest as error:
             return result._replace(failed_check=f"The check failed: {error}")
     return result

@@ -13,8 +13,9 @@ from contextlib import ExitStack
 from math import inf
 
 from tidings.errors import InvalidRequest
-from tidings.system.fence import Target, WriteLock, fence
+from tidings.system.fence import HIDDEN_PROCESS, Hidden, Target, WriteLock, fence
 from tidings.testing.trouble.databases import RunDatabase
+from tidings.testing.trouble.relays.gate import Gate
 from tidings.testing.trouble.relays.relay import Relay
 from tidings.testing.trouble.supervision.application import Application
 from tidings.testing.trouble.supervision.services import Running, engine_arguments
@@ -28,6 +29,8 @@ UNCONNECTED_RECORDS_MAX = 3
 CONNECT_WAIT_S = 10.0
 """How long a ready application may take to connect, where no fence is possible."""
 
+_CLIENT = "the application"
+
 _REMEDY = "Give --database the name of the variable from which it reads the address."
 
 
@@ -36,6 +39,7 @@ class DatabaseGuard:
 
     def __init__(
         self,
+        application: Application,
         databases: Sequence[RunDatabase],
         relays: Sequence[Relay],
         on_transaction: Callable[[str, int], None],
@@ -46,6 +50,11 @@ class DatabaseGuard:
 
         `on_transaction` gets a variable and a process group, before that writes an SQLite copy.
         """
+        self._application = application
+        self._by_relay = {database.relay_variable: database for database in databases}
+        self._gates: list[tuple[RunDatabase, Gate]] = []
+        self._had_trouble: Callable[[], bool] = bool
+        self._has_hidden_process = False
         self._on_transaction = on_transaction
         self._databases = [database for database in databases if database.is_copy]
         self._relays = relays
@@ -57,8 +66,14 @@ class DatabaseGuard:
         self._next_check_s, self._connect_deadline_s = 0.0, inf
         self._has_checked = False
 
-    def prepare(self, application: Application, stack: ExitStack) -> None:
+    def prepare(self, stack: ExitStack, had_trouble: Callable[[], bool]) -> None:
         """Set up the protection before the application starts. `stack` ends it."""
+        application, self._had_trouble = self._application, had_trouble
+        for relay in self._relays:
+            database = self._by_relay.get(relay.dependency.variable)
+            if database and (gate := application.protection.gate_of(database, _CLIENT)):
+                relay.gate = gate
+                self._gates.append((database, gate))
         if not self._databases or not application.is_fenced:
             for database in self._unused:
                 database.watch_original()
@@ -74,12 +89,17 @@ class DatabaseGuard:
                 )
             except OSError as error:
                 self._why_unfenced = str(error.strerror)
+        if self._why_unfenced:
+            application.protection.warn_of_no_fence(self._why_unfenced)
 
     def launch(self, start: Callable[[], Running]) -> Running:
         """Start a process of the application."""
         return self._fenced_thread.submit(start).result() if self._fenced_thread else start()
 
     def _is_allowed(self, target: Target) -> bool:
+        if isinstance(target, Hidden):
+            self._has_hidden_process = True
+            return False
         for database in self._databases:
             if isinstance(target, WriteLock):
                 if database.begins_transaction(target):
@@ -92,7 +112,7 @@ class DatabaseGuard:
         return True
 
     def check(self) -> None:
-        """Raise InvalidRequest if the application has tried to reach an original."""
+        """Raise InvalidRequest if the application or a command has tried to reach an original."""
         if (database := self._denied) is not None:
             is_file = database.dependency is None
             raise InvalidRequest(
@@ -102,11 +122,13 @@ class DatabaseGuard:
                 + " Name any other database on that server with --database too."
                 * (not is_file)
             )
-        for server in (relay.dependency for relay in self._relays if relay.has_refused_original):
+        self._application.shell.check()
+        for database, gate in self._gates:
+            had_kill = gate.is_trusted or self._had_trouble()
+            self._application.protection.review(gate, database, _CLIENT, had_kill=had_kill)
+        if self._has_hidden_process:
             raise InvalidRequest(
-                f"The application named your own database, {server.original}, in a login or a "
-                "statement. That was denied, and the application was stopped. It must take the "
-                f"name of its scratch copy from {server.variable}."
+                f"The application was stopped: {HIDDEN_PROCESS}, or add --no-fence."
             )
 
     @property

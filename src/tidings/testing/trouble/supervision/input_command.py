@@ -12,7 +12,7 @@ from typing import IO
 
 from tidings.errors import InvalidRequest
 from tidings.system.process import Process
-from tidings.testing.trouble.supervision.shell import SHELL, TIMEOUT_S
+from tidings.testing.trouble.supervision.shell import TIMEOUT_S, Shell
 
 RETRY_INTERVAL_S = 0.5
 
@@ -23,7 +23,10 @@ _CANNOT_RUN = (126, 127)
 class InputCommand:
     """The input command of one run."""
 
-    def __init__(self, command: str, variables: Mapping[str, str], output: IO[bytes]) -> None:
+    def __init__(
+        self, shell: Shell, command: str, variables: Mapping[str, str], output: IO[bytes]
+    ) -> None:
+        self._shell = shell
         self._command = command
         self._variables = variables
         self._output = output
@@ -42,7 +45,7 @@ class InputCommand:
         self._deadline_s = self._deadline_s or now_s + TIMEOUT_S
         if self._process is None:
             if not self.is_finished and now_s >= self._next_attempt_s:
-                self._process = Process((*SHELL, self._command), self._variables, self._output)
+                self._process = self._shell.start(self._command, self._variables, self._output)
             return
         if (status := self._process.wait(0)) is None:
             return

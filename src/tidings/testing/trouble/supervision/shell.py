@@ -18,27 +18,43 @@ SHOWN_CHARS_MAX = 2000
 SHELL = ("cmd", "/c") if sys.platform == "win32" else ("/bin/sh", "-c")
 
 
-def run_shell(command: str, variables: Mapping[str, str]) -> list[str]:
-    """Run a command line, and return the lines of its standard output that are not blank.
+class Shell:
+    """Starts command lines as they are. A `fenced_shell` protects the user's databases."""
 
-    Raises:
-        InvalidRequest: It fails, does not exit in time, or prints too much.
-    """
-    with tempfile.TemporaryFile() as output, tempfile.TemporaryFile() as errors:
-        process = Process((*SHELL, command), variables, output, errors)
-        status = None
-        try:
-            status = process.wait(TIMEOUT_S)
-        finally:
-            if status is None:
-                process.stop(0)
-            process.release()  # A set-up command may start a server for the run.
-        printed = _text(output)
-        if status != 0:
-            how = f"ran for {TIMEOUT_S:g} s" if status is None else f"exited with status {status}"
-            details = (printed + _text(errors))[-SHOWN_CHARS_MAX:].strip()
-            raise InvalidRequest(f"it {how}:\n{details}" if details else f"it {how}")
-    return [line.strip() for line in printed.split("\n") if line.strip()]
+    def start(
+        self,
+        command: str,
+        variables: Mapping[str, str],
+        output: IO[bytes],
+        errors: IO[bytes] | None = None,
+    ) -> Process:
+        """Start a command line; see `Process`."""
+        return Process((*SHELL, command), variables, output, errors)
+
+    def check(self) -> None:
+        """Raise InvalidRequest if a command has tried something that must end the search."""
+
+    def run(self, command: str, variables: Mapping[str, str]) -> list[str]:
+        """Run a command line, and return the lines of its standard output that are not blank.
+
+        Raises:
+            InvalidRequest: It fails, does not exit in time, or prints too much.
+        """
+        with tempfile.TemporaryFile() as output, tempfile.TemporaryFile() as errors:
+            process = self.start(command, variables, output, errors)
+            status = None
+            try:
+                status = process.wait(TIMEOUT_S)
+            finally:
+                if status is None:
+                    process.stop(0)
+                process.release()  # A set-up command may start a server for the run.
+            printed = _text(output)
+            if status != 0:
+                how = f"exited with status {status}" if status else f"ran for {TIMEOUT_S:g} s"
+                details = (printed + _text(errors))[-SHOWN_CHARS_MAX:].strip()
+                raise InvalidRequest(f"it {how}:\n{details}" if details else f"it {how}")
+        return [line.strip() for line in printed.split("\n") if line.strip()]
 
 
 def _text(file: IO[bytes]) -> str:

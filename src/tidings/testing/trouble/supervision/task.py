@@ -62,5 +62,5 @@ class Task(NamedTuple):
         """Provide what the runs share. Raises InvalidRequest if a database cannot be copied."""
         with ExitStack() as stack:
             for database in self.databases:
-                stack.enter_context(database.opened(self.ignores_table))
+                stack.enter_context(database.opened())
             yield

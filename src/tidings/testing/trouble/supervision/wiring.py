@@ -35,7 +35,7 @@ class Wiring:
         self.databases = databases
         self.relays: list[Relay] = []
         self.guard = DatabaseGuard(
-            databases, self.relays, self._note_transaction, needs_use=needs_use
+            application, databases, self.relays, self._note_transaction, needs_use=needs_use
         )
         self.input_command: InputCommand | None = None
         self.deployment: Deployment
@@ -47,13 +47,15 @@ class Wiring:
             relay = thread.trouble.new_relay(dependency, follows_delivery=follows_delivery)
             stack.callback(thread.call, relay.close)
             self.relays.append(relay)
+        self.guard.prepare(stack, lambda: bool(thread.trouble.events))
         variables = [self._variables_of(number) for number in range(application.instance_count)]
         if application.input_command:
             # Its ports follow those of the instances.
             direct = application.shell_variables(self._address_of(application.instance_count))
-            self.input_command = InputCommand(application.input_command, direct, output)
+            self.input_command = InputCommand(
+                application.shell, application.input_command, direct, output
+            )
             stack.callback(self.input_command.close)
-        self.guard.prepare(application, stack)
         self.deployment = Deployment(
             application, thread, variables.__getitem__, output, self.guard.launch
         )
@@ -71,10 +73,10 @@ class Wiring:
             # The first database has the last word on the variables of its command-line client.
             for relay in reversed(self.relays):
                 port = await relay.listen(number)
+                variables[relay.dependency.variable] = relay.dependency.value(port, environment)
                 for database in self.databases:
                     if database.dependency is relay.dependency:
-                        variables.update(database.relayed_variables(port))
-                variables[relay.dependency.variable] = relay.dependency.value(port, environment)
+                        variables.update(database.relayed_variables(port, relay.gate))
 
         self._thread.with_log(add_relays)
         return variables | {INSTANCE_VARIABLE: str(number + 1)}

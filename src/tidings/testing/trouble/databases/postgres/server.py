@@ -4,56 +4,45 @@ A copy's mark is its comment. A search is alive while the server has a session t
 its snapshot.
 """
 
-import asyncio
 import os
-import re
-import shutil
-import subprocess
-import tempfile
-from collections.abc import Callable, Collection, Coroutine, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import closing, contextmanager, suppress
 from functools import partial
 from math import ceil
 from pathlib import Path
-from typing import Any, TypeVar
-
-import asyncpg
 
 from tidings.errors import InvalidRequest
+from tidings.system import extras
+from tidings.system.fence import Server
+from tidings.system.local_ports import is_local, is_same_host
 from tidings.testing.trouble.databases.engine import (
     CONNECT_TIMEOUT_S,
     COPY_NAME,
     MARK,
-    READ_TIMEOUT_S,
     Column,
     IsIgnored,
     Location,
-    Table,
     Tables,
-    check_size,
     new_search_name,
     shift_of,
 )
-from tidings.testing.trouble.history.listings import ROWS_MAX
-from tidings.testing.trouble.relays.addresses import Dependency
+from tidings.testing.trouble.databases.postgres.dumps import copy_by_dump
+from tidings.testing.trouble.databases.postgres.gate import Original, PostgresSession
+from tidings.testing.trouble.databases.postgres.reader import Reader
+from tidings.testing.trouble.databases.postgres.session import Session
+from tidings.testing.trouble.relays.addresses import HOST, Dependency
+from tidings.testing.trouble.relays.gate import Gate
+from tidings.testing.trouble.relays.tls import Tls
 
-T = TypeVar("T")
-
-LOCK_TIMEOUT_MS = 200
-"""Shorter than the server's `deadlock_timeout`, so that a reading yields to a migration."""
-
-_SSL_MODE = re.compile(r"sslmode=(disable|allow|prefer|require|verify-ca|verify-full)\b")
-
-_TABLES = """
-select case nspname when 'public' then relname else nspname || '.' || relname end,
-    format('%I.%I', nspname, relname),
-    array(select attname::text from pg_index join pg_attribute
-        on attrelid = indrelid and attnum = any(indkey) where indrelid = c.oid and indisprimary)
-from pg_class c join pg_namespace n on n.oid = relnamespace
-where relkind in ('r', 'p') and not relispartition
-    and nspname !~ '^pg_' and nspname <> 'information_schema'
-order by 1
+_ROLES = """
+select case when r.oid = datdba then 'reassign' else 'drop' end, unnest(array[rolname::text]
+    || case when rolname = current_user
+    then array['current_user', 'current_role', 'session_user'] end)
+from pg_database, pg_roles r
+where datname = $1 and (r.oid = datdba or r.oid in (select grantee from aclexplode(datacl)))
 """
+
+_FOREIGN_SERVERS = "select srvname from pg_foreign_server where 'dbname=' || $1 = any(srvoptions)"
 
 _SEQUENCES = """
 select format('%I.%I', schemaname, sequencename), coalesce(last_value, start_value), increment_by,
@@ -89,47 +78,31 @@ from pg_database where datname = $2
 """
 
 
-class _Session:
-    """A blocking connection."""
-
-    def __init__(self, **arguments: object) -> None:
-        self._loop = asyncio.new_event_loop()
-        try:
-            self._connection = self._run(asyncpg.connect(**arguments))
-        except BaseException:
-            self._loop.close()
-            raise
-
-    def _run(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        try:
-            return self._loop.run_until_complete(coroutine)
-        except (asyncpg.PostgresError, asyncpg.InterfaceError, OSError) as error:
-            raise InvalidRequest(f"PostgreSQL: {str(error) or 'no response'}") from error
-
-    def fetch(self, statement: str, *arguments: object) -> list[Any]:
-        return list(self._run(self._connection.fetch(statement, *arguments)))
-
-    def column(self, statement: str, *arguments: object) -> list[Any]:
-        return [row[0] for row in self.fetch(statement, *arguments)]
-
-    def close(self) -> None:
-        with suppress(InvalidRequest), closing(self._loop):
-            self._run(self._connection.close(timeout=CONNECT_TIMEOUT_S))
-
-
 class Postgres:
     """The `Engine` for PostgreSQL 13 and later. The user needs the right to create databases."""
 
     def __init__(self, server: Dependency) -> None:
         self._server = server
         self._name = new_search_name()
-        ssl_mode = _SSL_MODE.search(server.value(None, {}))
-        self._ssl_mode = ssl_mode[1] if ssl_mode else ""
+        self._tls = Tls(server.value(None, {}), _tls_defaults())
+        if self._tls.is_required or self._tls.has_root_file:
+            extras.DATABASE_TLS.require("A database with TLS")
+        self._originals: list[Original] = []
+        self._addresses = [(server.host, server.port)]
 
     @property
     def original(self) -> Location:
         """See `Engine`."""
         return self._location_of(self._server)
+
+    def locate(self, name: str) -> Location:
+        """See `Engine`."""
+        return self._location_of(self._server.with_database(name))
+
+    def gate(self) -> Gate:
+        """See `Engine`."""
+        names = [original.name for original in self._originals]
+        return Gate(partial(PostgresSession, self._originals), self._server.host, self._tls, names)
 
     def _location_of(self, server: Dependency) -> Location:
         variables = {
@@ -138,27 +111,31 @@ class Postgres:
             "PGDATABASE": server.database,
             "PGUSER": server.user,
             "PGPASSWORD": server.password,
-            "PGSSLMODE": self._ssl_mode,
+            "PGSSLMODE": self._tls.mode,
+            "PGSSLROOTCERT": self._tls.root,
+            "PGSSLCERT": self._tls.certificate,
+            "PGSSLKEY": self._tls.key,
+            "PGCHANNELBINDING": "disable" * ("PGCHANNELBINDING" in os.environ),
         }
         known = {name: value for name, value in variables.items() if value}
         return Location(server.value(None, {}), server.database, server, known)
 
-    def _connect(self, database: str) -> closing[_Session]:
+    def _connect(self, database: str) -> closing[Session]:
         server = self._server
-        session = _Session(
+        session = Session(
             host=server.host,
             port=server.port,
             user=server.user or None,
             password=server.password or None,
             database=database,
-            ssl=self._ssl_mode or None,
+            ssl=self._tls.context if self._tls.is_required else self._tls.mode or None,
             timeout=CONNECT_TIMEOUT_S,
             statement_cache_size=0,  # The application may alter its tables.
             server_settings={"application_name": self._name},
         )
         return closing(session)
 
-    def _administer(self) -> closing[_Session]:
+    def _administer(self) -> closing[Session]:
         """Connect to another database than the original, if the user may."""
         if self._server.database != "postgres":
             with suppress(InvalidRequest):
@@ -166,7 +143,7 @@ class Postgres:
         return self._connect(self._server.database)
 
     @contextmanager
-    def snapshot(self) -> Iterator[None]:
+    def snapshot(self, originals: Collection[str]) -> Iterator[None]:
         """See `Engine`."""
         with self._administer() as session:
             marked = session.column(_ABANDONED, MARK)
@@ -177,11 +154,12 @@ class Postgres:
                     self._drop(name)
             try:
                 self._copy_original(session)
+                self._protect(originals)
                 yield
             finally:
                 self._drop(self._name)
 
-    def _copy_original(self, session: _Session) -> None:
+    def _copy_original(self, session: Session) -> None:
         original = self._server.database
         statements = session.column(_CREATE_EMPTY, self._name, original)
         if not statements:
@@ -193,30 +171,34 @@ class Postgres:
                 return
         session.fetch(statements[0])
         session.fetch(f"comment on database {self._name} is '{MARK}'")
-        with tempfile.TemporaryDirectory() as folder:
-            dump = str(Path(folder, "dump"))
-            self._run_client("pg_dump", "--format=custom", "--no-subscriptions", "--file", dump)
-            options = "--exit-on-error", "--no-owner", "--no-privileges"
-            self._run_client("pg_restore", *options, "--dbname", self._name, dump)
+        version = int(session.column("show server_version_num")[0]) // 10_000
+        try:
+            copy_by_dump(self.original.variables, self._name, version)
+        except InvalidRequest as error:
+            raise InvalidRequest(
+                f"{original} is in use or not yours, so only pg_dump can copy it, but {error}"
+            ) from error
 
-    def _run_client(self, program: str, *arguments: str) -> None:
-        problem = f"{self._server.database} is in use or not yours, so only {program} can copy it"
-        path = shutil.which(program)
-        if path is None:
-            raise InvalidRequest(f"{problem}. Install PostgreSQL's client programs.")
-        inherited = {k: v for k, v in os.environ.items() if k not in ("PGSERVICE", "PGHOSTADDR")}
-        done = subprocess.run(  # noqa: S603 -- no shell, and no argument from the user
-            [path, "--no-password", *arguments],
-            env={**inherited, **self.original.variables},
-            capture_output=True,
-            text=True,
-            errors="replace",
-            check=False,
-        )
-        if done.returncode:
-            raise InvalidRequest(f"{problem}, which failed: {done.stderr.strip()}")
+    def _protect(self, originals: Collection[str]) -> None:
+        with self._connect(self._name) as session:
+            # Behind a pooler or in a container, the server has a second address.
+            ((host, port),) = session.fetch("select host(inet_server_addr()), inet_server_port()")
+            if host and (is_same_host(host, self._server.host) or not is_local(host)):
+                self._addresses.append((host, port))
+            for name in originals:
+                rows = session.fetch(_ROLES, name)
+                roles = {
+                    key: [role for verb, role in rows if verb == key]
+                    for key in ("drop", "reassign")
+                }
+                self._originals.append(Original(name, roles))
+                for server in session.column(_FOREIGN_SERVERS, name):
+                    raise InvalidRequest(
+                        f"the foreign server {server} leads to {name}, so a copy could write your "
+                        "own database. Use a database without it."
+                    )
 
-    def _create(self, session: _Session, name: str, *, template: str) -> None:
+    def _create(self, session: Session, name: str, *, template: str) -> None:
         session.fetch(f"create database {name} template {_quoted(template)}")
         session.fetch(f"comment on database {name} is '{MARK}'")
 
@@ -240,7 +222,7 @@ class Postgres:
                     session.fetch("select set_config($1, $2, true)", key, value)
                     session.fetch(f"alter database {name} set {_quoted(key)} from current")
                     session.fetch("commit")
-            yield self._location_of(self._server.with_database(name))
+            yield self.locate(name)
         finally:
             self._drop(name)
 
@@ -248,10 +230,28 @@ class Postgres:
     def reader(self, location: Location) -> Iterator[Callable[[IsIgnored], Tables]]:
         """See `Engine`."""
         with self._connect(location.name) as session:
-            session.fetch(f"set lock_timeout = {LOCK_TIMEOUT_MS}")
-            session.fetch(f"set statement_timeout = '{READ_TIMEOUT_S}s'")
-            session.fetch("set row_security = off")  # A policy must not hide rows silently.
-            yield partial(_read, session)
+            yield Reader(session, may_change=location.name.startswith(self._name))
+
+    def checksums(self, is_ignored: IsIgnored) -> object:
+        """See `Engine`."""
+        with self._connect(self._server.database) as session:
+            return Reader(session, may_change=False).checksums(is_ignored)
+
+    def databases(self) -> list[str]:
+        """See `ServerEngine`."""
+        with self._administer() as session:
+            names = session.column(
+                "select datname from pg_database where datallowconn and not datistemplate "
+                "order by 1"
+            )
+            is_used = len(names) == 1 or session.fetch("select from pg_stat_user_tables limit 1")
+        return [name for name in names if is_used or name != "postgres"]
+
+    def create(self, name: str) -> None:
+        """See `ServerEngine`."""
+        with self._administer() as session:
+            if not session.fetch("select from pg_database where datname = $1", name):
+                session.fetch(f"create database {_quoted(name)}")
 
     def advance_sequences(self, location: Location, step: int) -> list[Column]:
         """See `Engine`."""
@@ -271,9 +271,14 @@ class Postgres:
                 unshifted += [(table, column) for table, column, _ in columns]
         return unshifted
 
-    def is_at(self, path: Path) -> bool:
+    def is_at(self, target: Path | Server) -> bool:
         """See `Engine`."""
-        return path.name == f".s.PGSQL.{self._server.port}"
+        return any(
+            target.name == f".s.PGSQL.{port}" and is_same_host(host, HOST)
+            if isinstance(target, Path)
+            else target.is_at(host, port)
+            for host, port in self._addresses
+        )
 
     def sessions(self) -> Collection[int]:
         """See `Engine`."""
@@ -286,20 +291,19 @@ class Postgres:
             )
 
 
-def _read(session: _Session, is_ignored: IsIgnored) -> Tables:
-    tables = {}
-    session.fetch("begin isolation level repeatable read read only")
-    try:
-        for name, identifier, primary_key in session.fetch(_TABLES):
-            if not is_ignored(name):
-                query = f"select to_jsonb(t.*)::text from {identifier} t limit {ROWS_MAX + 1}"  # noqa: S608 -- quoted by the server
-                tables[name] = Table(primary_key, session.column(query))
-                check_size(tables)
-    except InvalidRequest:  # After Ctrl-C, the connection is in no state for a rollback.
-        session.fetch("rollback")
-        raise
-    session.fetch("rollback")
-    return tables
+def _tls_defaults() -> dict[str, str]:
+    """Return libpq's settings for an address that has none."""
+
+    def file(variable: str, name: str) -> str:
+        path = os.path.expanduser(f"~/.postgresql/{name}")  # noqa: PTH111 -- it never raises
+        return os.environ.get(variable) or (path if os.access(path, os.R_OK) else "")
+
+    return {
+        "mode": os.environ.get("PGSSLMODE", ""),
+        "root": file("PGSSLROOTCERT", "root.crt"),
+        "certificate": file("PGSSLCERT", "postgresql.crt"),
+        "key": file("PGSSLKEY", "postgresql.key"),
+    }
 
 
 def _quoted(identifier: str) -> str:

@@ -1,0 +1,115 @@
+"""Finds the statements with which a MySQL session could change another database.
+
+`shop.orders` is a table in the database `shop`, but may also be a column of a table or alias
+`shop`. It counts as a column only within an expression, in a statement that has such a table.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from itertools import groupby, pairwise
+from typing import NamedTuple
+
+_TOKEN = re.compile(
+    r"""(?P<comment>/\*M?!\d* | \*/ | /\*.*?\*/ | (?:--(?=\s)|\#)[^\n]*)
+    | `(?P<name>(?:[^`]|``)*+)` | "(?P<quoted>(?:[^"\\]|\\.|"")*+)"
+    | '(?P<string>(?:[^'\\]|\\.|'')*+)' | (?P<word>[\w$]+|[.,;()@])""",
+    re.DOTALL | re.VERBOSE,
+)
+"""The content of a comment that begins with `!` is executed."""
+
+_BEFORE_TABLES = (
+    *("into", "update", "from", "join", "straight_join", "table", "tables", "insert", "replace"),
+    *("truncate", "references", "call", "using", "to", "rename", "view", "trigger", "index"),
+)
+_BEFORE_EXPRESSIONS = ("select", "set", "where", "on", "by", "having", "returning", "values")
+_BEFORE_SOURCES = ("from", "join", "like")
+_READING = ("select", "show", "describe", "desc")
+_COPYING = ("insert", "replace")
+_OBJECT_KINDS = ("database", "schema")
+
+
+class _Token(NamedTuple):
+    kind: str
+    text: str
+
+    @property
+    def word(self) -> str:
+        return self.text if self.kind == "word" else ""
+
+
+def reaches(text: str, database: str) -> bool:
+    """Whether one of some statements switches to a database, or could change it."""
+    text, database = text.lower(), database.lower()
+    # Most statements need no closer look, even if a table has the name of its database.
+    name = re.escape(database.replace("`", "``"))
+    if database not in text or not re.search(
+        rf"{name}[`\"\s]*[./#-]|use\b|database\b|schema\b", text
+    ):
+        return False
+    tokens = (
+        _Token(kind, match[kind].replace("``", "`"))
+        for match in _TOKEN.finditer(text)
+        if (kind := str(match.lastgroup)) != "comment"
+    )
+    statements = groupby(tokens, lambda token: token.word == ";")
+    return any(_reaches(list(statement), database) for _, statement in statements)
+
+
+def _reaches(tokens: Sequence[_Token], database: str) -> bool:
+    words = [token.word for token in tokens]
+    if {"prepare", "immediate"}.intersection(words) or ("set", "@") in pairwise(words):
+        strings = [token.text for token in tokens if token.kind in ("string", "quoted")]
+        if any(reaches(text, database) for text in (*strings, "".join(strings)) if " " in text):
+            return True
+    uses = [
+        i for i, token in enumerate(tokens) if token.text == database and token.kind != "string"
+    ]
+    words += [""] * 3  # so that every token has neighbors, on both sides
+    bare = [i for i in uses if "." not in (words[i - 1], words[i + 1])]
+    if any(_is_database(words, index) for index in bare):
+        return True
+    in_expression = list(_in_expression(words))
+    has_table = any(not in_expression[index] for index in bare)
+    only_reads_sources = words[0] in _COPYING or (words[0] == "create" and "table" in words[1:3])
+    for index in uses:
+        if words[index + 1] != "." or words[index - 1] == ".":
+            continue
+        is_sequence = words[index - 2] in ("nextval", "setval", "value") and words[index - 1] in (
+            "(",
+            "for",
+        )
+        is_source = words[0] in _READING or (
+            only_reads_sources and words[index - 1] in _BEFORE_SOURCES
+        )
+        is_column = has_table and in_expression[index]
+        if is_sequence or words[index + 3] == "(" or not (is_source or is_column):
+            return True
+    return False
+
+
+def _is_database(words: Sequence[str], index: int) -> bool:
+    """Whether a name follows USE, or DROP, ALTER or CREATE OR REPLACE DATABASE."""
+    if words[index - 1] == "exists":
+        index -= 2
+    is_changed = words[index - 2] in ("drop", "alter", "replace")
+    return words[index - 1] == "use" or (is_changed and words[index - 1] in _OBJECT_KINDS)
+
+
+def _in_expression(words: Sequence[str]) -> Iterator[bool]:
+    """Yield for each word whether the name of a table cannot stand there."""
+    clauses = [""]
+    for index, word in enumerate(words):
+        is_function = word in ("replace", "insert", "truncate") and words[index + 1] == "("
+        # As in EXTRACT(YEAR FROM …), and in ON DUPLICATE KEY UPDATE.
+        is_operand = word in ("from", "using") and clauses[-1] == "("
+        if word == "(":
+            clauses.append("(" if clauses[-1] in _BEFORE_EXPRESSIONS else clauses[-1])
+        elif word == ")" and len(clauses) > 1:
+            clauses.pop()
+        elif word == "update" and words[index - 1] == "key":
+            clauses[-1] = "set"
+        elif word == "," and clauses[-1] == "on":
+            clauses[-1] = "from"
+        elif word in (*_BEFORE_TABLES, *_BEFORE_EXPRESSIONS) and not (is_function or is_operand):
+            clauses[-1] = word
+        yield clauses[-1] in ("(", *_BEFORE_EXPRESSIONS)
