@@ -277,6 +277,8 @@ def postgres_url(address: str) -> str:
 
 
 def postgres_bin_folder() -> Path:
+    if chosen := os.environ.get("POSTGRES_BIN"):
+        return Path(chosen)
     servers = sorted(
         Path("/usr/lib/postgresql").glob("*/bin/postgres"),
         key=lambda path: int(path.parts[-3]),

@@ -14,8 +14,8 @@ from tests.support.servers.ports import free_port
 
 
 @contextlib.contextmanager
-def mysql() -> Iterator[Server]:
-    """Run a server on loopback.
+def mysql(*settings: str) -> Iterator[Server]:
+    """Run a server on loopback. `settings` are further options.
 
     Raises:
         Missing: None is installed.
@@ -36,9 +36,9 @@ def mysql() -> Iterator[Server]:
             install = [find_program("mariadb-install-db"), *common, login, "--skip-test-db"]
         else:
             install = [program, *common, "--initialize-insecure"]
-            options += ["--mysqlx=off", "--skip-log-bin"]
+            options += ["--mysqlx=off"]
         subprocess.run(install, check=True, stdout=output, stderr=output)
-        command, address = [program, *common, *options], f"127.0.0.1:{port}"
+        command, address = [program, *common, *options, *settings], f"127.0.0.1:{port}"
         server = Server(command, address, ready="ready for connections", output=output)
         try:
             server.start()

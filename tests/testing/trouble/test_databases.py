@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import os
 import sqlite3
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
@@ -19,7 +20,9 @@ from tests.support.servers.mysql import mysql
 from tests.support.servers.skipping import start_or_skip
 from tidings.cli import main
 from tidings.errors import InvalidRequest
+from tidings.system import extras
 from tidings.testing.trouble.databases import Database, RunDatabase, engine
+from tidings.testing.trouble.databases.postgres import dumps
 
 pytestmark = pytest.mark.real
 
@@ -152,43 +155,30 @@ def test_use_of_the_original_is_noticed(shop: str, tmp_path: Path) -> None:
         assert copy.has_original_changed(compares_rows=False) == ("://" in shop)
 
 
-PSQL = "psql -Xc 'delete from accounts'"
-MYSQL = "mysql --no-defaults --skip-ssl -uroot"
-DELETE = "-e 'delete from accounts'"
-
-
 @pytest.mark.parametrize(
     ("shop", "script", "is_denied"),
     [
-        ("postgres", f"{PSQL} {{address}}", True),
-        ("postgres", f"{PSQL} -h localhost -p {{port}} {{name}}", True),
-        ("postgres", f"{PSQL} {{name}}", True),
-        ("postgres", f"{PSQL} && {PSQL} $URL && {PSQL} $ALIAS", False),
-        ("mysql", f"{MYSQL} -P {{port}} {DELETE} {{name}}", True),
-        ("mysql", f"{MYSQL} -h localhost --protocol=socket -S {{socket}} {DELETE} {{name}}", True),
-        ("mysql", f"{MYSQL} {DELETE} {{name}}", True),
-        ("mysql", f"{MYSQL} -e 'use {{name}}; delete from accounts'", True),
-        ("mysql", f"{MYSQL} -e 'DELETE FROM `{{name}}`.accounts'", True),
-        (
-            "mysql",
-            f"{MYSQL} -e 'update accounts {{name}} set {{name}}.id = -id' $MYSQL_DATABASE",
-            False,
-        ),
         ("sqlite", "ln -s shop.db link; true > link", True),
         ("sqlite", "rm {address}", True),
         ("sqlite", "cd runs; touch new; mv new ../shop.db", True),
-        ("sqlite", "cat shop.db > $URL", False),
+        ("sqlite", "cat shop.db > $ALIAS", False),
     ],
     indirect=["shop"],
 )
-def test_starting_service_reaches_only_the_copy(shop, script, is_denied, tmp_path, monkeypatch):
+@pytest.mark.parametrize("kind", ["service", "setup"])
+def test_command_reaches_only_the_copy_of_a_file(
+    shop, script, is_denied, *, kind, tmp_path, monkeypatch
+):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("ALIAS", shop)
     Path("orders").write_text("1\n")
-    url, socket = urlsplit(shop), "mysql:" in shop and sql(shop, "select @@socket")[0][0]
-    script = script.format(address=shop, port=url.port, name=url.path[1:], socket=socket)
+    script = script.format(address=shop)
     options = "--input=orders", f"--database=URL={shop}", "--output=runs"
-    result = CliRunner().invoke(main, ["trouble", *options, "sh", "-c", f"{script} && exit 7"])
+    Path("script").write_text(script)
+    words = ["sh", "-c", "sh script && exit 7"]
+    if kind == "setup":
+        words = ["--setup=sh script $URL", "sh", "-c", "exit 7"]
+    result = CliRunner().invoke(main, ["trouble", *options, *words])
     assert ("That was denied" if is_denied else "exit status 7") in result.output
     assert sql(shop, "select * from accounts order by id") == [(1, 10), (2, 20)]
 
@@ -204,6 +194,8 @@ def test_starting_service_reaches_only_the_copy(shop, script, is_denied, tmp_pat
     indirect=["shop"],
 )
 def test_each_sequence_and_step_has_its_own_ids(shop, sequence, key, unshiftable, tmp_path):
+    if "mysql:" in shop and "nextval" in key and "Maria" not in sql(shop, "select version()")[0][0]:
+        pytest.skip("only MariaDB has sequences")
     tables = {"a": key, "b": key, "c": unshiftable}
     sql(shop, "drop table accounts", sequence)
     sql(shop, *(f"create table {name} (id {kind}, n int)" for name, kind in tables.items()))
@@ -333,3 +325,59 @@ def test_setup_must_evidently_use_the_copy(address, setup, problem, monkeypatch)
 def test_unusable_address_is_refused(address: str, message: str) -> None:
     with pytest.raises(InvalidRequest, match=message):
         Database("URL", address)
+
+
+@ENGINES
+@pytest.mark.parametrize("key", ["primary key", ""])
+def test_large_table_is_read_as_its_changes(shop: str, key: str, tmp_path, monkeypatch) -> None:
+    row_count = engine.SMALL_TABLE_ROWS_MAX + 10
+    values = ", ".join(f"({number}, 'a')" for number in range(row_count))
+    sql(shop, f"create table big (id int {key}, note text)", f"insert into big values {values}")
+    with ExitStack() as stack:
+        with monkeypatch.context() as patch:
+            patch.setattr(engine, "ROWS_MAX", 50)
+            copy = copy_of(shop, stack, tmp_path)
+            execute = connect(copy.variables["URL"], stack)
+            execute("alter table big add column n int")
+            execute("update big set note = 'A' where id in (1, 2)")
+            execute("update big set note = 'a' where id = 2")
+            execute("insert into big values (-1, 'b', 1), (-2, 'c', 2)")
+            execute("delete from big where id in (-2, 3)")
+            assert sorted(changes(copy)["big"], key=lambda row: row["id"]) == [
+                {"id": -1, "note": "b", "n": 1},
+                {"id": 1, "note": "A", "n": None},
+                *[{"(deleted)": True, "id": 3}] * bool(key),
+            ]
+            execute("truncate big" if "://" in shop else "delete from big")
+            with pytest.raises(InvalidRequest, match="too many rows of big"):
+                copy.changes()
+        assert len(changes(copy)["big"]) == row_count
+
+
+@pytest.mark.parametrize("shop", ["postgres"], indirect=True)
+@pytest.mark.parametrize("version", [9, 99])
+def test_busy_database_is_copied_by_a_newer_client_only(shop, version, tmp_path, monkeypatch):
+    programs = databases.postgres_bin_folder()
+    (tmp_path / "psql").symlink_to(programs / "psql")
+    (tmp_path / "pg_dump").write_text(
+        f"""#!/bin/sh
+        test $1 = --version && echo 'pg_dump (PostgreSQL) {version}.1' && exit
+        PATH={os.defpath}; {programs}/pg_dump "$@"; for last; do :; done
+        sed -i '2i SET transaction_timeout = unknown;' ${{last#--file=}}"""
+    )
+    (tmp_path / "pg_dump").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr(dumps, "_FOLDERS", ())
+    with ExitStack() as stack:
+        connect(shop, stack)
+        if version == 9:
+            stack.enter_context(pytest.raises(InvalidRequest, match=r"version 9\. Install"))
+        address = copy_of(shop, stack, tmp_path).variables["URL"]
+        assert sql(address, "select sum(balance) from accounts") == [(30,)]
+
+
+def test_postgres_needs_no_driver_for_mysql(monkeypatch) -> None:
+    monkeypatch.setattr(extras, "find_spec", {"asyncpg": "installed"}.get)
+    Database("URL", "postgres://db/shop")
+    with pytest.raises(InvalidRequest, match="MySQL requires the 'databases' extra"):
+        Database("URL", "mysql://db/shop")

@@ -54,7 +54,8 @@ class DatabaseGuard:
         self._by_relay = {database.relay_variable: database for database in databases}
         self._gates: list[tuple[RunDatabase, Gate]] = []
         self._had_trouble: Callable[[], bool] = bool
-        self._has_hidden_process = False
+        self.hint = ""
+        """Explains a denial that need not matter, as when `su` connects to the system log."""
         self._on_transaction = on_transaction
         self._databases = [database for database in databases if database.is_copy]
         self._relays = relays
@@ -98,7 +99,7 @@ class DatabaseGuard:
 
     def _is_allowed(self, target: Target) -> bool:
         if isinstance(target, Hidden):
-            self._has_hidden_process = True
+            self.hint = f"A connection was denied: {HIDDEN_PROCESS}, or add --no-fence."
             return False
         for database in self._databases:
             if isinstance(target, WriteLock):
@@ -126,10 +127,6 @@ class DatabaseGuard:
         for database, gate in self._gates:
             had_kill = gate.is_trusted or self._had_trouble()
             self._application.protection.review(gate, database, _CLIENT, had_kill=had_kill)
-        if self._has_hidden_process:
-            raise InvalidRequest(
-                f"The application was stopped: {HIDDEN_PROCESS}, or add --no-fence."
-            )
 
     @property
     def _unused(self) -> list[RunDatabase]:

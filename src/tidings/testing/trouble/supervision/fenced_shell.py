@@ -88,6 +88,7 @@ class _FencedShell(Shell):
         self._relays: dict[RunDatabase, Forwarder] = {}
         self._variables: dict[str, str] = {}
         self._denied: RunDatabase | None = None
+        self._hidden: set[str] = set()
         self._is_outdated = False
         # The first database has the last word on the variables of its command-line client.
         for database in reversed(databases):
@@ -148,7 +149,7 @@ class _FencedShell(Shell):
         try:
             lines = super().run(command, variables)
         except InvalidRequest as error:
-            if has_fence and _LACKED_PRIVILEGES.search(str(error)):
+            if has_fence and (command in self._hidden or _LACKED_PRIVILEGES.search(str(error))):
                 self._note_privileged(command)
                 self._is_outdated = True
             raise
@@ -158,8 +159,11 @@ class _FencedShell(Shell):
     def _decide(self, command: str, target: Target, *, is_remote: bool) -> Decision:
         if isinstance(target, WriteLock):
             return True
-        if isinstance(target, Hidden) or (_leads_elsewhere(target) and not is_remote):
-            (self._note_privileged if isinstance(target, Hidden) else self._note_remote)(command)
+        if isinstance(target, Hidden):
+            self._hidden.add(command)
+            return False
+        if _leads_elsewhere(target) and not is_remote:
+            self._note_remote(command)
             self._is_outdated = True
             return False
         for database in self._databases:

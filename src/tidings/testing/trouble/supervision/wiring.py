@@ -94,7 +94,7 @@ class Wiring:
             f"The relay for {relay.dependency.variable} {relay.error or 'got no connection'}."
             for relay in self.relays
             if relay.error or not (relay.connection_count or may_be_unused)
-        ]
+        ] + [self.guard.hint] * bool(self.guard.hint)
 
     def unread_stores(self) -> dict[str, str]:
         """Return why the writes to a dependency are not in the history, by its `--ignore` name."""

@@ -12,7 +12,7 @@ from typing import NamedTuple
 _TOKEN = re.compile(
     r"""(?P<comment>/\*M?!\d* | \*/ | /\*.*?\*/ | (?:--(?=\s)|\#)[^\n]*)
     | `(?P<name>(?:[^`]|``)*+)` | "(?P<quoted>(?:[^"\\]|\\.|"")*+)"
-    | '(?P<string>(?:[^'\\]|\\.|'')*+)' | (?P<word>[\w$]+|[.,;()@])""",
+    | '(?P<string>(?:[^'\\]|\\.|'')*+)' | (?P<word>[\w$]+|[.,;()@*])""",
     re.DOTALL | re.VERBOSE,
 )
 """The content of a comment that begins with `!` is executed."""
@@ -43,7 +43,7 @@ def reaches(text: str, database: str) -> bool:
     # Most statements need no closer look, even if a table has the name of its database.
     name = re.escape(database.replace("`", "``"))
     if database not in text or not re.search(
-        rf"{name}[`\"\s]*[./#-]|use\b|database\b|schema\b", text
+        rf"{name}[`\"\s]*[./#-]|concat|use\b|database\b|schema\b", text
     ):
         return False
     tokens = (
@@ -81,7 +81,9 @@ def _reaches(tokens: Sequence[_Token], database: str) -> bool:
         is_source = words[0] in _READING or (
             only_reads_sources and words[index - 1] in _BEFORE_SOURCES
         )
-        is_column = has_table and in_expression[index]
+        is_column = has_table and (
+            in_expression[index] or (words[0], words[index + 2]) == ("delete", "*")
+        )
         if is_sequence or words[index + 3] == "(" or not (is_source or is_column):
             return True
     return False
