@@ -121,11 +121,12 @@ trouble: setup  ## Run `tidings trouble` on known bugs, and update docs/explanat
 	$(BIN)/python -m tests.programs.trouble.run_spring_example
 
 DATABASES := $(CURDIR)/build/databases
+FROM_CONDA := micromamba create --yes --quiet --channel conda-forge --prefix
 
 isolation: setup  ## Test that trouble spares the user's database on MySQL 8.4 and PostgreSQL 18 (needs micromamba).
-	test -d $(DATABASES) || micromamba create --yes --quiet --prefix $(DATABASES) --channel conda-forge \
-	  mysql-server=8.4 mysql-client=8.4 postgresql=18
-	PATH="$(DATABASES)/bin:$$PATH" POSTGRES_BIN=$(DATABASES)/bin $(BIN)/pytest -q $(OPTIONS) \
+	test -d $(DATABASES)/mysql || $(FROM_CONDA) $(DATABASES)/mysql mysql-server=8.4 mysql-client=8.4
+	test -d $(DATABASES)/postgres || $(FROM_CONDA) $(DATABASES)/postgres postgresql=18
+	PATH="$(DATABASES)/mysql/bin:$(DATABASES)/postgres/bin:$$PATH" POSTGRES_BIN=$(DATABASES)/postgres/bin $(BIN)/pytest -q $(OPTIONS) \
 	  tests/testing/trouble/test_isolation.py tests/testing/trouble/test_databases.py
 
 recipes: setup  ## Run the recipes for Spring, Go, Node.js and CI; OPTIONS=node selects one.
