@@ -1,9 +1,11 @@
 """Runs a private Docker engine, for machines without Docker or access to an image registry.
 
-This needs root on Debian, and micromamba for Compose, because Debian's is too old.
+This needs root on Debian, and micromamba for Compose, because Debian's is too old. As a program, it
+prints the variables for the clients of an empty engine, and runs that until its input is closed.
 """
 
 import contextlib
+import json
 import os
 import subprocess
 import sys
@@ -37,12 +39,16 @@ _POSTGRES = Path(__file__).with_name("postgres.Dockerfile")
 
 def prepare() -> tuple[Path, Path]:
     """Return the engine's programs and the base image's archive. This needs the network."""
-    programs = dependencies.cached_build("docker-engine", _ENGINE_PACKAGES, _unpack_engine)
+    programs = _programs()
     base = dependencies.cached_build(
         "docker-base", [*_BASE_PACKAGES, _LOCK], lambda folder: _build_base(programs, folder)
     )
-    dependencies.conda_programs("docker-compose")
     return programs, base / "root.tar"
+
+
+def _programs() -> Path:
+    dependencies.conda_programs("docker-compose")
+    return dependencies.cached_build("docker-engine", _ENGINE_PACKAGES, _unpack_engine)
 
 
 def unpack_packages(packages: Sequence[str], folder: Path) -> None:
@@ -86,11 +92,11 @@ def _build_base(programs: Path, folder: Path) -> None:
 
 
 @contextlib.contextmanager
-def private_engine(programs: Path, base: Path) -> Iterator[dict[str, str]]:
+def private_engine(programs: Path, base: Path | None) -> Iterator[dict[str, str]]:
     """Run an engine until the block ends, and yield the environment for its clients.
 
-    The process must be in network and mount namespaces of its own. The engine keeps its images in
-    the cache, so that the next build is faster.
+    The process must be in network and mount namespaces of its own. With a `base`, the engine keeps
+    its images in the cache, so that the next build is faster.
     """
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     # The engine and containerd write to fixed paths. Keep those changes in this namespace.
@@ -107,13 +113,17 @@ def private_engine(programs: Path, base: Path) -> Iterator[dict[str, str]]:
         command = [
             *("dockerd", f"--host={environment['DOCKER_HOST']}", f"--pidfile={folder}/pid"),
             # Its state has mounts that outlive it, so it stays in the private /run.
-            *(f"--data-root={base.parent}/engine", "--exec-root=/run/engine"),
+            *(
+                f"--data-root={base.parent if base else '/run/data'}/engine",
+                "--exec-root=/run/engine",
+            ),
             *("--default-ulimit=nofile=4096:4096", "--log-level=error"),
         ]
         with subprocess.Popen(command, env=environment | library_paths(programs)) as engine:
             try:
                 _wait_for(engine, environment)
-                _add_images(base, environment)
+                if base:
+                    _add_images(base, environment)
                 yield environment
             finally:
                 engine.terminate()
@@ -153,3 +163,17 @@ def _add_images(base: Path, environment: dict[str, str]) -> None:
     # Tag our substitute with the name that examples/compose.yaml uses. No other engine sees it.
     build = ["docker", "build", "--quiet", "--tag=postgres:17", "-"]
     subprocess.run(build, input=_POSTGRES.read_bytes(), env=environment, check=True)
+
+
+def main() -> None:
+    programs = _programs()
+    if "--isolated" not in sys.argv:
+        sys.exit(subprocess.call(["unshare", "--net", "--mount", *sys.orig_argv, "--isolated"]))
+    with private_engine(programs, None) as environment:
+        names = "DOCKER_HOST", "DOCKER_CONFIG", "PATH"
+        print(json.dumps({name: environment[name] for name in names}), flush=True)
+        sys.stdin.read()
+
+
+if __name__ == "__main__":
+    main()

@@ -316,7 +316,7 @@ def test_setup_must_evidently_use_the_copy(address, setup, problem, monkeypatch)
 @pytest.mark.parametrize(
     ("address", "message"),
     [
-        ("redis://localhost:6379/0", "use --relay"),
+        ("amqp://localhost/shop", "use --relay"),
         ("postgres://localhost", "needs the name of a database"),
         ("postgres://localhost/shop?dbname=other", "has the parameter dbname"),
         ("sqlite:///:memory:", "in memory"),

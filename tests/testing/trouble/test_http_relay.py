@@ -75,7 +75,9 @@ def test_traffic_that_cannot_be_followed_is_reported(request_, error, monkeypatc
     assert error in reported
 
 
-async def send_three_orders(kind) -> tuple[list, list, list]:
+async def send_three_orders(
+    kind, path="/orders", content_type="text/plain"
+) -> tuple[list, list, list]:
     """Return the client's results, the server's requests, and those in the history."""
     received, cluster = [], Cluster(UNLIMITED, print)
     recorder = cluster.recorder = Recorder(perf_counter)
@@ -94,7 +96,8 @@ async def send_three_orders(kind) -> tuple[list, list, list]:
     def send(port: int, body: bytes):
         with closing(http.client.HTTPConnection(HOST, port)) as connection:
             try:
-                connection.request("POST", "/orders", body)  # This sends the body separately.
+                # This sends the body separately.
+                connection.request("POST", path, body, {"Content-Type": content_type})
                 response = connection.getresponse()
             except ConnectionError:
                 return "closed"
@@ -129,3 +132,19 @@ def test_history_has_the_requests_that_the_server_accepted(
     monkeypatch.setattr(dependencies, "OUTAGE_S", math.inf)
     kind = kind_named(name, variant, At.DEPENDENCY)
     assert asyncio.run(send_three_orders(kind)) == (results, list(accepted), list(accepted))
+
+
+@pytest.mark.parametrize(
+    ("path", "content_type", "is_telemetry"),
+    [
+        ("/api/v2/spans", "application/json", True),
+        ("/v1/traces", "application/x-protobuf", True),
+        ("/loki/api/v1/push", "application/json", True),
+        ("/eureka/apps/BILLING/1?status=UP", "application/json", True),
+        ("/v1/logs", "application/json", False),
+    ],
+)
+def test_telemetry_is_no_result_and_gets_no_fault(path, content_type, is_telemetry) -> None:
+    kind = kind_named("rejected request", "503", At.DEPENDENCY)
+    results, _, recorded = asyncio.run(send_three_orders(kind, path, content_type))
+    assert (results[1], recorded) == ((200, []) if is_telemetry else (503, ["a", "c"]))

@@ -89,3 +89,22 @@ def test_any_bytes_have_a_shape(start: bytes) -> None:
         bytes(rng.choices(b"\0\1\3\x17\xffQPB'$a ", k=rng.randint(1, 12))) for _ in range(3000)
     ]
     assert all(shape.text.isprintable() for shape in shapes(start, *chunks))
+
+
+@pytest.mark.parametrize(
+    ("protocol", "chunk", "may_write"),
+    [
+        ("", b"*2\r\n$3\r\nGET\r\n$1\r\na\r\n", False),
+        ("", b"*1\r\n$5\r\nMULTI\r\n*2\r\n$4\r\nINCR\r\n$1\r\na\r\n", True),
+        ("", b"*5\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\n1\r\n$2\r\nEX\r\n$1\r\n9\r\n", False),
+        ("mysql", b"\x10\0\0\0\3begin; select 1", False),
+        ("mysql", b"\x15\0\0\0\3begin; delete from t", True),
+        ("mysql", b"\x10\0\0\0\3select store(1)", True),
+        ("", bytes(12) + b"\xdd\x07" + bytes(11) + b"\2find\0\2\0\0\0t\0", False),
+        ("", bytes(12) + b"\xdd\x07" + bytes(11) + b"\2insert\0\2\0\0\0t\0", True),
+        ("", b"\4\0\0\7\7", True),
+    ],
+)
+def test_request_may_write_unless_it_is_known_to_read(protocol, chunk, may_write) -> None:
+    reader = ShapeReader(protocol)
+    assert reader.may_write(chunk, reader.read(chunk)) == may_write

@@ -35,8 +35,10 @@ class System(Protocol):
             InvalidRequest: A service or a job has failed to start.
         """
 
-    def launch(self, start: Callable[[], Process]) -> Process:
+    def launch(self, start: Callable[[], Process], variables: Mapping[str, str] = {}) -> Process:
         """Start the user's command, so that it cannot reach the originals of the services.
+
+        Under trouble, `variables` are those that it gets.
 
         Raises:
             InvalidRequest: That cannot be ensured.

@@ -79,8 +79,9 @@ class Procfile:
                     say(f"The service {name} has exited with status {status}.", err=True)
                 process.terminate()
 
-    def launch(self, start: Callable[[], Process]) -> Process:
+    def launch(self, start: Callable[[], Process], variables: Mapping[str, str] = {}) -> Process:
         """See `System`."""
+        del variables
         return start()
 
     def under_trouble(self, thread: BrokerThread, task: Task) -> Task:

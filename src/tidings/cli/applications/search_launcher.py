@@ -141,7 +141,9 @@ def _with_services(task: Task, system: System, thread: BrokerThread) -> Task:
     if application.command:
 
         def start(variables: Mapping[str, str], output: IO[bytes]) -> Process:
-            return system.launch(partial(Process, task.application.command, variables, output))
+            return system.launch(
+                partial(Process, task.application.command, variables, output), variables
+            )
 
         def may_start() -> bool:
             return application.stack is None or application.stack.is_ready()

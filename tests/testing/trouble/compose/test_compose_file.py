@@ -10,11 +10,11 @@ import pytest
 from tests.support.cli.compose_files import COMPOSE_FILES
 from tidings.cli.applications.compose import settings_of
 from tidings.errors import InvalidRequest
-from tidings.testing.trouble.compose.databases import protocol_of
+from tidings.testing.trouble.compose.databases import is_store, login_of, protocol_of
 from tidings.testing.trouble.compose.isolation import LABEL, Isolation
 from tidings.testing.trouble.compose.model import Model, write_document
 from tidings.testing.trouble.compose.replaced import describe_replaced
-from tidings.testing.trouble.compose.roles import Role, declared_roles, seems_client
+from tidings.testing.trouble.compose.roles import Role, declared_roles, dispensable, seems_client
 from tidings.testing.trouble.compose.startup import needs_of
 from tidings.testing.trouble.compose.survey import Behavior, generators, observed_roles
 
@@ -242,3 +242,55 @@ def test_consumer_waits_for_servers_that_do_not_wait_for_it():
     model = model_of(consumer={}, api={}, gateway={"depends_on": {"consumer": {}}})
     roles = dict.fromkeys(model.services, Role.SERVICE)
     assert list(needs_of(model, roles, ["consumer"], ["api", "gateway"])["consumer"]) == ["api"]
+
+
+@pytest.mark.parametrize(
+    ("spec", "ports", "role"),
+    [
+        ({"image": "postgres:17", "command": ["-c", "fsync=off"]}, [], Role.DEPENDENCY),
+        ({"command": ["sh", "-c", "sleep 60; exec /opt/bin/mongod --port 1"]}, [], Role.DEPENDENCY),
+        ({"build": {}, "hostname": "cache"}, [], Role.DEPENDENCY),
+        ({"build": {}}, [9200], Role.DEPENDENCY),
+        ({"build": {}, "command": ["wait-for", "postgres", "--", "app"]}, [8080], Role.SERVICE),
+    ],
+)
+def test_database_with_the_variables_of_its_clients_is_a_dependency(spec, ports, role):
+    shared = {"environment": {"BROKER": "kafka:9092", "CACHE": "redis://cache:7000"}}
+    model = model_of(kafka=KAFKA, other=spec | shared)
+    roles = observed_roles(model, declared_roles(model, {}), {"other": Behavior(ports)})
+    assert roles["other"] == role
+
+
+def test_job_on_the_image_of_a_database_is_not_awaited_as_one():
+    job = {"image": "postgres", "command": ["psql", "-U", "postgres", "-f", "schema.sql"]}
+    assert not is_store(model_of(job=job).services["job"], ())
+
+
+def test_only_services_that_nothing_needs_are_turned_off_instead_of_refused():
+    unsafe = {"privileged": True}
+    model = model_of(
+        kafka=KAFKA,
+        app={"environment": {"A": "kafka:9092", "B": "http://s3:1", "C": "agent:2"}, **unsafe},
+        built={"build": {}, **unsafe},
+        db={"image": "mysql", **unsafe},
+        s3={"image": "localstack", **unsafe},
+        agent={"image": "datadog/agent", **unsafe},
+        proxy={"image": "traefik", **unsafe},
+        chosen={"image": "traefik", **unsafe},
+        harmless={"image": "traefik"},
+    )
+    roles = declared_roles(model, {"chosen": "dependency"})
+    assert list(dispensable(model, roles)) == ["agent", "proxy"]
+
+
+@pytest.mark.parametrize(
+    ("protocol", "variables", "command", "login"),
+    [
+        ("redis", {"P": "a"}, 'sh -c redis-server --requirepass "${P}"', ("", "a")),
+        ("redis", {"REDIS_ARGS": "--requirepass a"}, "", ("", "a")),
+        ("mongodb", {}, "", ("", "")),
+        ("mongodb", {"MONGODB_ROOT_PASSWORD": "a"}, "", ("root", "a")),
+    ],
+)
+def test_login_follows_from_variables_and_command(protocol, variables, command, login):
+    assert login_of(protocol, lambda name: variables.get(name, ""), command) == login

@@ -6,7 +6,7 @@ from tests.support.servers.databases import postgres
 from tests.support.servers.mysql import mysql
 from tests.support.servers.skipping import start_or_skip
 from tidings.errors import InvalidRequest
-from tidings.testing.trouble.compose.databases import SqlServer
+from tidings.testing.trouble.compose.databases import DatabaseServer
 from tidings.testing.trouble.relays.addresses import MYSQL, POSTGRESQL
 
 
@@ -17,7 +17,7 @@ from tidings.testing.trouble.relays.addresses import MYSQL, POSTGRESQL
 )
 def test_server_lists_and_creates_the_databases_of_services(start, protocol, user, initial):
     with start_or_skip(start) as running:
-        server = SqlServer(protocol, int(running.address.rpartition(":")[2]), user, "")
+        server = DatabaseServer(protocol, int(running.address.rpartition(":")[2]), user, "")
         assert server.databases() == initial
         names = ['a"b`c%s', "orders"]
         for _ in range(2):

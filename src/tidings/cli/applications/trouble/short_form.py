@@ -9,6 +9,7 @@ import msgspec
 
 from tidings.cli.applications.trouble.fault_options import repeatable
 from tidings.cli.applications.trouble.input_files import InputOptions
+from tidings.cli.output import say
 from tidings.cli.promise_options import PromiseOptions
 from tidings.testing.trouble.databases import Database, read_databases
 from tidings.testing.trouble.promises import Promise
@@ -39,6 +40,8 @@ class ResultOptions(NamedTuple):
         databases = read_databases(pairs)
         for index, database in enumerate(databases if setup else ()):
             database.check_setup(setup or "", is_first=not index)
+        for note in filter(None, (database.note for database in databases)):
+            say(note, err=True)
         return databases
 
 
@@ -54,7 +57,8 @@ def result_options(command: Callable[..., Any]) -> Callable[..., Any]:
         repeatable(
             "--database",
             "NAME=ADDRESS",
-            "Give each run a scratch copy of this PostgreSQL, MySQL or SQLite database in the "
+            "Give each run a scratch copy of this PostgreSQL, MySQL, SQLite, MongoDB or Redis "
+            "database in the "
             "variable NAME, and compare its tables with those of runs without trouble. NAME "
             "can be a list, such as DB_HOST,DB_PORT,DB_NAME.",
         ),

@@ -6,6 +6,7 @@ no firewall or virtual machine is in the way.
 """
 
 import asyncio
+import socket
 import threading
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from concurrent.futures import Future
@@ -13,7 +14,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, TypeVar
 
-from tidings.testing.trouble.compose.engine import DOCKER, TIMEOUT_S, EngineError, docker
+from tidings.testing.trouble.compose.engine import DOCKER, TIMEOUT_S, EngineError, docker, inspect
 from tidings.testing.trouble.compose.helpers.tunnel import CHUNK_BYTES, Connection, Tunnel
 from tidings.testing.trouble.compose.sandbox import Sandbox
 
@@ -21,6 +22,8 @@ HOST = "127.0.0.1"
 
 Route = Callable[[str, int], tuple[str, int] | None]
 """Returns the local server for a container's name and the port that it has connected to."""
+
+_Forward = Callable[[Connection], Coroutine[Any, Any, None]]
 
 T = TypeVar("T")
 
@@ -37,6 +40,11 @@ class StandIn:
         """Listen on exactly these ports."""
         if problem := self._gateway.call(self.tunnel.call({"listen": list(ports)})):
             raise EngineError(f"the container {self.name} cannot listen: {problem}")
+
+    def address_in(self, networks: Iterable[str]) -> str:
+        """Return its IP address in the first of some networks that it has; empty if none."""
+        own = inspect("container", self.name)[0]["NetworkSettings"]["Networks"]
+        return next((own[name]["IPAddress"] for name in networks if name in own), "")
 
     def reaches(self, host: str, port: int) -> bool:
         """Whether a container accepts connections at a port."""
@@ -125,28 +133,19 @@ class Gateway:
 
     def redirect(self, target: Callable[[], tuple[str, int]], local_port: int) -> None:
         """Forward a port of this machine's loopback to a local server; see `publish`."""
+        self._serve(partial(_splice, target), local_port)
 
-        async def forward(client: Connection) -> None:
-            server = await _connect(lambda *_: target(), "", 0)
-            try:
-                async with asyncio.TaskGroup() as tasks:
-                    tasks.create_task(_copy(client[0], server[1]))
-                    await _copy(server[0], client[1])
-            finally:
-                server[1].close()
+    def adopt(self, client: socket.socket, port: int) -> None:
+        """Forward one connection to a port of this machine's loopback."""
 
-        self._serve(forward, local_port)
+        async def start() -> None:
+            pair = await asyncio.open_connection(sock=client)
+            self._tasks.create_task(_handle(partial(_splice, lambda: (HOST, port)), *pair))
 
-    def _serve(self, forward: Callable[[Connection], Coroutine[Any, Any, None]], port: int) -> int:
-        async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            try:
-                await forward((reader, writer))
-            except* (OSError, asyncio.CancelledError):
-                pass  # One side, or `close`, has ended the connection.
-            finally:
-                writer.close()
+        self.call(start())
 
-        self._servers.append(self.call(asyncio.start_server(handle, HOST, port)))
+    def _serve(self, forward: _Forward, port: int) -> int:
+        self._servers.append(self.call(asyncio.start_server(partial(_handle, forward), HOST, port)))
         return int(self._servers[-1].sockets[0].getsockname()[1])
 
     def mute(self, container: str) -> None:
@@ -168,6 +167,27 @@ class Gateway:
         with suppress(RuntimeError):  # The loop has ended.
             self._loop.call_soon_threadsafe(self._main.cancel)
         self._thread.join(TIMEOUT_S)
+
+
+async def _handle(
+    forward: _Forward, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+) -> None:
+    try:
+        await forward((reader, writer))
+    except* (OSError, asyncio.CancelledError):
+        pass  # One side, or `close`, has ended the connection.
+    finally:
+        writer.close()
+
+
+async def _splice(target: Callable[[], tuple[str, int]], client: Connection) -> None:
+    server = await asyncio.open_connection(*target())
+    try:
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(_copy(client[0], server[1]))
+            await _copy(server[0], client[1])
+    finally:
+        server[1].close()
 
 
 async def _connect(route: Route, peer: str, port: int) -> Connection:

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path, PurePosixPath
 
 from tidings.errors import InvalidRequest
-from tidings.testing.trouble.compose.model import Definition, Model, Spec
+from tidings.testing.trouble.compose.model import MACHINE_NAMES, Definition, Model, Spec
 
 LABEL = "tidings.project"
 """The label of every container, network and volume that we create. Its value is the project."""
@@ -38,8 +38,7 @@ _DROPPED = (
 
 _HOST_NAMES = re.compile(r"host\.(?:docker|containers)\.internal|host-gateway|\b172\.17\.0\.1\b")
 
-_DEAD_ENDS = ("host.docker.internal:127.0.0.1", "host.containers.internal:127.0.0.1")
-"""Some engines lead these names to the user's machine, and a service may have them in its code."""
+_GATEWAY = re.compile(r"host-gateway|\b172\.17\.0\.1\b")
 
 _SYSTEM_FOLDERS = ("/dev", "/proc", "/sys", "/run", "/var/run", "/var/lib/docker")
 
@@ -54,11 +53,16 @@ _DATA_IMAGES = ("redis", "valkey", "redis-stack", "minio")
 
 def check_isolation(definition: Definition, model: Model) -> None:
     """Raise InvalidRequest if a service could reach or disturb something of the user's."""
-    if problem := next(_problems(definition, model), None):
+    if problem := why_not_isolated(definition, model):
         raise InvalidRequest(
             f"the service {definition.name} cannot be isolated, because it {problem}. Change that "
             f"in a second --compose file, or leave it out with --role {definition.name}=off."
         )
+
+
+def why_not_isolated(definition: Definition, model: Model) -> str:
+    """Return what a service does outside its project, to follow "it"; empty if nothing."""
+    return next(_problems(definition, model), "")
 
 
 def _problems(definition: Definition, model: Model) -> Iterator[str]:
@@ -72,7 +76,11 @@ def _problems(definition: Definition, model: Model) -> Iterator[str]:
     for address in model.fixed_addresses:
         if re.search(rf"\b{re.escape(address)}\b", f"{definition.text} {_extra_hosts(spec)}"):
             yield f"uses the fixed IP address {address}"
-    if match := _HOST_NAMES.search(definition.text):
+    published = [port for other in model.services.values() for port in other.published.values()]
+    for port in definition.machine_ports:
+        if port not in published:
+            yield f"connects to port {port} of your machine, which no service publishes"
+    if match := _GATEWAY.search(definition.text):
         yield f"connects to your machine as {match[0]}"
     for entry in _extra_hosts(spec):
         # Linux users add the usual name by habit.
@@ -154,7 +162,12 @@ class Isolation:
         return {key: value for key, value in build.items() if key not in ("tags", "cache_to")}
 
     def container(
-        self, definition: Definition, name: str, image: str, saved: Sequence[str] | None = None
+        self,
+        definition: Definition,
+        name: str,
+        image: str,
+        saved: Sequence[str] | None = None,
+        machine: str = "",
     ) -> Spec:
         """Return the description of one of a service's containers.
 
@@ -163,6 +176,7 @@ class Isolation:
             name: The container's name.
             image: The image to use.
             saved: The volumes of that image, if all the container's files must outlast it.
+            machine: The address that stands for the user's machine; by default, its own.
         """
         spec = definition.spec
         result = {key: spec[key] for key in _KEPT if spec.get(key) is not None}
@@ -173,7 +187,7 @@ class Isolation:
             "labels": {LABEL: self._project},
             "extra_hosts": [
                 *(":".join(e) for e in _extra_hosts(spec) if not _HOST_NAMES.search(e[0])),
-                *_DEAD_ENDS,
+                *(f"{host}:{machine or '127.0.0.1'}" for host in MACHINE_NAMES),
             ],
             "volumes": [*self._mounts(definition, saved), *self._file_mounts(definition)],
         }

@@ -13,6 +13,9 @@ from tidings.testing.trouble.compose.engine import Compose
 
 SERVICES_MAX = 64
 
+MACHINE_NAMES = ("host.docker.internal", "host.containers.internal")
+"""The names under which a container reaches the user's machine."""
+
 Spec = dict[str, Any]
 """A part of a compose file, in its long syntax."""
 
@@ -90,7 +93,16 @@ class Definition:
     def ports_named(self, other: "Definition") -> list[int]:
         """Return the ports in the addresses of another service that this one has."""
         pattern = rf"(?<![\w.-])(?:{other.host_pattern}):([0-9]{{1,5}})\b"
-        return [port for port in map(int, re.findall(pattern, self.text)) if 0 < port < 2**16]
+        ports = [port for port in map(int, re.findall(pattern, self.text)) if 0 < port < 2**16]
+        return ports + [
+            port for port, outer in other.published.items() if outer in self.machine_ports
+        ]
+
+    @cached_property
+    def machine_ports(self) -> list[int]:
+        """The ports of the user's machine in its addresses."""
+        names = "|".join(map(re.escape, MACHINE_NAMES))
+        return list(map(int, re.findall(rf"(?:{names}):([0-9]{{1,5}})\b", self.text)))
 
     def names(self, other: "Definition") -> bool:
         """Whether its variables or its command have the address of another service."""
@@ -101,6 +113,12 @@ class Definition:
     def host_pattern(self) -> str:
         """A regular expression for any of its host names."""
         return "|".join(map(re.escape, self.host_names))
+
+
+def variable_for(definition: Definition, port: int) -> str:
+    """Return the variable in which commands find a service's port, such as DB_5432."""
+    name = "".join(c if c.isalnum() else "_" for c in definition.name.upper())
+    return f"{'_' * name[0].isdigit()}{name}_{port}"
 
 
 class Model:

@@ -21,7 +21,14 @@ from tidings.testing.trouble.compose.engine import (
 )
 from tidings.testing.trouble.compose.gateway import HOST, Gateway, StandIn
 from tidings.testing.trouble.compose.isolation import Isolation
-from tidings.testing.trouble.compose.model import Definition, Model, Spec, write_document
+from tidings.testing.trouble.compose.model import (
+    MACHINE_NAMES,
+    Definition,
+    Model,
+    Spec,
+    variable_for,
+    write_document,
+)
 from tidings.testing.trouble.compose.replaced import Replaced
 from tidings.testing.trouble.compose.roles import Role
 from tidings.testing.trouble.compose.sandbox import Mirror, Sandbox, mount_option
@@ -82,6 +89,10 @@ class Project:
         self.replaced = replaced
         self.routes = Routes(replaced)
         self.images: dict[str, str] = {}
+        self.relay_ports: dict[tuple[str, str], int] = {}
+        """The relay's port in this run, for a container and the variable of a dependency."""
+        self._local_ports: dict[tuple[str, int], int] = {}
+        self._machine: StandIn | None = None
         self._compose = compose
         self._volumes: list[str] = []
         self._copier: Mirror | None = None
@@ -113,8 +124,35 @@ class Project:
             self.front = self.gateway.add_stand_in(
                 list(networks.values()), list(dict.fromkeys(self.replaced.host_names)), self.routes
             )
+            if any(name in str(self.model.document) for name in MACHINE_NAMES):
+                self._stand_in_for_machine()
             self.copy_files()
             yield
+
+    def local_port(self, service: str, port: int) -> int:
+        """Return a port of this machine's loopback that leads to a service, without a relay."""
+        if (service, port) not in self._local_ports:
+            self._local_ports[service, port] = self.gateway.publish(self.front, service, port)
+        return self._local_ports[service, port]
+
+    def _stand_in_for_machine(self) -> None:
+        """Lead `host.docker.internal:PORT` to the service that publishes the port."""
+        services = {
+            outer: (variable_for(definition, port), self.local_port(definition.name, port))
+            for definition in self.started
+            for port, outer in definition.published.items()
+            if outer
+        }
+        inner_ports = {role: port for port, role in self.replaced.ports.items()}
+
+        def route(container: str, port: int) -> tuple[str, int] | None:
+            if role := self.replaced.published.get(port):
+                return self.routes(container, inner_ports[role])
+            variable, direct_port = services[port]
+            return HOST, self.relay_ports.get((container, variable), direct_port)
+
+        self._machine = self.gateway.add_stand_in(list(self.isolation.networks.values()), (), route)
+        self._machine.listen([*services, *self.replaced.published])
 
     def route_instances(self, thread: BrokerThread, containers: Sequence[Container]) -> None:
         """Lead each container to the broker's ports for the instance with its index."""
@@ -217,6 +255,8 @@ class Project:
         saved = None
         if is_saved:
             saved = list(inspect("image", image)[0]["Config"].get("Volumes") or ())
+        networks = [self.isolation.networks[name] for name in definition.networks]
+        machine = self._machine.address_in(networks) if self._machine else ""
         index = list(self.model.services).index(definition.name)
         word = re.sub("[^a-z0-9]+", "-", definition.name.lower())[:_NAME_CHARS_MAX]
         return [
@@ -224,7 +264,11 @@ class Project:
                 definition,
                 f"{definition.name} {number}" if count > 1 else definition.name,
                 self.isolation.container(
-                    definition, f"{self.sandbox.project}-{index}-{word}-{number}", image, saved
+                    definition,
+                    f"{self.sandbox.project}-{index}-{word}-{number}",
+                    image,
+                    saved,
+                    machine,
                 ),
             )
             for number in range(1, count + 1)

@@ -5,6 +5,8 @@ from collections.abc import Mapping
 from enum import StrEnum
 
 from tidings.errors import InvalidRequest
+from tidings.testing.trouble.compose.databases import is_store
+from tidings.testing.trouble.compose.isolation import why_not_isolated
 from tidings.testing.trouble.compose.model import Definition, Model
 
 
@@ -45,6 +47,11 @@ _DASHBOARD_IMAGES = (
     *("redis-commander", "grafana", "prometheus", "kibana", "portainer", "portainer-ce"),
 )
 """The images of tools for people, which no service needs."""
+
+_AGENT_IMAGE = re.compile(
+    r"opentelemetry-collector|datadog|grafana/(?:alloy|agent)|(?:file|metric)beat|autoheal|dozzle"
+)
+"""Matches the images that watch other containers. Services work without them."""
 
 _REDPANDA_CONSOLE = re.compile(r"(?:redpandadata|vectorized)/console\b")
 
@@ -134,7 +141,31 @@ def with_role(model: Model, roles: Roles, *wanted: Role | None) -> list[Definiti
 
 def seems_client(definition: Definition, model: Model, roles: Roles) -> bool:
     """Whether the file suggests that a service connects to Kafka, if only when it has a request."""
-    return any(
+    # A database may share the variables of its clients through an `env_file`.
+    return not is_store(definition, list(model.services.values())) and any(
         definition.names(broker) or (broker.name in definition.needs and "build" in definition.spec)
         for broker in with_role(model, roles, Role.KAFKA)
     )
+
+
+def dispensable(model: Model, roles: Roles) -> dict[str, str]:
+    """Return the services that cannot be isolated and that no test needs, each with the reason."""
+    started = with_role(model, roles, *STARTED)
+
+    def is_needed(service: Definition) -> bool:
+        if _AGENT_IMAGE.search(service.spec.get("image", "")):
+            return False
+        # The team's own code may have Kafka's address built in.
+        may_be_tested = "build" in service.spec or seems_client(service, model, roles)
+        may_be_tested |= any(roles.get(name) is Role.KAFKA for name in service.needs)
+        return (
+            may_be_tested
+            or is_store(service, started)
+            or any(other.names(service) for other in started)
+        )
+
+    return {
+        service.name: problem
+        for service in with_role(model, roles, None)
+        if (problem := why_not_isolated(service, model)) and not is_needed(service)
+    }

@@ -17,9 +17,9 @@ from tidings.inputs.addresses import read_address
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.trouble.compose.containers import Container
 from tidings.testing.trouble.compose.databases import keeps_state_in_files, protocol_of
-from tidings.testing.trouble.compose.engine import BUILD_TIMEOUT_S, EngineError, docker, inspect
+from tidings.testing.trouble.compose.engine import BUILD_TIMEOUT_S, EngineError, docker
 from tidings.testing.trouble.compose.gateway import HOST, StandIn
-from tidings.testing.trouble.compose.model import Definition
+from tidings.testing.trouble.compose.model import Definition, variable_for
 from tidings.testing.trouble.compose.project import Planned, Project, restart_as_cluster
 from tidings.testing.trouble.compose.roles import Role, with_role
 from tidings.testing.trouble.compose.sandbox import Mirror, mount_option
@@ -35,12 +35,6 @@ RECORDS_MAX = 10_000
 """How many records the jobs may write."""
 
 
-def variable_for(definition: Definition, port: int) -> str:
-    """Return the variable in which commands find a service's port, such as DB_5432."""
-    name = "".join(c if c.isalnum() else "_" for c in definition.name.upper())
-    return f"{'_' * name[0].isdigit()}{name}_{port}"
-
-
 class ComposeStack:
     """A `Stack` of containers."""
 
@@ -54,8 +48,6 @@ class ComposeStack:
         servers = [name for name in tested if self._ports[name] and name not in consumers]
         self._needs = needs_of(project.model, survey.roles, consumers, servers)
         self._stand_ins: dict[str, StandIn] = {}
-        # The relay's port for a container and a variable.
-        self._relay_ports: dict[tuple[str, str], int] = {}
         self.relayed: list[Dependency] = []
         for definition in self._with_role(Role.DEPENDENCY):
             self._add_stand_in(definition)
@@ -93,13 +85,13 @@ class ComposeStack:
         if not ports or not server.networks:
             return
         for port in ports:
-            address = f"{HOST}:{project.gateway.publish(project.front, server.name, port)}"
+            address = f"{HOST}:{project.local_port(server.name, port)}"
             dependency = read_dependency(variable_for(server, port), address)
             protocol = protocol_of(server, port, clients)
             self.relayed.append(dependency._replace(protocol=protocol))
 
         def route(container: str, port: int) -> tuple[str, int] | None:
-            relay_port = self._relay_ports.get((container, variable_for(server, port)))
+            relay_port = project.relay_ports.get((container, variable_for(server, port)))
             return (HOST, relay_port) if relay_port else None
 
         networks = [project.isolation.networks[name] for name in server.networks]
@@ -110,9 +102,7 @@ class ComposeStack:
         """Let the names of dependencies lead to their stand-ins, in this container only."""
         hosts = list(plan.spec["extra_hosts"])
         for name, stand_in in self._stand_ins.items():
-            networks = inspect("container", stand_in.name)[0]["NetworkSettings"]["Networks"]
-            if shared := [key for key in plan.spec.get("networks", ()) if key in networks]:
-                address = networks[shared[0]]["IPAddress"]
+            if address := stand_in.address_in(plan.spec.get("networks", ())):
                 hosts += [
                     f"{host}:{address}" for host in self._project.model.services[name].host_names
                 ]
@@ -227,7 +217,8 @@ class ComposeStack:
         container = self._startup.containers[number]
         container.ignores_stop = container.definition.name in self._survey.ignoring_stop
         for variable in (entry.variable for entry in self.relayed):
-            self._relay_ports[container.name, variable] = read_address(variables[variable])[1]
+            port = read_address(variables[variable])[1]
+            self._project.relay_ports[container.name, variable] = port
         return container.start(output)
 
     def advance(self) -> bool:

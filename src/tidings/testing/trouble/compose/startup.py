@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import IO
 
 from tidings.testing.trouble.compose.containers import Container
+from tidings.testing.trouble.compose.databases import is_store
 from tidings.testing.trouble.compose.engine import EngineError
 from tidings.testing.trouble.compose.model import Definition, Model
 from tidings.testing.trouble.compose.project import Project, log_end
@@ -64,7 +65,8 @@ def needs_of(
             needs[name].setdefault(other, roles[other] is Role.JOB)
 
     for name, definition in started.items():
-        for other in started.values():
+        # A database may have the addresses of others only through a shared `env_file`.
+        for other in () if is_store(definition, list(started.values())) else started.values():
             if roles[name] is not Role.SERVICE and definition.names(other):
                 add(name, other.name)
     for name, definition in started.items():
@@ -102,6 +104,8 @@ class Startup:
         self.containers = containers
         self.ready_s: dict[str, float] = {}
         """When each container was first seen ready, by name."""
+        self.advice = ""
+        """A further remedy for a container that fails."""
         self._project = project
         self._roles = roles
         self._needs = needs or needs_of(project.model, roles)
@@ -163,6 +167,7 @@ class Startup:
         name, log = container.definition.name, Path(self._output.name)
         return EngineError(
             f"the service {name} {problem}. If the test does not need it, add --role {name}=off. "
+            f"{self.advice}"
             f"The output is in {log}.",
             log_end(log, container.label),
         )
@@ -200,6 +205,8 @@ class Startup:
         if self._ports is not None:
             ports = self._ports[container.definition.name]
             return all(self._reaches(container, port) for port in ports)
+        if is_store(container.definition, self._project.started):
+            return bool(self.open_ports(container))
         is_client = container.name in self._project.routes.clients
         return is_client or _age_s(container) > SILENCE_S or bool(self.open_ports(container))
 

@@ -1,19 +1,24 @@
 """Starts a whole project once, to see what the file does not say about its services.
 
 A service that exits is a job. One that connects to Kafka, or has its address, is under test, unless
-it only generates records. Any other is a dependency.
+it only generates records or is a database. Any other is a dependency.
 """
 
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import partial
+from functools import cache, partial
 from typing import NamedTuple
 
 from tidings.embedded import EmbeddedLog
 from tidings.errors import InvalidRequest
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.trouble.compose.containers import Container
-from tidings.testing.trouble.compose.databases import SqlServer, login_of, protocol_of
+from tidings.testing.trouble.compose.databases import (
+    DatabaseServer,
+    is_store,
+    login_of,
+    protocol_of,
+)
 from tidings.testing.trouble.compose.model import Definition, Model
 from tidings.testing.trouble.compose.project import Project, restart_as_cluster
 from tidings.testing.trouble.compose.roles import (
@@ -25,11 +30,14 @@ from tidings.testing.trouble.compose.roles import (
     with_role,
 )
 from tidings.testing.trouble.compose.startup import POLL_S, SILENCE_S, STARTS_MAX, Startup
-from tidings.testing.trouble.databases.variables import require_driver
+from tidings.testing.trouble.relays.addresses import HTTP, REDIS
 from tidings.testing.trouble.supervision.task import Task
 
 SETTLING_S = 4.0
 """How long a ready container is watched. It may yet exit, or connect to Kafka."""
+
+_CONNECT_PORT = 8083
+"""Where Kafka Connect has its API."""
 
 LOG_NAME = "survey.log"
 
@@ -53,7 +61,7 @@ class Compared(NamedTuple):
 
     definition: Definition
     port: int
-    server: SqlServer
+    server: DatabaseServer
     databases: Sequence[str]
 
 
@@ -69,8 +77,12 @@ class Survey(NamedTuple):
     notes: Sequence[str]
 
 
-def take_survey(project: Project, declared: Roles, thread: BrokerThread, task: Task) -> Survey:
+def take_survey(
+    project: Project, declared: Roles, thread: BrokerThread, task: Task, set_up: Callable[[], None]
+) -> Survey:
     """Run all services until their roles are clear, and remove their containers.
+
+    `set_up` runs the user's command, which a service that fails may be lacking.
 
     Raises:
         InvalidRequest: A service has failed to start.
@@ -82,7 +94,11 @@ def take_survey(project: Project, declared: Roles, thread: BrokerThread, task: T
         thread.trouble.cluster.nodes.hosts |= dict.fromkeys(
             range(len(plans)), project.replaced.host
         )
-        behaviors = _observe(project, Startup(project, containers, declared, output), thread)
+        startup = Startup(project, containers, declared, output)
+        stores = [entry for entry in containers if is_store(entry.definition, project.started)]
+        if stores and not task.setup:
+            startup.advice = "If a migration has to run first, add it with --setup. "
+        behaviors = _observe(project, startup, thread, stores, cache(set_up))
         roles = observed_roles(project.model, declared, behaviors)
         notes: list[str] = []
         if task.promise is not None and not task.application.command:
@@ -94,13 +110,21 @@ def take_survey(project: Project, declared: Roles, thread: BrokerThread, task: T
         for name, container in {entry.definition.name: entry for entry in containers}.items():
             if task.is_short_form and roles[name] is Role.DEPENDENCY:
                 compared += _compared(project, container, behaviors[name].ports, notes)
+            elif roles[name] is Role.SERVICE:
+                notes += _remarks_on(container.definition, behaviors[name])
         tested = [entry for entry in containers if roles[entry.definition.name] is Role.SERVICE]
         ignoring = list(dict.fromkeys(_ignoring_stop(tested)))
         notes += [f"{name} ignores its stop signal, so each stop kills it." for name in ignoring]
         return Survey(declared, roles, behaviors, compared, ignoring, notes)
 
 
-def _observe(project: Project, startup: Startup, thread: BrokerThread) -> dict[str, Behavior]:
+def _observe(
+    project: Project,
+    startup: Startup,
+    thread: BrokerThread,
+    stores: Sequence[Container],
+    set_up: Callable[[], None],
+) -> dict[str, Behavior]:
     containers, instances = startup.containers, thread.trouble.cluster.instances
 
     def watch(numbers: Sequence[int], duration_s: float, *, until_active: bool = False) -> None:
@@ -113,6 +137,8 @@ def _observe(project: Project, startup: Startup, thread: BrokerThread) -> dict[s
             # A client may lack its input topic. Any earlier, this would get in the way of a job.
             if any(entry.start_count >= STARTS_MAX for entry in containers):
                 thread.trouble.create_requested_topics()
+            if any(entry.wait(0) for entry in containers) and all(map(startup.is_ready, stores)):
+                set_up()
             time.sleep(POLL_S)
 
     def ports_of(container: Container) -> list[int]:
@@ -143,7 +169,9 @@ def observed_roles(model: Model, declared: Roles, behaviors: Mapping[str, Behavi
     def role_of(name: str) -> Role:
         if behaviors[name].has_exited:
             return Role.JOB
-        if behaviors[name].has_connected or seems_client(model.services[name], model, declared):
+        definition, behavior = model.services[name], behaviors[name]
+        is_client = seems_client(definition, model, declared)
+        if behavior.has_connected or (is_client and not is_store(definition, (), behavior.ports)):
             return Role.SERVICE
         return Role.DEPENDENCY
 
@@ -206,25 +234,38 @@ def _unprompted_records(
         yield f"{subject} writes records without any input. If these are sample data, {advice}"
 
 
+def _remarks_on(tested: Definition, behavior: Behavior) -> Iterator[str]:
+    name = tested.name
+    if is_store(tested, (), behavior.ports):
+        yield f"The data in {name} is not compared, because it is under test."
+    if "connect" in tested.image_name and _CONNECT_PORT in behavior.ports:
+        yield f"If --setup is to register a connector, add --role {name}=dependency."
+
+
 def _compared(
     project: Project, container: Container, ports: Sequence[int], notes: list[str]
 ) -> Iterator[Compared]:
     """Yield a dependency if its tables can be read. Otherwise, add a note that says so."""
-    definition, problem = container.definition, "it is neither PostgreSQL nor MySQL"
+    definition, problem = container.definition, "Tidings cannot read such a server"
     for port in ports:
-        if protocol := protocol_of(definition, port, ()):
-            require_driver(protocol)
-            local_port = project.gateway.publish(project.front, definition.name, port)
+        protocol = protocol_of(definition, port, project.started)
+        if protocol == HTTP:
+            return  # Its requests are compared.
+        if not protocol:
+            continue
+        login = login_of(protocol, container.variable, definition.command)
+        # A server may get a password from a shared `env_file`, and ignore it.
+        for user, password in [login] + [("", "")] * (protocol == REDIS):
+            server = DatabaseServer(
+                protocol, project.local_port(definition.name, port), user, password
+            )
             try:
-                server = SqlServer(protocol, local_port, *login_of(protocol, container.variable))
                 yield Compared(definition, port, server, server.databases())
             except InvalidRequest as error:
-                problem = f"the login from its variables has failed ({error})"
+                problem = str(error).rstrip(".")
             else:
                 return
-        elif protocol_of(definition, port, project.started):
-            return  # Its HTTP requests are compared.
-    if ports:
+    if is_store(definition, project.started, ports):
         notes.append(f"The data in {definition.name} is not compared: {problem}. See --check.")
 
 

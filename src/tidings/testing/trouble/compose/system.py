@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from functools import partial
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from tidings.errors import InvalidRequest
 from tidings.services.registry.web_part import NAME as REGISTRY_PART
@@ -13,19 +14,29 @@ from tidings.system.local_ports import is_taken
 from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.environment import BROKER_VARIABLES, REGISTRY_VARIABLES
-from tidings.testing.trouble.compose.databases import protocol_of
+from tidings.testing.trouble.compose.databases import served_protocol
 from tidings.testing.trouble.compose.engine import Compose
 from tidings.testing.trouble.compose.gateway import HOST
-from tidings.testing.trouble.compose.model import read_model
+from tidings.testing.trouble.compose.model import read_model, variable_for
 from tidings.testing.trouble.compose.project import Project, restart_as_cluster
 from tidings.testing.trouble.compose.published_ports import PublishedPorts
 from tidings.testing.trouble.compose.replaced import describe_replaced
-from tidings.testing.trouble.compose.roles import STARTED, Role, declared_roles, with_role
-from tidings.testing.trouble.compose.stack import ComposeStack, variable_for
+from tidings.testing.trouble.compose.roles import (
+    STARTED,
+    Role,
+    declared_roles,
+    dispensable,
+    with_role,
+)
+from tidings.testing.trouble.compose.stack import ComposeStack
 from tidings.testing.trouble.compose.startup import Startup
 from tidings.testing.trouble.compose.survey import LOG_NAME, Survey, describe_roles, take_survey
 from tidings.testing.trouble.databases import Database
 from tidings.testing.trouble.databases.variables import require_driver
+from tidings.testing.trouble.relays.addresses import MYSQL, POSTGRESQL
+from tidings.testing.trouble.supervision.application import FOLDER_VARIABLE, RUN_VARIABLE
+from tidings.testing.trouble.supervision.fenced_shell import fenced_shell
+from tidings.testing.trouble.supervision.services import Service
 from tidings.testing.trouble.supervision.task import Task
 
 SETTLING_S = 1.0
@@ -48,6 +59,9 @@ class ComposeSystem:
         compose = Compose()
         model = read_model(compose, files)
         self._roles = declared_roles(model, roles)
+        for name, problem in dispensable(model, self._roles).items():
+            self._roles[name] = Role.OFF
+            say(f"{name} is not started, because it {problem}, and no service seems to need it.")
         started = with_role(model, self._roles, *STARTED)
         self._project = Project(compose, model, started, describe_replaced(model, self._roles), say)
         self._ports = PublishedPorts(say)
@@ -98,9 +112,9 @@ class ComposeSystem:
                 if status := container.wait(0):
                     self._say(f"The service {container.label} has exited with status {status}.")
 
-    def launch(self, start: Callable[[], Process]) -> Process:
+    def launch(self, start: Callable[[], Process], variables: Mapping[str, str] = {}) -> Process:
         """See `System`."""
-        return self._ports.launch(start)
+        return self._ports.launch(start, variables)
 
     def _refuse_foreign_ports(self, commands: Sequence[str], thread: BrokerThread) -> None:
         """Raise InvalidRequest if a command names a port of the user's running stack."""
@@ -128,10 +142,10 @@ class ComposeSystem:
         for definition in project.started:
             for port, outer_port in definition.published.items():
                 name = variable_for(definition, port)
-                listen = partial(gateway.publish, project.front, definition.name, port)
-                variables[name] = f"{HOST}:{listen()}"
+                direct_port = project.local_port(definition.name, port)
+                variables[name] = f"{HOST}:{direct_port}"
                 if outer_port:
-                    self._ports.claim(outer_port, name, listen)
+                    self._ports.publish(outer_port, name, direct_port, gateway)
         registry = project.routes.registry
         for port, role in project.replaced.published.items():
             if role is Role.KAFKA and port != broker()[1]:
@@ -154,10 +168,25 @@ class ComposeSystem:
         self._connect(thread)
         self._refuse_foreign_ports(commands, thread)
         for entry in project.started if task.is_short_form else ():
-            if protocol := protocol_of(entry, 0, ()):
+            if (protocol := served_protocol(entry)) in (POSTGRESQL, MYSQL):
                 require_driver(protocol)  # before the survey
-        application.protection.spares_own_stack = self._ports.is_allowed
-        survey = take_survey(project, self._roles, thread, task)
+        application.protection.guard_ports = self._ports.decide_for_shell
+        # A suite uses the published ports to prepare and check, and gets no faults there.
+        self._ports.has_service = bool(application.command) and task.rules is not None
+        services: list[Service] = []
+
+        def broker_for_commands() -> tuple[str, int]:
+            ports = thread.trouble.cluster.nodes.ports_of(len(services))
+            return thread.host, ports[0] if ports else thread.port
+
+        environment = self._publish(broker_for_commands) if any(commands) else {}
+        survey = take_survey(
+            project,
+            self._roles,
+            thread,
+            task,
+            partial(_set_up, task, thread, environment, self._say),
+        )
         project.started = with_role(project.model, survey.roles, *STARTED)
         self._report([*describe_roles(survey.roles), *survey.notes])
         if not (application.command or Role.SERVICE in survey.roles.values()):
@@ -169,21 +198,41 @@ class ComposeSystem:
         project.copy_files()
         stack = ComposeStack(project, survey, application.instance_count)
         stack.prepare(thread, task.folder / "preparation.log")
-        services = stack.services()
-
-        def broker_for_commands() -> tuple[str, int]:
-            ports = thread.trouble.cluster.nodes.ports_of(len(services))
-            return thread.host, ports[0] if ports else thread.port
+        services += stack.services()
+        databases = list(_databases(survey))
+        for note in filter(None, (database.note for database in databases)):
+            self._say(note)
 
         return task._replace(
             application=application._replace(
                 services=services,
                 stack=stack,
                 dependencies=stack.relayed,
-                environment=self._publish(broker_for_commands) if any(commands) else {},
+                environment=environment,
             ),
-            databases=list(_databases(survey)),
+            databases=databases,
         )
+
+
+def _set_up(
+    task: Task, thread: BrokerThread, environment: Mapping[str, str], say: Callable[[str], None]
+) -> None:
+    """Run `--setup` outside any run."""
+    application = task.application
+    variables = application.shell_variables(f"{thread.host}:{thread.port}") | dict(environment)
+
+    def run() -> None:
+        with (
+            fenced_shell(application, thread, (), [task.setup]) as shell,
+            TemporaryDirectory() as folder,
+        ):
+            shell.run(task.setup, variables | {RUN_VARIABLE: "0", FOLDER_VARIABLE: folder})
+
+    try:
+        if task.setup:
+            application.protection.settle(run)
+    except InvalidRequest as error:  # The services may yet start without it.
+        say(f"--setup failed during the first start: {error}")
 
 
 def _databases(survey: Survey) -> Iterator[Database]:

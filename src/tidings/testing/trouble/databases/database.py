@@ -27,6 +27,8 @@ from tidings.testing.trouble.databases.variables import Variables
 from tidings.testing.trouble.history.events import Content
 from tidings.testing.trouble.relays.addresses import (
     HOST,
+    MONGODB,
+    REDIS,
 )
 from tidings.testing.trouble.relays.gate import Gate
 
@@ -52,6 +54,12 @@ class Database:
         self.relay_variable = relay_variable or self.variable
         self.is_disposable = bool(relay_variable)
         self._engine = self.spellings[0].engine
+        protocol = server.protocol if (server := self._engine.original.dependency) else ""
+        self.has_sql = protocol not in (MONGODB, REDIS)
+        self.note = ""
+        """What the user should know about the comparison."""
+        if protocol == REDIS:
+            self.note = f"Keys with an expiry in {self.variable} count as caches, and are ignored."
         self.originals = [self._engine.original.name]
         """The databases on its server of which the search has copies."""
         self.server = None if self.is_disposable else self._engine.original.dependency
@@ -118,7 +126,10 @@ class Database:
         try:
             yield
         except InvalidRequest as error:
-            raise InvalidRequest(f"cannot copy the database of {self.variable}: {error}") from error
+            verb = "read" if self.is_disposable else "copy"
+            raise InvalidRequest(
+                f"cannot {verb} the database of {self.variable}: {error}"
+            ) from error
 
 
 class RunDatabase:
@@ -135,6 +146,7 @@ class RunDatabase:
         self.variable = database.variable
         self.relay_variable = database.relay_variable
         self._spellings = database.spellings
+        self.has_sql = database.has_sql
         self.is_copy = not database.is_disposable
         self.dependency = location.dependency if self.is_copy else None
         """The server for the relay, which gives the application `variable`."""
@@ -143,7 +155,9 @@ class RunDatabase:
         self._engine = engine
         self._location = location
         self._read = read
-        self._is_ignored = is_ignored
+        self._is_ignored: IsIgnored = lambda name: any(
+            map(is_ignored, (name, self.variable, f"{self.variable}.{name}"))
+        )
         self._initial: Tables = {}
         self._sessions: set[int] = set()
         self._rows: object = None
@@ -251,7 +265,7 @@ def read_databases(options: Iterable[tuple[str, str]]) -> list[Database]:
 def changes_of(databases: Sequence[RunDatabase]) -> dict[str, list[Content]]:
     """Return the changes in all databases. With several, tables are named `VARIABLE.TABLE`."""
     return {
-        f"{database.variable}." * (len(databases) > 1) + name: rows
+        _prefix_of(database, databases) + name: rows
         for database in databases
         for name, rows in database.changes().items()
     }
@@ -260,12 +274,18 @@ def changes_of(databases: Sequence[RunDatabase]) -> dict[str, list[Content]]:
 def advance_sequences_of(databases: Sequence[RunDatabase], step: int) -> list[Column]:
     """Call `advance_sequences` of all databases. Tables are named as by `changes_of`."""
     return [
-        (f"{database.variable}." * (len(databases) > 1) + table, column)
+        (_prefix_of(database, databases) + table, column)
         for index, database in enumerate(databases)
         for table, column in database.advance_sequences(
             step + index * SEQUENCE_GAP // len(databases)
         )
     ]
+
+
+def _prefix_of(database: RunDatabase, databases: Sequence[RunDatabase]) -> str:
+    """The tables of the only SQL database keep their plain names beside other stores."""
+    rivals = [other for other in databases if other.has_sql or not database.has_sql]
+    return f"{database.variable}." * (len(rivals) > 1)
 
 
 def _changed_rows(before: Table, after: Table) -> list[Content]:

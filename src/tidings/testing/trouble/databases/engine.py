@@ -20,6 +20,9 @@ COPY_NAME = re.compile(rf"(?P<search>{PREFIX}[0-9a-f]{{12}})(_[0-9]+(_log)?)?")
 
 MARK = "A scratch copy of tidings trouble. It may be dropped once that command has ended."
 
+MARK_TABLE = "tidings_scratch_copy"
+"""Holds the mark, where a database cannot have a comment."""
+
 CONNECT_TIMEOUT_S = 10
 
 READ_TIMEOUT_S = 30

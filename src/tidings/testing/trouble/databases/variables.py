@@ -12,13 +12,20 @@ from tidings.testing.trouble.databases.engine import Engine, ServerEngine
 from tidings.testing.trouble.databases.sqlite import Sqlite, is_sqlite
 from tidings.testing.trouble.relays.addresses import (
     HOST,
+    MONGODB,
     MYSQL,
     POSTGRESQL,
+    REDIS,
     Dependency,
     read_dependency,
 )
 
-_DRIVERS = {POSTGRESQL: ("PostgreSQL", extras.POSTGRES), MYSQL: ("MySQL", extras.MYSQL)}
+_DRIVERS = {
+    POSTGRESQL: ("PostgreSQL", extras.POSTGRES),
+    MYSQL: ("MySQL", extras.MYSQL),
+    MONGODB: ("MongoDB", extras.MONGODB),
+    REDIS: ("Redis", extras.REDIS),
+}
 
 _ADDRESS_SUFFIX = re.compile(r"_?((JDBC_)?(URL|URI|DSN)|HOST(NAME)?|PORT|NAME)$")
 
@@ -105,14 +112,22 @@ def engine_of(server: Dependency) -> ServerEngine:
     Raises:
         InvalidRequest: There is none, or its driver is not installed.
     """
-    if server.protocol not in (POSTGRESQL, MYSQL):
+    if server.protocol not in _DRIVERS:
         raise InvalidRequest(
-            f"{server.variable} needs a database of PostgreSQL, MySQL or SQLite, such as "
-            "postgres://localhost/shop, mysql://localhost/shop or shop.db. For another "
+            f"{server.variable} needs a database of PostgreSQL, MySQL, MongoDB, Redis or SQLite, "
+            "such as postgres://localhost/shop, mysql://localhost/shop or shop.db. For another "
             "dependency, use --relay."
         )
-    server.with_database("copy")  # Refuses an address that would still lead to the original.
     require_driver(server.protocol)
+    if server.protocol == REDIS:
+        from tidings.testing.trouble.databases.redis.server import Redis  # noqa: PLC0415
+
+        return Redis(server)
+    server.with_database("copy")  # Refuses an address that would still lead to the original.
+    if server.protocol == MONGODB:
+        from tidings.testing.trouble.databases.mongodb.server import Mongodb  # noqa: PLC0415
+
+        return Mongodb(server)
     if server.protocol == MYSQL:
         from tidings.testing.trouble.databases.mysql.server import Mysql  # noqa: PLC0415
 

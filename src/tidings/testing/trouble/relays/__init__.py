@@ -5,5 +5,5 @@ them apart by their `request_shapes`. Trouble acts on the `link` of one connecti
 `http_traffic` and can cause `deadlocks`.
 
 A relay is a `forwarder` with trouble, and has a `channel` to each side. One to a database also has
-a `gate`, which ends `tls`.
+a `gate`, which ends `tls`. Requests for `telemetry` are left alone.
 """

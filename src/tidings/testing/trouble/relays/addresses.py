@@ -25,11 +25,13 @@ from tidings.inputs.addresses import read_address, write_address
 HOST = "127.0.0.1"
 """Where relays listen."""
 
-POSTGRESQL, MYSQL, HTTP = "postgresql", "mysql", "http"
+POSTGRESQL, MYSQL, MONGODB, REDIS, HTTP = "postgresql", "mysql", "mongodb", "redis", "http"
 
 _PROTOCOLS = {
     **dict.fromkeys(("postgres", "postgresql", "pgsql"), POSTGRESQL),
     **dict.fromkeys(("mysql", "mysql2", "mariadb"), MYSQL),
+    "mongodb": MONGODB,
+    **dict.fromkeys(("redis", "rediss", "valkey"), REDIS),
     **dict.fromkeys(("http", "https"), HTTP),
 }
 
@@ -38,8 +40,8 @@ _DEFAULT_PORTS = {
     MYSQL: 3306,
     HTTP: 80,
     "amqp": 5672,
-    "mongodb": 27017,
-    "redis": 6379,
+    MONGODB: 27017,
+    REDIS: 6379,
     "sqlserver": 1433,
 }
 
@@ -95,7 +97,7 @@ class Dependency(NamedTuple):
     port: int
     parts: Sequence[_Part]
     protocol: str = ""
-    """`POSTGRESQL`, `MYSQL` or `HTTP`; empty if the address does not tell."""
+    """Such as `POSTGRESQL` or `HTTP`; empty if the address does not tell."""
     database: str = ""
     user: str = ""
     password: str = ""

@@ -40,6 +40,8 @@ class Link:
         self.request = b""
         """What the client has sent last, until it is forwarded."""
         self.shape = RequestShape("")
+        self.first_chunk = b""
+        self.may_have_written = False
         self.responded = asyncio.Event()
         """Set by each response. The relay clears it when a request begins."""
         self.responded.set()
@@ -52,6 +54,8 @@ class Link:
         if not data:
             return False
         self.shape = self._shapes.read(data)
+        self.first_chunk = self.first_chunk or data
+        self.may_have_written = self.may_have_written or self._shapes.may_write(data, self.shape)
         if self._deadlocks is None and self._shapes.protocol in (POSTGRESQL, MYSQL):
             is_postgres = self._shapes.protocol == POSTGRESQL
             self._deadlocks = PostgresDeadlocks() if is_postgres else MySqlDeadlocks()

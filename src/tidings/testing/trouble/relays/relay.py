@@ -20,6 +20,8 @@ from tidings.testing.trouble.relays.forwarder import Forwarder
 from tidings.testing.trouble.relays.gate import Session
 from tidings.testing.trouble.relays.http_traffic import HttpRequest
 from tidings.testing.trouble.relays.link import Link
+from tidings.testing.trouble.relays.request_shapes import MONGODB_GREETINGS, mongodb_command
+from tidings.testing.trouble.relays.telemetry import is_grpc_collector, is_telemetry
 
 __all__ = ["Dependency", "Relay", "RelayedRequest"]
 
@@ -27,6 +29,9 @@ REPEATS_MAX = 3
 """After this many consecutive requests that were seen before, the application is only polling."""
 
 FINGERPRINTS_MAX = 100_000
+
+_MONGODB_ID_END = 8
+"""Each request to MongoDB begins with its length and a number of its own."""
 
 
 class RelayedRequest(NamedTuple):
@@ -54,6 +59,9 @@ class Relay(Forwarder):
         self.cluster = cluster
         self.unread_requests = ""
         """Why the history may lack HTTP requests that the dependency has accepted, if it may."""
+        self.may_have_written = False
+        """Whether a request in another protocol than HTTP may have stored something."""
+        self._is_collector = False
         self._inject = inject
         self._follows_delivery = follows_delivery
         self._fingerprints: set[int] = set()
@@ -105,7 +113,7 @@ class Relay(Forwarder):
         link.end_requests()
 
     def _note_answered(self, request: HttpRequest) -> None:
-        if (recorder := self.cluster.recorder) is not None:
+        if (recorder := self.cluster.recorder) is not None and not is_telemetry(request):
             events = request_events(
                 recorder.now(),
                 self.dependency.variable,
@@ -118,7 +126,11 @@ class Relay(Forwarder):
             recorder.note(*events)
 
     def _note_unread(self, link: Link) -> None:
-        if link.http.error:
+        self._is_collector |= is_grpc_collector(self.dependency, link.first_chunk, link.request)
+        self.may_have_written |= link.may_have_written and not link.http.is_http
+        if self._is_collector:
+            self.unread_requests = ""
+        elif link.http.error:
             self.unread_requests = link.http.error
         elif link.http.is_http is False and self.dependency.protocol == HTTP:
             self.unread_requests = "a connection is encrypted, or does not use HTTP/1"
@@ -138,7 +150,12 @@ class Relay(Forwarder):
 
     def _moment_of(self, instance: int, link: Link) -> Moment | None:
         """Return a moment if a request is new, or closely follows a new one, as a COMMIT does."""
-        fingerprint, shape = zlib.crc32(link.request), link.shape
+        command, request = mongodb_command(link.request)[0], link.http.latest
+        is_heartbeat = command.lower() in MONGODB_GREETINGS
+        if is_heartbeat or self._is_collector or (request and is_telemetry(request)):
+            return None
+        fingerprint = zlib.crc32(link.request[_MONGODB_ID_END if command else 0 :])
+        shape = link.shape
         self._repeats = self._repeats + 1 if fingerprint in self._fingerprints else 0
         if len(self._fingerprints) < FINGERPRINTS_MAX:
             self._fingerprints.add(fingerprint)

@@ -14,7 +14,7 @@ import struct
 from collections.abc import Iterator
 
 from tidings.testing.trouble.cluster.moments import RequestShape
-from tidings.testing.trouble.relays.addresses import MYSQL, POSTGRESQL
+from tidings.testing.trouble.relays.addresses import MONGODB, MYSQL, POSTGRESQL
 
 SCANNED_BYTES_MAX = 16 * 1024
 
@@ -27,6 +27,39 @@ _POSTGRES_CODES = (196608, 196610, 80877103, 80877104)
 """The first request's code: protocol 3.0 or 3.2, or a request for TLS or GSSAPI."""
 
 MYSQL_QUERY, MYSQL_PREPARE, MYSQL_EXECUTE = 0x03, 0x16, 0x17
+
+MONGODB_GREETINGS = (
+    *("hello", "ismaster", "ping", "buildinfo", "endsessions"),
+    *("saslstart", "saslcontinue", "authenticate", "getnonce"),
+)
+"""The commands with which drivers log in, and monitor a server."""
+
+_MONGODB = re.compile(
+    rb"(?s).{12}(?:\xdd\x07\0\0.{4}\0|\xd4\x07\0\0.{4}[^\0]+\.\$cmd\0.{8}).{4}"
+    rb"(?:\x02(\w+)\0.{4}([^\0]*)|.(\w+)\0)"
+)
+"""The first field of an OP_MSG or OP_QUERY is its command, and may name a collection."""
+
+_SQL_READ = re.compile(
+    r"""(?ix)[\s?(]*(?:$ | (?:show|set|begin|start|commit|rollback|discard|deallocate|reset|use)\b
+    | (?:close|unlisten)\b | select\b(?!\s(?:\*\sfrom\s)?(?!pg_|set_config)[\w.]+\(\?))"""
+)
+"""A query that only calls a function with arguments may store them."""
+_MONGODB_READS = (
+    "find",
+    "getmore",
+    "count",
+    "distinct",
+    "listcollections",
+    "listindexes",
+    "killcursors",
+)
+_REDIS_READ = re.compile(
+    rb"(?i)[HM]{0,2}GET(?:ALL)?|H?EXISTS|P?TTL|TYPE|[HSZ]?SCAN|H?KEYS|[LXZ](?:REV)?RANGE(?:BY\w+)?|[HLX]LEN"
+    rb"|[SZ]CARD|SMEMBERS|SISMEMBER|ZSCORE|PING|INFO|AUTH|HELLO|CLIENT|SELECT|QUIT|MULTI|EXEC|P?SETEX"
+)
+_REDIS_EXPIRY = re.compile(rb"(?i)\r\n\$2\r\n[EP]X\r\n")
+"""An entry with an expiry is a cache or a lock, so writing it counts as reading."""
 
 _TLS_RECORD = re.compile(rb"[\x14-\x17]\x03[\x00-\x04]")
 _TLS_DATA = 0x17
@@ -60,8 +93,8 @@ class ShapeReader:
     def __init__(self, protocol: str = "") -> None:
         """`protocol` is that of a connection whose login a gate has read."""
         self.protocol = protocol
-        """`POSTGRESQL` or `MYSQL`, once the connection has shown that."""
-        readers = {POSTGRESQL: self._read_postgres, MYSQL: self._read_mysql}
+        """That of a database, once the connection has shown that."""
+        readers = {POSTGRESQL: self._read_postgres, MYSQL: self._read_mysql, MONGODB: _read_other}
         self._read = readers.get(protocol, self._read_first)
         self._statements: dict[bytes, str] = {}
 
@@ -72,6 +105,15 @@ class ShapeReader:
             size = len(chunk) // _TLS_SIZE_STEP_BYTES
             return RequestShape(f"TLS {size}") if chunk[0] == _TLS_DATA else _NO_EFFECT
         return self._read(chunk)
+
+    def may_write(self, chunk: bytes, shape: RequestShape) -> bool:
+        """Whether the latest request may store something, as one of an unknown protocol may."""
+        if commands := list(_REDIS.finditer(chunk, 0, SCANNED_BYTES_MAX)):
+            write_count = sum(not _REDIS_READ.fullmatch(command[1]) for command in commands)
+            return write_count > len(_REDIS_EXPIRY.findall(chunk))
+        if self.protocol in (POSTGRESQL, MYSQL):
+            return not all(map(_SQL_READ.match, shape.key.split(";")))
+        return bool(shape.key) and mongodb_command(chunk)[0].lower() not in _MONGODB_READS
 
     def _read_first(self, chunk: bytes) -> RequestShape:
         if int.from_bytes(chunk[4:8]) in _POSTGRES_CODES:
@@ -114,6 +156,13 @@ class ShapeReader:
             self._statements[name] = text
 
 
+def mongodb_command(chunk: bytes) -> tuple[str, str]:
+    """Return the command that a chunk begins with, and its collection; empty if it has none."""
+    if not (match := _MONGODB.match(chunk)):
+        return "", ""
+    return (match[1] or match[3]).decode(), (match[2] or b"").decode(errors="replace")
+
+
 def postgres_messages(chunk: bytes) -> Iterator[tuple[bytes, bytes]]:
     """Yield the type and the body of each message. A startup message has the type 0."""
     position = 0
@@ -152,6 +201,10 @@ def _read_other(chunk: bytes, *, may_be_login: bool = False) -> RequestShape:
         command = match[1].decode().upper()
         key = f"{command} {(match[2] or b'').decode()}"
         return _NO_EFFECT if _LOGIN.search(command) else RequestShape(key, command)
+    command, collection = mongodb_command(chunk)
+    if command:
+        text = f"{command} {collection}".strip()[:TEXT_CHARS_MAX]
+        return _NO_EFFECT if command.lower() in MONGODB_GREETINGS else RequestShape(text, text)
     words = [word.decode() for word in _WORD.findall(chunk[: 2 * TEXT_CHARS_MAX])[:3]]
     if words and _LOGIN.search(words[0]):
         return _NO_EFFECT

@@ -58,7 +58,7 @@ def fenced_shell(
         InvalidRequest: One has tried to reach an original, whatever else has happened since.
     """
     copies = [database for database in databases if database.is_copy]
-    if not any(commands) or not (copies or application.protection.spares_own_stack):
+    if not any(commands) or not (copies or application.protection.guard_ports):
         yield Shell()
         return
     with ExitStack() as stack:
@@ -172,7 +172,7 @@ class _FencedShell(Shell):
                     return partial(self._adopt, self._relays[database])
                 self._denied = database
                 return False
-        return not self._protection.spares_own_stack or self._protection.spares_own_stack(target)
+        return not self._protection.guard_ports or self._protection.guard_ports(target)
 
     def _adopt(self, relay: Forwarder, client: socket.socket, server: socket.socket) -> None:
         self._thread.with_log(lambda _: relay.adopt(client, server))

@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import NoReturn, TypeVar
 
 from tidings.errors import InvalidRequest
-from tidings.system.fence import Target
+from tidings.system.fence import Decision, Target
 from tidings.testing.trouble.databases import RunDatabase
 from tidings.testing.trouble.relays.gate import Gate
 
@@ -32,8 +32,8 @@ class Protection:
         self.unfenced_commands: set[str] = set()
         self.remote_commands: set[str] = set()
         """The shell commands that run a client in a container, or on another machine."""
-        self.spares_own_stack: Callable[[Target], bool] | None = None
-        """With a compose file: tells whether a target is no part of the user's running stack."""
+        self.guard_ports: Callable[[Target], Decision] | None = None
+        """With a compose file: decides on a command's targets, which may be the user's stack."""
 
     def warn(self, gap: str) -> None:
         """Say once what is not protected."""

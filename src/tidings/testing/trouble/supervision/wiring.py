@@ -87,15 +87,33 @@ class Wiring:
                 self._thread.call(partial(self._thread.trouble.note_transaction, variable, number))
 
     def hints(self, *, had_input: bool) -> list[str]:
-        """Return a sentence for each relay that has failed, or that should have been used."""
+        """Return a sentence for each relay or database that has failed, or was not used."""
         # In a compose file, every port of a dependency has a relay.
         may_be_unused = not had_input or self._application.stack
-        return [
+        hints = [
             f"The relay for {relay.dependency.variable} {relay.error or 'got no connection'}."
             for relay in self.relays
             if relay.error or not (relay.connection_count or may_be_unused)
-        ] + [self.guard.hint] * bool(self.guard.hint)
+        ]
+        hints += [] if self._thread.trouble.events else self.database_errors()
+        return hints + [self.guard.hint] * bool(self.guard.hint)
 
     def unread_stores(self) -> dict[str, str]:
         """Return why the writes to a dependency are not in the history, by its `--ignore` name."""
-        return {r.dependency.variable: r.unread_requests for r in self.relays if r.unread_requests}
+        compared = {database.relay_variable for database in self.databases}
+        return {
+            relay.dependency.variable: relay.unread_requests or "Tidings does not read its data"
+            for relay in self.relays
+            if relay.unread_requests
+            or (relay.may_have_written and relay.dependency.variable not in compared)
+        }
+
+    def database_errors(self) -> list[str]:
+        """Return a sentence for each database that has failed a request, and stayed unchanged."""
+        changed = {database.relay_variable for database in self.databases if database.has_changed}
+        return [
+            f"{relay.dependency.variable} gave the application this error: "
+            f"{relay.gate.database_error}. If a migration has to run first, add it with --setup."
+            for relay in self.relays
+            if relay.gate and relay.gate.database_error and relay.dependency.variable not in changed
+        ]

@@ -19,6 +19,7 @@ from tidings.testing.trouble.databases.engine import (
     CONNECT_TIMEOUT_S,
     COPY_NAME,
     MARK,
+    MARK_TABLE,
     Column,
     IsIgnored,
     Location,
@@ -32,8 +33,6 @@ from tidings.testing.trouble.databases.mysql.sequences import advance_sequences
 from tidings.testing.trouble.databases.mysql.session import SYSTEM_SCHEMAS, Session, quoted, tls_of
 from tidings.testing.trouble.relays.addresses import Dependency
 from tidings.testing.trouble.relays.gate import Gate
-
-_MARK_TABLE = "tidings_scratch_copy"
 
 _DEFINER = re.compile(r"DEFINER=(`[^`]*`|[^\s@]+)(@(`[^`]*`|\S+))? ")
 
@@ -104,7 +103,7 @@ class Mysql:
             for name in session.column(
                 "select table_schema from information_schema.tables "
                 "where table_name = %s and table_comment = %s",
-                _MARK_TABLE,
+                MARK_TABLE,
                 MARK,
             ):
                 is_ours = COPY_NAME.fullmatch(name) and not self._server.database.startswith(name)
@@ -156,7 +155,7 @@ class Mysql:
             writer.fetch(f"create database {target} character set {charset} collate {collation}")
             writer.fetch(f"use {target}")
             if target == self._name:
-                writer.fetch(f"create table {_MARK_TABLE} (id int primary key) comment %s", MARK)
+                writer.fetch(f"create table {MARK_TABLE} (id int primary key) comment %s", MARK)
             # At a higher level, INSERT … SELECT would lock the rows of the original.
             writer.fetch("set session transaction isolation level read committed")
             writer.fetch("set foreign_key_checks = 0, sql_mode = 'NO_AUTO_VALUE_ON_ZERO'")
@@ -166,7 +165,7 @@ class Mysql:
                 (start,) = reader.column(f"select next_not_cached_value from {sequence}")
                 writer.fetch(f"select setval({sequence}, {start}, 0)")
             for name in reader.tables():
-                if name != _MARK_TABLE:
+                if name != MARK_TABLE:
                     table = quoted(name)
                     definition = reader.fetch(f"show create table {table}")[0][1]
                     # MariaDB qualifies the sequence in a column's default.
