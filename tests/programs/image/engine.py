@@ -119,7 +119,8 @@ def private_engine(programs: Path, base: Path | None) -> Iterator[dict[str, str]
             ),
             *("--default-ulimit=nofile=4096:4096", "--log-level=error"),
         ]
-        with subprocess.Popen(command, env=environment | library_paths(programs)) as engine:
+        log = None if base else subprocess.DEVNULL  # It has several lines for each container.
+        with subprocess.Popen(command, env=environment | library_paths(programs), stderr=log) as engine:
             try:
                 _wait_for(engine, environment)
                 if base:
@@ -171,7 +172,7 @@ def main() -> None:
         sys.exit(subprocess.call(["unshare", "--net", "--mount", *sys.orig_argv, "--isolated"]))
     with private_engine(programs, None) as environment:
         names = "DOCKER_HOST", "DOCKER_CONFIG", "PATH"
-        print(json.dumps({name: environment[name] for name in names}), flush=True)
+        print(json.dumps({name: environment[name] for name in names}), flush=True)  # noqa: T201
         sys.stdin.read()
 
 

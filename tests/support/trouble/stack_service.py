@@ -3,6 +3,7 @@
 import asyncio
 import os
 import signal
+import sys
 import threading
 from pathlib import Path
 
@@ -26,7 +27,7 @@ def main() -> None:
     stopped = threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: stopped.set())
     if state := os.environ.get("STATE"):
-        print("files in the volume:", len(list(Path(state).iterdir())), flush=True)
+        sys.stderr.write(f"files in the volume: {len(list(Path(state).iterdir()))}\n")
         Path(state, os.urandom(4).hex()).touch()
     settings = {"group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.commit": False}
     consumer = Consumer({"bootstrap.servers": os.environ["KAFKA_BROKERS"], **settings})
@@ -36,7 +37,7 @@ def main() -> None:
             try:
                 asyncio.run(store(os.environ["STORE"], record.value().decode()))
             except (OSError, asyncpg.PostgresError, asyncpg.InterfaceError) as error:
-                print("not stored:", type(error), flush=True)
+                sys.stderr.write(f"not stored: {type(error)}\n")
             consumer.commit(record, asynchronous=False)
     consumer.close()
 
