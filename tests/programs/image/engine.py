@@ -120,7 +120,9 @@ def private_engine(programs: Path, base: Path | None) -> Iterator[dict[str, str]
             *("--default-ulimit=nofile=4096:4096", "--log-level=error"),
         ]
         log = None if base else subprocess.DEVNULL  # It has several lines for each container.
-        with subprocess.Popen(command, env=environment | library_paths(programs), stderr=log) as engine:
+        with subprocess.Popen(
+            command, env=environment | library_paths(programs), stderr=log
+        ) as engine:
             try:
                 _wait_for(engine, environment)
                 if base:

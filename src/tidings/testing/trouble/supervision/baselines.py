@@ -49,7 +49,7 @@ PARTIAL_BASELINES_MAX = 64
 
 NOTHING_STABLE = (
     "Nothing is left to compare: the application has no output that is the same in all baselines. "
-    "If its outputs are outside Kafka, add --database, --relay, --sink-command or --check."
+    "If its outputs are outside Kafka, add {}--sink-command or --check."
 )
 _OTHER_INPUT = (
     "Nothing can be compared, because the input differs between runs. Give each record a "
@@ -234,7 +234,13 @@ class Learner:
             ]
             raise _BaselineFailed(_with_result(run, conflicts=conflicts, verdicts=()))
         if not (baseline.outputs or lesson.promise.sinks or self.task.check):
-            error = NOTHING_STABLE if lesson.has_one_input else _OTHER_INPUT
+            error = (
+                NOTHING_STABLE.format(
+                    "" if self.task.application.stack else "--database, --relay, "
+                )
+                if lesson.has_one_input
+                else _OTHER_INPUT
+            )
             raise _BaselineFailed(_with_result(plain, error=error, verdicts=()))
 
     # Learning -----------------------------------------------------------------------------------
