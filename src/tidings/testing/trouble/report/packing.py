@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 import msgspec
 
 from tidings.testing.trouble.history.events import Event, is_empty_fetch
+from tidings.testing.trouble.history.outputs import Medium, medium_of, output_of
 from tidings.testing.trouble.report.sentences import action_of, actor_of, label_of
 
 EVENTS_MAX = 200_000
@@ -48,7 +49,8 @@ def pack(events: Sequence[Event], needed: Iterable[int]) -> tuple[str, int]:
             if room <= 0 or is_empty_fetch(event):
                 continue
             room -= 1
-        partition = f"{event.topic}/{event.partition}" if event.topic else ""
+        is_in_kafka = event.topic and medium_of(output_of(event)) is Medium.TOPIC
+        partition = f"{event.topic}/{event.partition}" if is_in_kafka else ""
         rows.append(
             (
                 index,

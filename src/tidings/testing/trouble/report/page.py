@@ -10,7 +10,7 @@ from tidings.testing.trouble.history.events import Event, What
 from tidings.testing.trouble.promises import Verdict, Violation
 from tidings.testing.trouble.report.packing import pack
 from tidings.testing.trouble.report.sentences import action_of, actor_of
-from tidings.testing.trouble.report.stories import narrowed, origin_of, story_of
+from tidings.testing.trouble.report.stories import highlights_of, narrowed, origin_of, story_of
 from tidings.web.document import document
 from tidings.web.markup import Markup, join, tag
 
@@ -63,9 +63,13 @@ def render_report(
         _title(verdicts),
         _head(events, verdicts),
         *([tag("section", tag("pre", without_password(summary), id="summary"))] if summary else []),
-        *(tag("section", part) for part in sections if part),
+        tag(
+            "div",
+            *([tag("section", *sections)] if featured else []),
+            *([log_section] if log else []),
+            class_="evidence",
+        ),
         tag("section", tag("h2", "Timeline"), _timeline(len(events), count)),
-        *([log_section] if log else []),
         tag("style", Markup(_asset("lanes.css"))),
         tag("script", Markup(packed), type="text/plain", id="packed-events"),
         script=_asset("lanes.js"),
@@ -159,6 +163,7 @@ def _story(
     shown = {index: events[index] for index in story}
     if (origin := origin_of(violation, events)) is not None:
         shown[origin] = narrowed(events[origin], violation.locations[0][2])
+    highlights = highlights_of(violation, events, story)
     steps = [
         tag(
             "li",
@@ -166,7 +171,7 @@ def _story(
             " ",
             tag("b", actor_of(event)),
             f" {action_of(event)}",
-            class_="proof" if index in violation.events else None,
+            class_="proof" if index in highlights else None,
         )
         for index, event in shown.items()
     ]
@@ -177,7 +182,7 @@ def _story(
             "div",
             class_="lanes story-lanes",
             data_events=" ".join(map(str, story)),
-            data_proof=" ".join(map(str, violation.events)),
+            data_proof=" ".join(map(str, highlights)),
         ),
         tag("ol", *steps, class_="steps"),
         class_="story",

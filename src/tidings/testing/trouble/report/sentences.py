@@ -1,6 +1,7 @@
 """Describes events in sentences."""
 
 from tidings.testing.trouble.history.events import Binary, Content, Data, Event, What
+from tidings.testing.trouble.history.outputs import DATABASES, TABLE_PREFIX
 
 CONTENT_CHARS_MAX = 80
 CONTENTS_MAX = 3
@@ -9,10 +10,17 @@ CONTENTS_MAX = 3
 _OF_THE_PROCESS = (What.RESTARTED, What.READY, What.STOPPED)
 
 
+def is_of_table(event: Event) -> bool:
+    """Whether an event is a change of a row."""
+    return event.topic.startswith(TABLE_PREFIX)
+
+
 def actor_of(event: Event) -> str:
     """Return the actor of an event, usually a client id."""
     if event.what is What.TROUBLE:
         return "trouble"
+    if is_of_table(event):
+        return DATABASES
     if event.what in (What.APPEARED, What.DISAPPEARED, What.REQUESTED, What.CHECKED):
         return event.topic
     return event.client or ("the application" if event.what in _OF_THE_PROCESS else "the test")
@@ -59,6 +67,9 @@ def action_of(event: Event) -> str:
             return f"transaction not committed: {offsets(event)} of {partition}"
         case What.COMPACTED:
             return f"{event.topic} is compacted"
+        case What.APPEARED | What.DISAPPEARED if is_of_table(event):
+            verb = "had" if event.what is What.APPEARED else "no longer had"
+            return f"{verb} {_short(event.records[0].value)} in {event.topic}"
         case What.APPEARED:
             return f"listed {_contents(event)} for the first time{_words(event)}"
         case What.DISAPPEARED:
@@ -80,7 +91,7 @@ def offsets(event: Event) -> str:
 
 def label_of(event: Event) -> str:
     """Return a short label with the event's offsets; empty if it has none."""
-    if event.first < 0 or event.what is What.TROUBLE:
+    if event.first < 0 or event.what is What.TROUBLE or is_of_table(event):
         return ""
     return str(event.first) if event.first >= event.last else f"{event.first}-{event.last}"
 

@@ -1,10 +1,10 @@
 // Draws events as columns between lanes: who did it, and the partition that it concerns.
 
 const COLUMN = 24;
-const WIDE_COLUMN = 58; // with room for offsets
+const WIDE_COLUMN = 50; // with room for offsets
 const ROW = 26;
 const HEAD = 22;
-const NAMES = 190;
+const NAMES = 150;
 const COLORS = {
   produced: 1,
   appeared: 1,
@@ -113,7 +113,7 @@ function draw(container, events, proof, column = COLUMN) {
   const height = HEAD + rows.size * ROW;
   const svg = element("svg", { width, height });
   for (const [name, y] of rows) {
-    const shown = name.length > 28 ? `${name.slice(0, 27)}…` : name;
+    const shown = name.length > 22 ? `${name.slice(0, 21)}…` : name;
     const text = label(shown, { x: 8, y: y + 4, class: "lane-name" });
     const title = element("title", {});
     title.textContent = name;
