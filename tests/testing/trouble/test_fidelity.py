@@ -391,7 +391,7 @@ def test_history_distinguishes_retry_from_reused_sequence_number(kafka: RunningB
         ("lost acknowledgement", [(7, 0, 0), (7, 0, 0)], ""),
         ("lost acknowledgement", [(7, 0, 0), (7, 0, 1)], "new sequence numbers"),
         ("lost acknowledgement", [(-1, -1, -1)], ""),
-        ("cut connection", [(-1, -1, -1)], "never sent again"),
+        ("cut connection", [(-1, -1, -1)], ""),
         ("cut connection", [(-1, -1, -1), (-1, -1, -1)], ""),
     ],
 )

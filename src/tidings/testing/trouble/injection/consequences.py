@@ -16,6 +16,9 @@ from tidings.testing.trouble.wire.messages import ClientRequest
 WATCHED_MAX = 100
 """The most events whose consequences are awaited at once."""
 
+_STARTS = ("offset_fetch", "init_producer_id")
+_FURTHER_WORK = ("produce", "offset_commit")
+
 ENABLE_IDEMPOTENCE = (
     "The producer is not idempotent, so its retry wrote the records twice: set "
     "enable.idempotence=true."
@@ -29,8 +32,8 @@ COMMIT_WITH_OUTPUT = (
     "transaction as the output, or make duplicates harmless."
 )
 CHECK_WRITES = (
-    "The failed write was never sent again: check the result of each write, and repeat the write "
-    "or exit if it failed."
+    "The application went on after a failed write: check the result of each write, and repeat the "
+    "write or exit if it failed."
 )
 REQUIRE_ACKS = "The producer has acks=0, so it cannot notice a lost write: set acks=all."
 READ_COMMITTED = (
@@ -84,8 +87,9 @@ class Consequences:
             for record in _records(batch)[:1]:
                 topic = moment.partition.topic
                 self._writes[number] = _Write(topic, effect, record, _producer(batch))
-            if effect is Effect.WRITE_DROPPED:
-                return CHECK_WRITES if moment.request.body.acks else REQUIRE_ACKS
+            if effect is Effect.WRITE_DROPPED and not moment.request.body.acks:
+                self._writes.pop(number, None)
+                return REQUIRE_ACKS
         return ""
 
     def observe(self, state: State, request: ClientRequest) -> Iterator[Consequence]:
@@ -94,6 +98,12 @@ class Consequences:
             yield from self._observe_fetch(state, request)
         elif request.module == "produce" and self._writes:
             yield from self._observe_produce(state, request)
+        for number, write in list(self._writes.items()):
+            if write.effect is Effect.WRITE_DROPPED and request.module in _STARTS:
+                del self._writes[number]  # Exiting is a right way to handle the error.
+                yield Consequence(number)
+            elif write.effect is Effect.WRITE_DROPPED and request.module in _FURTHER_WORK:
+                yield Consequence(number, advice=CHECK_WRITES)
 
     def _observe_fetch(self, state: State, request: ClientRequest) -> Iterator[Consequence]:
         offsets = dict(fetches.fetch_offsets(state, request.body))
