@@ -100,7 +100,7 @@ def record_promise(
     for name, rows in functions.items():
         is_sink = name in promise.sinks or name not in promise.sources
         key_names = promise.keys_of_sink if is_sink else promise.key
-        listing = Listing(name, rows, (WHOLE_ROW,) if is_sink and promise.is_learned else key_names)
+        listing = Listing(name, rows, (WHOLE_ROW,) if is_sink and not promise.sinks else key_names)
         recorder.add_listing(listing, is_sink=is_sink, is_unused=is_unused)
 
 

@@ -123,7 +123,6 @@ def test_wrong_balance_after_a_kill_is_found(monkeypatch):
     monkeypatch.setenv("BILLING", "/scripts/client.js commitsAfterProcessing")
     status, output = tidings(*SEARCH, "--only=killed-application", "--no-shrink")
     assert status == 1, output
-    assert "seed 0, no trouble" in output
     assert "It fails without trouble" not in output
     assert "balance" in output.partition("Repeat it with")[0].rpartition("\nseed ")[2]
 

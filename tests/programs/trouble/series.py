@@ -33,7 +33,7 @@ from tidings.testing.trouble.runs.search import Run, plans_after
 from tidings.testing.trouble.supervision.commands import CommandRunner
 from tidings.testing.trouble.supervision.task import Task
 
-PAGE = ROOT / "docs" / "explanation" / "trouble-results.md"
+PAGE = Path(__file__).with_name("README.md")
 RESULTS = ROOT / "build" / "trouble"
 
 RUNS_PER_TURN = 5
@@ -105,7 +105,7 @@ def task_of_arguments(arguments: list[str]) -> Task:
     files = InputOptions(*map(values.pop, InputOptions._fields))
     faults = FaultOptions(*map(values.pop, FaultOptions._fields))
     results = ResultOptions(*map(values.pop, ResultOptions._fields))
-    for name in ("runs", "plan", "jobs", "keep_going", "no_shrink", "junit", "port"):
+    for name in ("runs", "plan", "jobs", "keep_going", "no_shrink", "strict", "junit", "port"):
         del values[name]
     return task_of(promised=promised, files=files, faults=faults, results=results, **values)
 

@@ -1,10 +1,22 @@
 """Shorthands for building histories."""
 
 import json
+from pathlib import Path
 
 from tidings.testing.trouble.history import Content, Event, What
+from tidings.testing.trouble.promises.promise import Commits, Promise
 
 SOURCE, SINK = "orders", "invoices"
+
+SAVED_BASELINES = Path(__file__).with_name("baselines")
+
+SHORT_FORM = Promise(
+    source=SOURCE,
+    sink="",
+    commits=Commits.AWAITED,
+    checks_early_commits=False,
+    checks_late_commits=False,
+)
 
 
 class History:

@@ -74,6 +74,10 @@ def invoke(folder: Path, *arguments: str) -> Result:
     return CliRunner().invoke(main, ["trouble", "--output", str(folder / "runs"), *arguments])
 
 
+def details(folder: Path) -> str:
+    return (folder / "runs/search.log").read_text()
+
+
 def run_service(
     folder: Path, *options: str, step="write(order); commit(order)", setup="", is_idempotent=True
 ) -> Result:
@@ -116,9 +120,9 @@ def test_application_is_restarted_after_rejected_commit(tmp_path: Path) -> None:
     with forced(kind_named("rebalance")):
         result = run_service(tmp_path, "--seed", "1")
     assert result.exit_code == 0, result.output
-    assert "restarted after 1 exit" in result.output
-    assert "was restarted in 1 run, first in run-1.log" in result.output
-    assert "Trouble that occurred: rebalance (1)." in result.output
+    assert "restarted after 1 exit" in details(tmp_path)
+    assert "was restarted in 1 run, first in run-1.log" in details(tmp_path)
+    assert "Trouble that occurred: rebalance (1)." in details(tmp_path)
     assert "Not judged: order" in result.output
 
 
@@ -170,7 +174,8 @@ def test_late_input_is_produced_after_idle_group_rebalances(tmp_path, monkeypatc
     step = "print('offset', order.offset(), flush=True); write(order); commit(order)"
     with forced(kind_named("late input"), kind_named("second member", at=At.IDLE)):
         result = run_service(tmp_path, "--seed", "1", step=step)
-    assert "occurred: late input (1), second member (1)." in result.output
+    assert result.exit_code == 0, result.output
+    assert "occurred: late input (1), second member (1)." in details(tmp_path)
     log = (tmp_path / "runs" / "run-1.log").read_text()
     assert re.match(r"started\noffset 0\n--- tidings: trouble: .*\n(revoked\n)+offset 1\n", log), (
         log
@@ -302,7 +307,7 @@ PROMISE = ["--source", "order", "--sink", "invoices"]
         (
             ["--runs", "2", "--only", "slow-answer", *PRODUCE],
             0,
-            "occurred: slow answer (1).\n2 runs",
+            "2 runs passed",
         ),
         (["--exempt-topic", "ord*", *PRODUCE], 1, "Nothing was tested. No trouble could happen"),
         ([*PROMISE, *PRODUCE], 1, "Clients wrote to orders: check --source."),

@@ -69,7 +69,8 @@ def test_input_command_is_spared_and_service_is_killed(monkeypatch) -> None:
     command = f"test -e tried || {{ touch tried; exit 7; }}; {FEED}"
     with forced(KILL_BEFORE_COMMIT, kind_named("lost acknowledgement")):
         result = trouble(*TABLE_OPTIONS, "--input-command", command, "--seed=1", reset="latest")
-    assert "Trouble that occurred: killed application (1)." in result.output
+    assert result.exit_code == 0, result.output
+    assert "Trouble that occurred: killed application (1)." in Path("runs/search.log").read_text()
     assert next(Path("runs").glob("run-1-*/invoices")).read_text().startswith("7\n")
 
 
@@ -83,7 +84,8 @@ def test_service_whose_setup_writes_the_input_is_killed() -> None:
     setup = f"touch $TROUBLE_FOLDER/invoices; {FEED}"
     with forced(KILL_BEFORE_COMMIT):
         result = trouble(*TABLE_OPTIONS, "--setup", setup, "--seed=1")
-    assert "Trouble that occurred: killed application (1)." in result.output
+    assert result.exit_code == 0, result.output
+    assert "Trouble that occurred: killed application (1)." in Path("runs/search.log").read_text()
 
 
 def test_input_records_have_their_own_and_common_headers() -> None:
@@ -216,11 +218,12 @@ def test_pass_says_what_was_not_tried() -> None:
     options = "--runs=1", "--no-restart", "--only=small-batches", "--only=aborted-input"
     result = run_trouble(*TABLE_OPTIONS, *options, "--only=killed-application")
     assert "Covered 0 of 2 pairs" in result.output
+    assert "seed" not in result.output
     assert (
         "Warning: these kinds apply, but never happened: aborted input, small batches."
-        in result.output
+        in Path("runs/search.log").read_text()
     )
-    assert "Never killed, because it is not restarted" in result.output
+    assert "Never killed, because it is not restarted" in Path("runs/search.log").read_text()
 
 
 def test_failure_is_saved_before_it_is_shrunk(monkeypatch) -> None:

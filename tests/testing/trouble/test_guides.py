@@ -99,7 +99,8 @@ def test_billing_example_loses_an_invoice_only_with_its_bug(tmp_path, monkeypatc
     arguments = [*options, *shlex.split(line), *["--skip-known"] * has_bug]
     result = CliRunner().invoke(main, ["trouble", *arguments])
     assert result.exit_code == has_bug, result.output
-    assert "failed delivery" in result.output
+    assert "failed delivery" in (tmp_path / "search.log").read_text()
+    assert "What helps" not in result.output  # It checks its writes already.
     learned, failure = re.findall(r"```text\n(.*?)```", page, re.DOTALL)
     assert learned in result.output
     assert [part in result.output for part in failure.split("...\n")] == [has_bug] * 2
@@ -118,7 +119,7 @@ def test_compose_example_passes_with_trouble(tmp_path: Path, monkeypatch) -> Non
         main, ["trouble", "--runs=2", "--output=runs", "--outage=1", *shlex.split(line)]
     )
     assert result.exit_code == 0, result.output
-    assert "seed 1, 1 event" in result.output
+    assert "seed 1, 1 event" in Path("runs/search.log").read_text()
 
 
 def test_database_example_detects_marker_written_before_invoice(tmp_path, monkeypatch) -> None:

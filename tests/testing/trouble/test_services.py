@@ -18,6 +18,7 @@ from tests.support.trouble.table_service import (
 )
 from tidings.cli import main
 from tidings.errors import InvalidRequest
+from tidings.system.process import Process
 from tidings.testing import broker
 from tidings.testing.trouble.cluster.moments import At
 from tidings.testing.trouble.history import What
@@ -57,14 +58,16 @@ def test_consumer_with_reset_latest_gets_input_after_kill() -> None:
         result = run_trouble(*TABLE_OPTIONS, "--seed=1", reset="latest")
     assert result.exit_code == 0, result.output
     assert "auto.offset.reset=latest" in result.output
-    assert "occurred: killed application (1)" in result.output
+    assert "occurred: killed application (1)" in Path("runs/search.log").read_text()
 
 
 def test_consumer_without_a_group_gets_input_at_the_end_and_loses_it_only_in_a_kill() -> None:
     options = "--sink=invoices", "--runs=2", "--no-shrink", "--idle-timeout=2"
     with forced(kind_named("killed application", "before", At.PRODUCE)):
         result = run_trouble(*options, step="send(order)", reset="end")
-    assert re.search(r"written once it reads.\nseed 0, .*: passed\n", result.output), result.output
+    assert re.search(
+        r"written once it reads.\nseed 0, .*: ok\n", Path("runs/search.log").read_text()
+    ), result.output
     assert "lost: id 3" in result.output
     assert "add --no-restart" in result.output
 
@@ -75,8 +78,8 @@ def test_check_command_sees_state_kept_across_restarts_within_a_run() -> None:
         result = run_trouble(
             "--runs=3", "--check", check, "--jobs=2", "--keep-going", "--junit=ci.xml"
         )
-    assert "no trouble" in (baseline := result.output.splitlines()[0])
-    assert baseline.endswith("passed")
+    assert "no trouble" in (baseline := Path("runs/search.log").read_text().splitlines()[0])
+    assert baseline.endswith("ok")
     assert "The check failed: it exited with status 1:\ntoo many" in result.output
     assert re.search(r"2 of 3 runs failed:\n  1\. .*; seeds: 1, \d+\n$", result.output)
     messages = [failure.get("message") for failure in ET.parse("ci.xml").iter("failure")]
@@ -141,7 +144,7 @@ def test_run_without_clients_fails_even_if_baseline_had_clients() -> None:
     )
     script += " producer.list_topics('orders'); producer.produce('orders'); producer.flush()"
     result = CliRunner().invoke(main, ["trouble", "--output=runs", sys.executable, "-c", script])
-    assert re.match(r"seed 0.*passed\nseed 1.*tested nothing\n", result.output)
+    assert re.match(r"seed 1.*tested nothing\n", result.output)
     assert result.exit_code == 1
 
 
@@ -167,10 +170,22 @@ def test_both_instances_process_records(kafka, tmp_path: Path) -> None:
     assert sorted(Path(name).read_text() for name in "12") == ["0\n2\n", "1\n3\n"]
 
 
-def test_paused_instance_continues_as_a_zombie(kafka, tmp_path: Path) -> None:
+def test_paused_instance_continues_as_a_zombie(kafka, tmp_path: Path, monkeypatch) -> None:
+    pause = Process.pause
+
+    def pause_between_check_and_insert(process: Process, *, is_paused: bool) -> None:
+        for _ in range(1000):
+            if not Path(f"checked-{process.pid}").exists():
+                process.wait(0.02)
+        pause(process, is_paused=is_paused)
+        Path("paused").touch()
+
+    monkeypatch.setattr(Process, "pause", pause_between_check_and_insert)
     step = (
         "is_new = str(json.loads(order.value())['id']) not in open(f'{folder}/invoices').read(); "
-        "time.sleep(0.5); is_new and insert(order); commit(order)"
+        "open(f'checked-{os.getpid()}', 'w').close()\n"
+        "        while not os.path.exists('paused'): time.sleep(0.02)\n"
+        "        is_new and insert(order); commit(order)"
     )
     with pytest.raises(AssertionError, match=r"repeated: id \d") as raised:
         supervise(kafka, tmp_path, kind_named("paused instance", "50 ms"), step=step, once=True)

@@ -2,6 +2,8 @@
 
 import json
 import platform
+import re
+import shlex
 import sqlite3
 import sys
 from contextlib import closing
@@ -11,6 +13,7 @@ from unittest.mock import patch
 import pytest
 from click.testing import CliRunner, Result
 
+from tests.programs.trouble.series import task_of_arguments
 from tests.support.trouble.forced_trouble import forced, kind_named
 from tests.support.trouble.table_service import (
     CORRECT_STEP,
@@ -43,6 +46,7 @@ def short_runs(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(phases, "SETTLE_S", 0)
     monkeypatch.setattr(sources, "SUBSCRIPTION_WAIT_S", 0)
     monkeypatch.setattr(feeder, "PACE_S", 0)
+    monkeypatch.setattr(feeder, "COMMIT_WAITS_MAX_S", 0)
     monkeypatch.setattr(database_guard, "CHECK_INTERVAL_S", 0.3)
     with closing(sqlite3.connect("shop.db")) as shop:
         shop.executescript("create table wallet (balance int); insert into wallet values (0)")
@@ -107,8 +111,8 @@ def test_kill_before_a_write_waits_for_a_timer_if_baselines_commit_early() -> No
 
 
 def test_fresh_baseline_that_leaves_nothing_to_compare_excuses_nothing() -> None:
-    # The runs 2 and 3 are the first baselines, 1 has the seed, and 4 is the fresh baseline.
-    step = updating("' + {'1': '71', '4': '74'}.get(os.environ['TROUBLE_RUN'], '70') + '")
+    # The runs 2 and 3 are the first baselines, 1 has the seed, 4 half the input, and 5 is fresh.
+    step = updating("' + {'1': '71', '5': '74'}.get(os.environ['TROUBLE_RUN'], '70') + '")
     options = DATABASE, "--seed=1:", "--partitions=1"
     with patch.object(progress, "_progress_of_results", return_value=None):  # No wait for a change.
         result = short_form(*options, step=step + "commit(order)", source="orders=")
@@ -120,29 +124,71 @@ def test_crash_at_a_missing_topic_names_the_option() -> None:
     assert "add --topic NAME" in result.output
 
 
-def test_order_that_the_baselines_break_is_pointed_out() -> None:
+def test_order_that_the_baselines_break_is_inconclusive() -> None:
     Path("input").write_text("".join(f'{{"id": {id_}, "shop": "a"}}\n' for id_ in range(4)))
     step = "held.append(order); held[3:] and [*map(send, held[::-1]), commit(order)]"
     options = ["--input=orders=input", "--input-key=shop", "--partitions=1", "--runs=1"]
     result = CliRunner().invoke(main, ["trouble", "--output=runs", *options, *service(step)])
-    assert "out of order even without trouble: invoices." in result.output
+    assert "If that is intended, add: --any-order" in result.output
+    assert (result.exit_code, "passed" in result.output) == (0, False)
 
 
-def test_run_with_other_input_says_that_it_was_not_compared() -> None:
+def test_inconclusive_search_is_skipped_in_junit_and_settled_by_its_option() -> None:
+    step = updating("70") + "shop.execute('create table if not exists notes (note)'); "
+    step += "os.environ['TROUBLE_RUN'] == '1' and shop.execute('insert into notes values (0)'); "
+    options = DATABASE, "--seed=1:", "--strict", "--junit=junit.xml"
+    result = short_form(*options, step=step + "commit(order)", source="orders=")
+    assert "table notes has {note: 0}; only runs with trouble" in result.output
+    assert (result.exit_code, "passed" in result.output) == (3, False)
+    assert '<skipped message="inconclusive">' in Path("junit.xml").read_text()
+    remedy = shlex.split(re.search("add: (.*)", result.output)[1])
+    result = short_form(*options, *remedy, step=step + "commit(order)", source="orders=")
+    assert (result.exit_code, "1 run passed" in result.output) == (0, True)
+
+
+def test_baselines_skip_generated_ids() -> None:
+    with closing(sqlite3.connect("shop.db")) as shop:
+        shop.execute("create table notes (number integer primary key autoincrement, id)")
+    step = updating("70") + "shop.execute('insert into notes (id) values (?)', [order.offset()]); "
+    result = short_form(DATABASE, "--runs=1", step=step + "commit(order)", source="orders=")
+    assert "table notes: 4 rows, compared by id; generated: number" in result.output
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "values"),
+    [
+        ("a.json", '[\n  {\n    "id": 1\n  },\n  {"id": 2}\n]', [b'{"id":1}', b'{"id":2}']),
+        ("a.json", '{"id":1}\n{"id":2}\n', [b'{"id":1}', b'{"id":2}']),
+        ("a.jsonl", "[1,2]\nbroken\n", [b"[1,2]", b"broken"]),
+        ("a.csv", "id,total\n1,2\n", [b"id,total", b"1,2"]),
+    ],
+)
+def test_only_a_json_document_is_sent_by_items_instead_of_lines(name, text, values) -> None:
+    Path(name).write_text(text)
+    (source,) = task_of_arguments([f"--input={name}", "--output=runs", "true"]).application.inputs
+    assert [b"".join(record.value.split()) for record in source.records] == values
+
+
+def test_run_with_other_input_and_other_totals_is_inconclusive() -> None:
     # The baselines are the runs 2 and 3.
     record = '{\\"id\\": $((TROUBLE_RUN > 1))}'
     write = f'echo "{record}" | {sys.executable} -m tidings produce orders'
     options = [DATABASE, "--source=orders", f"--input-command={write}", "--seed=1:"]
-    command = service(updating("70") + "commit(order)")
+    command = service(updating("70 + :id") + "commit(order)")
     result = CliRunner().invoke(main, ["trouble", "--output=runs", *options, *command])
-    assert "no trouble, results not compared, " in result.output
+    assert "that run had other input than any baseline" in result.output
 
 
-def test_input_without_keys_stays_in_order_if_the_results_depend_on_that() -> None:
-    step = updating("100 * :id") + "commit(order)"
-    result = short_form(DATABASE, "--runs=1", step=step, source="orders=")
-    assert "compared by balance\n  one partition only" in result.output
-    assert "1 run passed" in result.output
+@pytest.mark.parametrize("is_explained", [True, False])
+def test_results_are_compared_with_a_baseline_in_the_same_order(is_explained: bool) -> None:
+    # Each digit of the balance is a record. No order explains the further zeros in run 1.
+    factor = "10" if is_explained else "' + {'1': '100'}.get(os.environ['TROUBLE_RUN'], '10') + '"
+    step = updating(f"{factor} * balance + :id") + "commit(order)"
+    with forced(kind_named("more partitions")):
+        result = short_form(DATABASE, "--seed=1", "--strict", step=step, source="orders=")
+    assert "another order of records" in Path("runs/search.log").read_text()
+    outcome = result.exit_code, "add: --partitions 1" in result.output
+    assert outcome == ((0, False) if is_explained else (3, True))
 
 
 @pytest.mark.parametrize(
@@ -181,12 +227,14 @@ def test_rows_that_are_lost_only_with_several_partitions_are_not_learned() -> No
         "mark = f'{folder}/{order.offset()}'; os.path.exists(mark) or send(order); "
         "open(mark, 'w').close(); commit(order)"
     )
-    result = short_form(step=step, source="orders=")
-    assert "With partitions in another order, invoices lacks {id: " in result.output
+    with forced(kind_named("more partitions")):
+        result = short_form("--seed=1", step=step, source="orders=")
+    assert "lost: invoices lacks {id: " in result.output
     assert result.exit_code == 1
 
 
-def test_dead_letter_is_judged_by_a_baseline_without_it() -> None:
+@pytest.mark.parametrize("does_baseline_fail", [False, True])
+def test_dead_letter_is_judged_by_a_baseline_without_it(does_baseline_fail: bool) -> None:
     step = (
         "if order.offset() == 1 and os.environ['TROUBLE_RUN'] == '1':\n"
         "            producer = Producer(common); producer.list_topics('orders.dlq')\n"
@@ -194,11 +242,15 @@ def test_dead_letter_is_judged_by_a_baseline_without_it() -> None:
         f"        else: {updating('balance + :id')}\n"
         "        commit(order)"
     )
-    options = DATABASE, "--seed=1:", "--partitions=1"
-    result = short_form(*options, step=step, source="orders=")
-    assert "Running a baseline with fewer records." in result.output
-    assert "Trouble sent valid records to orders.dlq" in result.output
-    assert result.exit_code == 0
+    # Only without the dead letter does the last record have this offset.
+    step += (
+        "; (order.offset(), order.value()[-2:]) == (2, b'4}') and sys.exit(1)" * does_baseline_fail
+    )
+    result = short_form(
+        DATABASE, "--seed=1:", "--partitions=1", "--strict", step=step, source="orders="
+    )
+    assert result.exit_code == does_baseline_fail, result.output
+    assert does_baseline_fail or "Trouble sent valid records to orders.dlq" in result.output
 
 
 def test_stated_promise_fails_when_a_record_has_fewer_outputs_than_in_the_baseline() -> None:
@@ -271,7 +323,7 @@ def test_output_that_keeps_changing_after_the_last_commit_is_restless() -> None:
         Event(at=2, what=What.COMMITTED, group="g", topic="orders", first=1),
         *(Event(at=at, what=What.PRODUCED, topic="pulse") for at in range(30)),
     ]
-    promise = Promise(source="orders", sink="", is_learned=True)
+    promise = Promise(source="orders", sink="")
     assert idle_detection.restless_outputs(promise, events, 30) == ["pulse"]
     assert not idle_detection.restless_outputs(promise, events[:10], 7)
     assert not idle_detection.restless_outputs(promise, [*events[:2], *events[3:]], 30)

@@ -1,4 +1,4 @@
-"""Runs the common mistakes and summarizes them in trouble-results.md: `make trouble`.
+"""Runs the common mistakes and summarizes them in the README: `make trouble`.
 
 The exit status is 1 after a miss or a false alarm.
 """

@@ -1,4 +1,4 @@
-"""Runs the historical bugs and writes their tables into trouble-results.md: `make trouble`."""
+"""Runs the historical bugs and writes their tables into the README: `make trouble`."""
 
 import tempfile
 from collections.abc import Iterator

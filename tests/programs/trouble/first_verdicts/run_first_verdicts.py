@@ -193,6 +193,8 @@ def result(bug: Bug, variant: str) -> str:
             return (
                 "**alarm**: " * (variant == "fixed") + f"{failure.get('message')} in run {number}"
             )
+    if any(case.find("skipped") is not None for case in cases):
+        return f"inconclusive after {len(cases)} runs"
     return f"{'**missed** in' if variant == 'faulty' else 'passed'} {len(cases)} runs"
 
 

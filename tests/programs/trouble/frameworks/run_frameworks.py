@@ -1,4 +1,4 @@
-"""Runs `tidings trouble` on the services of `catalog`, and updates trouble-results.md.
+"""Runs `tidings trouble` on the services of `catalog`, and updates the README.
 
 This is part of `make trouble`. One search runs at a time, as a user would start it, and ends at its
 first failure. Its output, logs and report are in build/trouble/frameworks. The exit status is 1
@@ -22,11 +22,12 @@ from tests.programs.trouble.frameworks.builds import class_archive, command_of
 from tests.programs.trouble.frameworks.catalog import INPUTS, SERVICES, SOUND, Service
 from tests.programs.trouble.series import RESULTS, write_section
 from tests.support.servers import databases
+from tidings.cli.applications.trouble.session import FAILED, INCONCLUSIVE, PASSED
 
 FOLDER = RESULTS / "frameworks"
 
-_RUN_LINE = re.compile(r"seed \S+, .* s: (?P<verdict>.*)")
-_SHRINKING = "Repeating the failure with fewer events"
+_RUN_LINE = re.compile(r"^seed \S+, .* s: (.*)", re.MULTILINE)
+_REMEDY = re.compile(r"^If that is intended, add: (.*)", re.MULTILINE)
 
 
 class Search(NamedTuple):
@@ -35,10 +36,15 @@ class Search(NamedTuple):
     verdicts: list[str]
     """The verdict of each run, starting with the baseline."""
     seconds: float
+    status: int
+    remedy: str = ""
+    """The options that an inconclusive search has printed."""
+    is_settled: bool = False
+    """Whether a search with these options has passed."""
 
     @property
     def has_failed(self) -> bool:
-        return self.verdicts[-1] != "passed"
+        return self.status == FAILED
 
 
 def saved_search(folder: Path) -> Search | None:
@@ -47,32 +53,41 @@ def saved_search(folder: Path) -> Search | None:
 
 
 def search(folder: Path, inputs: Mapping[str, str], arguments: Sequence[str]) -> Search:
-    """Run `tidings trouble` in a new folder, until it ends or starts to shrink a failure."""
+    """Run `tidings trouble` in a new folder, and if it is inconclusive, again with its remedy."""
+    result = _search_once(folder, inputs, arguments)
+    if result.status == INCONCLUSIVE and result.remedy and folder.name.endswith(SOUND):
+        again = _search_once(folder / "again", inputs, [*shlex.split(result.remedy), *arguments])
+        result = result._replace(is_settled=again.status == PASSED)
+    (folder / "search.json").write_text(json.dumps(result._asdict()))
+    return result
+
+
+def _search_once(folder: Path, inputs: Mapping[str, str], arguments: Sequence[str]) -> Search:
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     for file, text in inputs.items():
         (folder / file).write_text(text)
-    command = ["tidings", "trouble", "--output=runs", *arguments]
-    verdicts, started_s = [], time.perf_counter()
-    with (
-        (folder / "output.txt").open("w", buffering=1) as output,
-        subprocess.Popen(
-            command, cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
-        ) as process,
-    ):
+    command = [
+        sys.executable,
+        "-m",
+        "tidings",
+        "trouble",
+        "--output=runs",
+        "--strict",
+        "--no-shrink",
+        *arguments,
+    ]
+    started_s = time.perf_counter()
+    with (folder / "output.txt").open("w", buffering=1) as output:
         output.write(f"{shlex.join(command)}\n")
-        for line in process.stdout:
-            output.write(line)
-            if line.startswith(_SHRINKING):
-                process.terminate()
-                break
-            if run := _RUN_LINE.match(line):
-                verdicts.append(run["verdict"])
-    if process.returncode and set(verdicts) <= {"passed"}:
+        status = subprocess.call(command, cwd=folder, stdout=output, stderr=subprocess.STDOUT)
+    log = (
+        (folder / "runs/search.log").read_text() if status in (PASSED, FAILED, INCONCLUSIVE) else ""
+    )
+    verdicts = _RUN_LINE.findall(log)
+    if not verdicts or (status == FAILED and verdicts[-1] in ("ok", "inconclusive")):
         sys.exit(f"The search ended without a verdict; see {folder / 'output.txt'}")
-    result = Search(verdicts, time.perf_counter() - started_s)
-    (folder / "search.json").write_text(json.dumps(result._asdict()))
-    return result
+    return Search(verdicts, time.perf_counter() - started_s, status, "".join(_REMEDY.findall(log)))
 
 
 def search_variant(service: Service, variant: str, run_count: int, jdbc_url: str) -> Search:
@@ -91,6 +106,9 @@ def summary(result: Search | None, variant: str) -> str:
     if result is None:
         return "not run"
     count = len(result.verdicts)
+    if result.status == INCONCLUSIVE:
+        remedy = f"{'passed' if result.is_settled else '**not settled**'} with `{result.remedy}`"
+        return f"inconclusive after {count} runs" + f"; {remedy}" * (variant == SOUND)
     if not result.has_failed:
         return f"{'passed' if variant == SOUND else '**missed** in'} {count} run{'s' * (count > 1)}"
     return f"{'**alarm**: ' * (variant == SOUND)}{result.verdicts[-1]} in run {count}"

@@ -1,4 +1,4 @@
-"""Runs the services of `catalog`, and writes their table into docs/explanation/trouble-results.md.
+"""Runs the services of `catalog`, and writes their table into the README of these programs.
 
 This is part of `make trouble`. The exit status is 1 after a false alarm.
 """

@@ -1,4 +1,4 @@
-"""Runs services in the short form of `tidings trouble`, and updates trouble-results.md.
+"""Runs services in the short form of `tidings trouble`, and updates the README.
 
 This is part of `make trouble`. The services are those of `service.py`, which tempt a false alarm,
 and those of the other catalogs, with only the options that cannot be learned. The output of each
@@ -40,6 +40,7 @@ from tests.programs.trouble.services.run_services import command_of
 from tests.support.servers import databases
 from tests.support.servers.dependencies import Missing
 from tests.support.servers.mysql import mysql
+from tidings.cli.applications.trouble.session import INCONCLUSIVE
 
 FOLDER = RESULTS / "short-form"
 
@@ -73,6 +74,18 @@ TEMPTING = {
     "dead-letters": (_POSTGRES,),
     "requests": ("--relay=API_URL=http://{api}",),
     "heartbeats": (_POSTGRES,),
+    "declined-payments": (_SQLITE,),
+    "loyalty-points": (_SQLITE,),
+    "refunds": (_SQLITE,),
+    "invoice-references": (_SQLITE,),
+    "order-lines": (_POSTGRES,),
+    "row-numbers": (_SQLITE,),
+    "latest-status": (_SQLITE, _KEYS),
+    "sold-out": (_POSTGRES, "--input-key=order_id"),
+    "shared-stock": (_POSTGRES, _KEYS, "--instances=2"),
+    "subtotals": (_SQLITE,),
+    "inbox": (_SQLITE,),
+    "ledger": (_SQLITE, _KEYS),
 }
 
 _UNLEARNABLE = (
@@ -180,6 +193,9 @@ def table() -> Iterator[str]:
         f"alarm, in {sum(len(result.verdicts) for result in sound)} runs."
     )
     yield f"- {sum(result.has_failed for result in faulty)} of {len(faulty)} bugs were found."
+    for name, results in (("sound", sound), ("faulty", faulty)):
+        count = sum(result.status == INCONCLUSIVE for result in results)
+        yield f"- {count} searches of {name} variants were inconclusive."
     yield from ("", "| service | options | sound | with a bug |", "|---|---|---|---|", *rows)
     if not_run:
         yield from (

@@ -289,6 +289,136 @@ def heartbeats() -> None:
             connection.cache_clear()
 
 
+def declined_payments() -> None:
+    create(charges="order_id int, amount int", handled="order_id int primary key")
+    for order in orders():
+        is_paid = order["amount"] < 28
+        with transaction():
+            if is_paid and is_new(order):
+                sql("insert into charges values (?, ?)", order["order_id"], order["amount"])
+            elif IS_FAULTY:
+                is_paid = False
+        send("payment_completed" if is_paid else "payment_failed", order)
+
+
+def loyalty_points() -> None:
+    create(members="customer int primary key, points_claimed int", handled="order_id int")
+    for order in orders():
+        with transaction():
+            points = order["amount"] // 10 * (is_new(order) or IS_FAULTY)
+            sql("insert or ignore into members values (?, 0)", order["customer"])
+            update = "update members set points_claimed = points_claimed + ? where customer = ?"
+            sql(update, points, order["customer"])
+
+
+def refunds() -> None:
+    create(invoices="order_id int primary key, amount int, refunded_amount int")
+    action = "update set refunded_amount = amount" if IS_FAULTY else "nothing"
+    for order in orders():
+        statement = f"insert into invoices values (?, ?, null) on conflict do {action}"
+        sql(statement, order["order_id"], order["amount"])
+
+
+def invoice_references() -> None:
+    create(invoices="id text primary key, order_id int unique")
+    for order in orders():
+        new_id, order_id = str(uuid.uuid1()), order["order_id"]
+        sql("insert or ignore into invoices values (?, ?)", new_id, order_id)
+        ((stored_id,),) = sql("select id from invoices where order_id = ?", order_id)
+        event = {"order_id": order_id, "invoice_id": new_id if IS_FAULTY else stored_id}
+        send("invoices", {**event, "event_id": str(uuid.uuid1()), "at": now()})
+
+
+def order_lines() -> None:
+    """Only a generated id tells the order of a line."""
+    create(invoices=f"id {SERIAL}, order_id int", lines=f"id {SERIAL}, invoice int, price int")
+    for order in orders():
+        if not sql("select 1 from invoices where order_id = ?", order["order_id"]):
+            with transaction():
+                ((previous,),) = sql("select max(id) from invoices")
+                statement = "insert into invoices (order_id) values (?) returning id"
+                ((number,),) = sql(statement, order["order_id"])
+                number = previous + 1 if IS_FAULTY and previous else number
+                for price in (order["amount"], 5):
+                    sql("insert into lines (invoice, price) values (?, ?)", number, price)
+
+
+def row_numbers() -> None:
+    """A redelivered order gets a second row, which moves all later ids."""
+    create(invoices=f"id {SERIAL}, order_id int")
+    for count, order in enumerate(orders(), 1):
+        ((number,),) = sql("insert into invoices values (null, ?) returning id", order["order_id"])
+        send("invoices", {"order_id": order["order_id"], "invoice": count if IS_FAULTY else number})
+
+
+def latest_status() -> None:
+    create(customers="customer int primary key, status text")
+    for records in batches(size=50):
+        for record in records[:: -1 if IS_FAULTY else 1]:
+            order = json.loads(record.value())
+            status = ("new", "regular", "silver", "gold")[order["order_id"] // 5]
+            sql("insert or replace into customers values (?, ?)", order["customer"], status)
+
+
+def sold_out() -> None:
+    """Whoever comes first gets the last items."""
+    with transaction():
+        sql("select pg_advisory_xact_lock(1)")
+        create(stock="sold int", reservations="order_id int", handled="order_id int primary key")
+        sql("insert into stock select 0 where not exists (select from stock)")
+    for order in orders():
+        amount = order["amount"]
+        with transaction():
+            statement = "update stock set sold = sold + ? where sold + ? <= 300 returning 1"
+            was_new = is_new(order)
+            if (was_new or IS_FAULTY) and sql(statement, amount, amount) and was_new:
+                sql("insert into reservations values (?)", order["order_id"])
+
+
+def shared_stock() -> None:
+    """The same with two instances, whose order no broker sees."""
+    sold_out()
+
+
+def subtotals() -> None:
+    create(subtotals=f"id {SERIAL}, product int, orders int, total int", handled="order_id int")
+    for records in batches(size=8):
+        batch = [json.loads(record.value()) for record in records]
+        batch = list(filter(is_new, batch)) if IS_FAULTY else batch
+        with transaction():
+            batch = batch if IS_FAULTY else list(filter(is_new, batch))
+            for product in sorted({order["product"] for order in batch}):
+                amounts = [order["amount"] for order in batch if order["product"] == product]
+                sql(
+                    "insert into subtotals values (null, ?, ?, ?)",
+                    product,
+                    len(amounts),
+                    sum(amounts),
+                )
+
+
+def inbox() -> None:
+    """Records are recognized by their position."""
+    create(inbox="position text primary key", customers="customer int primary key, total int")
+    for (record,) in batches():
+        order = json.loads(record.value())
+        position = f"orders-{0 if IS_FAULTY else record.partition()}-{record.offset()}"
+        with transaction():
+            if sql("insert or ignore into inbox values (?) returning 1", position):
+                add("customers", "customer", order["customer"], order["amount"])
+
+
+def ledger() -> None:
+    """Each event has its order, and the customer's balance at that time."""
+    create(customers="customer int primary key, total int", handled="order_id int primary key")
+    for records in batches(size=10):
+        for order in (json.loads(record.value()) for record in records):
+            with transaction():
+                amount = order["amount"] * (is_new(order) or IS_FAULTY)
+                balance = add("customers", "customer", order["customer"], amount)
+            send("ledger", {**order, "balance": balance}, order["customer"])
+
+
 def api() -> None:
     """Each request becomes an order with a random id, whose event then becomes an invoice."""
     create(orders="id text, item text", outbox="payload text", invoices="id text, item text")

@@ -6,20 +6,27 @@ from collections.abc import Sequence
 import msgspec
 import pytest
 
-from tests.support.trouble.histories import History
+from tests.support.trouble.histories import SHORT_FORM, History
 from tidings.errors import InvalidRequest
 from tidings.testing.trouble.history import Content, Event, What
 from tidings.testing.trouble.history.events import BAD_RECORD_HEADER
 from tidings.testing.trouble.history.http_requests import request_events
-from tidings.testing.trouble.promises import Promise, Verdict, judge, promise, promise_of_json
-from tidings.testing.trouble.promises.learning import Lesson, Rules, learn, widen
+from tidings.testing.trouble.promises import (
+    Promise,
+    Verdict,
+    judge,
+    learning,
+    promise,
+    promise_of_json,
+)
+from tidings.testing.trouble.promises.baseline import Rules
+from tidings.testing.trouble.promises.habits import Lesson
 from tidings.testing.trouble.promises.progress import Progress, progress_of
 from tidings.testing.trouble.report import render_report
 
 IDS = range(6)
 ORDERS = [{"order_id": n, "customer": f"c{n % 2}", "amount": 10 + n} for n in IDS]
-SHORT_FORM = Promise(source="orders", sink="", is_learned=True)
-LENIENT = Rules(is_strict=False)
+LENIENT = Rules(only_sinks=True, fails_any_column=False)
 TABLE = "table invoices"
 
 
@@ -30,13 +37,19 @@ def run(outputs: dict[str, Sequence[object]], orders: Sequence[dict] = ORDERS) -
         if " " not in name:
             history.write(name, *values)
         for offset, value in enumerate(values) if " " in name else ():
-            record = Content(value=json.dumps(value))
+            record = Content('{"id": 0}' if name == TABLE else None, json.dumps(value))
             history.add(What.APPEARED, topic=name, first=offset, last=offset, records=(record,))
     return history.commit(len(orders)).events
 
 
-def lesson_of(name: str, *samples: Sequence[object], stated=SHORT_FORM, rules=None) -> Lesson:
-    return learn(stated, [run({name: rows}) for rows in samples], rules or Rules())
+def learn(stated: Promise, histories, rules: Rules, **evidence) -> Lesson:
+    return learning.learn(stated, rules, learning.Evidence(histories, **evidence))
+
+
+def lesson_of(name: str, *samples, stated=SHORT_FORM, rules=None, half=None) -> Lesson:
+    """`half` has the rows of a baseline with the second half of the input."""
+    partial = run({name: half}, ORDERS[3:]) if half else ()
+    return learn(stated, [run({name: rows}) for rows in samples], rules or Rules(), partial=partial)
 
 
 def verdict_of(learned: Promise, history: Sequence[Event]) -> Verdict:
@@ -48,19 +61,22 @@ def verdict_of(learned: Promise, history: Sequence[Event]) -> Verdict:
 
 
 def violations(lesson: Lesson, outputs: dict[str, Sequence[object]]) -> list[str]:
+    """Return the violations of a run; without any, the options that would accept its doubts."""
     assert not lesson.conflicts
     verdict = verdict_of(lesson.promise, run(outputs))
-    return [f"{violation.kind.value}: {violation.sentence}" for violation in verdict.violations]
-
-
-def ignored(lesson: Lesson) -> dict[str, str]:
-    baseline = lesson.promise.baseline
-    return dict(baseline.ignored) | {c: why for o in baseline.outputs for c, why in o.ignored}
+    sentences = [f"{entry.kind.value}: {entry.sentence}" for entry in verdict.violations]
+    return sentences or [" ".join(option) for option in lesson.doubts | verdict.doubts]
 
 
 def invoices(order: Sequence[int] = IDS, salt: str = "a", **fields: object) -> list[dict]:
     return [
-        {"id": row, "order_id": n, "total": 20 + n, "token": f"{salt}{row}", **fields}
+        {
+            "id": 1000 * ord(salt) + row,
+            "order_id": n,
+            "total": 20 + n,
+            "token": f"{salt}{row}",
+            **fields,
+        }
         for row, n in enumerate(order, 1)
     ]
 
@@ -74,9 +90,9 @@ def balances(*totals: int) -> list[dict]:
 
 
 @pytest.mark.parametrize("name", ["invoices", TABLE])
-def test_generated_ids_and_random_values_are_ignored_and_all_else_is_compared(name: str) -> None:
+def test_generated_ids_and_random_values_may_differ_and_all_else_is_compared(name: str) -> None:
     lesson = lesson_of(name, invoices(), invoices(IDS[::-1], "b"))
-    assert ignored(lesson) == {"id": "generated id", "token": "varies"}
+    assert list(lesson.promise.baseline.outputs[0].generated) == ["id", "token"]
     rows = invoices([3, 1, 2, 0, 5, 4], "c")
     assert not violations(lesson, {name: rows})
     rows[0]["total"] = 99
@@ -100,9 +116,10 @@ def test_input_with_generated_ids_is_recognized_by_its_other_fields() -> None:
     verdict = verdict_of(learned, posted("c"))
     assert (verdict.is_kept, verdict.warnings) == (True, {})
     assert "lacks {order_id: 5" in str(verdict_of(learned, posted("c", row_count=5)))
-    assert "input" in verdict_of(learned, posted("c", ORDERS[:5])).warnings
     for first, second in ((ORDERS, ORDERS[:5]), (ORDERS[:1] * 6, ORDERS[:1] * 6)):
-        assert not learn(SHORT_FORM, [posted("a", first), posted("b", second)], rules).has_one_input
+        assert not learn(
+            SHORT_FORM, [posted("a", first), posted("b", second)], rules
+        ).promise.baseline
 
 
 def test_part_of_the_input_needs_exactly_its_rows() -> None:
@@ -110,25 +127,47 @@ def test_part_of_the_input_needs_exactly_its_rows() -> None:
     learned = lesson_of(TABLE, invoices(), invoices(salt="b"), rules=rules).promise
     histories = [run({TABLE: invoices(IDS[:count])}, ORDERS[:3]) for count in (2, 3, 4)]
     fewer, equal, more = (verdict_of(learned, history) for history in histories)
-    assert "lost: table invoices lacks {order_id: 2}" in str(fewer)
-    assert equal.is_kept
-    assert verdict_of(learned, run({TABLE: invoices(total="failed")}, ORDERS[:3])).is_kept
-    assert "lost: table invoices has {order_id: 3}, but its record never reached" in str(more)
+    assert "lost: table invoices lacks {order_id: 2, total: 22}" in str(fewer)
+    assert (equal.is_kept, equal.doubts) == (True, {})
+    marked = verdict_of(learned, run({TABLE: invoices(total="failed")}, ORDERS[:3]))
+    assert (marked.is_kept, list(marked.doubts)) == (True, [("--ignore", "invoices.total")])
+    assert "lost: table invoices has {order_id: 3, total: 23}, but its record never reached" in str(
+        more
+    )
     # An outbox may yet send it.
     assert progress_of(learned, histories[2]) is Progress.WORKING
 
 
-def test_serial_ids_are_ignored_although_the_baselines_have_one_order() -> None:
-    lesson = lesson_of(TABLE, invoices(), invoices(salt="b"))
-    assert not violations(lesson, {TABLE: invoices([0, 1, 1, 2, 3, 4, 5])})
-
-
 @pytest.mark.parametrize("is_serial", [True, False])
-def test_id_of_a_table_links_it_only_if_it_is_that_of_the_input(is_serial: bool) -> None:
-    orders = [{"id": n + 1, "customer": f"c{n % 2}"} for n in IDS]
-    rows = [{**row, "id": n} for n, row in enumerate(orders[::-1], 1)] if is_serial else orders
-    lesson = learn(SHORT_FORM, [run({TABLE: orders}, orders), run({TABLE: rows}, orders)], Rules())
-    assert lesson.promise.baseline.outputs[0].link.column == ("customer" if is_serial else "id")
+def test_id_that_cannot_be_shifted_is_generated_unless_it_follows_the_input(is_serial) -> None:
+    orders = [{"id": n + 1, "item": f"i{n}"} for n in IDS]
+    half = [{**order, "id": order["id"] - 3 * is_serial} for order in orders[3:]]
+    evidence = {"partial": run({TABLE: half}, orders[3:]), "unshifted": [(TABLE, "id")]}
+    learned = learn(SHORT_FORM, [run({TABLE: orders}, orders)] * 2, Rules(), **evidence).promise
+    moved = [*orders[:5], {"id": 7, "item": "i5"}]
+    assert verdict_of(learned, run({TABLE: moved}, orders)).is_kept == is_serial
+
+
+@pytest.mark.parametrize("wrong_id", [None, 5, 99_001])
+def test_generated_id_must_lead_to_the_same_row(wrong_id: int | None) -> None:
+    def outputs(salt: str) -> dict[str, list[dict]]:
+        rows = invoices(salt=salt)
+        return {TABLE: rows, "sent": [{"order_id": r["order_id"], "to": r["id"]} for r in rows]}
+
+    lesson, results = learn(SHORT_FORM, [run(outputs(s)) for s in "ab"], Rules()), outputs("c")
+    results[TABLE].append(invoices(salt="d")[3])  # A repeated row needs no event of its own.
+    results["sent"].append({"order_id": 3, "to": wrong_id or 99_004})
+    sentences = [line[:54] for line in violations(lesson, results)]
+    assert sentences == ["different: sent has {order_id: 3}, whose to does not l"] * bool(wrong_id)
+
+
+def test_ids_of_old_rows_are_compared_beside_generated_ones() -> None:
+    def rows(salt: str, old_id: int = 1) -> list[dict]:
+        return [{**invoices(salt=salt)[0], "id": old_id}, *invoices(salt=salt)[1:]]
+
+    lesson = lesson_of(TABLE, rows("a"), rows("b"))
+    assert not violations(lesson, {TABLE: rows("c")})
+    assert violations(lesson, {TABLE: rows("c", old_id=2)})
 
 
 def test_repeated_row_is_a_warning_unless_once_is_promised() -> None:
@@ -143,7 +182,7 @@ def test_repeated_row_is_a_warning_unless_once_is_promised() -> None:
 def test_baseline_with_equal_rows_breaks_once() -> None:
     stated = msgspec.structs.replace(SHORT_FORM, once=True)
     lesson = lesson_of(TABLE, invoices([*IDS, 5]), invoices([*IDS, 5], "b"), stated=stated)
-    assert "has 2 equal rows for order_id 5" in lesson.conflicts[0].sentence
+    assert "has {order_id: 5, total: 25} 2 times" in lesson.conflicts[0].sentence
 
 
 def test_different_balance_fails_without_once() -> None:
@@ -164,11 +203,72 @@ def test_null_is_no_variation_of_a_timestamp() -> None:
     assert "deleted_at: null" in violations(lesson, {TABLE: invoices(deleted_at=None)})[0]
 
 
-def test_columns_that_only_trouble_changes_are_ignored_by_name_or_option() -> None:
-    rows = invoices(attempts=1, kafkaPartition=0, note="x")
-    lesson = lesson_of(TABLE, rows, rows, rules=Rules(ignored=["inv*.note"]))
-    assert not violations(lesson, {TABLE: invoices(attempts=3, kafkaPartition=2, note="y")})
-    assert ignored(lesson)["note"] == "--ignore"
+@pytest.mark.parametrize(
+    ("column", "usual", "outcome"),
+    [
+        ("attempts", 1, "--ignore invoices.attempts"),
+        ("refunded", None, "--ignore invoices.refunded"),
+        ("state", 1, "different: "),
+    ],
+)
+def test_column_that_only_trouble_changes_passes_only_by_option(column, usual, outcome) -> None:
+    rows, changed = invoices(**{column: usual}), {TABLE: invoices(**{column: 3})}
+    assert violations(lesson_of(TABLE, rows, rows, half=rows[3:]), changed)[0].startswith(outcome)
+    rules = Rules(ignored=(f"inv*.{column}",))
+    assert not violations(lesson_of(TABLE, rows, rows, rules=rules), changed)
+
+
+@pytest.mark.parametrize(
+    ("full", "half", "outcome"), [((36, 39), (14, 28), "different"), ((3, 3), (1, 2), "--ignore")]
+)
+def test_name_softens_a_count_of_records_but_no_sum_of_the_input(full, half, outcome) -> None:
+    def rows(totals: Sequence[int]) -> list[dict]:
+        return [{"customer": f"c{n}", "failed_attempts": total} for n, total in enumerate(totals)]
+
+    lesson = lesson_of(TABLE, rows(full), rows(full), half=rows(half))
+    assert violations(lesson, {TABLE: rows((full[0], 99))})[0].startswith(outcome)
+
+
+def test_output_that_only_trouble_writes_is_a_doubt() -> None:
+    lesson = lesson_of(TABLE, invoices(), invoices())
+    for name in ("refunds", "table refunds"):
+        assert violations(lesson, {TABLE: invoices(), name: [ORDERS[1]]}) == ["--ignore refunds"]
+
+
+def test_further_event_with_another_status_is_no_mere_repeat() -> None:
+    paid = invoices(status="paid")
+    events = {"payments": [*paid, {**paid[0], "status": "declined"}]}
+    assert violations(lesson_of("payments", paid, paid), events) == ["--ignore payments.status"]
+
+
+@pytest.mark.parametrize(("name", "outcome"), [("failed", "--ignore"), ("declined", "different")])
+def test_usual_output_is_no_place_for_dead_letters(name: str, outcome: str) -> None:
+    lesson = learn(SHORT_FORM, [run({TABLE: invoices(range(5)), name: ORDERS[5:]})] * 2, Rules())
+    assert violations(lesson, {TABLE: invoices(range(5)), name: ORDERS[4:]})[0].startswith(outcome)
+
+
+def test_input_that_leads_only_to_dead_letters_is_a_doubt() -> None:
+    assert list(lesson_of("orders-dlt", ORDERS, ORDERS).doubts) == [("--sink", "orders-dlt")]
+    assert not lesson_of("orders-dlt", ORDERS, ORDERS, rules=Rules(topics=("orders-dlt",))).doubts
+
+
+def test_group_that_never_commits_is_a_doubt() -> None:
+    history = [Event(at=0, what=What.JOINED, group="billing"), *run({TABLE: invoices()})[:-1]]
+    assert list(learn(SHORT_FORM, [history] * 2, Rules()).doubts) == [("--any-offsets",)]
+    stated = msgspec.structs.replace(SHORT_FORM, offsets=False)
+    assert not learn(stated, [history] * 2, Rules()).doubts
+
+
+@pytest.mark.parametrize("shift", [0, 1])
+def test_column_with_the_offsets_of_the_input_moves_with_them(shift: int) -> None:
+    rows = [{"order_id": n, "source": f"orders-{n}"} for n in IDS]
+    history = History()
+    for n in IDS:
+        history.write_input(ORDERS[n], partition=n % 2)
+        history.write_output({"order_id": n, "source": f"orders-{n // 2 + shift}"})
+    history.commit(3).commit(3, partition=1)
+    learned = lesson_of("invoices", rows, rows).promise
+    assert verdict_of(learned, history.events).is_kept == (not shift)
 
 
 def test_field_of_the_input_is_compared_whatever_its_name() -> None:
@@ -177,70 +277,61 @@ def test_field_of_the_input_is_compared_whatever_its_name() -> None:
     assert not verdict_of(lesson.promise, run({TABLE: orders[-3:-1]}, orders)).is_kept
 
 
-def test_counter_that_depends_on_order_is_compared_by_its_values() -> None:
-    def numbered(*numbers: int) -> list[dict]:
-        return [{"order_id": n, "number": f"N{number}"} for n, number in enumerate(numbers)]
+def test_results_of_another_order_are_right_only_for_that_order() -> None:
+    def numbered(*numbers: int) -> dict[str, list[dict]]:
+        return {TABLE: [{"order_id": n, "number": number} for n, number in enumerate(numbers)]}
 
-    lesson = lesson_of(TABLE, numbered(1, 2, 3, 4, 5, 6), numbered(4, 5, 6, 1, 2, 3))
-    assert not violations(lesson, {TABLE: numbered(6, 5, 4, 3, 2, 1)})
-    assert "by its set of values" in violations(lesson, {TABLE: numbered(1, 2, 3, 4, 5, 7)})[0]
-    assert violations(lesson, {TABLE: numbered(1, 2, 3, 4, 5, 5)})
+    usual, other = numbered(1, 2, 3, 4, 5, 6), numbered(4, 5, 6, 1, 2, 3)
+    lesson = learn(SHORT_FORM, [run(usual)] * 2, Rules())
+    reordered = Lesson(learning.expecting(lesson.promise, run(other)))
+    assert violations(lesson, other)
+    assert not violations(reordered, other)
+    assert violations(reordered, numbered(4, 5, 7, 1, 2, 3))
 
 
-def test_running_total_is_compared_by_its_last_value() -> None:
+def test_running_total_is_compared_by_its_final_value() -> None:
     def totals(*values: int) -> list[dict]:
         return [{"customer": "c0", "total": 100 + value} for value in values]
 
-    lesson = lesson_of("totals", totals(10, 22, 36), totals(14, 36))
+    lesson = lesson_of("totals", totals(22, 36), totals(10, 22, 36), half=totals(14))
     assert not violations(lesson, {"totals": totals(12, 12, 26, 36)})
-    assert "by its last value" in violations(lesson, {"totals": totals(10, 36, 50)})[0]
-
-
-def test_updates_may_be_fewer_than_in_any_baseline_if_batches_merge_them() -> None:
-    def totals(*values: int) -> list[dict]:
-        return [{"customer": "c0", "total": 100 + value} for value in values]
-
-    lesson = lesson_of("totals", totals(10, 22, 36), totals(14, 36))
     assert not violations(lesson, {"totals": totals(36)})
+    assert (
+        "in the end, has {customer: c0, total: 150}"
+        in violations(lesson, {"totals": totals(10, 36, 50)})[0]
+    )
+
+
+def test_values_that_merely_grow_with_the_input_are_no_running_total() -> None:
+    fees = [{"customer": order["customer"], "fee": 2 * order["amount"]} for order in ORDERS]
+    lesson = lesson_of("fees", fees, fees, half=fees[3:])
+    assert violations(lesson, {"fees": fees[1:]}) == ["lost: fees lacks {customer: c0, fee: 20}"]
+    assert "ends with" in violations(lesson, {"fees": fees + fees[:1]})[0]
+    assert lesson_of("fees", fees[1:], fees, half=fees[3:]).conflicts
 
 
 def test_updated_row_is_identified_by_its_entity_rather_than_by_its_last_record() -> None:
     lesson = lesson_of(TABLE, ORDERS[4:], ORDERS[4:])
     assert violations(lesson, {TABLE: [ORDERS[2], ORDERS[5]]})[0].startswith(
-        f"different: {TABLE} has {{customer: c0, order_id: 2, amount: 12}} instead of"
+        f"different: {TABLE} has {{customer: c0, amount: 12, order_id: 2}} instead of"
     )
 
 
 def test_final_value_is_compared_although_the_baselines_emit_nothing_else() -> None:
-    lesson = lesson_of("totals", balances(36, 39), balances(36, 39))
+    lesson = lesson_of("totals", balances(36, 39), balances(36, 39), half=balances(14, 28))
     assert not violations(lesson, {"totals": balances(10, 11) + balances(36, 39)})
     assert violations(lesson, {"totals": balances(36, 39) + balances(50)})
 
 
-def test_ledger_is_compared_by_its_highest_balance() -> None:
-    def ledger(*totals: int) -> list[dict]:
-        return [{"order_id": n, "running": total} for n, total in enumerate(totals)]
-
-    lesson = lesson_of(TABLE, ledger(10, 21, 33, 46, 60, 75), ledger(75, 65, 54, 42, 29, 15))
-    assert not violations(lesson, {TABLE: ledger(21, 11, 33, 46, 75, 61)})
-    assert violations(lesson, {TABLE: ledger(10, 21, 45, 58, 72, 87)})
-
-
-def test_stock_is_compared_by_its_lowest_level() -> None:
-    def stock(*levels: int) -> list[dict]:
-        return [{"order_id": n, "left": level} for n, level in enumerate(levels)]
-
-    lesson = lesson_of(TABLE, stock(90, 79, 67, 54, 40, 25), stock(25, 35, 46, 58, 71, 85))
-    assert not violations(lesson, {TABLE: stock(79, 89, 67, 54, 25, 39)})
-    assert "by its lowest value" in violations(lesson, {TABLE: stock(90, 79, 55, 42, 28, 13)})[0]
-
-
-@pytest.mark.parametrize(("name", "second"), [(TABLE, "798879"), ("invoices", "777777")])
-def test_small_numbers_that_agree_by_chance_are_no_counter(name: str, second: str) -> None:
+@pytest.mark.parametrize("name", [TABLE, "invoices"])
+@pytest.mark.parametrize("second", ["798879", "777777", "111222"])
+def test_baselines_that_disagree_do_not_pass(name: str, second: str) -> None:
     def rows(digits: str) -> list[dict]:
         return [{"order_id": n, "shard": int(digit)} for n, digit in enumerate(digits)]
 
-    assert not violations(lesson_of(name, rows("987777"), rows(second)), {name: rows("888888")})
+    lesson = lesson_of(name, rows("987777"), rows(second))
+    assert violations(lesson, {name: rows(second)}) == ["--ignore invoices.shard"]
+    assert violations(lesson, {name: rows(second)[1:]})[0].startswith("lost")
 
 
 @pytest.mark.parametrize("name", ["subtotals", TABLE])
@@ -248,7 +339,7 @@ def test_subtotals_of_batches_are_compared_by_their_sum(name: str) -> None:
     single = balances(10, 11) + balances(12, 13) + balances(14, 15)
     lesson = lesson_of(name, balances(36, 39), single)
     assert not violations(lesson, {name: balances(22, 11) + balances(14, 28)})
-    assert "by its sum" in violations(lesson, {name: single[1:]})[0]
+    assert "in sum" in violations(lesson, {name: single[1:]})[0]
     repeated = verdict_of(lesson.promise, run({name: single + single[:1]}))
     assert (repeated.is_kept, list(repeated.warnings)) == (True, ["repeats"])
 
@@ -266,25 +357,18 @@ def test_result_is_compared_although_names_suggest_bookkeeping(rows: list[dict],
     assert violations(lesson_of(TABLE, rows, rows), {TABLE: [{**rows[0], column: 99}, *rows[1:]]})
 
 
-def test_serial_id_is_ignored_in_rows_without_a_field_of_the_input() -> None:
-    def notes(*order: int) -> list[dict]:
-        return [{"id": row, "text": f"#{n}"} for row, n in enumerate(order, 1)]
-
-    assert not violations(lesson_of(TABLE, notes(*IDS), notes(*IDS)), {TABLE: notes(0, *IDS)})
-
-
 @pytest.mark.parametrize(
     ("samples", "sentence"),
     [
-        ((invoices(), invoices([0, 1, 2, 3], "b")), "lacks {order_id: 4} and 1 more"),
+        ((invoices(), invoices([0, 1, 2, 3], "b")), "lacks {order_id: 4, total: 24}, and 1 more"),
         ((lines(), lines(salt="b")[:-1]), "lacks {order_id: 5, line: 2}"),
-        ((balances(36, 39), balances(36, 28)), "has {customer: c1, balance: 28} instead of 39"),
+        ((balances(36, 39), balances(36, 28)), "balance: 28} instead of {balance: 39}"),
         (([{"text": f"#{n}"} for n in IDS], [{"text": f"#{n}"} for n in IDS[1:]]), "{text: #0}"),
     ],
 )
 def test_missing_row_or_wrong_sum_in_a_baseline_is_not_learned(samples, sentence: str) -> None:
-    ((index, conflict),) = lesson_of(TABLE, *samples).conflicts
-    assert (index, sentence in conflict) == (1, True), conflict
+    ((index, conflict, _),) = lesson_of(TABLE, *samples[::-1]).conflicts
+    assert (index, sentence in conflict) == (0, True), conflict
 
 
 def test_baseline_that_is_stuck_is_not_learned() -> None:
@@ -293,32 +377,25 @@ def test_baseline_that_is_stuck_is_not_learned() -> None:
     assert "order_id 4 (orders/0 offset 4) and 1 more got no output" in conflict.sentence
 
 
-@pytest.mark.parametrize(
-    "samples",
-    [
-        ([{"id": 1, "size": 6}], [{"id": n + 1, "size": 1} for n in IDS]),
-        ([{"partition": 0, "offset": n} for n in IDS], [{"partition": 1, "offset": 0}] * 6),
-        ([{"owner": "x", "until": "1:00"}], [{"owner": "y", "until": "1:07"}]),
-    ],
-)
-def test_bookkeeping_table_is_ignored(samples) -> None:
-    lesson = lesson_of(TABLE, *samples)
-    assert (lesson.promise.baseline.outputs, lesson.conflicts) == ((), [])
-    assert ignored(lesson)[TABLE].startswith("bookkeeping")
+def test_table_of_migrations_is_compared_only_if_it_changes_after_the_start() -> None:
+    def migration(duration: int) -> Event:
+        row = Content(value=json.dumps({"script": "V1", "ms": duration}))
+        return Event(
+            at=0, what=What.APPEARED, topic="table history", first=duration, records=(row,)
+        )
+
+    def started(duration: int) -> list[Event]:
+        return [migration(duration), Event(at=0, what=What.READY), *run({TABLE: invoices()})]
+
+    lesson = learn(SHORT_FORM, [started(5)] * 2, Rules())
+    assert not verdict_of(lesson.promise, started(7)).doubts
+    assert verdict_of(lesson.promise, [*started(7), migration(8)]).doubts
 
 
-def test_table_that_is_written_during_the_start_is_ignored() -> None:
-    start = Event(at=0, what=What.APPEARED, topic=TABLE, first=0, records=(Content(value="1"),))
-    lesson = learn(SHORT_FORM, [[start, *run({})], [*run({}), start]], Rules())
-    assert ignored(lesson) == {TABLE: "written before any input"}
-
-
-def test_topic_that_the_application_consumes_is_no_output() -> None:
+def test_difference_in_a_topic_that_the_application_consumes_is_a_doubt() -> None:
     commit = Event(at=9, what=What.COMMITTED, group="next", topic="between", first=6)
-    history = [*run({"between": ORDERS, "invoices": ORDERS}), commit]
-    assert ignored(learn(SHORT_FORM, [history] * 2, Rules())) == {
-        "between": "holds records in transit"
-    }
+    lesson = learn(SHORT_FORM, [[*run({"between": ORDERS, TABLE: ORDERS}), commit]] * 2, Rules())
+    assert violations(lesson, {"between": ORDERS[1:], TABLE: ORDERS}) == ["--ignore between"]
 
 
 def requests(*batches: Sequence[int], key: bytes = b"") -> list[Event]:
@@ -329,8 +406,8 @@ def requests(*batches: Sequence[int], key: bytes = b"") -> list[Event]:
             1,
             "API",
             method="POST",
-            target=f"/runs/{len(batches)}/charges",
-            headers=[("Idempotency-Key", key + bytes([65 + batch[0]] if key else [65 + number]))],
+            target="/charges",
+            headers=[("Idempotency-Key", key or f"{batches} {number}".encode())],
             body=json.dumps(body).encode(),
             status=201,
         )
@@ -341,7 +418,7 @@ def test_requests_are_compared_by_their_items_whatever_the_batches() -> None:
     stated = msgspec.structs.replace(SHORT_FORM, once=True)
     learned = learn(stated, [requests(IDS), requests(*([n] for n in IDS))], Rules()).promise
     assert verdict_of(learned, requests([0, 1, 2], [3, 4, 5])).is_kept
-    assert "POST /runs/*/charges to API lacks {items[].orderId: 3}" in str(
+    assert "POST /charges to API lacks {items[].orderId: 3}" in str(
         verdict_of(learned, requests([0, 1, 2], [4, 5]))
     )
     assert "repeated:" in str(verdict_of(learned, requests(IDS, IDS)))
@@ -354,7 +431,8 @@ def test_requests_are_compared_by_their_items_whatever_the_batches() -> None:
 )
 def test_dead_letter_excuses_its_own_row_only(letter: dict) -> None:
     lesson = lesson_of(TABLE, invoices(), invoices(salt="b"))
-    assert not violations(lesson, {TABLE: invoices([0, 1, 3, 4, 5]), "orders.DLT": [letter]})
+    doubts = ["--ignore orders.DLT"] * ("orderId" in letter)  # That is no copy.
+    assert violations(lesson, {TABLE: invoices([0, 1, 3, 4, 5]), "orders.DLT": [letter]}) == doubts
     assert len(violations(lesson, {TABLE: invoices([0, 1, 3, 4]), "orders.DLT": [letter]})) == 1
 
 
@@ -364,12 +442,19 @@ def test_record_in_a_retry_topic_is_no_dead_letter() -> None:
     assert not verdict_of(lesson_of(TABLE, invoices(), invoices()).promise, history).is_kept
 
 
-def test_baseline_without_a_dead_letter_explains_a_balance() -> None:
-    full, without = run({TABLE: balances(36, 39)}), run({TABLE: balances(24, 39)})
-    learned = widen(learn(SHORT_FORM, [full, full], Rules()).promise, [full, without])
-    outcomes = [balances(24, 39), balances(36, 39), balances(10, 39), balances(24, 39)[1:]]
-    kept = [verdict_of(learned, run({TABLE: rows})).is_kept for rows in outcomes]
-    assert kept == [True, True, False, False]
+@pytest.mark.parametrize("has_row", [True, False])
+@pytest.mark.parametrize("has_event", [True, False])
+def test_dead_letter_has_all_of_its_results_or_none(has_row: bool, has_event: bool) -> None:
+    learned = learn(SHORT_FORM, [run({TABLE: ORDERS, "sent": ORDERS})] * 2, Rules()).promise
+    history = run({TABLE: ORDERS[: 5 + has_row], "sent": ORDERS[: 5 + has_event], "x": ORDERS[5:]})
+    verdict = verdict_of(learned, [Event(at=0, what=What.TROUBLE), *history])
+    assert (verdict.is_kept, verdict.doubts) == (has_row == has_event, {})
+
+
+def test_dead_letter_without_its_row_must_not_be_in_the_totals() -> None:
+    full = {TABLE: invoices(), "table totals": balances(36, 39)}
+    lesson = learn(SHORT_FORM, [run(full)] * 2, Rules())
+    assert "lost" in violations(lesson, {**full, TABLE: invoices(range(5)), "x": ORDERS[5:]})[0]
 
 
 def test_malformed_record_needs_no_output_and_may_add_a_row() -> None:
@@ -382,7 +467,9 @@ def test_malformed_record_needs_no_output_and_may_add_a_row() -> None:
 def test_early_commit_is_a_violation_only_if_no_baseline_has_one() -> None:
     early = History().write_input(*ORDERS).fetch(0, 5).commit(6).write_output(*ORDERS).events
     careful = run({"invoices": ORDERS})
-    assert "committed early" in str(verdict_of(learn(SHORT_FORM, [careful] * 2, Rules())[0], early))
+    assert "committed early" in str(
+        verdict_of(learn(SHORT_FORM, [careful] * 2, Rules()).promise, early)
+    )
     assert verdict_of(learn(SHORT_FORM, [careful, early], Rules()).promise, early).is_kept
 
 
@@ -395,7 +482,7 @@ def test_record_that_is_parked_elsewhere_may_be_committed() -> None:
 def test_application_is_awaited_until_its_results_match() -> None:
     learned = lesson_of(TABLE, balances(36, 39), balances(36, 39)).promise
     unfinished = run({TABLE: balances(36, 11)})
-    assert progress_of(learned, unfinished, is_running=True) is Progress.WORKING
+    assert progress_of(learned, unfinished, is_running=True) is Progress.SETTLING
     assert progress_of(learned, run({TABLE: balances(36, 39)}), is_running=True) is Progress.DONE
 
 
@@ -425,9 +512,14 @@ class TestStatedPromise:
         lesson = lesson_of("invoices", lines(), lines(), stated=self.TO_TOPIC, rules=LENIENT)
         assert len(violations(lesson, {"invoices": lines()[3:]})) == 1
 
-    def test_other_values_in_a_topic_keep_passing(self) -> None:
-        lesson = lesson_of("invoices", invoices(), invoices(), stated=self.TO_TOPIC, rules=LENIENT)
-        assert not violations(lesson, {"invoices": invoices(total=0) + invoices([77])})
+    def test_other_value_fails_only_if_its_column_follows_the_input(self) -> None:
+        rows = invoices(seen=1)
+        lesson = lesson_of(
+            "invoices", rows, rows, stated=self.TO_TOPIC, rules=LENIENT, half=rows[3:]
+        )
+        assert not violations(lesson, {"invoices": rows + invoices([77])})
+        assert violations(lesson, {"invoices": invoices(seen=2)}) == ["--ignore invoices.seen"]
+        assert "different" in violations(lesson, {"invoices": invoices(seen=1, total=0)})[0]
 
     def test_once_allows_the_distinct_outputs_of_the_baselines(self) -> None:
         stated = promise("orders", "invoices", "order_id", once=True)
@@ -452,11 +544,11 @@ class TestStatedPromise:
         assert "lost: customer c1" in str(judge(stated, run({self.LISTING: ORDERS[:5]})))
 
     def test_results_of_another_input_are_not_compared(self) -> None:
-        rules = LENIENT._replace(has_fixed_input=False)
+        rules = msgspec.structs.replace(LENIENT, has_fixed_input=False)
         learned = lesson_of("invoices", lines(), lines(), stated=self.TO_TOPIC, rules=rules).promise
         verdict = verdict_of(learned, run({"invoices": lines()[:6]}, ORDERS[:2]))
         assert verdict.is_kept
-        assert "were not compared" in verdict.warnings["input"]
+        assert "only the promise was judged" in verdict.warnings["input"]
 
     @pytest.mark.parametrize("original", [ORDERS[5], json.dumps(ORDERS[5])])
     def test_wrapped_dead_letter_is_an_output(self, original: object) -> None:

@@ -19,7 +19,7 @@ from tidings.cli.applications.search_launcher import (
 )
 from tidings.cli.applications.trouble.fault_options import FaultOptions, fault_options, repeatable
 from tidings.cli.applications.trouble.input_files import InputOptions, input_options
-from tidings.cli.applications.trouble.session import Session
+from tidings.cli.applications.trouble.session import INCONCLUSIVE, PASSED, Session
 from tidings.cli.applications.trouble.short_form import (
     ResultOptions,
     learned_promise,
@@ -39,7 +39,7 @@ from tidings.system.process import STOP_TIMEOUT_S
 from tidings.testing.environment import BROKER_VARIABLES, REGISTRY_VARIABLES
 from tidings.testing.trouble.injection.input_writer import Input
 from tidings.testing.trouble.planning.plan import Plan, read_plan
-from tidings.testing.trouble.promises.learning import Rules
+from tidings.testing.trouble.promises.baseline import Rules
 from tidings.testing.trouble.relays.addresses import Dependency, read_dependency
 from tidings.testing.trouble.runs.idle_detection import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S
 from tidings.testing.trouble.supervision.application import (
@@ -48,6 +48,7 @@ from tidings.testing.trouble.supervision.application import (
     Application,
 )
 from tidings.testing.trouble.supervision.commands import CommandRunner
+from tidings.testing.trouble.supervision.presets import SHORT_FORM, STATED
 from tidings.testing.trouble.supervision.protection import Protection
 from tidings.testing.trouble.supervision.task import Task, UnknownSources
 
@@ -103,6 +104,9 @@ class _Replayable(TakesBrokerSettings):
     "--no-shrink",
     is_flag=True,
     help="Report a failure with all of its events, without repeating it to find a minimal set.",
+)
+@click.option(
+    "--strict", is_flag=True, help="Exit with status 3 instead of 0 if the search is inconclusive."
 )
 @click.option("--junit", type=FilePath(dir_okay=False), help="Write the results as JUnit XML.")
 @result_options
@@ -188,6 +192,7 @@ def trouble(
     jobs: int,
     keep_going: bool,
     no_shrink: bool,
+    strict: bool,
     junit: Path | None,
     port: int,
     **options: Any,  # noqa: ANN401 -- those of task_of
@@ -212,7 +217,8 @@ def trouble(
     promise given by its sources and sinks. A service is stopped when it has nothing left to do. A
     failing run is repeated with fewer events, until a minimal set remains.
 
-    The exit status is 0 if all runs pass, and 1 if one fails or nothing was tested.
+    The exit status is 0 if all runs pass, and 1 if one fails or nothing was tested. A search with
+    a difference that only you can judge is inconclusive: it exits with 0, or with --strict, with 3.
     """  # noqa: D301 -- click's \b keeps the lines of a paragraph
     if port and max(jobs, options["instances"]) > 1:
         raise click.UsageError("--jobs and --instances need free ports: omit --port.")
@@ -226,7 +232,7 @@ def trouble(
         with search as (task, brokers), task.opened():
             session = Session(CommandRunner(task, *brokers), replayed, junit, shrinks=not no_shrink)
             status = session.replay(plan) if plan else session.explore(runs, keep_going=keep_going)
-        sys.exit(status)
+        sys.exit(PASSED if status == INCONCLUSIVE and not strict else status)
     except KeyboardInterrupt:
         say("interrupted", err=True)
         sys.exit(INTERRUPTED)
@@ -275,12 +281,13 @@ def task_of(
     # Earlier releases refused these command lines, so none of them has to keep its verdict.
     is_short_form = bool(results.database) or (is_supervised and not (promised.source or sources))
     is_short_form |= is_supervised and has_compose_file()  # It brings its own databases.
-    finds_sources = is_short_form and not (named or sources)
+    preset = SHORT_FORM if is_short_form else STATED
+    finds_sources = preset.learns_first and not (named or sources)
     promised = promised._replace(
         source=stand_ins(files) if finds_sources else (*named, *sources),
         sink=(*promised.sink, *sinks),
     )
-    promise = learned_promise(promised, any_sink=any_sink) if is_short_form else None
+    promise = learned_promise(promised, any_sink=any_sink) if preset.compares_all else None
     promise = promise or promised.promise(needs_sink=not is_supervised and not check)
     origins = [name for name in promise.origins if name not in sources] if promise else []
     sink_count = len(promise.destinations) if promise else 0
@@ -300,14 +307,15 @@ def task_of(
     dependencies = _read_dependencies(relay)
     databases = results.databases([server.variable for server in dependencies], setup)
     rules = Rules(
-        is_strict=is_short_form or not promised.sink,
-        topics=promised.sink if promise and promise.is_learned else (),
+        only_sinks=bool(promised.sink) and not preset.compares_all,
+        fails_any_column=preset.compares_all,
+        topics=promised.sink if promise and not promise.sinks else (),
         ignored=results.ignore,
         has_fixed_input=len(files.input_paths) == len(origins) and not (input_command or sources),
     )
     # With --any-sink, or with a check instead of a sink, the user has said what is enough.
     is_stated = any_sink or (check and not promised.sink)
-    is_compared = is_short_form or (promise and (is_supervised or setup) and not is_stated)
+    is_compared = preset.compares_all or (promise and (is_supervised or setup) and not is_stated)
     contents = files.read(origins)
     # Every instance needs a partition.
     partition_count = partitions or instances
@@ -335,7 +343,7 @@ def task_of(
         dependencies=dependencies,
         instance_count=instances,
         is_restarted=is_supervised and not no_restart,
-        allows_duplicates=not (promised.once or check or is_short_form),
+        allows_duplicates=not (promised.once or check or preset.compares_all),
         time_limit_s=time_limit,
         idle_timeout_s=idle_timeout,
         stop_timeout_s=stop_timeout,
@@ -348,7 +356,7 @@ def task_of(
         has_input=bool(files.input_paths),
         has_promise=promise is not None,
         is_service=bool(is_service),
-        is_short_form=is_short_form,
+        preset=preset,
     )
     folder = output or Path(tempfile.mkdtemp(prefix="tidings-trouble-"))
     folder.mkdir(parents=True, exist_ok=True)
@@ -369,7 +377,7 @@ def task_of(
         registry_variables=_registry_variables(has_input_schemas=bool(contents.schemas)),
         learns_sinks=sink_count > 1 and not any_sink and not promised.each_sink,
         restarts_if_set_up=bool(setup) and not no_restart,
-        is_short_form=is_short_form,
+        preset=preset,
         databases=databases,
         rules=rules if is_compared else None,
         unknown_sources=unknown if finds_sources else None,

@@ -12,6 +12,7 @@ from tidings.testing.trouble.cluster.scope import OUTAGE_S, Scope
 from tidings.testing.trouble.kinds import OPTIONAL_KINDS, excluded_kinds
 from tidings.testing.trouble.kinds.inputs import BAD_RECORD_KINDS
 from tidings.testing.trouble.kinds.produce import FailedDelivery, Outage
+from tidings.testing.trouble.supervision.presets import Preset
 
 
 class FaultOptions(NamedTuple):
@@ -29,7 +30,7 @@ class FaultOptions(NamedTuple):
     outage: float | None
 
     def scope(
-        self, *, has_input: bool, has_promise: bool, is_service: bool, is_short_form: bool
+        self, *, has_input: bool, has_promise: bool, is_service: bool, preset: Preset
     ) -> Scope:
         """Return the limits of trouble for a command line.
 
@@ -37,7 +38,7 @@ class FaultOptions(NamedTuple):
             has_input: Whether it has `--input`.
             has_promise: Whether it names sources or sinks.
             is_service: Whether it has several sinks or instances, a relay, or a shell command.
-            is_short_form: Whether it leaves the sources and sinks to be learned.
+            preset: That of its form.
 
         Raises:
             InvalidRequest: A kind is unknown, or none is left.
@@ -50,7 +51,7 @@ class FaultOptions(NamedTuple):
                 "--only cannot be combined with --all-faults or --bad-records. Name each kind "
                 "with --only instead."
             )
-        has_all = self.all_faults or is_short_form
+        has_all = self.all_faults or preset.has_all_faults
         included = set(OPTIONAL_KINDS - BAD_RECORD_KINDS if has_all else ())
         included.update(BAD_RECORD_KINDS if self.bad_records else ())
         exclude = self.exclude
@@ -62,7 +63,7 @@ class FaultOptions(NamedTuple):
         if outage_s is None:
             # A test suite may rightly give up sooner than an outage ends.
             is_requested = bool(self.only) and Outage.name not in excluded
-            outage_s = OUTAGE_S if has_promise or is_short_form or is_requested else 0.0
+            outage_s = OUTAGE_S if has_promise or is_requested else 0.0
         exemptions = self.exempt_client, self.exempt_topic, self.exempt_group
         return Scope(*exemptions, excluded, self.known_bugs, outage_s)
 

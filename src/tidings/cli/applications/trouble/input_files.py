@@ -19,6 +19,7 @@ from tidings.cli.settings.values import FilePath
 from tidings.client.file_loader import Encoder, Encoders
 from tidings.embedded import NewRecord
 from tidings.errors import InvalidRequest
+from tidings.inputs.rows.formats import detect_format
 from tidings.inputs.rows.model import RowOptions
 from tidings.inputs.text import read_separator
 from tidings.system import extras
@@ -120,6 +121,8 @@ class InputOptions(NamedTuple):
 
     def _read_file(self, path: Path, encoders: Encoders) -> list[NewRecord]:
         line_format = "jsonl" if self.input_key else produce_input.LINES
+        if not self.key_separator and _is_json_document(path):
+            line_format = "json"
         settings = produce_input.InputSettings(
             format=produce_input.RECORDS if self.input_json else line_format,
             key=None,
@@ -143,6 +146,14 @@ class InputOptions(NamedTuple):
         for warning in encoders.warnings():
             warn(warning)
         return records
+
+
+def _is_json_document(path: Path) -> bool:
+    """Whether `tidings produce` would take a file for JSON, rather than for lines."""
+    if path.suffix.lower() != ".json" or not path.is_file():
+        return False
+    with path.open("rb") as file:
+        return detect_format(path.name, file) == "json"
 
 
 class InputFiles(NamedTuple):
@@ -200,9 +211,9 @@ def input_options(command: Callable[..., Any]) -> Callable[..., Any]:
             multiple=True,
             type=_InputFileType(exists=True, dir_okay=False),
             metavar="[TOPIC=]FILE",
-            help="Write this file's lines to the topic that the application reads, or to TOPIC or "
-            "--source. The command is restarted if it exits before processing them all. Can be "
-            "repeated, once for each source.",
+            help="Write this file's lines, or the items of a .json file, to the topic that the "
+            "application reads, or to TOPIC or --source. The command is restarted if it exits "
+            "before processing them all. Can be repeated, once for each source.",
         ),
         click.option(
             "--input-key",

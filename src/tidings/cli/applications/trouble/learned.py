@@ -1,6 +1,5 @@
 """Says what `tidings trouble` has learned from its baselines."""
 
-from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
 from tidings.cli.output import counted
@@ -8,7 +7,8 @@ from tidings.testing.trouble.history.keys import describe_key
 from tidings.testing.trouble.history.outputs import Medium, medium_of
 from tidings.testing.trouble.promises.baseline import Baseline, Output
 from tidings.testing.trouble.promises.flow import Flow
-from tidings.testing.trouble.supervision.baselines import Learner
+from tidings.testing.trouble.promises.promise import Commits, Promise
+from tidings.testing.trouble.supervision.baselines import Baselines
 
 OUTPUTS_SHOWN_MAX = 12
 
@@ -17,10 +17,11 @@ NAMES_SHOWN_MAX = 12
 _UNITS = {Medium.TOPIC: "record", Medium.REQUESTS: "request"}
 
 
-def describe_learned(learner: Learner) -> str:
+def describe_learned(baselines: Baselines) -> str:
     """Return a few lines; none unless several baselines have been compared."""
-    promise = learner.task.promise
-    if promise is None or promise.baseline is None or not promise.baseline.is_confirmed:
+    task, samples = baselines.task, baselines.samples
+    promise = task.promise
+    if promise is None or promise.baseline is None or len(samples) < 2:
         return ""
     baseline = promise.baseline
     lines = [f"source: {', '.join(promise.origins)}"]
@@ -29,36 +30,34 @@ def describe_learned(learner: Learner) -> str:
     lines += [_describe_output(output) for output in baseline.outputs[:OUTPUTS_SHOWN_MAX]]
     if len(baseline.outputs) > OUTPUTS_SHOWN_MAX:
         lines.append(f"and {counted(len(baseline.outputs) - OUTPUTS_SHOWN_MAX, 'more output')}")
-    lines += [f"ignored: {entry}" for entry in _by_reason(baseline.ignored)]
-    if learner.task.rules is not None and learner.task.rules.ignored:
-        lines.append(f"ignored: whatever matches {_listed(learner.task.rules.ignored)} (--ignore)")
-    if promise.is_learned:
-        lines += _describe_skipped(Flow(promise, learner.samples[0][1].details.history))
-        if names := _listed(output.name for output in baseline.outputs if output.is_disordered):
-            lines.append(
-                f"out of order even without trouble: {names}. Check that this is intended."
-            )
-        has_offsets = promise.offsets and promise.source not in learner.task.listings
-        lines += _describe_commits(baseline, is_judged=has_offsets)
-    if learner.needs_one_partition:
-        lines.append(
-            "one partition only: the results depend on the order of records that have no key. "
-            "Add --input-key to test several."
-        )
+    if baseline.rules.ignored:
+        lines.append(f"ignored: whatever matches {_listed(baseline.rules.ignored)} (--ignore)")
+    if baseline.key:
+        lines += _describe_skipped(Flow(promise, samples[0].details.history))
+    lines += _describe_commits(promise, baseline, is_listed=promise.source in task.listings)
     return "\n  ".join(("Learned from the runs without trouble:", *lines))
 
 
 def _describe_output(output: Output) -> str:
-    rows, *others = output.views
-    is_exploded = any("[]" in column for column in rows.names)
+    if output.precedes_input:
+        return f"{output.name}: written before any input"
+    is_exploded = any("[]" in column for column in output.columns)
     unit = "item" if is_exploded else _UNITS.get(medium_of(output.name), "row")
-    count = counted(sum(row.least for row in rows.rows), unit)
-    facts = [f"{count}, compared by {_listed((*rows.group, *rows.columns)) or 'their number'}"]
-    for view in others:
-        group = f" for each {_listed(view.group)}" if view.group else ""
-        facts.append(f"{_listed(view.columns)} by its {view.reduction.value}{group}")
+    special = {
+        "generated": list(output.generated),
+        "by the final value": output.running * output.has_updates,
+        "by the sum": output.summed,
+        "not compared": output.unstable,
+    }
+    plain = [c for c in output.columns if not any(c in columns for columns in special.values())]
+    facts = [f"{counted(len(output.rows), unit)}, compared by {_listed(plain) or 'their number'}"]
     facts += ["in order"] * output.is_ordered
-    facts += [f"ignored: {', '.join(_by_reason(output.ignored))}"] * bool(output.ignored)
+    facts += [f"{how}: {_listed(columns)}" for how, columns in special.items() if columns]
+    facts += [
+        f"{reference.column} refers to {reference.targets[0][0]}"
+        for reference in output.references
+        if reference.targets[0] != (output.name, reference.column)
+    ]
     return f"{output.name}: {'; '.join(facts)}"
 
 
@@ -70,22 +69,15 @@ def _describe_skipped(flow: Flow) -> Iterator[str]:
         yield f"no output even without trouble: {names}. Check that this is intended."
 
 
-def _describe_commits(baseline: Baseline, *, is_judged: bool) -> Iterator[str]:
-    if not baseline.commits_all:
+def _describe_commits(promise: Promise, baseline: Baseline, *, is_listed: bool) -> Iterator[str]:
+    if promise.commits is Commits.OPTIONAL:
         yield "it leaves records uncommitted, so commits are not awaited"
-    elif baseline.commits_after_output:
+    elif baseline.key and promise.forbids_early_commits:
         yield f"commits: each follows an output with the record's {baseline.key}"
-    elif baseline.key and is_judged:
+    elif baseline.key and promise.offsets and not is_listed:
         yield "commits: some precede their output, so only the results show whether that is safe"
     if baseline.ends_at_stop:
         yield "it writes some outputs only when it is stopped"
-
-
-def _by_reason(ignored: Iterable[tuple[str, str]]) -> list[str]:
-    names = defaultdict(list)
-    for name, reason in ignored:
-        names[reason].append(name)
-    return [f"{_listed(names[reason])} ({reason})" for reason in names]
 
 
 def _listed(names: Iterable[str]) -> str:

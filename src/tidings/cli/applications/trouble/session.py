@@ -3,7 +3,7 @@
 import shlex
 import time
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import closing
 from itertools import chain
 from pathlib import Path
@@ -11,12 +11,12 @@ from pathlib import Path
 from tidings.cli.applications.trouble.coverage import describe_coverage
 from tidings.cli.applications.trouble.diagnosis import diagnose_baseline, diagnose_trouble
 from tidings.cli.applications.trouble.learned import describe_learned
-from tidings.cli.output import counted, say, say_text
+from tidings.cli.applications.trouble.transcript import Transcript
+from tidings.cli.output import counted
 from tidings.testing.environment import BROKER_VARIABLES
 from tidings.testing.trouble.history import What
 from tidings.testing.trouble.injection.injector import TroubleEvent
 from tidings.testing.trouble.planning.plan import BASELINE, Plan
-from tidings.testing.trouble.promises.differences import NOT_COMPARED
 from tidings.testing.trouble.promises.judge import topics_with
 from tidings.testing.trouble.promises.losses import SHARED_ROWS
 from tidings.testing.trouble.promises.order import UNSORTED_LISTING
@@ -32,6 +32,9 @@ from tidings.testing.trouble.supervision.task import Task
 
 PASSED = 0
 FAILED = 1
+INCONCLUSIVE = 3
+
+DOUBTS_SHOWN_MAX = 10
 
 REPORT_LOG_LINES = 200
 """How much of the application's output a report has."""
@@ -70,15 +73,17 @@ class Session:
         """`options` are the command-line options that a replay needs besides the seed."""
         self._runner = runner
         self._learns_sinks = runner.task.learns_sinks
-        runner.learner.announce = say
+        self._out = Transcript(runner.task.folder)
+        runner.baselines.announce = self._announce
         self._junit = junit
+        self._run_count = 0
         self._shrinks = shrinks
         self._has_saved_failure = False
         self._options = options
         self._has_selected_kinds = any(o.startswith(("--only", "--exclude")) for o in options)
         self._events: list[TroubleEvent] = []
         self._warnings: set[str] = set()
-        self._learned = ""
+        self._learned: list[str] = []
         self._differences: dict[str, str] = {}
         self._logs_with_exits: list[str] = []
         # The result of each seed, not counting repeats.
@@ -105,8 +110,8 @@ class Session:
         if failures:
             return self._report_failures(failures)
         if run_count > 1 and not self._events:
-            self._report_coverage(baseline)
-            say(_NO_TROUBLE)
+            self._out.say("\n".join(self._coverage(baseline)))
+            self._out.say(_NO_TROUBLE)
             self._save(0, self._cases[0]._replace(failure=TESTED_NOTHING, details=_NO_TROUBLE))
             return FAILED
         return self._report_success(baseline)
@@ -115,7 +120,7 @@ class Session:
         """Run one plan."""
         run = self._count(self._run(plan))
         if missed := sorted((plan.only or frozenset()) - set(run.names)):
-            say(f"These events of the seed did not occur: {', '.join(missed)}.", err=True)
+            self._out.warn(f"These events of the seed did not occur: {', '.join(missed)}.")
         return self._report_failures([run]) if run.has_failed else self._report_success(run)
 
     def _run(self, plan: Plan) -> Run[Result]:
@@ -123,7 +128,7 @@ class Session:
 
     def _print(self, run: Run[Result]) -> Run[Result]:
         result = run.details
-        if self._runner.learner.starts_at_end:
+        if self._task.application.starts_at_end:
             self._warn_once(_AWAITED if self._task.application.awaits_reader else _POSITIONED)
         if self._learns_sinks and result.promises and result.promises[0].required_sinks:
             sinks = " and ".join(result.promises[0].required_sinks)
@@ -131,18 +136,21 @@ class Session:
                 f"Without trouble, records have an output in {sinks}, so each of these is "
                 "required. If one is enough, add --any-sink."
             )
-        if (learned := describe_learned(self._runner.learner)) != self._learned:
-            self._learned = learned
-            say_text(learned)
-        is_uncompared = any(NOT_COMPARED in verdict.warnings for verdict in result.verdicts)
+        lines = describe_learned(self._runner.baselines).splitlines()
+        if news := [line for line in lines[1:] if line not in self._learned]:
+            self._learned = lines
+            self._out.say("\n".join((lines[0], *news)))
         facts = [
             f"seed {run.plan}",
             counted(len(run.events), "event") if run.events else "no trouble",
             *([f"restarted after {counted(result.exits, 'exit')}"] if result.exits else []),
-            *["results not compared"] * (is_uncompared and self._task.is_short_form),
             f"{result.seconds:.1f} s",
         ]
-        say(f"{', '.join(facts)}: {result.failure or 'passed'}")
+        outcome = result.failure or ("inconclusive" if result.doubts else "ok")
+        is_shown = result.failure and not self._has_saved_failure
+        (self._out.say if is_shown else self._out.save)(f"{', '.join(facts)}: {outcome}")
+        self._run_count += 1
+        self._out.progress(f"{counted(self._run_count, 'run')} so far.")
         for verdict in result.verdicts:
             self._differences = verdict.warnings | self._differences
         if result.exits:
@@ -152,10 +160,14 @@ class Session:
             self._warn_once(f"The command was killed {timeout} after SIGTERM: see --stop-timeout.")
         return run
 
+    def _announce(self, line: str) -> None:
+        self._out.save(line)
+        self._out.progress(line)
+
     def _warn_once(self, text: str) -> None:
         if text not in self._warnings:
             self._warnings.add(text)
-            say(text, err=True)
+            self._out.warn(text)
 
     def _count(self, run: Run[Result]) -> Run[Result]:
         """Add a run to the totals. Report the first failure at once, in case we are stopped."""
@@ -172,33 +184,47 @@ class Session:
     def _save(self, seed: int, case: Case) -> None:
         self._cases[seed] = case
         if self._junit is not None:
-            write_junit(self._junit, list(self._cases.values()))
+            doubts = self._describe_doubts()
+            write_junit(self._junit, [c._replace(doubts=doubts) for c in self._cases.values()])
 
     def _report_success(self, run: Run[Result]) -> int:
         for note in dict.fromkeys(chain(*(verdict.notes for verdict in run.details.verdicts))):
-            say(f"Not judged: {note}. {self._remedy(note)}".strip())
+            self._out.say(f"Not judged: {note}. {self._remedy(note)}".strip())
         for warning in self._differences.values():
-            say(f"Warning: {warning}")
+            self._out.say(f"Warning: {warning}")
         for hint in run.details.hints:
-            say(hint)
+            self._out.say(hint)
         if self._logs_with_exits:
-            say(
+            self._out.save(
                 f"The application exited and was restarted in "
                 f"{counted(len(self._logs_with_exits), 'run')}, first in "
                 f"{self._logs_with_exits[0]}. Use --no-restart to treat that as a failure."
             )
-        if run.plan == BASELINE:
-            self._report_coverage(run)
+        for line in self._coverage(run) if run.plan == BASELINE else ():
+            (self._out.say if line.startswith("Covered") else self._out.save)(line)
         kinds = Counter(event.kind for event in self._events)
-        say(f"Trouble that occurred: {describe_kinds(kinds)}.")
-        say(f"{counted(len(self._cases), 'run')} passed. Their output is in {self._task.folder}.")
-        return PASSED
+        self._out.save(f"Trouble that occurred: {describe_kinds(kinds)}.")
+        runs, doubts = counted(len(self._cases), "run"), self._describe_doubts()
+        outcome = (
+            f"{doubts}\nThe search is inconclusive after {runs}" if doubts else f"{runs} passed"
+        )
+        self._out.say(f"{outcome}. What was tried, and what was not: {self._out.path}")
+        return INCONCLUSIVE if doubts else PASSED
 
-    def _report_coverage(self, baseline: Run[Result]) -> None:
-        for line in describe_coverage(
+    def _describe_doubts(self) -> str:
+        doubts = self._runner.examiner.doubts
+        sentences = list(dict.fromkeys(doubts.values()))
+        lines = [f"  {sentence}." for sentence in sentences[:DOUBTS_SHOWN_MAX]]
+        if len(sentences) > DOUBTS_SHOWN_MAX:
+            lines.append(f"  and {len(sentences) - DOUBTS_SHOWN_MAX} more")
+        if options := shlex.join(chain(*doubts)):
+            lines.append(f"If that is intended, add: {options}")
+        return "\n".join(("Only you can judge this:", *lines)) if doubts else ""
+
+    def _coverage(self, baseline: Run[Result]) -> Iterator[str]:
+        return describe_coverage(
             self._task, baseline, self._events, has_selected_kinds=self._has_selected_kinds
-        ):
-            say(line)
+        )
 
     def _remedy(self, note: str) -> str:
         if note == UNSORTED_LISTING:
@@ -224,13 +250,13 @@ class Session:
         if not self._shrinks:
             self._list_failures(failures)
             return FAILED
-        say_text("\nRepeating the failure with fewer events, to find a minimal set.")
+        self._out.say("\nRepeating the failure with fewer events, to find a minimal set.")
         causes = group_by_cause(failures, self._run, self._shrink)
         for number, cause in enumerate(causes, 1):
             run = cause.finding.smallest
             summary = describe_finding(cause.finding, self._replay_command, run.details.verdicts)
             if len(failures) > 1:
-                say_text(f"\nCause {number} of {len(causes)}")
+                self._out.say(f"\nCause {number} of {len(causes)}")
             self._report(run, summary, number)
             for seed in cause.seeds:
                 case = self._cases[seed]
@@ -259,25 +285,27 @@ class Session:
     def _list_failures(self, failures: Sequence[Run[Result]]) -> None:
         """List the failures after the first, which has been reported."""
         if len(failures) > 1:
-            say_text(f"\n{len(failures)} of {counted(len(self._cases), 'run')} failed:")
+            self._out.say(f"\n{len(failures)} of {counted(len(self._cases), 'run')} failed:")
             for run in failures:
-                say(f"  seed {run.plan}: {run.details.symptom} after {_describe_faults(run)}")
+                self._out.say(
+                    f"  seed {run.plan}: {run.details.symptom} after {_describe_faults(run)}"
+                )
 
     def _list_causes(
         self, failures: Sequence[Run[Result]], causes: Sequence[Cause[Result]]
     ) -> None:
-        say_text(f"\n{len(failures)} of {counted(len(self._cases), 'run')} failed:")
+        self._out.say(f"\n{len(failures)} of {counted(len(self._cases), 'run')} failed:")
         for number, cause in enumerate(causes, 1):
-            say(f"  {number}. {_title(cause)}; seeds: {', '.join(map(str, cause.seeds))}")
+            self._out.say(f"  {number}. {_title(cause)}; seeds: {', '.join(map(str, cause.seeds))}")
         explained = {seed for cause in causes for seed in cause.seeds}
         if others := [str(run.plan.seed) for run in failures if run.plan.seed not in explained]:
-            say(f"  not examined; seeds: {', '.join(others)}")
+            self._out.say(f"  not examined; seeds: {', '.join(others)}")
 
     def _report(self, run: Run[Result], summary: str, number: int = 1) -> None:
         result = run.details
         diagnosis = diagnose_trouble(result) if run.events else diagnose_baseline(result)
         explanation = "\n".join(filter(None, (summary, *diagnosis, self._hint(result))))
-        say_text("\n".join(filter(None, (result.describe(), explanation))))
+        self._out.say("\n".join(filter(None, (result.describe(), explanation))))
         if self._task.promise is None or result.failure == TESTED_NOTHING:
             return
         if "Repeat it with" not in summary:
@@ -287,7 +315,7 @@ class Session:
         page = self._task.folder / ("report.html" if number == 1 else f"report-{number}.html")
         text, log = "\n".join(filter(None, lines)), result.log_excerpt(REPORT_LOG_LINES).lines
         write_report(page, result.history, result.verdicts, text, log)
-        say(f"What happened: {page}")
+        self._out.say(f"What happened: {page}")
 
     def _hint(self, result: Result) -> str:
         """Return advice for fixing a command line that tests nothing, or an empty string."""

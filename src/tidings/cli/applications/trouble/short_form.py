@@ -13,6 +13,7 @@ from tidings.cli.output import say
 from tidings.cli.promise_options import PromiseOptions
 from tidings.testing.trouble.databases import Database, read_databases
 from tidings.testing.trouble.promises import Promise
+from tidings.testing.trouble.promises.promise import Commits
 from tidings.testing.trouble.supervision.task import Task
 
 
@@ -101,7 +102,13 @@ def learned_promise(promised: PromiseOptions, *, any_sink: bool) -> Promise | No
         return None
     promise = promised._replace(sink=(), once=False).promise(needs_sink=False)
     assert promise is not None
-    return msgspec.structs.replace(promise, once=promised.once, is_learned=True)
+    return msgspec.structs.replace(
+        promise,
+        once=promised.once,
+        commits=Commits.AWAITED,
+        checks_early_commits=False,
+        checks_late_commits=False,
+    )
 
 
 def with_sources(

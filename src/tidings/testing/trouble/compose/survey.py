@@ -108,7 +108,7 @@ def take_survey(
             notes += _unprompted_records(roles, behaviors, partial(_growing_inputs, thread, task))
         compared: list[Compared] = []
         for name, container in {entry.definition.name: entry for entry in containers}.items():
-            if task.is_short_form and roles[name] is Role.DEPENDENCY:
+            if task.preset.compares_all and roles[name] is Role.DEPENDENCY:
                 compared += _compared(project, container, behaviors[name].ports, notes)
             elif roles[name] is Role.SERVICE:
                 notes += _remarks_on(container.definition, behaviors[name])

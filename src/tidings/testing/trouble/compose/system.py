@@ -167,7 +167,7 @@ class ComposeSystem:
         commands += task.listings.values()
         self._connect(thread)
         self._refuse_foreign_ports(commands, thread)
-        for entry in project.started if task.is_short_form else ():
+        for entry in project.started if task.preset.compares_all else ():
             if (protocol := served_protocol(entry)) in (POSTGRESQL, MYSQL):
                 require_driver(protocol)  # before the survey
         application.protection.guard_ports = self._ports.decide_for_shell

@@ -58,7 +58,7 @@ from tidings.testing.trouble.planning.moment_classes import (
 from tidings.testing.trouble.planning.plan import BASELINE, Plan
 from tidings.testing.trouble.planning.schedule import DrawnEvent, Schedule
 from tidings.testing.trouble.planning.seeds import Opportunity, Profile, avoid
-from tidings.testing.trouble.promises.columns import is_internal
+from tidings.testing.trouble.promises.names import is_internal
 from tidings.testing.trouble.relays.addresses import Dependency
 from tidings.testing.trouble.relays.relay import Relay, RelayedRequest
 from tidings.testing.trouble.relays.request_shapes import http_shape

@@ -6,10 +6,11 @@ from a history, `matching` pairs inputs with outputs, `transit` finds their copi
 checks in `losses`, `order`, `commits` and `uncommitted` into a `verdict`. `progress` tells whether
 the application has work left, and `parallel_sinks` which sinks go together.
 
-A promise may also have a `baseline`, which `learning` derives from runs without trouble. `rows`
-flattens the outputs, `views` finds what is stable in them, and `columns` interprets their names.
-`differences` is the check against that baseline, `dead_letters` finds the inputs that it excuses,
-and `traces` attributes outputs to inputs if no key was stated.
+A promise may also have a `baseline`, which `learning` derives from the `results` of runs without
+trouble, flattened into `rows`: the `generated` values, what the other `columns` depend on, and the
+application's `habits`. `differences` is the check against that baseline. It applies the
+`comparison` to each output, excuses `dead_letters`, and lets `names` raise doubts. `traces`
+attributes outputs to inputs if no key was stated.
 """
 
 from tidings.testing.trouble.promises.judge import judge

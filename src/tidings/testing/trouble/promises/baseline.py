@@ -1,108 +1,40 @@
-"""What an application's runs without trouble have shown, and other runs must therefore match.
+"""What an application's runs without trouble have shown, and other runs must therefore match."""
 
-Each output is compared through one or more views, which leave out what may vary. `learning`
-creates them, and `differences` applies them.
-"""
-
-from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Sequence
-from enum import Enum
-from math import inf
+from collections.abc import Collection
+from fnmatch import fnmatchcase
 
 import msgspec
 
-from tidings.testing.trouble.history.outputs import medium_of
+from tidings.testing.trouble.history.outputs import TABLE_PREFIX, medium_of
 from tidings.testing.trouble.promises.rows import Row
 
-Values = tuple[str | None, ...]
-"""A row's values in the columns of a view."""
-
-SUM_DIGITS = 10
-"""The significant digits of a sum, whose terms have been rounded."""
-
-PRESENT = "(any)"
-"""Stands for a value of which only the presence is compared."""
+Column = tuple[str, str]
+"""The name of an output, and one of its columns."""
 
 
-class Reduction(Enum):
-    """Which rows of a group a view keeps."""
-
-    ROWS = "rows"
-    VALUES = "set of values"
-    LAST = "last value"
-    HIGHEST = "highest value"
-    LOWEST = "lowest value"
-    SUM = "sum"
+def subject_of(output: str, column: str = "") -> str:
+    """Return the name of an output or a column, as `--ignore` takes it."""
+    return output.removeprefix(TABLE_PREFIX) + f".{column}" * bool(column)
 
 
-class ExpectedRow(msgspec.Struct, frozen=True, array_like=True):
-    """A row of a view, and the least and the greatest number of times that a baseline had it."""
+class Rules(msgspec.Struct, frozen=True, kw_only=True):
+    """What the command line says about the comparison."""
 
-    values: Values
-    least: int
-    most: int
+    only_sinks: bool = False
+    """Whether only the promise's sinks are outputs."""
+    fails_any_column: bool = True
+    """Whether a difference can fail a run although its column does not follow the input."""
+    topics: tuple[str, ...] = ()
+    """The sinks that the user has named without a key. No other topics are outputs then."""
+    ignored: tuple[str, ...] = ()
+    """Shell patterns for subjects."""
+    has_fixed_input: bool = True
+    """Whether every run gets the same records, so that a baseline can get some of them."""
 
-
-class View(msgspec.Struct, frozen=True, kw_only=True):
-    """A projection of an output that is the same in all baselines."""
-
-    reduction: Reduction = Reduction.ROWS
-    group: tuple[str, ...] = ()
-    """The columns that tell what a row is about. They come first in its values."""
-    columns: tuple[str, ...] = ()
-    masked: tuple[str, ...] = ()
-    """Columns whose values vary, but in which a null is no variation, such as `deleted_at`."""
-    rows: tuple[ExpectedRow, ...] = ()
-    groups: tuple[Values, ...] = ()
-    """The groups that have a row in every baseline."""
-
-    @property
-    def names(self) -> tuple[str, ...]:
-        """The columns of a row's values."""
-        return *self.group, *self.columns, *self.masked
-
-    def group_of(self, values: Values) -> Values:
-        """Return the group of a row."""
-        return values[: len(self.group)]
-
-    def values_of(self, row: Row) -> Values:
-        """Project a row."""
-        shown = (row.get(column) for column in (*self.group, *self.columns))
-        return *shown, *(PRESENT if column in row else None for column in self.masked)
-
-    def apply(self, rows: Iterable[Row]) -> Counter[Values]:
-        """Project and reduce the rows of an output, which are in the order of writing."""
-        projected = list(map(self.values_of, rows))
-        if self.reduction is Reduction.ROWS:
-            return Counter(projected)
-        if self.reduction is Reduction.VALUES:
-            return Counter(dict.fromkeys(projected, 1))
-        if self.reduction is Reduction.SUM:
-            sums: dict[Values, float] = defaultdict(float)
-            for values in projected:
-                sums[self.group_of(values)] += final_number(values)
-            return Counter((*group, f"{sums[group]:.{SUM_DIGITS}g}") for group in sums)
-        if self.reduction is not Reduction.LAST:
-            projected.sort(key=final_number, reverse=self.reduction is Reduction.LOWEST)
-        return Counter({self.group_of(values): values for values in projected}.values())
-
-    def is_stable(self, samples: Sequence[Sequence[Row]]) -> bool:
-        """Whether several baselines have the same rows in this view, apart from repeats."""
-        first, *others = (self.apply(rows).keys() for rows in samples)
-        return all(other == first for other in others)
-
-    def expecting(self, samples: Sequence[Sequence[Row]]) -> "View":
-        """Return the view with the rows that some baselines have."""
-        counts = [self.apply(rows) for rows in samples]
-        # If the number of equal rows depends on the batches, no baseline shows its minimum.
-        least_max = inf if all(count == counts[0] for count in counts) else 1
-        rows = []
-        for values in dict.fromkeys(values for count in counts for values in count):
-            least, most = min(c[values] for c in counts), max(c[values] for c in counts)
-            rows.append(ExpectedRow(values, int(min(least, least_max)), most))
-        first, *others = (dict.fromkeys(map(self.group_of, count)) for count in counts)
-        groups = [group for group in first if all(group in other for other in others)]
-        return msgspec.structs.replace(self, rows=tuple(rows), groups=tuple(groups))
+    def ignores(self, output: str, column: str = "") -> bool:
+        """Whether the user has excluded an output, or one of its columns."""
+        name = subject_of(output, column)
+        return any(name == pattern or fnmatchcase(name, pattern) for pattern in self.ignored)
 
 
 class Link(msgspec.Struct, frozen=True):
@@ -114,45 +46,70 @@ class Link(msgspec.Struct, frozen=True):
     """Whether each input record has a value of its own."""
 
 
-class Output(msgspec.Struct, frozen=True, kw_only=True):
+class Reference(msgspec.Struct, frozen=True):
+    """A column with generated ids, which lead to the rows that have them in a target."""
+
+    column: str
+    targets: tuple[Column, ...]
+    """Several if the baselines cannot tell which; the column itself if the ids originate there."""
+    is_exact: bool
+    """Whether they lead to the same rows in all baselines. The id of a batch only has to exist."""
+
+
+class Output(msgspec.Struct, kw_only=True, omit_defaults=True):
     """A topic, a table, a route of HTTP requests, or a listing, as the baselines have it."""
 
     name: str
-    views: tuple[View, ...]
-    """The first one has the rows."""
+    rows: list[Row] = []
+    """The expected rows, in the order of writing."""
+    columns: list[str] = []
+    """Those that are not always null."""
     link: Link | None = None
-    ignored: tuple[tuple[str, str], ...] = ()
-    """The columns that are not compared, each with the reason."""
+    generated: dict[str, list[str]] = {}
+    """The columns with new values in each run, each with the values that all baselines share."""
+    references: list[Reference] = []
+    following: list[str] = []
+    """The columns that follow the input."""
+    unstable: list[str] = []
+    """The columns in which the baselines disagree, and that therefore cannot be compared."""
+    running: list[str] = []
+    """The columns of a stream that depend on earlier records too, as running totals do."""
+    has_updates: bool = False
+    """Whether a record replaces earlier ones that differ only in the `running` columns."""
+    keeps_latest: bool = False
+    """Whether a repeat must not put an older record of a linked value behind the latest."""
+    summed: list[str] = []
+    """The columns with a subtotal for each batch."""
+    positions: dict[str, int] = {}
+    """The columns that have partitions or offsets of the input: see `Results.positions`."""
+    is_counted: bool = True
+    """Whether equal rows are equally many in all baselines."""
     counts_repeats: bool = False
     """Whether a row that occurs more often than in a baseline is a repeated effect."""
-    mirrors_input: bool = False
-    """Whether every input record has rows of its own here, which also holds for a part of them."""
+    precedes_input: bool = False
+    """Whether the application writes it while it starts, as a history of migrations."""
     is_ordered: bool = False
     """Whether its records must be in the order of their inputs."""
-    is_disordered: bool = False
-    """Whether a baseline has broken the order of a key."""
+
+    @property
+    def is_per_record(self) -> bool:
+        """Whether each row can be traced to one input record."""
+        return self.link is not None and self.link.is_unique
 
 
 class Baseline(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The results of an application without trouble. An empty one requires nothing."""
 
+    rules: Rules = Rules()
     outputs: tuple[Output, ...] = ()
-    ignored: tuple[tuple[str, str], ...] = ()
-    """The outputs that are not compared, each with the reason."""
-    is_confirmed: bool = False
-    """Whether it comes from several runs. One run cannot show what varies."""
-    is_strict: bool = True
-    """Whether any difference is a violation. Otherwise only missing outputs and the values of
-    listed rows are, since the user has stated a promise that says no more."""
+    uncertain: dict[str, str] = {}
+    """The subjects in which a difference is only a doubt, each with the reason."""
+    unawaited: tuple[str, ...] = ()
+    """The subjects that are known to differ, so that a run does not wait for them to match."""
     once: bool = False
     """Whether a repeated effect is a violation, rather than a warning."""
     key: str = ""
     """The field that identifies an input record in the outputs that have a unique link to it."""
-    commits_all: bool = True
-    """Whether the application commits its whole input."""
-    commits_after_output: bool = False
-    commits_promptly: bool = False
-    """Whether early and late commits are violations."""
     has_stages: bool = False
     """Whether an output may follow long after its input was committed, as from an outbox."""
     ends_at_stop: bool = False
@@ -167,25 +124,9 @@ class Baseline(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def has_listed_values(self) -> bool:
         """Whether rows are compared by more than their key, which a redelivery may change."""
-        return any(
-            len(output.views[0].names) > 1 and not medium_of(output.name).is_stream
-            for output in self.outputs
-        )
+        return any(len(o.columns) > 1 and not medium_of(o.name).is_stream for o in self.outputs)
 
     def only(self, names: Collection[str]) -> "Baseline":
         """Return the baseline with only some of its outputs."""
         outputs = tuple(output for output in self.outputs if output.name in names)
         return msgspec.structs.replace(self, outputs=outputs)
-
-
-def final_number(values: Values) -> float:
-    """Return the number in the last column of a view, or 0."""
-    return number_of(values[-1]) or 0.0
-
-
-def number_of(value: str | None) -> float | None:
-    """Return the number that a value spells, if any."""
-    try:
-        return float(value or "")
-    except ValueError:
-        return None

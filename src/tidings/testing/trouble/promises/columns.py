@@ -1,73 +1,158 @@
-"""What the name of a column or an output says about it.
+"""Learns what the columns of one output depend on: the input, earlier records, or the batches."""
 
-Baselines cannot reveal what only trouble changes, such as the number of attempts. Names are the
-only evidence for that, and each use of them is printed with what was learned.
-"""
+from collections import Counter
+from collections.abc import Callable, Collection, Sequence
+from itertools import chain, pairwise
 
-import re
+from msgspec.structs import replace
 
-from tidings.testing.trouble.promises.rows import leaf_of
+from tidings.testing.trouble.history.events import What
+from tidings.testing.trouble.history.outputs import medium_of
+from tidings.testing.trouble.promises import names
+from tidings.testing.trouble.promises.baseline import Link, Output
+from tidings.testing.trouble.promises.comparison import RowKey, key_of, reduced
+from tidings.testing.trouble.promises.results import Results, copied_fields, last_number
+from tidings.testing.trouble.promises.rows import leaf_of, number_of
 
-_POSITION = re.compile(r"(^|_)(partition|offset)s?($|_)")
-
-_DELIVERY = re.compile(
-    r"(^|_)(attempts?|retry|retries|tries|deliveries|redeliver\w*|errors?|exception|stacktrace"
-    r"|locked|claimed|lease|instance|worker|hostname|pid|epoch|generation"
-    r"|duration|elapsed|latency|took|processing_ms|processing_time)($|_)"
-    r"|^(delivery_count|version|revision|lock_version|row_version)$"
-)
-
-_MEASURE = re.compile(r"error|exception|duration|elapsed|latency")
-
-_ID = re.compile(r"(^|_)(id|uuid|guid)$")
-
-_TOTAL = re.compile(r"count|total|balance|sum")
-
-_DEAD_LETTERS = re.compile(
-    r"(^|[^a-z])(dl[qt]|dead.?letters?|dead|errors?|fail(ed|ures?)|poison|park(ed|ing)|quarantine)"
-    r"($|[^a-z])"
-)
-
-_RETRIES = re.compile(r"(^|[^a-z])retr(y|ies)($|[^a-z])")
-
-_INTERNAL = re.compile(r"^_|-(changelog|repartition)$|^(changelog|repartition)__")
+EVENT_SHARE_MIN = 0.75
+"""A stream with this many distinct rows for each input, totals apart, has events, not updates."""
 
 
-def is_position(column: str) -> bool:
-    """Whether a column seems to hold a partition or an offset."""
-    return bool(_POSITION.search(leaf_of(column)))
+def find_link(
+    output: Output, samples: Sequence[Results], preferred: Collection[str]
+) -> Link | None:
+    """Return the copy of a `preferred` input field, or else one that tells most rows apart."""
+    ranked, sample = [], max(samples, key=lambda sample: len(sample.rows[output.name]))
+    record_count = len({record.content for record in sample.inputs})
+    for column in (column for column in output.columns if column not in output.generated):
+        values = set(sample.values(output.name, column))
+        for field in copied_fields(samples, output.name, column):
+            records = sample.fields[field]
+            is_named, is_complete = leaf_of(column) == leaf_of(field), len(values) == len(records)
+            # Small numbers of different meaning often coincide.
+            if is_named or (len(records) > 1 and (is_complete or None in map(number_of, values))):
+                is_unique = len(records) == sum(map(len, records.values())) == record_count
+                rank = field in preferred, len(values), is_complete, is_named
+                ranked.append((rank, Link(column, field, is_unique)))
+    return max(ranked, key=lambda entry: entry[0])[1] if ranked else None
 
 
-def describes_delivery(column: str) -> bool:
-    """Whether a column seems to tell how a record was processed, rather than the result."""
-    return bool(_DELIVERY.search(leaf_of(column)))
+def find_positions(name: str, sample: Results) -> dict[str, int]:
+    """Return the columns whose values end with the partitions or the offsets of the input."""
+    given = set(map(leaf_of, sample.fields))
+    columns = [c for c in dict.fromkeys(chain(*sample.rows[name])) if leaf_of(c) not in given]
+    numbers = {column: Counter(map(last_number, sample.values(name, column))) for column in columns}
+    return {
+        c: sample.positions.index(numbers[c]) for c in columns if numbers[c] in sample.positions
+    }
 
 
-def is_id(column: str) -> bool:
-    """Whether a column seems to hold an identifier."""
-    return bool(_ID.search(leaf_of(column)))
+def follows_input(output: Output, column: str, full: Results, partial: Results | None) -> bool:
+    """Whether a column changes with the input. `partial` lacks the first records of `full`."""
+    values = full.values(output.name, column)
+    fields = copied_fields([full, partial or full], output.name, column)
+    if column in output.generated or leaf_of(column) in map(leaf_of, fields):
+        return column not in output.generated
+    # A constant, or a number that only counts the rows, begins in the same way with any input.
+    others = partial.values(output.name, column) if partial else []
+    first = values[: len(others)]
+    if not names.describes_delivery(column):
+        return others != first if partial else bool(output.link) and len(set(values)) > 1
+    # An offset, or a count of records as in a row's version, would change with any fewer records.
+    total = sum(number_of(value) or 0 for value in values)
+    is_count = len(full.inputs) in (total, total + len(values))
+    is_offset = any(
+        max(p, key=int) in values and set(values) <= set(p) for p in full.positions[1:3]
+    )
+    return set(others) != set(first) and not (is_count or is_offset)
 
 
-def is_total(column: str) -> bool:
-    """Whether a column seems to add up records."""
-    return bool(_TOTAL.search(leaf_of(column)))
+def with_running_totals(output: Output, full: Results, partial: Results) -> Output:
+    """Find the columns of a stream that have other values if earlier records are left out."""
+    changed = _spoilers(output, [full, partial], lambda rows, fewer: fewer <= rows)
+    own = [c for c in output.columns if not copied_fields([full, partial], output.name, c)]
+    running = [column for column in own if column in changed]
+    running += [c for c in output.columns if _counts_up(output, full, c, [*running, c])]
+    group_count = len(_keys(output, full, running))
+    has_events = output.is_per_record or group_count > EVENT_SHARE_MIN * len(full.inputs)
+    return replace(output, running=running, has_updates=bool(running) and not has_events)
 
 
-def is_statistic(column: str) -> bool:
-    """Whether a column seems to add up errors or durations, which may be those of the input."""
-    return is_total(column) and bool(_MEASURE.search(leaf_of(column)))
+def _counts_up(output: Output, sample: Results, column: str, without: Sequence[str]) -> bool:
+    groups: dict[RowKey, list[str | None]] = {}
+    for row in sample.rows[output.name]:
+        groups.setdefault(key_of(output, row, without), []).append(row.get(column))
+    is_own = not output.is_per_record and leaf_of(column) not in map(leaf_of, sample.fields)
+    has_one_each = len(groups) < len(sample.rows[output.name]) == len(sample.inputs)
+    is_count = all(value == str(n) for group in groups.values() for n, value in enumerate(group, 1))
+    return is_own and has_one_each and is_count and column not in without[:-1]
 
 
-def is_for_dead_letters(output: str) -> bool:
-    """Whether a topic or table seems to hold the records that could not be processed."""
-    return bool(_DEAD_LETTERS.search(leaf_of(output.replace(".", "_"))))
+def with_batching(output: Output, samples: Sequence[Results]) -> Output:
+    """Explain by their batches why baselines disagree. Other such columns become `unstable`."""
+    if agree(output, samples):
+        return output
+    varying = _spoilers(output, samples, lambda first, *others: all(o == first for o in others))
+    if len({len(sample.rows[output.name]) for sample in samples}) == 1:
+        sizes = [c for c in varying if all(_is_size(s.values(output.name, c)) for s in samples)]
+        generated = output.generated | {column: [] for column in sizes}
+        return replace(output, generated=generated, unstable=[c for c in varying if c not in sizes])
+    plain = replace(output, running=[], has_updates=False)
+    summed = [
+        column
+        for column in varying
+        if all(None not in map(number_of, s.values(output.name, column)) for s in samples)
+        and agree(replace(plain, summed=[column], unstable=_without(varying, [column])), samples)
+    ]
+    if summed and not (output.is_per_record and output.link and output.link.column in summed):
+        link = None if output.link and output.link.column in varying else output.link
+        return replace(plain, link=link, summed=summed, unstable=_without(varying, summed))
+    # A batch may merge its updates of a row, but then has no more than one of them.
+    is_merged = all(
+        max(_keys(output, s, varying).values(), default=0) <= _batches(s) for s in samples
+    )
+    merged = replace(output, running=varying, has_updates=True)
+    is_stream = medium_of(output.name).is_stream
+    if varying and is_stream and is_merged and not output.is_per_record and agree(merged, samples):
+        return merged
+    is_explained = not varying and (is_merged or output.is_per_record)
+    return replace(output, unstable=varying, is_counted=not is_explained)
 
 
-def is_for_retries(topic: str) -> bool:
-    """Whether a topic seems to hold the records that are processed again later."""
-    return bool(_RETRIES.search(leaf_of(topic.replace(".", "_"))))
+def agree(output: Output, samples: Sequence[Results]) -> bool:
+    """Whether some baselines have the same rows, as far as these are compared."""
+    keys = ([key_of(output, row) for row in reduced(output, s.rows[output.name])] for s in samples)
+    counts = [Counter(entry if output.is_counted else set(entry)) for entry in keys]
+    return all(one == other for one, other in pairwise(counts))
 
 
-def is_internal(topic: str) -> bool:
-    """Whether a topic belongs to the cluster, or to the state of a stream processor."""
-    return bool(_INTERNAL.search(topic))
+def _spoilers(output: Output, samples: Sequence[Results], holds: Callable[..., bool]) -> list[str]:
+    """Return the columns without which the samples' sets of rows meet a condition."""
+    spoilers, link = list(output.columns), output.link and output.link.column
+    for column in sorted(
+        spoilers, key=lambda c: (c != link, not copied_fields(samples, output.name, c))
+    ):
+        rest = _without(spoilers, [column])
+        if holds(*(_keys(output, sample, rest).keys() for sample in samples)):
+            spoilers = rest
+    return spoilers
+
+
+def _keys(output: Output, sample: Results, without: Sequence[str]) -> Counter[RowKey]:
+    return Counter(key_of(output, row, without) for row in sample.rows[output.name])
+
+
+def _without(columns: Sequence[str], omitted: Sequence[str]) -> list[str]:
+    return [column for column in columns if column not in omitted]
+
+
+def _is_size(values: Sequence[str]) -> bool:
+    """Whether each value may be the number of rows in its batch."""
+    return all(
+        (n := number_of(value)) and not count % n for value, count in Counter(values).items()
+    )
+
+
+def _batches(sample: Results) -> int:
+    commits = (event for event in sample.flow.events if event.what is What.COMMITTED)
+    return len({(commit.topic, commit.partition, commit.first) for commit in commits})

@@ -1,302 +1,272 @@
-"""Compares the outputs of a run with those of the baselines.
+"""Compares the results of a run with the baseline, and tells failures from doubts."""
 
-A row that is missing is lost, a row with other values is different, and a row that occurs more
-often is repeated. In a stream, a further record about a known subject also counts as a repeat: a
-redelivered record may get another answer, and the views of final values show whether it did harm.
-"""
-
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterator, Sequence
-from itertools import chain, zip_longest
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from tidings.testing.trouble.history.events import What
-from tidings.testing.trouble.history.keys import HEADER
 from tidings.testing.trouble.history.outputs import Medium, medium_of
-from tidings.testing.trouble.promises import columns
-from tidings.testing.trouble.promises.baseline import (
-    Baseline,
-    Output,
-    Reduction,
-    Values,
-    View,
-    final_number,
-)
-from tidings.testing.trouble.promises.dead_letters import digest_of, new_dead_letters
+from tidings.testing.trouble.promises import names
+from tidings.testing.trouble.promises.baseline import Output, subject_of
+from tidings.testing.trouble.promises.comparison import Mismatch, compare, describe, key_of
+from tidings.testing.trouble.promises.dead_letters import DeadLetter, find_dead_letters
 from tidings.testing.trouble.promises.flow import Flow
+from tidings.testing.trouble.promises.generated import follow
 from tidings.testing.trouble.promises.losses import location_of
 from tidings.testing.trouble.promises.records import LoggedRecord
-from tidings.testing.trouble.promises.rows import Row, describe_row, rows_of
-from tidings.testing.trouble.promises.verdict import Breach, Verdict, Violation
+from tidings.testing.trouble.promises.results import Results, digest_of, last_number
+from tidings.testing.trouble.promises.rows import Row
+from tidings.testing.trouble.promises.verdict import Breach, Verdict, Violation, ignoring
 
-NOT_COMPARED = "input"
-"""The key of the warning that a run's results were not compared."""
-
-_OTHER_INPUT = "The results of some runs were not compared, since their input was different."
-_PART_OF_INPUT = "Some runs had other input, so only missing rows and records were looked for."
-
-_IDEMPOTENCY_KEY = f"{HEADER}idempotency-key"
+_ONLY_WITH_TROUBLE = "only runs with trouble leave anything there"
+_NO_INPUT = "but its record never reached the source topic"
+_NO_LETTER = "that may be a dead letter, or a wrong result"
+_NOT_PROMISED = "the stated promise does not cover that"
 
 
 class Difference(NamedTuple):
-    """A row in which an output differs from the baselines."""
+    """A row in which an output differs from the baseline."""
 
     kind: Breach
     """`LOST` also stands for a row that may yet be written."""
     sentence: str
-    inputs: Sequence[LoggedRecord]
-    """The records that the row is about; empty if that is unknown."""
+    subjects: Sequence[str]
+    doubt: str = ""
+    """Why only the user can judge it; empty if it is certainly wrong."""
+    inputs: Sequence[LoggedRecord] = ()
+    """The records that the row is about, if that is known."""
     record: LoggedRecord | None = None
     """The output that has the row."""
 
 
-def output_rows(flow: Flow, name: str) -> list[tuple[Row, LoggedRecord]]:
-    """Return the rows that an output ends with, in the order of writing."""
-    records = flow.topics.records_of(name)
-    if name in flow.promise.sinks:  # Other applications may write to a stated sink.
-        matched = (chain(*match.outputs, match.surplus) for match in flow.matches)
-        records = [record for record in chain(*matched) if record.topic == name]
-    records = [record for record in records if not record.is_withdrawn and record.removed is None]
-    records.sort(key=lambda record: (record.event, record.location))
-    rows = [(row, record) for record in records for row in rows_of(record)]
-    if medium_of(name) is not Medium.REQUESTS:
-        return rows
-    # A dependency applies only the first request with an idempotency key.
-    first = {row.get(_IDEMPOTENCY_KEY): record for row, record in reversed(rows)}
-    return [
-        (row, record)
-        for row, record in rows
-        if _IDEMPOTENCY_KEY not in row or first[row[_IDEMPOTENCY_KEY]] is record
-    ]
+class Differences:
+    """The comparison of one run with the baseline of its promise."""
 
+    def __init__(self, flow: Flow) -> None:
+        assert flow.promise.baseline is not None
+        self._flow = flow
+        self._baseline = baseline = flow.promise.baseline
+        self._rules = baseline.rules
+        self.results = results = Results(flow, baseline.rules)
+        self.letters = list(find_dead_letters(results, baseline))
+        self._outputs = {output.name: self._in_layout(output) for output in baseline.outputs}
+        self._letter_locations = {entry.letter.location for entry in self.letters}
+        handled = {
+            record.content
+            for output in baseline.outputs
+            for row in (self._actual(output.name) if output.is_per_record else ())
+            for record in self._inputs_of(output, row)
+        }
+        self.unhandled = {entry.input.content for entry in self.letters} - handled
+        """The dead letters to which no result can be traced."""
+        digest = baseline.input_digest
+        self.has_other_input = bool(digest) and digest != digest_of(
+            results.inputs, baseline.generated_fields
+        )
+        is_skipped = not baseline.outputs or (self.has_other_input and bool(flow.promise.sinks))
+        self.all = [] if is_skipped else list(self._find())
 
-def input_digest(flow: Flow, generated: Sequence[str] = ()) -> str:
-    """Identify the committed input of a run, without its `generated` fields."""
-    return digest_of((record for record in flow.inputs if not record.is_withdrawn), generated)
+    def _in_layout(self, output: Output) -> Output:
+        """Leave out the columns that have this run's partitions and offsets, not the baseline's."""
+        moved = []
+        for column, kind in output.positions.items() if self.results.inputs else ():
+            numbers = Counter(map(last_number, self.results.values(output.name, column)))
+            positions = self.results.positions[kind]
+            is_moved = set(numbers) != {last_number(row.get(column, "")) for row in output.rows}
+            is_complete = (positions - numbers).total() <= len(self.letters)
+            moved += [column] * (is_moved and is_complete and numbers.keys() <= positions.keys())
+        link = None if output.link and output.link.column in moved else output.link
+        return replace(output, unstable=[*output.unstable, *moved], link=link)
 
+    def _actual(self, name: str) -> list[Row]:
+        records, letters = self.results.records, self._letter_locations
+        return [row for row in self.results.rows[name] if records[id(row)].location not in letters]
 
-def _has_other_input(flow: Flow, baseline: Baseline) -> bool:
-    digest = baseline.input_digest
-    return bool(digest) and digest != input_digest(flow, baseline.generated_fields)
+    def _inputs_of(self, output: Output, row: Row) -> list[LoggedRecord]:
+        link = output.link
+        if link is None or link.column not in row:
+            return []
+        return self.results.fields.get(link.field, {}).get(row[link.column], [])
 
+    def _find(self) -> Iterator[Difference]:
+        for name, output in self._outputs.items():
+            if output.precedes_input and self.results.precedes_input(name):
+                continue
+            mismatches = compare(output, output.rows, self._actual(name))
+            for mismatch in (*mismatches, *self._wrong_references(output)):
+                if not self._is_excused(output, mismatch):
+                    yield self._classified(output, mismatch)
+            if self.has_other_input and output.is_per_record:
+                yield from self._rows_without_input(output)
+        # A topic that the application consumes, such as one for retries, is judged by its results.
+        known = {*self._outputs, *self.results.read, *self._flow.promise.sinks}
+        for name in (
+            ()
+            if self._flow.has_bad_records or self._flow.promise.parallel_sinks
+            else list(self.results.rows)
+        ):
+            for row in self._actual(name)[:1] if name not in known else ():
+                sentence = f"{name} has {describe(Output(name=name), row)}"
+                yield Difference(Breach.DIFFERENT, sentence, [subject_of(name)], _ONLY_WITH_TROUBLE)
 
-def _mirrors(flow: Flow, baseline: Baseline) -> tuple[Output, ...]:
-    """Return the outputs that can be judged with other input. A listing may have missed some."""
-    media = set(map(medium_of, flow.promise.origins))
-    is_certain = flow.promise.is_learned and media == {Medium.TOPIC}
-    return tuple(output for output in baseline.outputs if output.mirrors_input and is_certain)
+    def _wrong_references(self, output: Output) -> Iterator[Mismatch]:
+        outputs = self._outputs
+        sides = {name: other.rows for name, other in outputs.items()}, self.results.rows
+        for reference in output.references:
+            source, wrong = (output.name, reference.column), []
+            for target in (target for target in reference.targets if target[0] in outputs):
+                expected, actual = (follow(outputs, rows, source, target) for rows in sides)
+                # A row that differs by itself is reported by itself.
+                old, new = (
+                    {key_of(outputs[target[0]], r) for r in rows[target[0]]} for rows in sides
+                )
+                relevant = {None, *(old & new if reference.is_exact else ())}
+                wrong.append(
+                    {k for k in actual if k in expected and (actual[k] ^ expected[k]) & relevant}
+                )
+            keys = min(wrong, key=len, default=set())
+            for key, row in {key_of(output, r): r for r in self.results.rows[output.name]}.items():
+                if key in keys:
+                    sentence = (
+                        f"{output.name} has {describe(output, row)}, whose {reference.column} does "
+                        f"not lead to the same rows of {reference.targets[0][0]} as without trouble"
+                    )
+                    yield Mismatch(Breach.DIFFERENT, sentence, row, [reference.column])
 
+    def _is_excused(self, output: Output, mismatch: Mismatch) -> bool:
+        """Whether a row belongs to a malformed record, a dead letter or a missing input."""
+        inputs = {record.content for record in self._inputs_of(output, mismatch.row)}
+        if self._flow.has_bad_records and not inputs:
+            return mismatch.is_additional or mismatch.kind is Breach.REPEATED
+        if not output.is_per_record or mismatch.kind is not Breach.LOST:
+            return False
+        # Only a baseline without these records shows whether the totals lack them too.
+        has_totals = not all(o.is_per_record or o.precedes_input for o in self._outputs.values())
+        is_final = not (has_totals and self._rules.has_fixed_input)
+        return is_final and (inputs <= self.unhandled if inputs else self.has_other_input)
 
-def find_differences(flow: Flow) -> list[Difference]:
-    """Return the differences from the promise's baseline, except those of dead letters."""
-    baseline = flow.promise.baseline
-    if baseline is None or not baseline.outputs:
-        return []
-    outputs, compare = baseline.outputs, _Comparison.differences
-    if _has_other_input(flow, baseline):
-        outputs, compare = _mirrors(flow, baseline), _Comparison.unpaired
-    differences = [
-        difference
-        for output in outputs
-        for difference in compare(_Comparison(flow, baseline, output))
-    ]
-    given_up = {record.location for record, _ in new_dead_letters(flow)} if differences else ()
-    return [d for d in differences if len(d.inputs) != 1 or d.inputs[0].location not in given_up]
+    def _rows_without_input(self, output: Output) -> Iterator[Difference]:
+        """Yield the results of records that never reached the source. A listing may miss some."""
+        complete = {key_of(output, row) for row in output.rows}
+        is_certain = set(map(medium_of, self._flow.promise.origins)) == {Medium.TOPIC}
+        for row in self._actual(output.name) if is_certain else ():
+            if key_of(output, row) in complete and not self._inputs_of(output, row):
+                sentence = f"{output.name} has {describe(output, row)}, {_NO_INPUT}"
+                record = self.results.records[id(row)]
+                yield Difference(Breach.LOST, sentence, [subject_of(output.name)], record=record)
+
+    def _classified(self, output: Output, mismatch: Mismatch) -> Difference:
+        whole, columns = subject_of(output.name), mismatch.columns or [""]
+        doubts = [self._doubt(output, column, mismatch) for column in columns]
+        return Difference(
+            mismatch.kind,
+            mismatch.sentence,
+            [whole]
+            if whole in self._baseline.uncertain
+            else [subject_of(output.name, c) for c in columns],
+            doubts[0] if all(doubts) else "",
+            self._inputs_of(output, mismatch.row),
+            self.results.records.get(id(mismatch.row)),
+        )
+
+    def _doubt(self, output: Output, column: str, mismatch: Mismatch) -> str:
+        """Return why a difference in a column, or without one in a whole row, may be harmless."""
+        name, uncertain, is_additional = (
+            output.name,
+            self._baseline.uncertain,
+            mismatch.is_additional,
+        )
+        if reason := uncertain.get(subject_of(name)) or uncertain.get(subject_of(name, column)):
+            return reason
+        is_traced = output.is_per_record and mismatch.kind is not Breach.DIFFERENT
+        lacks_input = self.has_other_input or (self.unhandled and not self._rules.has_fixed_input)
+        follows = column in output.following if column else output.following or output.link
+        is_other = not follows and mismatch.kind is not Breach.REPEATED
+        is_further = is_additional and column and medium_of(name).is_stream
+        reasons = (
+            (lacks_input and not is_traced, "that run had other input than any baseline"),
+            (
+                is_additional and names.is_for_dead_letters(name),
+                "its name suggests a log of errors",
+            ),
+            (
+                is_additional and self._rules.only_sinks and mismatch.kind is not Breach.REPEATED,
+                _NOT_PROMISED,
+            ),
+            (
+                is_other and column and column not in output.columns,
+                "without trouble, that is always null",
+            ),
+            (
+                is_other and names.describes_delivery(column),
+                "its name suggests that it describes the delivery",
+            ),
+            (is_other and is_further and not self._baseline.once, "that may only mark a repeat"),
+            (is_other and not self._rules.fails_any_column, _NOT_PROMISED),
+        )
+        return next((reason for applies, reason in reasons if applies), "")
+
+    def is_doubtful(self, entry: DeadLetter) -> bool:
+        """Whether a dead letter may be a wrong result instead, such as a refusal."""
+        name = entry.letter.topic
+        if self._rules.ignores(name) or name in self._flow.promise.sinks:
+            return False
+        # With all of its results, only a fault since its last delivery explains it.
+        causes = [
+            event.what
+            for event in self._flow.events[: entry.letter.event]
+            if event.what in (What.TROUBLE, What.RESTARTED, What.JOINED)
+        ]
+        is_explained = entry.input.content in self.unhandled or causes[-1:] == [What.TROUBLE]
+        return not (entry.is_evident and is_explained)
 
 
 def judge_results(flow: Flow, verdict: Verdict) -> None:
     """Add the differences from the promise's baseline, unless a violation already explains them."""
-    baseline = flow.promise.baseline
-    assert baseline is not None
-    if _has_other_input(flow, baseline):
-        if not _mirrors(flow, baseline):
-            verdict.warnings[NOT_COMPARED] = _OTHER_INPUT
-            return
-        verdict.warnings["part of the input"] = _PART_OF_INPUT
+    promise, differences = flow.promise, Differences(flow)
+    assert promise.baseline is not None
+    if not promise.sinks:
+        verdict.outputs = sum(map(len, differences.results.rows.values()))
+    elif differences.has_other_input:
+        verdict.warnings["input"] = "Some runs had other input, so only the promise was judged."
     missing = {record.location for _, record in flow.missing()}
     pending = {record.location for record in flow.inputs if not flow.is_settled(record)}
-    sinks, last_trouble = flow.promise.sinks, _last_trouble(flow)
-    repeats: list[str] = []
-    for kind, sentence, inputs, record in find_differences(flow):
-        if kind is Breach.REPEATED and flow.promise.once and record and record.topic in sinks:
+    troubles = [index for index, event in enumerate(flow.events) if event.what is What.TROUBLE]
+    for kind, sentence, subjects, doubt, inputs, record in differences.all:
+        causes, is_repeat = {cause.location for cause in inputs}, kind is Breach.REPEATED
+        is_judged = is_repeat and record and record.topic in promise.sinks
+        if (is_judged and (promise.once or not promise.baseline.once)) or (
+            promise.sinks and (causes & missing if inputs else missing)
+        ):
             continue
-        if kind is Breach.REPEATED and not baseline.once:
-            repeats.append(sentence)
-            continue
-        causes = {cause.location for cause in inputs}
-        if sinks and (causes & missing if inputs else missing):
-            continue
-        is_pending = kind is not Breach.REPEATED and bool(causes & pending if inputs else pending)
-        is_lost = kind is Breach.LOST
-        shown = [*inputs[-1:], *filter(None, [record])]
-        violation = Violation(
-            kind=Breach.UNPROCESSED if is_pending and (is_lost or missing) else kind,
-            sentence=sentence + (f" (input: {location_of(inputs[0])})" if len(inputs) == 1 else ""),
-            locations=tuple(entry.location for entry in shown),
-            events=tuple(entry.event for entry in shown) or (last_trouble,),
-        )
-        verdict.add(violation, is_difference=True)
-    if not sinks:  # A stated promise allows all this.
-        _warn(flow, baseline, repeats, verdict)
-
-
-def _warn(flow: Flow, baseline: Baseline, repeats: Sequence[str], verdict: Verdict) -> None:
-    if repeats:
-        verdict.warnings["repeats"] = (
-            f"Trouble caused repeats, which --once would make a failure. For example, {repeats[0]}."
-        )
-    explained = [name for _, name in new_dead_letters(flow)]
-    if explained:
-        verdict.warnings["dead letters"] = (
-            f"Trouble sent valid records to {explained[0]}. They count as handled."
-        )
-    read = {event.topic for event in flow.events if event.what is What.FETCHED}
-    known = {
-        *explained,
-        *read,
-        *flow.promise.sources,
-        *dict(baseline.ignored),
-        *(o.name for o in baseline.outputs),
-    }
-    for name in flow.topics.names:
-        if name not in known and not columns.is_internal(name) and output_rows(flow, name):
-            verdict.warnings[name] = f"Only runs with trouble wrote {name}, which is not judged."
-
-
-def _last_trouble(flow: Flow) -> int:
-    troubles = (index for index, event in enumerate(flow.events) if event.what is What.TROUBLE)
-    return max(troubles, default=len(flow.events) - 1)
-
-
-class _Comparison:
-    """The comparison of one output."""
-
-    def __init__(self, flow: Flow, baseline: Baseline, output: Output) -> None:
-        self._output = output
-        self._rows = output_rows(flow, output.name)
-        self._is_stream = medium_of(output.name).is_stream
-        self._has_updates = any(r.removed for r in flow.topics.records_of(output.name))
-        self._is_strict, self._is_confirmed = baseline.is_strict, baseline.is_confirmed
-        # Malformed records and dead letters may add rows, but never take any away.
-        self._may_grow = flow.has_bad_records or columns.is_for_dead_letters(output.name)
-        self._has_bad_records = flow.has_bad_records
-        self._inputs: dict[str | None, list[LoggedRecord]] = defaultdict(list)
-        if (link := output.link) is not None:
-            distinct = {record.content: record for record in flow.inputs if not record.is_withdrawn}
-            for record in distinct.values():
-                for value in dict.fromkeys(row.get(link.field) for row in rows_of(record)):
-                    self._inputs[value].append(record)
-
-    def differences(self) -> Iterator[Difference]:
-        rows, *others = self._output.views
-        found = list(self._compare(rows))
-        yield from found
-        # A row that differs explains its counters.
-        if all(difference.kind is Breach.REPEATED for difference in found):
-            for view in others:
-                yield from self._compare(view)
-
-    def unpaired(self) -> Iterator[Difference]:
-        """Yield the inputs that lack their rows, and the rows that lack their input."""
-        name, link, view = self._output.name, self._output.link, self._output.views[0]
-        assert link is not None
-        records = {row.get(link.column): record for row, record in self._rows}
-        # A row with other values may say that its request has failed.
-        actual = view.apply(row for row, _ in self._rows)
-        complete = {row.values[0] for row in view.rows if row.values in actual}
-        for (value,) in view.groups:
-            row, inputs = describe_row({link.column: value}), self._inputs.get(value)
-            if inputs and value not in records:
-                yield Difference(Breach.LOST, f"{name} lacks {row}", inputs)
-            elif value in complete and not inputs:
-                sentence = f"{name} has {row}, but its record never reached the source topic"
-                yield Difference(Breach.LOST, sentence, (), records[value])
-
-    def _compare(self, view: View) -> Iterator[Difference]:
-        actual = view.apply(row for row, _ in self._rows)
-        records = {view.values_of(row): record for row, record in self._rows}
-        allowed = {row.values: row.most for row in view.rows}
-        lacking: dict[Values, list[Values]] = defaultdict(list)
-        for row in view.rows:
-            lacking[view.group_of(row.values)] += [row.values] * (row.least - actual[row.values])
-        unexpected: dict[Values, list[Values]] = defaultdict(list)
-        for values in actual:
-            if values not in allowed:
-                unexpected[view.group_of(values)].append(values)
-        # A group needs one of its rows, even if the baselines do not agree on which.
-        present = {view.group_of(values) for values in actual if values in allowed}
-        examples = {view.group_of(values): values for values in reversed(allowed)}
-        for group in view.groups:
-            if group not in present and not lacking[group]:
-                lacking[group].append(examples[group])
-        for group in dict.fromkeys((*lacking, *unexpected)):
-            is_known = group in examples
-            for expected, values in zip_longest(lacking[group], unexpected[group]):
-                if found := self._difference(view, expected, values, is_known=is_known):
-                    inputs = self._inputs_of(view, expected or values)
-                    yield Difference(*found, inputs, records.get(values))
-        if view.reduction is Reduction.ROWS and self._output.counts_repeats:
-            yield from self._repeats(view, actual, allowed, records)
-
-    def _difference(
-        self, view: View, expected: Values | None, values: Values | None, *, is_known: bool
-    ) -> tuple[Breach, str] | None:
-        """Classify a row that is missing, one that is unexpected, or a pair of them."""
-        name, is_rows = self._output.name, view.reduction is Reduction.ROWS
-        subject = name if is_rows else f"{name}, by its {view.reduction.value},"
-        if values is None:
-            assert expected is not None
-            kind = Breach.LOST if is_rows else Breach.DIFFERENT
-            return kind, f"{subject} lacks {_describe(view, expected)}"
-        if expected is not None:
-            if self._is_stream and self._is_confirmed and not self._is_strict:
-                return None
-            changed = {
-                column: old
-                for column, old, new in zip(view.names, expected, values, strict=True)
-                if old != new
-            }
-            sentence = f"{subject} has {_describe(view, values, first=list(changed))}"
-            # Rows with subtotals may be repeated like any others, unlike a balance that is updated.
-            is_repeat = view.reduction is Reduction.SUM and not self._has_updates
-            is_repeat &= final_number(values) > final_number(expected)
-            return (
-                Breach.REPEATED if is_repeat else Breach.DIFFERENT,
-                f"{sentence} instead of {describe_row(changed)}",
+        if is_repeat and not promise.baseline.once:
+            warning = f"Trouble caused repeats, which --once would make a failure: {sentence}."
+            verdict.warnings.setdefault("repeats", warning)
+        elif doubt:
+            verdict.doubts = (
+                dict.fromkeys(map(ignoring, subjects), f"{sentence}; {doubt}") | verdict.doubts
             )
-        if not self._is_strict or self._may_grow:
-            return None
-        sentence = f"{subject} has the additional {_describe(view, values)}"
-        link, is_reduced = self._output.link, len(self._output.views) > 1
-        if is_rows and self._is_stream and is_known and (link or is_reduced):
-            return (Breach.REPEATED, sentence) if link and link.is_unique else None
-        return Breach.DIFFERENT, sentence
-
-    def _repeats(
-        self,
-        view: View,
-        actual: Counter[Values],
-        allowed: dict[Values, int],
-        records: dict[Values, LoggedRecord],
-    ) -> Iterator[Difference]:
-        for values, most in allowed.items():
-            if actual[values] > most and not self._has_bad_records:
-                sentence = (
-                    f"{self._output.name} has {_describe(view, values)} {actual[values]} times "
-                    f"instead of {'once' if most == 1 else most}"
-                )
-                inputs = self._inputs_of(view, values)
-                yield Difference(Breach.REPEATED, sentence, inputs, records[values])
-
-    def _inputs_of(self, view: View, values: Values) -> list[LoggedRecord]:
-        link = self._output.link
-        if link is None or link.column not in view.group:
-            return []
-        return self._inputs.get(values[view.group.index(link.column)], [])
-
-
-def _describe(view: View, values: Values, first: Sequence[str] = ()) -> str:
-    """Format a row without its nulls. A long row is cut off, but not before the columns `first`."""
-    row = dict(zip(view.names, values, strict=True))
-    shown = (*view.group, *first, *(name for name in view.columns if row[name] is not None))
-    return describe_row({name: row[name] for name in shown})
+        else:
+            is_pending = not is_repeat and bool(causes & pending if inputs else pending)
+            shown = [*inputs[-1:], *filter(None, [record])]
+            violation = Violation(
+                kind=Breach.UNPROCESSED
+                if is_pending and (kind is Breach.LOST or missing)
+                else kind,
+                sentence=sentence
+                + (f" (input: {location_of(inputs[0])})" if len(inputs) == 1 else ""),
+                locations=tuple(entry.location for entry in shown),
+                events=tuple([entry.event for entry in shown] or troubles[-1:] or [0]),
+            )
+            verdict.add(violation, is_difference=True)
+    for entry in () if promise.baseline.rules.only_sinks else differences.letters:
+        name = entry.letter.topic
+        if differences.is_doubtful(entry):
+            sentence = f"{name} got the valid record at {location_of(entry.input)}; {_NO_LETTER}"
+            verdict.doubts.setdefault(ignoring(subject_of(name)), sentence)
+        else:
+            verdict.warnings["dead letters"] = (
+                f"Trouble sent valid records to {name}. They count as handled."
+            )

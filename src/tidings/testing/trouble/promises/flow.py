@@ -8,7 +8,7 @@ from tidings.testing.trouble.history.events import BAD_RECORD_HEADER, Event
 from tidings.testing.trouble.history.keys import Key
 from tidings.testing.trouble.promises.matching import Matched, key_of_output, match
 from tidings.testing.trouble.promises.positions import GroupPositions
-from tidings.testing.trouble.promises.promise import Promise
+from tidings.testing.trouble.promises.promise import Commits, Promise
 from tidings.testing.trouble.promises.records import LoggedRecord, Topics
 from tidings.testing.trouble.promises.traces import Traces
 from tidings.testing.trouble.promises.transit import Transit
@@ -74,8 +74,10 @@ class Flow:
 
     def is_settled(self, record: LoggedRecord) -> bool:
         """Whether the application is done with an input, and with all records in transit."""
-        baseline = self.promise.baseline
-        if baseline is not None and not baseline.commits_all and not record.is_listed:
+        needs_commit = self.promise.commits is Commits.AWAITED or (
+            self.promise.commits is Commits.REQUIRED and self.positions[record.topic].has_groups
+        )
+        if not (needs_commit or record.is_listed):
             positions = self.positions[record.topic]
             return positions.has_received(record) or positions.has_abandoned(record)
         return record.is_withdrawn or (self.has_passed(record) and self._is_transit_empty)
@@ -102,7 +104,7 @@ class Flow:
         if record.is_listed:
             return self.has_passed(record)
         positions = self.positions[record.topic]
-        if positions.has_groups and not self.promise.is_learned:
+        if positions.has_groups and self.promise.commits is Commits.REQUIRED:
             return positions.has_tried_to_pass(record)
         return positions.has_received(record)
 

@@ -20,7 +20,7 @@ from tidings.testing.trouble.promises.commits import (
     judge_removals,
     processed_by_partition,
 )
-from tidings.testing.trouble.promises.differences import judge_results, output_rows
+from tidings.testing.trouble.promises.differences import judge_results
 from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.promises.losses import judge_duplicates, judge_missing, name_of
 from tidings.testing.trouble.promises.matching import key_of_output
@@ -92,15 +92,14 @@ def _judge_learned_outputs(flow: Flow, baseline: Baseline, verdict: Verdict) -> 
     names = [output.name for output in baseline.outputs]
     more = f" and {len(names) - _NAMES_SHOWN_MAX} more" * (len(names) > _NAMES_SHOWN_MAX)
     verdict.sink = ", ".join(names[:_NAMES_SHOWN_MAX]) + more
-    verdict.outputs = sum(len(output_rows(flow, name)) for name in names)
-    verdict.may_catch_up = not baseline.commits_after_output and baseline.has_stages
+    verdict.may_catch_up &= baseline.has_stages
     judge_results(flow, verdict)
     if not verdict.has_missing_outputs:
         judge_missing(flow, verdict)
     for output in baseline.outputs:
         if output.is_ordered:
             judge_order(flow, verdict, output.name)
-    if baseline.commits_after_output or baseline.commits_promptly:
+    if baseline.key:
         _judge_sources(flow, verdict)
 
 

@@ -1,368 +1,229 @@
 """Learns an application's specification from the histories of its runs without trouble."""
 
-from bisect import bisect
-from collections import defaultdict
-from collections.abc import Iterator, Sequence
-from contextlib import suppress
-from fnmatch import fnmatchcase
-from functools import partial
+from collections.abc import Collection, Sequence
 from itertools import chain
-from operator import itemgetter
 from typing import NamedTuple
 
-import msgspec
+from msgspec.structs import replace
 
-from tidings.testing.trouble.history.events import Event, What, is_empty_fetch
-from tidings.testing.trouble.history.keys import FIELD, RECORD_KEY, key_of
-from tidings.testing.trouble.history.outputs import TABLE_PREFIX, Medium, medium_of
-from tidings.testing.trouble.promises import columns
-from tidings.testing.trouble.promises.baseline import Baseline, Output, Reduction
-from tidings.testing.trouble.promises.dead_letters import dead_letter_id, dead_letters, digest_of
-from tidings.testing.trouble.promises.differences import find_differences, input_digest, output_rows
+from tidings.testing.trouble.history.events import Event
+from tidings.testing.trouble.history.keys import FIELD, RECORD_KEY
+from tidings.testing.trouble.history.outputs import Medium, medium_of
+from tidings.testing.trouble.promises import columns, generated, habits, names
+from tidings.testing.trouble.promises.baseline import Baseline, Column, Output, Rules, subject_of
+from tidings.testing.trouble.promises.comparison import compare, reduced, total_of
+from tidings.testing.trouble.promises.dead_letters import find_dead_letters
 from tidings.testing.trouble.promises.flow import Flow
-from tidings.testing.trouble.promises.judge import verdict_of
-from tidings.testing.trouble.promises.losses import name_of
-from tidings.testing.trouble.promises.order import judge_order
+from tidings.testing.trouble.promises.habits import Conflict, Lesson
 from tidings.testing.trouble.promises.promise import Promise
-from tidings.testing.trouble.promises.records import LoggedRecord
-from tidings.testing.trouble.promises.rows import KEY, rows_of, rows_without
-from tidings.testing.trouble.promises.verdict import Breach, Verdict
-from tidings.testing.trouble.promises.views import BY_OPTION, Conflict, Inputs, OutputLearner
-
-History = Sequence[Event]
+from tidings.testing.trouble.promises.results import Results, digest_of
+from tidings.testing.trouble.promises.rows import KEY, rows_of
+from tidings.testing.trouble.promises.verdict import Breach, ignoring
 
 
-class Rules(NamedTuple):
-    """What the user has said about the comparison."""
+class Evidence(NamedTuple):
+    """What the runs without trouble have left."""
 
-    is_strict: bool = True
-    """See `Baseline`."""
-    topics: Sequence[str] = ()
-    """The sinks that the user has named without a key. No other topics are outputs then."""
-    ignored: Sequence[str] = ()
-    """Shell patterns for the names of outputs, and for `OUTPUT.COLUMN`."""
-    has_fixed_input: bool = True
-    """Whether every run gets the same records."""
-
-    def ignores(self, output: str, column: str = "") -> bool:
-        """Whether the user has excluded an output, or one of its columns."""
-        name = output.removeprefix(TABLE_PREFIX) + f".{column}" * bool(column)
-        return any(name == pattern or fnmatchcase(name, pattern) for pattern in self.ignored)
+    histories: Sequence[Sequence[Event]]
+    """With one order of records. The first had them at once, and the others one at a time."""
+    partial: Sequence[Event] = ()
+    """A run that lacks the first records, if there is one."""
+    unshifted: Collection[Column] = ()
+    """The ids that a database generates, but with the same values in each run."""
+    restless: Collection[str] = ()
+    """The outputs that keep changing while there is no input."""
 
 
-class Lesson(NamedTuple):
-    """What some baselines show."""
-
-    promise: Promise
-    """The stated promise, with its baseline."""
-    conflicts: Sequence[Conflict] = ()
-    """What is wrong with the baselines themselves. The outputs concerned are not compared."""
-    has_one_input: bool = True
-    """Whether all baselines had the same input. Otherwise no output is compared."""
-
-
-def learn(
-    stated: Promise, histories: Sequence[History], rules: Rules, restless: Sequence[str] = ()
-) -> Lesson:
-    """Return what every run of an application must end with.
-
-    Args:
-        stated: The user's promise, without a baseline.
-        histories: Runs without trouble. The first one had its whole input at the start.
-        rules: The user's other options.
-        restless: The outputs that keep changing while there is no input.
-    """
-    flows = [Flow(stated, history) for history in histories]
-    generated = () if rules.has_fixed_input else _generated_fields(flows)
-    if generated is None:
-        return Lesson(stated, has_one_input=False)
-    outputs, ignored, conflicts = _learn_outputs(flows, rules, restless, generated)
-    # The application may write its own source, from an outbox.
-    may_relay = stated.is_learned and not rules.has_fixed_input
+def learn(stated: Promise, rules: Rules, evidence: Evidence) -> Lesson:
+    """Return what every run must end with. If the inputs differ, the promise gets no baseline."""
+    samples = [Results(Flow(stated, history), rules) for history in evidence.histories]
+    partial = Results(Flow(stated, evidence.partial), rules) if evidence.partial else None
+    fields = () if rules.has_fixed_input else _generated_fields(samples)
+    lesson, full = Lesson(stated), samples[-1]
+    if fields is None:
+        return lesson
+    outputs, uncertain = {}, {}
+    for name in dict.fromkeys(chain(*(sample.rows for sample in samples))):
+        known = dict.fromkeys(c for sample in samples for row in sample.rows[name] for c in row)
+        outputs[name] = output = Output(name=name, columns=list(known))
+        output.generated = generated.find_generated(output, samples)
+        output.precedes_input = _had_no_input(full, name)
+        if reason := _uncertainty(output, full, rules, evidence.restless):
+            uncertain[subject_of(name)] = reason
+    if partial is not None:
+        generated.add_row_numbers(outputs, evidence.unshifted, full, partial)
+    outputs = {name: _learn_output(output, samples, partial) for name, output in outputs.items()}
+    for name, output in outputs.items():
+        if name in evidence.restless and not output.link:  # Heartbeats come in any number.
+            output.is_counted = output.counts_repeats = False
+        if not output.precedes_input:
+            is_certain = rules.fails_any_column and subject_of(name) not in uncertain
+            _note_disagreement(output, samples, lesson, is_certain=is_certain)
+        if ignoring(subject_of(name)) in lesson.doubts:
+            uncertain[subject_of(name)] = "runs without trouble disagree about it too"
+    generated.add_references(outputs, samples)
+    for name, output in outputs.items():
+        for reference in output.references:
+            if (origin := reference.targets[0][0]) == name or medium_of(origin).is_stream:
+                uncertain[subject_of(name, reference.column)] = "it may be no reference"
     baseline = Baseline(
-        outputs=tuple(outputs),
-        ignored=tuple(ignored.items()),
-        is_confirmed=len(flows) > 1,
-        is_strict=rules.is_strict,
+        rules=rules,
+        outputs=tuple(outputs.values()),
+        uncertain=uncertain,
         once=stated.once,
-        commits_all=all(
-            record.is_withdrawn or flow.has_passed(record)
-            for flow in flows
-            for record in flow.inputs
-        ),
-        has_stages=len(outputs) + len(ignored) > 1 or not stated.offsets or may_relay,
-        input_digest="" if rules.has_fixed_input else input_digest(flows[0], generated),
-        generated_fields=generated,
+        input_digest="" if rules.has_fixed_input else digest_of(full.inputs, fields),
+        generated_fields=fields,
     )
-    promise = msgspec.structs.replace(stated, baseline=baseline)
-    if stated.sinks:
-        # A record may have several outputs by design, if they are not copies of each other.
-        is_distinct = len(flows) > 1 and not ignored and all(map(_has_distinct_rows, outputs))
-        is_plural = stated.once and is_distinct and _is_plural(flows[0])
-        promise = msgspec.structs.replace(promise, once=stated.once and not is_plural)
-        promise = _with(promise, once=stated.once and (is_plural or rules.is_strict))
-    elif stated.is_learned:
-        promise = _learn_habits(_learn_key(promise, flows[0]), histories)
-        conflicts += _unfinished_work(promise, _before_stop(histories[0]))
-        conflicts += _repeats(promise, flows[0])
-    if not stated.sinks:
-        ends_at_stop = any(find_differences(Flow(promise, _before_stop(h))) for h in histories)
-        promise = _with(promise, ends_at_stop=ends_at_stop)
-    flow = Flow(promise, histories[0])
-    letters = [dead_letter_id(flow, *letter) for letter in dead_letters(flow)]
-    return Lesson(_with(promise, dead_letters=tuple(letters)), conflicts)
+    lesson.promise = expecting(replace(stated, baseline=baseline), evidence.histories[-1])
+    habits.learn_habits(lesson, evidence.histories)
+    _note_dead_letters(lesson, evidence.histories[-1])
+    return lesson
 
 
-def widen(promise: Promise, histories: Sequence[History]) -> Promise:
-    """Return a promise that also accepts the results of baselines with a part of the input."""
+def expecting(promise: Promise, history: Sequence[Event]) -> Promise:
+    """Return a promise that requires the rows of another baseline, such as one in another order."""
     assert promise.baseline is not None
-    flows = [Flow(promise, history) for history in histories]
-    outputs = []
-    for output in promise.baseline.outputs:
-        samples = [[row for row, _ in output_rows(flow, output.name)] for flow in flows]
-        views = tuple(view.expecting(samples) for view in output.views)
-        outputs.append(msgspec.structs.replace(output, views=views))
-    return _with(promise, outputs=tuple(outputs))
+    results = Results(Flow(promise, history), promise.baseline.rules)
+    known = {output.name: output for output in promise.baseline.outputs}
+    outputs = [
+        replace(
+            known.get(name) or Output(name=name),
+            rows=results.rows[name],
+            positions=columns.find_positions(name, results),
+        )
+        for name in dict.fromkeys((*known, *results.rows))
+    ]
+    return promise.with_baseline(outputs=tuple(outputs))
 
 
-def compared_columns(lesson: Lesson) -> set[tuple[str, str]]:
-    """Return the outputs and columns whose values are compared, other than generated ids."""
-    return {
-        (output.name, column)
-        for output in (lesson.promise.baseline.outputs if lesson.promise.baseline else ())
-        for view in output.views
-        for column in (*view.columns, *[view.reduction.name] * (view.reduction is Reduction.LAST))
-        if not columns.is_id(column)
-    }
-
-
-def in_order_of_processing(flow: Flow, records: Sequence[LoggedRecord]) -> list[LoggedRecord]:
-    """Sort inputs as the application has most likely processed them: by commit, then by fetch."""
-    # For each type of event and each partition: the growing end offsets, and when each was reached.
-    ends: dict[tuple[What, str, int], list[tuple[int, int]]] = defaultdict(lambda: [(0, -1)])
-    for index, event in enumerate(flow.events):
-        if event.what in (What.COMMITTED, What.FETCHED):
-            end = event.first if event.what is What.COMMITTED else event.last + 1
-            reached = ends[event.what, event.topic, event.partition]
-            reached += [(end, index)] * (end > reached[-1][0])
-
-    def first_steps(record: LoggedRecord) -> list[int]:
-        steps = []
-        for what in (What.COMMITTED, What.FETCHED):
-            reached = ends[what, record.topic, record.partition]
-            position = bisect(reached, record.offset, key=itemgetter(0))
-            steps.append(reached[position][1] if position < len(reached) else len(flow.events))
-        return steps
-
-    return sorted(records, key=first_steps)
-
-
-def _before_stop(history: History) -> History:
-    """Return a history without what the application did while it was being stopped."""
-    stop = next((i for i, event in enumerate(history) if event.what is What.STOPPED), len(history))
-    return [event for i, event in enumerate(history) if i < stop or event.what is What.WITHDRAWN]
-
-
-def _with(promise: Promise, **changes: object) -> Promise:
-    assert promise.baseline is not None
-    baseline = msgspec.structs.replace(promise.baseline, **changes)
-    return msgspec.structs.replace(promise, baseline=baseline)
-
-
-def _generated_fields(flows: Sequence[Flow]) -> tuple[str, ...] | None:
+def _generated_fields(samples: Sequence[Results]) -> tuple[str, ...] | None:
     """Return the fields in which the baselines' inputs differ; None if they are other records.
 
     A service that turns requests into records adds ids and timestamps. The remaining fields must
     still tell each record from the others.
     """
-    if len(set(map(input_digest, flows))) == 1:
-        return ()
-    inputs = [[record for record in flow.inputs if not record.is_withdrawn] for flow in flows]
-    first, *others = (Inputs(list(map(rows_of, records))).values for records in inputs)
-    names = tuple(name for name in first if any(first[name] != other[name] for other in others))
-    identities = {record.content: digest_of([record], names) for record in inputs[0]}
-    is_identified = len(names) < len(first) and len(set(identities.values())) == len(identities)
-    is_same = len({input_digest(flow, names) for flow in flows}) == 1
-    return names if flows[0].promise.is_learned and is_identified and is_same else None
-
-
-def _learn_outputs(
-    flows: Sequence[Flow], rules: Rules, restless: Sequence[str], generated: Sequence[str]
-) -> tuple[list[Output], dict[str, str], list[Conflict]]:
-    promise = flows[0].promise
-    distinct = {record.content: record for record in flows[0].inputs if not record.is_withdrawn}
-    records = distinct.values() if promise.duplicate_inputs else flows[0].inputs
-    is_named = promise.sinks or promise.key != (RECORD_KEY,)
-    inputs = Inputs(
-        [rows_without(record, generated) for record in records if not record.is_withdrawn],
-        [name.removeprefix(FIELD) or KEY for name in promise.key] if is_named else (),
+    first = samples[0].fields
+    fields = tuple(
+        f for f in first if any(first[f].keys() != s.fields.get(f, {}).keys() for s in samples)
     )
-    read = {event.topic for flow in flows for event in flow.events if event.what is What.FETCHED}
-    outputs, ignored, all_conflicts = [], {}, []
-    for name in _output_names(flows, rules):
-        samples = [[row for row, _ in output_rows(flow, name)] for flow in flows]
-        if reason := _reason_to_ignore(name, flows, rules, restless):
-            ignored[name] = reason
-            continue
-        if not any(samples):
-            ignored[name] = "empty at the end"
-            continue
-        learner = OutputLearner(
-            name,
-            samples,
-            inputs,
-            primary_key=_primary_key(flows, name),
-            is_ignored=partial(rules.ignores, name),
-            is_strict=rules.is_strict,
+    identities = {record.content: digest_of([record], fields) for record in samples[0].inputs}
+    is_identified = len(fields) < len(first) and len(set(identities.values())) == len(identities)
+    is_same = len({digest_of(sample.inputs, fields) for sample in samples}) == 1
+    return (
+        fields
+        if is_same and (not fields or (is_identified and not samples[0].flow.promise.sinks))
+        else None
+    )
+
+
+def _had_no_input(sample: Results, name: str) -> bool:
+    first_input = min((record.event for record in sample.inputs), default=0)
+    records = sample.flow.topics.records_of(name)
+    return bool(records) and all(
+        (record.removed or record.event) < first_input for record in records
+    )
+
+
+def _uncertainty(output: Output, sample: Results, rules: Rules, restless: Collection[str]) -> str:
+    name = output.name
+    reasons = (
+        (name in (*sample.flow.promise.sinks, *rules.topics), ""),
+        (name in restless, "it changes even without input"),
+        (output.precedes_input, "the application writes it while it starts"),
+        (names.is_internal(name), "its name suggests the state of a stream processor"),
+        (name in sample.flow.transit.topics, "the application consumes it itself"),
+        (
+            name in sample.read and name in sample.flow.topics.compacted,
+            "the application reads it back",
+        ),
+    )
+    return next((reason for applies, reason in reasons if applies), "")
+
+
+def _learn_output(output: Output, samples: Sequence[Results], partial: Results | None) -> Output:
+    full, promise, name = samples[-1], samples[-1].flow.promise, output.name
+    is_named, is_stream = promise.sinks or promise.key != (RECORD_KEY,), medium_of(name).is_stream
+    keys = [key.removeprefix(FIELD) or KEY for key in promise.key] if is_named else []
+    output.link = columns.find_link(output, [*samples, partial or full], keys)
+    output.following = [
+        c for c in output.columns if columns.follows_input(output, c, full, partial)
+    ]
+    if partial is not None and is_stream:
+        output = columns.with_running_totals(output, full, partial)
+    output = columns.with_batching(output, samples)
+    if is_stream and output.link and promise.ordered:
+        latest = replace(
+            output, keeps_latest=not (output.is_per_record or output.summed or output.running)
         )
-        output, conflicts = learner.learn(is_ordered=promise.ordered), learner.conflicts()
-        is_linked = isinstance(output, Output) and output.link is not None
-        if name in read and not is_linked and name not in (*promise.sinks, *rules.topics):
-            ignored[name] = "the application reads it back"
-        elif conflicts:
-            ignored[name] = "its baselines disagree"
-            all_conflicts += conflicts
-        elif isinstance(output, str):
-            ignored[name] = output
-        else:
-            is_unique = output.link is not None and output.link.is_unique
-            is_mirror = is_unique and len(output.views[0].groups) == len(inputs.records)
-            outputs.append(msgspec.structs.replace(output, mirrors_input=is_mirror))
-    return outputs, ignored, all_conflicts
+        output = (
+            output
+            if any(compare(latest, full.rows[name], s.rows[name]) for s in samples)
+            else latest
+        )
+    has_effects = output.link or 2 * len(full.rows[name]) >= len(full.inputs)
+    has_one_size = output.is_per_record or len({len(sample.rows[name]) for sample in samples}) == 1
+    is_idempotent = name.startswith(("PUT ", "DELETE ")) or name in full.flow.transit.topics
+    return replace(output, counts_repeats=bool(has_effects) and has_one_size and not is_idempotent)
 
 
-def _output_names(flows: Sequence[Flow], rules: Rules) -> Iterator[str]:
-    promise = flows[0].promise
-    named = (*promise.destinations, *rules.topics)
-    has_named_topics = Medium.TOPIC in map(medium_of, named)
-    for name in dict.fromkeys(chain(*(flow.topics.names for flow in flows), rules.topics)):
-        is_topic = medium_of(name) is Medium.TOPIC
-        is_implied = not (is_topic and (has_named_topics or name.startswith("_")))
-        if name in named or (rules.is_strict and is_implied and name not in promise.sources):
-            yield name
+def _note_disagreement(
+    output: Output, samples: Sequence[Results], lesson: Lesson, *, is_certain: bool
+) -> None:
+    """Add a conflict for a missing row or a wrong sum of the input, and otherwise a doubt."""
+    name, exact = output.name, replace(output, unstable=[], counts_repeats=False)
+    records = [row for record in samples[0].inputs for row in rows_of(record)]
+    totals = {
+        str(len(samples[0].inputs)),
+        *(total_of(records, field) for field in samples[0].fields),
+    }
+    right = max(reversed(samples), key=lambda sample: len(sample.rows[name]))
+    has_rows = columns.agree(output, samples)
+    for index, sample in enumerate(samples):
+        mismatches = compare(exact, right.rows[name], sample.rows[name])
+        lost = [mismatch for mismatch in mismatches if mismatch.kind is Breach.LOST]
+        is_loss = (
+            lost
+            and not has_rows
+            and (output.link or len(lost) == len(mismatches) <= len(sample.rows[name]))
+        )
+        wrong_sums = [
+            column
+            for column in {column for mismatch in mismatches for column in mismatch.columns}
+            if not (output.is_per_record or names.describes_delivery(column))
+            and len(
+                {
+                    total_of(reduced(exact, s.rows[name]), column) in totals - {"0"}
+                    for s in (right, sample)
+                }
+            )
+            > 1
+        ]
+        for mismatch in lost[:1] if is_loss else mismatches[:1]:
+            sentence = mismatch.sentence + f", and {len(mismatches) - 1} more" * (
+                len(mismatches) > 1
+            )
+            lesson.disputed.append(name)
+            if is_certain and (is_loss or wrong_sums):
+                lesson.conflicts.append(Conflict(index, sentence, name))
+            for column in output.unstable if has_rows else [""]:
+                doubt = f"runs without trouble disagree: in one, {sentence}"
+                lesson.doubts.setdefault(ignoring(subject_of(name, column)), doubt)
+    output.counts_repeats &= output.is_per_record or not output.unstable
 
 
-def _reason_to_ignore(
-    name: str, flows: Sequence[Flow], rules: Rules, restless: Sequence[str]
-) -> str:
-    if rules.ignores(name):
-        return BY_OPTION
-    if name in (*flows[0].promise.sinks, *rules.topics):
-        return ""
-    if name in restless:
-        return "changes even without input"
-    if medium_of(name) is Medium.TOPIC and columns.is_internal(name):
-        return "state of a stream processor"
-    is_consumed = any(
-        event.what is What.COMMITTED and event.topic == name for event in flows[0].events
-    )
-    if is_consumed and not columns.is_for_dead_letters(name):
-        return "holds records in transit"
-    counts = {len(output_rows(flow, name)) for flow in flows}
-    if len(counts) == 1 and any(_precedes_input(flow, name) for flow in flows):
-        return "written before any input"
-    return ""
-
-
-def _precedes_input(flow: Flow, name: str) -> bool:
-    records = flow.topics.records_of(name)
-    last = max((record.removed or record.event for record in records), default=len(flow.events))
-    return bool(records) and not any(
-        event.what in (What.FETCHED, What.APPEARED)
-        and event.topic in flow.promise.origins
-        and not is_empty_fetch(event)
-        for event in flow.events[:last]
-    )
-
-
-def _primary_key(flows: Sequence[Flow], name: str) -> list[str]:
-    """Return the columns of a table's primary key, which are the fields of its records' keys."""
-    for record in flows[0].topics.records_of(name)[:1] if medium_of(name) is Medium.TABLE else ():
-        with suppress(msgspec.DecodeError):
-            return list(msgspec.json.decode(str(record.content.key), type=dict))
-    return []
-
-
-def _has_distinct_rows(output: Output) -> bool:
-    return output.counts_repeats and all(row.most == 1 for row in output.views[0].rows)
-
-
-def _is_plural(flow: Flow) -> bool:
-    """Whether a run has several outputs of one record in a sink."""
-    return any(
-        Breach.REPEATED in verdict_of(Flow(part, flow.events)).counts for part in flow.promise.parts
-    )
-
-
-def _repeats(promise: Promise, flow: Flow) -> Iterator[Conflict]:
-    """With `once`, a baseline must not repeat effects either."""
-    assert promise.baseline is not None
-    if len({record.content for record in flow.inputs}) < len(flow.inputs) or not promise.once:
-        return
-    for output in promise.baseline.outputs:
-        is_plain = not any("[]" in column for column in output.views[0].names)
-        if output.link and output.link.is_unique and output.counts_repeats and is_plain:
-            for row in output.views[0].rows:
-                if row.least > 1:
-                    subject = f"{output.link.column} {row.values[0]}"
-                    yield Conflict(0, f"{output.name} has {row.least} equal rows for {subject}")
-                    break
-
-
-def _learn_key(promise: Promise, flow: Flow) -> Promise:
-    """Find the field by which the outputs identify their input record."""
-    assert promise.baseline is not None
-    for output in promise.baseline.outputs:
-        if output.link is not None and output.link.is_unique:
-            key = (RECORD_KEY if output.link.field == KEY else output.link.field,)
-            if all(None not in key_of(record.content, key) for record in flow.inputs):
-                return _with(msgspec.structs.replace(promise, key=key), key=output.link.field)
-    return promise
-
-
-def _learn_habits(promise: Promise, histories: Sequence[History]) -> Promise:
-    """Require the order of outputs and commits that all baselines keep."""
-    baseline = promise.baseline
+def _note_dead_letters(lesson: Lesson, history: Sequence[Event]) -> None:
+    """Keep the dead letters that exist without trouble. If they are all there is, add a doubt."""
+    promise, baseline = lesson.promise, lesson.promise.baseline
     assert baseline is not None
-    if not baseline.key:
-        return _with(promise, has_stages=True)
-    strictest = _with(promise, commits_after_output=True, commits_promptly=True)
-    flows = [Flow(strictest, history) for history in histories]
-    breaches = {kind for flow in flows for kind in verdict_of(flow).counts}
-    outputs = [_with_order(output, flows) for output in baseline.outputs]
-    # A record without an output yet, as in an open window, rightly holds back later commits.
-    is_one_to_one = all(any(matched.outputs) for matched in flows[0].matches)
-    has_commits = any(event.what is What.COMMITTED for event in histories[0])
-    is_early = Breach.EARLY in breaches or not has_commits
-    return _with(
-        promise,
-        outputs=tuple(outputs),
-        commits_after_output=promise.offsets and not is_early,
-        commits_promptly=promise.offsets
-        and has_commits
-        and (is_one_to_one or baseline.commits_all),
-        has_stages=baseline.has_stages or is_early or not baseline.commits_all,
-    )
-
-
-def _with_order(output: Output, flows: Sequence[Flow]) -> Output:
-    if not flows[0].promise.ordered or medium_of(output.name) is not Medium.TOPIC:
-        return output
-    verdict = Verdict(source="", sink="", inputs=2, outputs=2)
-    for flow in flows:
-        judge_order(flow, verdict, output.name)
-    is_ordered = verdict.is_kept and len(verdict.notes) < len(flows)
-    return msgspec.structs.replace(output, is_ordered=is_ordered, is_disordered=not verdict.is_kept)
-
-
-def _unfinished_work(promise: Promise, history: History) -> Iterator[Conflict]:
-    """Find the records at which a baseline got stuck, since their absence is no specification."""
-    flow = Flow(promise, history)
-    if not promise.offsets or not any(map(flow.has_passed, flow.inputs)):
-        return
-    pairs = [(matched, *pair) for matched in flow.matches for pair in matched.pairs()]
-    stuck = [(m, r) for m, r, outputs in pairs if not outputs and not flow.has_passed(r)]
-    is_one_to_one = all(outputs for _, record, outputs in pairs if flow.has_passed(record))
-    if stuck and (is_one_to_one or 2 * len(stuck) > len(pairs)):
-        more = f" and {len(stuck) - 1} more" * (len(stuck) > 1)
-        yield Conflict(0, f"{name_of(promise, *stuck[0])}{more} got no output and no commit")
+    letters = list(find_dead_letters(Results(Flow(promise, history), baseline.rules), baseline))
+    lesson.promise = promise.with_baseline(dead_letters=tuple(entry.identity for entry in letters))
+    results = [output.name for output in baseline.outputs if not output.precedes_input]
+    if (
+        results
+        and all(map(names.is_for_dead_letters, results))
+        and not (promise.sinks or baseline.rules.topics)
+    ):
+        option = ("--sink", results[0]) if medium_of(results[0]) is Medium.TOPIC else ()
+        lesson.doubts[option] = (
+            f"the input led to no result but {results[0]}, whose name suggests dead letters"
+        )

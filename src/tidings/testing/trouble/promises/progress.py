@@ -6,11 +6,10 @@ from itertools import chain
 
 from tidings.testing.trouble.history.events import Event, What
 from tidings.testing.trouble.history.keys import Key
-from tidings.testing.trouble.promises.dead_letters import new_dead_letters
-from tidings.testing.trouble.promises.differences import find_differences
+from tidings.testing.trouble.promises.differences import Differences
 from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.promises.judge import verdict_of
-from tidings.testing.trouble.promises.promise import Promise
+from tidings.testing.trouble.promises.promise import Commits, Promise
 from tidings.testing.trouble.promises.verdict import Breach
 
 
@@ -73,9 +72,9 @@ def _progress(flow: Flow, *, is_running: bool, allows_duplicates: bool) -> Progr
     if not flow.inputs:
         # A running command may have yet to write its own input.
         return Progress.WORKING if is_running else Progress.DONE
-    if promise.is_learned and promise.baseline is None and _has_uncommitted_work(flow):
+    if promise.commits is Commits.AWAITED and not promise.baseline and _has_uncommitted_work(flow):
         return Progress.WORKING  # Kafka Streams writes its results when it commits, every 30 s.
-    if promise.is_learned and promise.baseline and not promise.baseline.commits_all:
+    if promise.commits is Commits.OPTIONAL:
         return Progress.DONE
     if not promise.offsets or (not is_running and _all_left(events)):
         return Progress.DONE
@@ -99,14 +98,22 @@ def _progress_of_results(flow: Flow, *, is_running: bool) -> Progress | None:
     baseline = flow.promise.baseline
     if baseline is None or baseline.ends_at_stop:
         return None
-    kinds = {difference.kind for difference in find_differences(flow)} - {Breach.REPEATED}
-    # After a single baseline, other values are most likely timestamps or generated ids.
-    if not kinds or not (baseline.is_confirmed or Breach.LOST in kinds):
+    differences = Differences(flow)
+    awaited = [
+        difference
+        for difference in differences.all
+        if difference.kind is not Breach.REPEATED
+        and not set(difference.subjects) <= set(baseline.unawaited)
+    ]
+    if not awaited:
         return None
     if is_running and verdict_of(flow).counts.keys() & {Breach.EARLY, Breach.DISORDERED}:
         return Progress.BROKEN
+    # A row that differs beside a missing one may be its entry in an outbox.
+    is_held = len({difference.kind for difference in awaited}) > 1
+    may_follow = (baseline.has_stages or is_held) and not all(entry.doubt for entry in awaited)
     # A baseline without the dead letters may explain the difference, once this run has ended.
-    may_follow = baseline.has_stages and not new_dead_letters(flow)
+    may_follow &= not differences.letters
     is_settled = all(map(flow.is_settled, flow.inputs))
     return Progress.SETTLING if is_settled and not may_follow else Progress.WORKING
 

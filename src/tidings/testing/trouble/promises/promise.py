@@ -1,6 +1,7 @@
 """The promise of an application: each record of a source has an output in a sink."""
 
 from collections.abc import Sequence
+from enum import Enum
 
 import msgspec
 
@@ -8,6 +9,17 @@ from tidings.errors import InvalidRequest
 from tidings.testing.trouble.history.keys import RECORD_KEY
 from tidings.testing.trouble.promises.baseline import Baseline
 from tidings.types import Json
+
+
+class Commits(Enum):
+    """What a group's commit means for a record that needs no output in a sink."""
+
+    REQUIRED = "required"
+    """Without it, the record is unprocessed."""
+    AWAITED = "awaited"
+    """Its results may come until then, as those of Kafka Streams do."""
+    OPTIONAL = "optional"
+    """The application leaves records uncommitted even without trouble."""
 
 
 class Promise(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -42,8 +54,14 @@ class Promise(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Whether equal source records are one input, which its producer has sent more than once."""
     baseline: Baseline | None = None
     """The results of runs without trouble, which other runs must match."""
-    is_learned: bool = False
-    """Whether the baseline alone says what a record needs, instead of sinks or a commit."""
+    commits: Commits = Commits.REQUIRED
+    checks_early_commits: bool = True
+    checks_late_commits: bool = True
+
+    def with_baseline(self, **changes: object) -> "Promise":
+        """Return the promise with some fields of its baseline replaced."""
+        baseline = self.baseline and msgspec.structs.replace(self.baseline, **changes)
+        return msgspec.structs.replace(self, baseline=baseline)
 
     def requiring(self, sinks: tuple[str, ...]) -> "Promise":
         """Return the promise with these `required_sinks`."""
@@ -75,14 +93,12 @@ class Promise(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def forbids_early_commits(self) -> bool:
         """Whether an input may be committed only after it has an output."""
-        is_shown = self.baseline is not None and self.baseline.commits_after_output
-        return self.offsets and (is_shown or not self.is_learned)
+        return self.offsets and self.checks_early_commits
 
     @property
     def forbids_late_commits(self) -> bool:
         """Whether an input must be committed once it has its outputs."""
-        is_shown = self.baseline is not None and self.baseline.commits_promptly
-        return self.offsets and (is_shown or not self.is_learned)
+        return self.offsets and self.checks_late_commits
 
     @property
     def sources(self) -> tuple[str, ...]:
@@ -93,6 +109,11 @@ class Promise(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def sinks(self) -> tuple[str, ...]:
         """All sinks. An output in any one of them is enough, unless there are `required_sinks`."""
         return (self.sink, *self.other_sinks) if self.sink else ()
+
+    @property
+    def alternative_sinks(self) -> tuple[str, ...]:
+        """The sinks in which an output replaces those in the others."""
+        return self.sinks if self.other_sinks and not self.parallel_sinks else self.other_sinks
 
     @property
     def retry_topics(self) -> tuple[str, ...]:

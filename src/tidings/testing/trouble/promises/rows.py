@@ -6,6 +6,7 @@ element, so that a batch of three items equals three batches of one.
 
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
+from functools import lru_cache
 from urllib.parse import parse_qsl, unquote
 
 import msgspec
@@ -32,6 +33,8 @@ SIGNIFICANT_DIGITS = 12
 """The last digits of a floating-point sum depend on the order of its terms."""
 
 COLUMNS_SHOWN_MAX = 12
+
+NAMES_CACHED_MAX = 4096
 
 
 def rows_of(record: LoggedRecord) -> list[Row]:
@@ -62,6 +65,7 @@ def facts_of(record: LoggedRecord) -> set[Fact]:
     }
 
 
+@lru_cache(NAMES_CACHED_MAX)
 def leaf_of(column: str) -> str:
     """Return the last part of a column's name, in snake case: `order_id` for `order.orderId`."""
     name = column.removeprefix(HEADER).rpartition(".")[2].removesuffix("[]")
@@ -70,6 +74,14 @@ def leaf_of(column: str) -> str:
         for previous, char in zip(f" {name}", name, strict=False)
     )
     return "".join(words).lower().replace("-", "_")
+
+
+def number_of(value: str | None) -> float | None:
+    """Return the number that a value spells, if any."""
+    try:
+        return float(value or "")
+    except ValueError:
+        return None
 
 
 def describe_row(row: Mapping[str, str | None]) -> str:

@@ -4,7 +4,7 @@ from collections import defaultdict
 
 from tidings.data.schemas.topic_records import TOPIC as SCHEMAS_TOPIC
 from tidings.testing.trouble.history.keys import Key
-from tidings.testing.trouble.promises import columns
+from tidings.testing.trouble.promises import names
 from tidings.testing.trouble.promises.promise import Promise
 from tidings.testing.trouble.promises.records import LoggedRecord, Topics
 from tidings.testing.trouble.promises.rows import leaf_of, rows_of
@@ -19,13 +19,15 @@ class Traces:
         self._mentions: dict[Key, list[LoggedRecord]] = defaultdict(list)
         self._unknown: list[LoggedRecord] = []
         baseline = promise.baseline
-        if baseline is None or not baseline.key or not promise.is_learned:
+        if baseline is None or not baseline.key:
             return
-        links = {output.name: output.link for output in baseline.outputs}
-        usual = {*links, *dict(baseline.ignored), *promise.origins}
+        links = {o.name: None if o.name in baseline.uncertain else o.link for o in baseline.outputs}
+        usual = {*links, *promise.origins}
         for name in topics.names:
             records = [record for record in topics.records_of(name) if not record.is_withdrawn]
-            if name != SCHEMAS_TOPIC and (name not in usual or columns.is_internal(name)):
+            if name != SCHEMAS_TOPIC and (
+                not (name in usual or baseline.rules.ignores(name)) or names.is_internal(name)
+            ):
                 self._unknown += sorted(records, key=lambda record: record.event)[:1]
             link = links.get(name)
             for record in records if name not in promise.origins else ():

@@ -12,6 +12,14 @@ VIOLATIONS_MAX = 32
 SHOWN_MAX = 5
 """The number of violations of each kind in a verdict's text."""
 
+Doubts = dict[tuple[str, ...], str]
+"""What only the user can judge, by the words of the option that accepts it, if there is one."""
+
+
+def ignoring(subject: str) -> tuple[str, ...]:
+    """Return the option that accepts any difference in an output or a column."""
+    return "--ignore", subject
+
 
 class Breach(Enum):
     """The ways to break a promise."""
@@ -63,6 +71,7 @@ class Verdict(msgspec.Struct, kw_only=True):
     """Circumstances that may explain the violations."""
     warnings: dict[str, str] = {}
     """Differences from the baseline that break no promise, by subject."""
+    doubts: Doubts = {}
     difference_count: int = 0
     """The number of violations that only the comparison with a baseline has found."""
     may_catch_up: bool = True

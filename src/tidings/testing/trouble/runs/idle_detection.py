@@ -16,6 +16,7 @@ from tidings.testing.trouble.history.outputs import output_of
 from tidings.testing.trouble.promises import Promise
 from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.promises.progress import Progress, progress_of
+from tidings.testing.trouble.promises.promise import Commits
 from tidings.testing.trouble.promises.rows import facts_of
 
 WORK_TIMEOUT_S = 60.0
@@ -49,7 +50,7 @@ _CHECK_COST_S = 20e-6
 def longest_pause_s(promises: Sequence[Promise], events: Sequence[Event]) -> float:
     """Return the longest time that the application needed for an output, without trouble."""
     origins = {name for promise in promises for name in promise.origins}
-    writes = _WRITES if any(promise.is_learned for promise in promises) else _WRITES[:2]
+    writes = _WRITES if any(p.commits is not Commits.REQUIRED for p in promises) else _WRITES[:2]
     longest_s, since_s = 0.0, None
     for event in takewhile(lambda event: event.what is not What.STOPPED, events):
         is_output = event.what in writes and event.topic not in origins
@@ -110,6 +111,7 @@ class Waiter:
         pause_s: float = 0.0,
         work_timeout_s: float | None = None,
         start_timeout_s: Callable[[], float] = float,
+        now_s: Callable[[], float] | None = None,
     ) -> None:
         """Start the idle timer.
 
@@ -124,6 +126,7 @@ class Waiter:
             pause_s: The application's longest pause in an earlier run.
             work_timeout_s: Replaces `WORK_TIMEOUT_S`.
             start_timeout_s: While the application is starting, how long it may be idle; else 0.
+            now_s: Replaces the clock of the recorder.
         """
         self._promises = promises
         self._recorder = recorder
@@ -135,7 +138,8 @@ class Waiter:
         self._start_timeout_s = start_timeout_s
         self._options = {"is_running": is_running, "allows_duplicates": allows_duplicates}
         self._steps = recorder.steps
-        self._idle_since_s = recorder.now()
+        self._now_s = now_s or recorder.now
+        self._idle_since_s = self._now_s()
         self._next_check_s = self._next_reading_s = 0.0
         self.progress: Progress | None = None
         """The application's progress, if that was determined since its last step."""
@@ -144,9 +148,9 @@ class Waiter:
 
     def is_over(self) -> bool:
         """Whether the application is done or has timed out. Poll this periodically."""
-        if self._recorder.listings and self._recorder.now() >= self._next_reading_s:
+        if self._recorder.listings and self._now_s() >= self._next_reading_s:
             self._read_listings()
-        steps, now_s = self._recorder.steps, self._recorder.now()
+        steps, now_s = self._recorder.steps, self._now_s()
         if steps != self._steps:
             self._steps, self._idle_since_s, self.progress = steps, now_s, None
         if self._is_busy():
@@ -182,11 +186,11 @@ class Waiter:
 
     def _read_listings(self) -> bool:
         """Return whether that succeeded. The final reading reports an error that lasts."""
-        started_s, is_read = self._recorder.now(), False
+        started_s, is_read = self._now_s(), False
         with suppress(InvalidRequest):
             self._recorder.read_listings()
             is_read = True
-        now_s = self._recorder.now()
+        now_s = self._now_s()
         pause_s = max(LISTING_INTERVAL_S, 3 * (now_s - started_s), (now_s - self._idle_since_s) / 4)
         self._next_reading_s = now_s + pause_s
         return is_read

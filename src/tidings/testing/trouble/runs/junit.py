@@ -22,6 +22,8 @@ class Case(NamedTuple):
     failure: str = ""
     """A one-line summary; empty if the run passed."""
     details: str = ""
+    doubts: str = ""
+    """Why a run that has not failed is skipped."""
 
 
 def write_junit(path: Path, cases: Sequence[Case]) -> None:
@@ -38,7 +40,7 @@ def write_junit(path: Path, cases: Sequence[Case]) -> None:
         tests=str(len(cases)),
         failures=str(sum(bool(case.failure) for case in cases)),
         errors="0",
-        skipped="0",
+        skipped=str(sum(bool(case.doubts and not case.failure) for case in cases)),
         time=f"{sum(case.seconds for case in cases):.3f}",
     )
     for case in cases:
@@ -47,6 +49,8 @@ def write_junit(path: Path, cases: Sequence[Case]) -> None:
         if case.failure:
             failure = SubElement(element, "failure", message=_publishable(case.failure))
             failure.text = _publishable(case.details)
+        elif case.doubts:
+            SubElement(element, "skipped", message="inconclusive").text = _publishable(case.doubts)
     indent(root)
     try:
         path.parent.mkdir(parents=True, exist_ok=True)

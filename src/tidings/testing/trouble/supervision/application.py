@@ -47,6 +47,8 @@ class Application(NamedTuple):
     services: Sequence[Service] = ()
     """What each instance runs, if that is not `command`."""
     stack: Stack | None = None
+    starts_at_end: bool = False
+    """Whether its groups need committed offsets to see their input."""
     awaits_reader: bool = False
     """Whether the input is written only once the application reads, since it starts at the end."""
     stages: Sequence[str] = ()

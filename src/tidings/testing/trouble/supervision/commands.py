@@ -40,7 +40,8 @@ from tidings.testing.trouble.supervision.application import (
     RUN_VARIABLE,
     Application,
 )
-from tidings.testing.trouble.supervision.baselines import Learner
+from tidings.testing.trouble.supervision.baselines import Baselines
+from tidings.testing.trouble.supervision.examiner import Examiner
 from tidings.testing.trouble.supervision.fenced_shell import fenced_shell
 from tidings.testing.trouble.supervision.result import End, Result
 from tidings.testing.trouble.supervision.supervisor import Supervisor
@@ -59,7 +60,8 @@ class CommandRunner:
     """
 
     def __init__(self, task: Task, *brokers: RunningBroker) -> None:
-        self.learner = Learner(task)
+        self.baselines = Baselines(task, partial(self._execute, None), len(brokers))
+        self.examiner = Examiner(self.baselines)
         self._job_count = len(brokers)
         self._idle_brokers: SimpleQueue[RunningBroker] = SimpleQueue()
         for broker in brokers:
@@ -73,7 +75,7 @@ class CommandRunner:
     @property
     def task(self) -> Task:
         """The task, with what its runs have shown."""
-        return self.learner.task
+        return self.baselines.task
 
     def run(self, plan: Plan, cancelled: threading.Event | None = None) -> Run[Result]:
         """Run the command on an empty broker, with the trouble of a plan.
@@ -81,10 +83,16 @@ class CommandRunner:
         Raises:
             InvalidRequest: A command cannot be started, or the promise cannot be judged.
         """
+        return self.examiner.run(plan, partial(self._execute, cancelled))
+
+    def _execute(
+        self, cancelled: threading.Event | None, task: Task, plan: Plan, role: Role
+    ) -> Run[Result]:
         broker = self._idle_brokers.get()
         try:
-            settle = self.task.application.protection.settle
-            return self.learner.run(plan, partial(settle, self._run, broker, cancelled))
+            return task.application.protection.settle(
+                self._run, broker, cancelled, task, plan, role
+            )
         finally:
             self._idle_brokers.put(broker)
 
@@ -149,13 +157,13 @@ class CommandRunner:
                     application = application._replace(is_restarted=True)
                 # Input that arrives during a start or restart would otherwise be skipped.
                 is_paced = role.variation is not None and role.variation.is_paced
-                if self.learner.starts_at_end or application.input_command or is_paced:
+                if application.starts_at_end or application.input_command or is_paced:
                     broker.thread.trouble.position_groups(task.promise.sources)
-                elif task.is_short_form or application.services:
+                elif task.preset.prepares_topics or application.services:
                     broker.thread.trouble.position_groups(task.promise.sources, in_sources=False)
             elif role.until is not None:
                 broker.thread.record()
-            if task.is_short_form:
+            if task.preset.prepares_topics:
                 broker.thread.trouble.create_requested_topics()
             supervisor = Supervisor(
                 application,
@@ -197,7 +205,7 @@ def _application_of(
         environment |= dict.fromkeys(task.registry_variables, broker.schema_registry_url)
     for database in reversed(databases):
         environment |= database.variables
-    if task.rules is not None and task.rules.is_strict:
+    if task.rules is not None and not task.rules.only_sinks:
         # Otherwise the pace of the input would decide which records share a time window.
         now_ms = broker.thread.trouble.cluster.broker.clock.now_ms()
         inputs = [

@@ -7,6 +7,7 @@ from functools import partial
 from typing import IO
 
 from tidings.errors import InvalidRequest
+from tidings.system.fair_clock import FairClock
 from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.trouble.cluster.model import Interruption
@@ -48,10 +49,12 @@ _SURVIVED = (
 class Instance:
     """One instance, and its current process."""
 
-    def __init__(self, number: int, process: Running, *, is_starting: bool) -> None:
+    def __init__(
+        self, number: int, process: Running, started_s: float, *, is_starting: bool
+    ) -> None:
         self.number = number
         self.process = process
-        self.started_s = time.perf_counter()
+        self.started_s = started_s
         self.is_interrupted = False
         """Whether trouble has ended the process."""
         self.killed_with: int | None = None
@@ -85,6 +88,9 @@ class Deployment:
         self._variables_of = variables_of
         self._output = output
         self._launch = launch
+        self._clock = FairClock()
+        self.now_s = self._clock.now_s
+        """The clock for all timeouts of a run."""
         # The instances that a rolling restart has yet to stop.
         self._rolling: deque[int] = deque()
         only = Service("", partial(Process, application.command), is_consumer=False)
@@ -113,7 +119,7 @@ class Deployment:
             return
         process = self._launch(partial(service.start, self._variables_of(number), self._output))
         self.instances[number] = Instance(
-            number, process, is_starting=service.is_consumer is not False
+            number, process, self.now_s(), is_starting=service.is_consumer is not False
         )
 
     def interrupt(self, how: Interruption, number: int) -> None:
@@ -127,7 +133,7 @@ class Deployment:
         if how is Interruption.PAUSE:
             if all(other.paused_s is None for other in list(self.instances.values())):
                 instance.process.pause(is_paused=True)
-                instance.is_expired, instance.paused_s = False, time.perf_counter()
+                instance.is_expired, instance.paused_s = False, self.now_s()
             return
         if how is Interruption.ROLL and not self._rolling:
             self._rolling += [other for other in list(self.instances) if other != number]
@@ -137,6 +143,11 @@ class Deployment:
             instance.process.kill()
         else:
             instance.process.terminate()
+
+    def process_groups(self) -> list[int]:
+        """Return those of the instances that run on this machine. Thread-safe."""
+        processes = [instance.process for instance in list(self.instances.values())]
+        return [process.pid for process in processes if isinstance(process, Process)]
 
     @property
     def is_busy(self) -> bool:
@@ -153,8 +164,9 @@ class Deployment:
 
     def continue_interruptions(self, is_work_done: Callable[[], bool]) -> None:
         """Take the next step of a start, a pause or a rolling restart."""
+        self._clock.update(self.process_groups())
         self._continue_starts()
-        now_s = time.perf_counter()
+        now_s = self.now_s()
         for instance in self.instances.values():
             if instance.paused_s is None:
                 continue
@@ -181,7 +193,7 @@ class Deployment:
 
     def _watch_start(self, instance: Instance, service: Service) -> None:
         """Wait for a consumer, although the one that reads the input may have finished already."""
-        elapsed_s = time.perf_counter() - instance.started_s
+        elapsed_s = self.now_s() - instance.started_s
         wait_s = ROLL_WAIT_S if service.is_consumer else FIRST_FETCH_WAIT_S
         if self._cluster.instances.has_fetched(instance.number):
             instance.is_starting, service.is_consumer = False, True
@@ -191,7 +203,7 @@ class Deployment:
 
     def _is_ready(self, instance: Instance) -> bool:
         wait_s = ROLL_WAIT_S + 2 * self._application.timing.start_s
-        is_overdue = time.perf_counter() > instance.started_s + wait_s
+        is_overdue = self.now_s() > instance.started_s + wait_s
         is_fetching = self._cluster.instances.has_fetched(instance.number)
         return not instance.is_interrupted and (is_fetching or is_overdue)
 

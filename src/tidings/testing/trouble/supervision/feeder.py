@@ -1,10 +1,8 @@
 """Writes an application's input: most of it before the start, and the rest while it runs."""
 
 import time
-from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
-from itertools import chain
 from math import inf
 
 from tidings.embedded import EmbeddedLog
@@ -20,15 +18,17 @@ from tidings.testing.trouble.injection.input_writer import (
 from tidings.testing.trouble.kinds import Kind
 from tidings.testing.trouble.kinds.inputs import (
     IdleRestart,
-    MorePartitions,
     ReturningPartition,
-    TransactionalInput,
 )
-from tidings.testing.trouble.supervision.variations import PLAIN, Variation
+from tidings.testing.trouble.supervision.orders import order_of_files
+from tidings.testing.trouble.supervision.variations import Order, Variation
 from tidings.types import TopicPartition
 
 PACE_S = 0.1
 """The interval between two writes of paced input."""
+
+COMMIT_WAITS_MAX_S = 3.0
+"""How much longer a baseline waits for commits, in total. Some applications commit by a timer."""
 
 READER_WAIT_S = 10.0
 """How long an application that starts at the end may take from its first partition to its last."""
@@ -58,13 +58,11 @@ class Feeder:
         self._paced: list[PendingRecord] = []
         self._late: list[PendingRecord] = []
         self._scaled_out: list[PendingRecord] = []
-        self._next_write_s = 0.0
+        self._written_s = -inf
+        self._commit_waits_s = 0.0
         layout: list[Kind] = []
         sources = [thread.with_log(partial(_as_created, source=source)) for source in sources]
-        if variation is not None:
-            layout += [MorePartitions()] * variation.has_more_partitions
-            layout += [TransactionalInput()] * variation.has_offset_gaps
-        elif sources and not awaits_reader:
+        if sources and variation is None and not awaits_reader:
             thread.call(lambda: layout.extend(thread.trouble.draw_layout(sources)))
         self.is_scaling = any(isinstance(kind, ReturningPartition) for kind in layout)
         """Whether the application starts with one instance, and scales out and back in."""
@@ -72,10 +70,11 @@ class Feeder:
         """Whether the application is killed before it gets the late records."""
         writes_max = PACED_WRITES_MAX
         if variation is not None and variation.is_paced:
-            self._hold_back(sources, layout, variation)
+            self._hold_back(sources, variation.order)
+            self._commit_waits_s = COMMIT_WAITS_MAX_S
             writes_max = BASELINE_WRITES_MAX
         elif awaits_reader:
-            self._hold_back(sources, layout, PLAIN)
+            self._hold_back(sources, order_of_files(sources))
             writes_max = 1
         else:
             for source in sources:
@@ -84,24 +83,14 @@ class Feeder:
         if (recorder := thread.recorder) is not None:
             recorder.note(*thread.with_log(lambda log: stored_events(log, recorder.events)))
 
-    def _hold_back(
-        self, sources: Sequence[Input], layout: Sequence[Kind], variation: Variation
-    ) -> None:
-        # Without more partitions, the order is the one that it would be with them.
-        queues: dict[tuple[str, int], deque[PendingRecord]] = {}
+    def _hold_back(self, sources: Sequence[Input], order: Order) -> None:
+        pending = {}
         for source in sources:
-            count = partition_count_of(source, layout)
-            self._thread.with_log(partial(_create_topic, topic=source.topic, count=count))
-            spread = partitions_of(source, partition_count_of(source, [MorePartitions()]))
-            for number, turn, record in zip(
-                partitions_of(source, count), spread, source.records, strict=True
-            ):
-                name = source.topic, turn * variation.is_reordered
-                queues[name] = queues.pop(name, deque())  # The latest record's queue is the last.
-                queues[name].append(PendingRecord(TopicPartition(source.topic, number), record))
-        self._paced += [queues[name].popleft() for name in variation.turns if queues.get(name)]
-        rest = list(queues.values())
-        self._paced += chain(*(reversed(rest) if variation.is_reordered else rest))
+            topic, count = source.topic, source.partition_count
+            self._thread.with_log(partial(_create_topic, topic=topic, count=count))
+            partitions = (TopicPartition(topic, number) for number in partitions_of(source, count))
+            pending[topic] = list(map(PendingRecord, partitions, source.records))
+        self._paced += [pending[topic][index] for topic, index in order]
 
     def _write_initial(self, source: Input, layout: Sequence[Kind]) -> None:
         thread, partition_count = self._thread, partition_count_of(source, layout)
@@ -124,10 +113,21 @@ class Feeder:
         """Whether some records wait for a later phase of the run."""
         return bool(self._late or self._scaled_out)
 
-    def pace(self, *, is_cautious: bool = False) -> None:
-        """Write the next paced records, or if `is_cautious` only one, when they are due."""
-        if self._paced and time.perf_counter() >= self._next_write_s and self._has_readers():
-            self._next_write_s = time.perf_counter() + PACE_S
+    def pace(
+        self, now_s: float, has_committed_all: Callable[[], bool], *, is_cautious: bool
+    ) -> None:
+        """Write the next paced records, or if `is_cautious` only one, when they are due.
+
+        In a baseline they follow the commit of the previous ones, so that their order is certain.
+        """
+        if not self._paced or not self._has_readers():
+            return
+        waited_s, awaits_commit = now_s - self._written_s, self._commit_waits_s > 0
+        if waited_s >= PACE_S + max(0, self._commit_waits_s) or (
+            awaits_commit and has_committed_all()
+        ):
+            self._commit_waits_s -= waited_s - PACE_S if PACE_S < waited_s < inf else 0
+            self._written_s = now_s
             size = 1 if is_cautious else self._group_size
             self._write(self._paced[:size])
             del self._paced[:size]

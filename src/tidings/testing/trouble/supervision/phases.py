@@ -4,19 +4,20 @@ A generator describes the run from start to end. Every wait is for something tha
 and a restart in the middle only prolongs the current one.
 """
 
-import time
 from collections.abc import Callable, Generator, Iterator
-from contextlib import suppress
+from functools import lru_cache
 from math import inf
 
-from tidings.errors import InvalidRequest
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.trouble.cluster.model import Interruption
 from tidings.testing.trouble.cluster.moments import At
-from tidings.testing.trouble.history.outputs import output_of
+from tidings.testing.trouble.databases.database import advance_sequences_of
+from tidings.testing.trouble.history.outputs import TABLE_PREFIX, output_of
 from tidings.testing.trouble.planning.plan import BASELINE
+from tidings.testing.trouble.promises.baseline import Column
 from tidings.testing.trouble.promises.parallel_sinks import find_parallel_sinks
 from tidings.testing.trouble.promises.progress import Progress
+from tidings.testing.trouble.promises.promise import Commits
 from tidings.testing.trouble.runs.idle_detection import (
     COMMIT_TIMEOUT_S,
     PAUSES_PER_TIMEOUT,
@@ -45,9 +46,6 @@ PAUSE_TIMEOUT_S = 2.0
 """The idle time that counts as a pause: the first if no work is left, otherwise the second.
 
 A second member may visit during the application's first pause. Late input is written after it."""
-
-SEQUENCE_STEP = 1000
-"""How many generated ids a baseline skips, so that no column with such ids seems to be stable."""
 
 
 class Phases:
@@ -80,7 +78,10 @@ class Phases:
         """The outputs that keep changing without input."""
         self.timed_out: Waiter | None = None
         """The wait that has ended the run, if any."""
-        if any(promise.is_learned for promise in work.promises):
+        self.unshifted: list[Column] = []
+        """The generated ids that a baseline could not skip."""
+        self._now_s = wiring.deployment.now_s
+        if any(promise.commits is not Commits.REQUIRED for promise in work.promises):
             thread.record().shows_progress = lambda event: output_of(event) not in self.restless
 
     def steps(self) -> Iterator[End | None]:
@@ -102,16 +103,17 @@ class Phases:
         yield from self._await_work()
         if self._role.learns_sinks or self._role.settles:
             yield from self._await_further_outputs()
-        recorder = self._thread.record()
+        if self._role.watches_start and self._has_skipped_input():
+            yield End.SKIPPED_INPUT  # A later stage may have begun to read only now.
         timeout_s = self._application.idle_timeout_s or self._application.work_timeout_s
-        deadline_s = recorder.now() + (timeout_s or WORK_TIMEOUT_S)
+        deadline_s = self._now_s() + (timeout_s or WORK_TIMEOUT_S)
         while self._thread.trouble.is_rejoin_overdue:
-            yield None if recorder.now() < deadline_s else End.STALLED
+            yield None if self._now_s() < deadline_s else End.STALLED
         yield End.FINISHED
 
     def _have_stages_started(self) -> bool:
         """Whether input may flow. A later consumer that starts at the end would miss it before."""
-        now_s, instances = time.perf_counter(), self._cluster.instances
+        now_s, instances = self._now_s(), self._cluster.instances
         if not self._deployment.is_starting:
             wait_s = READER_WAIT_S * (not all(map(instances.is_reading, self._application.stages)))
             self._stage_deadline_s = min(self._stage_deadline_s, now_s + wait_s)
@@ -122,13 +124,15 @@ class Phases:
         variation = self._role.variation
         if variation is not None and variation.is_paced and not self._has_begun_input:
             self._has_begun_input = True
-            # Its migrations have run by now. What it has written so far is no result of its input.
-            with suppress(InvalidRequest):
-                self._thread.record().read_listings()
-            for database in self._wiring.databases:
-                database.advance_sequences(SEQUENCE_STEP * (1 + variation.is_reordered))
+            self._work.read_listings()  # Its migrations have run by now.
+            columns = advance_sequences_of(self._wiring.databases, variation.sequence_step)
+            self.unshifted = [(TABLE_PREFIX + table, column) for table, column in columns]
         if self._wiring.guard.allows_record(self._work.committed_count):
-            self._work.feeder.pace(is_cautious=not self._wiring.guard.is_satisfied)
+            self._work.feeder.pace(
+                self._now_s(),
+                self._work.has_committed_all,
+                is_cautious=not self._wiring.guard.is_satisfied,
+            )
 
     def _find_restless_outputs(self) -> None:
         recorder = self._thread.record()
@@ -158,6 +162,7 @@ class Phases:
             allows_duplicates=application.allows_duplicates,
             pause_s=application.timing.pause_s,
             work_timeout_s=application.work_timeout_s,
+            now_s=self._now_s,
             start_timeout_s=readiness.timeout_s,
         )
         while not waiter.is_over():
@@ -226,7 +231,14 @@ class Phases:
         application = self._application
         # A baseline must show whether the application exits by itself.
         is_baseline = self._thread.trouble.setup.plan == BASELINE
-        is_certain = application.allows_duplicates and application.is_restarted and not is_baseline
+        # If every output precedes its commit, nothing can be repeated after the last commit.
+        is_prompt = all(
+            p.baseline and p.baseline.key and p.forbids_early_commits and not p.baseline.has_stages
+            for p in self._work.promises
+        )
+        has_no_zombies = application.instance_count == 1
+        may_stop = application.allows_duplicates or (is_prompt and has_no_zombies)
+        is_certain = may_stop and application.is_restarted and not is_baseline
         quiet_times_s = [PAUSE_QUIET_S, QUIET_S] if is_certain else [QUIET_S]
         for quiet_s in quiet_times_s:
             waiter = yield from self._wait(quiet_s, application.idle_timeout_s)
@@ -247,10 +259,13 @@ class Phases:
         if self._role.settles:
             wait_s = self._application.idle_timeout_s or wait_s
 
-        def are_all_parallel() -> bool:
+        @lru_cache(1)
+        def is_complete(_steps: int) -> bool:
+            if self._role.settles:
+                return self._work.has_committed_all() and self._role.is_complete(recorder.events)
             return find_parallel_sinks(promise, recorder.events) == promise.destinations
 
-        yield from self._wait(wait_s, wait_s, bool if self._role.settles else are_all_parallel)
+        yield from self._wait(wait_s, wait_s, lambda: is_complete(recorder.steps))
 
     def _has_skipped_input(self) -> bool:
         has_stages = self._role.settles and has_skipped_stage(self._thread.record().events)

@@ -9,8 +9,10 @@ writes. If it has no work left, it gets a multiple of the time that its first st
 """
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import lru_cache
 
+from tidings.errors import InvalidRequest
 from tidings.testing.trouble.cluster.instances import Instances
 from tidings.testing.trouble.history import Event, Recorder, What
 from tidings.testing.trouble.runs.idle_detection import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S
@@ -77,6 +79,8 @@ class Readiness:
         if self.is_silent:
             self.start_s = max(self.start_s, self._recorder.now() - self._began_s)
         if self.is_starting and is_ready:
+            with suppress(InvalidRequest):  # These rows were written during the start.
+                self._recorder.read_listings()
             now_s = self._recorder.now()
             self.is_starting = False
             self.start_s = max(self.start_s, now_s - self._began_s)

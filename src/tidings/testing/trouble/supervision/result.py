@@ -1,14 +1,16 @@
 """The result of one supervised run."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from enum import Enum
 from pathlib import Path
 from typing import NamedTuple
 
 from tidings.testing.trouble.history import Event
 from tidings.testing.trouble.promises import Promise, Verdict, judge
-from tidings.testing.trouble.promises.verdict import Breach
+from tidings.testing.trouble.promises.baseline import Column
+from tidings.testing.trouble.promises.verdict import Breach, Doubts
 from tidings.testing.trouble.report.log_excerpts import Excerpt, read_excerpt
+from tidings.testing.trouble.runs.search import Run
 
 LOG_LINES_MAX = 32
 """How many lines of a failed run's output are printed."""
@@ -79,6 +81,17 @@ class Result(NamedTuple):
     """The outputs that kept changing without input."""
     conflicts: Sequence[str] = ()
     """How the results of a baseline are incomplete, or contradict those of others."""
+    unshifted: Sequence[Column] = ()
+    """The generated ids that a baseline could not skip."""
+    unread_stores: Mapping[str, str] = {}
+    """Why the writes to a dependency are not in the history, by its name."""
+
+    @property
+    def doubts(self) -> Doubts:
+        """Those of all verdicts."""
+        return {
+            option: text for verdict in self.verdicts for option, text in verdict.doubts.items()
+        }
 
     @property
     def has_only_differences(self) -> bool:
@@ -161,3 +174,16 @@ class Result(NamedTuple):
         lines += [str(verdict) for verdict in self.verdicts if verdict.inputs]
         lines += self.conflicts
         return "\n".join(filter(None, (*lines, self.error, self.failed_check, *self.hints)))
+
+
+def amended(run: Run[Result], **changes: object) -> Run[Result]:
+    """Return a run with some fields of its result replaced."""
+    result = run.details._replace(**changes)  # type: ignore[arg-type]
+    return run._replace(details=result, has_failed=bool(result.failure), symptoms=result.symptoms)
+
+
+def rejudged(run: Run[Result], promise: Promise) -> Run[Result]:
+    """Return a run with the verdicts of another promise."""
+    if not run.details.verdicts:
+        return run
+    return amended(run, verdicts=run.details.verdicts_by(promise), promises=[promise])

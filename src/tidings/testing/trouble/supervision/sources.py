@@ -1,10 +1,12 @@
 """Finds an application's sources: the topics that it reads, and does not write itself."""
 
+import re
 from collections.abc import Sequence
 
 from tidings.errors import InvalidRequest
 from tidings.testing.trouble.history import Event, What
-from tidings.testing.trouble.promises import columns
+from tidings.testing.trouble.promises import names
+from tidings.testing.trouble.promises.rows import leaf_of
 
 SUBSCRIPTION_WAIT_S = 2.0
 """How long an application that reads a topic may take to read a further one."""
@@ -15,6 +17,8 @@ FIRST_FETCH_WAIT_S = 30.0
 START_WAIT_S = 120.0
 
 TOPICS_SHOWN_MAX = 10
+
+_RETRIES = re.compile(r"(^|[^a-z])retr(y|ies)($|[^a-z])")
 
 _REMEDY = "Name the topic of each input file, as in --input TOPIC=FILE, or use --source."
 
@@ -33,11 +37,13 @@ def topics_read(events: Sequence[Event]) -> list[str]:
     """Return the topics that may be sources: no client wrote them, and none serves another."""
     written = {event.topic for event in events if event.what is What.PRODUCED and event.client}
     read = sorted({event.topic for event in events if event.what is What.FETCHED} - written)
-    read = [topic for topic in read if not columns.is_internal(topic)]
+    read = [topic for topic in read if not names.is_internal(topic)]
     return [
         topic
         for topic in read
-        if not (columns.is_for_retries(topic) or columns.is_for_dead_letters(topic))
+        if not (
+            _RETRIES.search(leaf_of(topic.replace(".", "_"))) or names.is_for_dead_letters(topic)
+        )
     ] or read
 
 
@@ -45,7 +51,7 @@ def stages_of(events: Sequence[Event]) -> list[str]:
     """Return the topics in which the application passes records to itself."""
     written = {event.topic for event in events if event.what is What.PRODUCED and event.client}
     read = {event.topic for event in events if event.what is What.FETCHED}
-    return [topic for topic in sorted(read & written) if not columns.is_internal(topic)]
+    return [topic for topic in sorted(read & written) if not names.is_internal(topic)]
 
 
 def has_skipped_stage(events: Sequence[Event]) -> bool:
@@ -81,5 +87,5 @@ def choose_sources(topics: Sequence[str], file_names: Sequence[str]) -> list[str
 
 def ambiguity(topics: Sequence[str]) -> InvalidRequest:
     """Return the error that asks the user for the sources."""
-    names = ", ".join(topics[:TOPICS_SHOWN_MAX])
-    return InvalidRequest(f"The source is ambiguous: the application reads {names}. {_REMEDY}")
+    listed = ", ".join(topics[:TOPICS_SHOWN_MAX])
+    return InvalidRequest(f"The source is ambiguous: the application reads {listed}. {_REMEDY}")

@@ -126,9 +126,6 @@ class Supervisor:
         hints = wiring.hints(had_input=self._role.until is None)
         if fatal_errors.latest:
             hints.append(f"The application reported a fatal error: {fatal_errors.latest}")
-        if any(promise.is_learned for promise in work.promises):
-            unread = wiring.unread_stores().items()
-            hints += [f"Not judged: requests to {name}, because {why}." for name, why in unread]
         result = Result(
             end,
             restarts.status if end is End.EXITED else None,
@@ -138,6 +135,7 @@ class Supervisor:
             wiring.deployment.was_killed,
             had_clients=thread.has_had_clients(),
             hints=hints,
+            unread_stores=wiring.unread_stores(),
             is_restarted=application.is_restarted,
             concurrent_requests=max((r.concurrent_requests for r in wiring.relays), default=0),
         )
@@ -230,7 +228,9 @@ class Supervisor:
                 self._history_at_timeout = self._thread.history()
 
     def _with_verdicts(self, result: Result, phases: Phases) -> Result:
-        result = result._replace(timing=self._work.timing(), restless=list(phases.restless))
+        result = result._replace(
+            timing=self._work.timing(), restless=list(phases.restless), unshifted=phases.unshifted
+        )
         try:
             verdicts, history = list(self._judge()), self._thread.history()
         except UnreadableListing as error:

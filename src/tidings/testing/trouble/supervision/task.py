@@ -3,14 +3,15 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from tidings.embedded import NewRecord
 from tidings.testing.trouble.cluster.scope import UNLIMITED, Scope
 from tidings.testing.trouble.databases import Database
 from tidings.testing.trouble.promises import Promise
-from tidings.testing.trouble.promises.learning import Rules
+from tidings.testing.trouble.promises.baseline import Rules
 from tidings.testing.trouble.supervision.application import Application
+from tidings.testing.trouble.supervision.presets import STATED, Preset
 
 
 class UnknownSources(NamedTuple):
@@ -45,13 +46,16 @@ class Task(NamedTuple):
     """Whether the baseline decides which of the promise's sinks each need an output."""
     restarts_if_set_up: bool = False
     """Whether the application is restarted if `setup` writes its input."""
-    is_short_form: bool = False
-    """Whether the command line leaves the description to the baselines. It has all faults on."""
+    preset: Preset = STATED
     databases: Sequence[Database] = ()
     rules: Rules | None = None
     """How results are compared with those of baselines; None if they are not."""
     unknown_sources: UnknownSources | None = None
     """Set until a first start has shown the sources, which have stand-in names meanwhile."""
+
+    def with_application(self, **changes: Any) -> "Task":  # noqa: ANN401 -- those of its fields
+        """Return the task with some fields of its application replaced."""
+        return self._replace(application=self.application._replace(**changes))
 
     def ignores_table(self, name: str) -> bool:
         """Whether the user has excluded a table from the comparison."""

@@ -5,6 +5,9 @@ from typing import NamedTuple
 
 from tidings.testing.trouble.history import Event
 
+Order = tuple[tuple[str, int], ...]
+"""Some records of the input, each as its source and its index there."""
+
 
 class Variation(NamedTuple):
     """A way to deliver the input that every topic may have, and that is therefore no trouble."""
@@ -13,21 +16,14 @@ class Variation(NamedTuple):
     """Completes "a baseline with"."""
     is_paced: bool = False
     """Whether the records arrive one by one, once the application is ready."""
-    is_reordered: bool = False
-    """Whether the partitions take `turns`, and then come one after the other, beginning with that
-    of the last record. Keys keep their order."""
-    has_more_partitions: bool = False
-    has_offset_gaps: bool = False
-    turns: Sequence[tuple[str, int]] = ()
-    """The topic and partition of each record, in the order of another run."""
+    order: Order = ()
+    """The records that are paced."""
+    sequence_step: int = 0
+    """How many generated ids the databases skip first, so that no such id seems to be stable."""
 
 
 PLAIN = Variation("the whole input at once")
 PACED = Variation("one record at a time", is_paced=True)
-INTERLEAVED = Variation(
-    "partitions in another order", is_paced=True, is_reordered=True, has_more_partitions=True
-)
-WITH_GAPS = Variation("gaps between offsets", has_offset_gaps=True)
 
 
 class Role(NamedTuple):
@@ -41,6 +37,8 @@ class Role(NamedTuple):
     """Whether to wait for outputs in all sinks, since it is unknown which go together."""
     settles: bool = False
     """Whether to wait for further outputs, since nothing says how many there are."""
+    is_complete: Callable[[Sequence[Event]], bool] = lambda _: False
+    """Ends that wait, given a history in which all input is committed."""
     guards_databases: bool = False
     """Whether to stop the search if the application does not use the copies of its databases."""
     restless: Collection[str] = ()

@@ -1,0 +1,47 @@
+"""Saves the baselines of some sound services, for the tests of the judge's properties."""
+
+import contextlib
+import gzip
+import sys
+import tempfile
+from pathlib import Path
+
+import msgspec
+
+from tests.programs.trouble.series import task_of_arguments
+from tests.programs.trouble.short_form.run_short_form import INPUTS
+from tests.support.trouble.histories import SAVED_BASELINES
+from tidings.testing import broker
+from tidings.testing.trouble.planning.plan import BASELINE
+from tidings.testing.trouble.supervision.commands import CommandRunner
+
+SERVICES = (
+    "declined-payments",
+    "invoice-references",
+    "order-lines",
+    "soft-deletes",
+    "windows",
+    "subtotals",
+    "ledger",
+)
+
+PROGRAM = Path(__file__).with_name("service.py")
+
+
+def main() -> None:
+    SAVED_BASELINES.mkdir(exist_ok=True)
+    for name in SERVICES:
+        with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder), broker() as kafka:
+            Path("input").write_text(INPUTS["orders.jsonl"])
+            options = ["--input=orders=input", "--database=DATABASE_URL=shop.db", "--output=runs"]
+            task = task_of_arguments([*options, sys.executable, str(PROGRAM), name, "sound"])
+            with task.opened():
+                runner = CommandRunner(task, kafka)
+                assert not runner.run(BASELINE).has_failed
+                runner.baselines.complete()
+        data = gzip.compress(msgspec.json.encode(runner.baselines.evidence), mtime=0)
+        (SAVED_BASELINES / f"{name}.json.gz").write_bytes(data)
+
+
+if __name__ == "__main__":
+    main()
