@@ -11,4 +11,5 @@
   applies it to `tidings copy` and `tidings adopt`.
 - `memory_budget` scales caches and buffers down to a memory limit.
 - `stored_configs` encodes the broker configs that clients have changed.
+- `stored_retention` keeps the defaults that can delete something with the data.
 """

@@ -11,6 +11,13 @@ from tidings.clock import SystemClock
 from tidings.deployment.memory_budget import memory_scale, scaled_engine
 from tidings.deployment.standalone import ENGINE, NoPeers, Storage, in_folder, in_memory
 from tidings.deployment.stored_configs import CONFIGS_CELL, decode_configs, topic_defaults_of
+from tidings.deployment.stored_retention import (
+    BUILT_IN,
+    POLICY,
+    RETENTION_CELL,
+    decode_retention,
+    most_retaining,
+)
 from tidings.embedded.lifetime import Lifetime
 from tidings.embedded.log import EmbeddedLog
 from tidings.engine.log import Log
@@ -94,6 +101,9 @@ async def running(storage: Storage, clock: Clock, rng: random.Random) -> AsyncIt
     )
     configs = decode_configs(await storage.order.read_cell(CONFIGS_CELL))
     defaults = topic_defaults_of(configs.effective)
+    stored = decode_retention(await storage.order.read_cell(RETENTION_CELL)).values
+    if POLICY in stored:
+        defaults.setdefault(POLICY, most_retaining(POLICY, [stored[POLICY], BUILT_IN[POLICY]]))
     log.set_topic_defaults(
         {name: defaults[name] for name in _PROTECTING_CONFIGS if name in defaults}
     )

@@ -4,6 +4,7 @@ The modules, from the outermost layer to the innermost. Each imports only those 
 
 - `serve` assembles a broker and runs it. `table_retention` delays the deletion of records until
   the table of their topic has them. `declared_topics` creates topics at startup.
+  `retention_defaults` applies the retention that is stored with the data.
 - `metrics` serves metrics and health checks.
 - `cluster` joins several brokers into a cluster, and `web` hosts the HTTP services.
 - `server` accepts connections, splits the stream into requests and sends responses in order.

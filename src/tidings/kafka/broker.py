@@ -278,8 +278,12 @@ class Broker:
 
     async def run(self) -> None:
         """Run the broker's own tasks until cancelled."""
-        retention_ms = self.settings.offsets_retention_minutes * 60_000
-        retention = OffsetRetention(self.coordinator, self.log, self.clock, retention_ms)
+        retention = OffsetRetention(
+            self.coordinator,
+            self.log,
+            self.clock,
+            lambda: self.configs.settings.offsets_retention_minutes * 60_000,
+        )
         mirror = OffsetMirror(
             self.log,
             self.clock,

@@ -21,10 +21,12 @@ from tidings.deployment.memory_budget import scaled_engine
 from tidings.deployment.standalone import ENGINE, Storage, Stores, in_folder, in_memory
 from tidings.engine.log import Log
 from tidings.engine.settings import Settings
+from tidings.errors import InvalidRequest
 from tidings.kafka.broker import Broker
 from tidings.kafka.cluster.membership import ClusterMembership, JoinCluster, alone
 from tidings.kafka.declared_topics import create_declared_topics
 from tidings.kafka.metrics.stores import CountedBlobStore, StoreMetrics
+from tidings.kafka.retention_defaults import RetentionDefaults
 from tidings.kafka.server.connections import Connections
 from tidings.kafka.server.guest import GUESTS_MAX
 from tidings.kafka.server.listeners import Listening, open_listeners
@@ -393,11 +395,14 @@ async def working(
     )
     # Retention must not run on defaults that the cluster has overridden.
     await broker.configs.load()
+    retention = RetentionDefaults(broker, around.known)
+    await retention.load()
     async with asyncio.TaskGroup() as tasks:
         running = [
             tasks.create_task(log.run(), name="log"),
             tasks.create_task(broker.run(), name="broker"),
-            tasks.create_task(_log_recovery(log), name="recovery"),
+            tasks.create_task(retention.run(), name="retention defaults"),
+            tasks.create_task(_check_recovery(log, around.settings), name="recovery"),
         ]
         running += [tasks.create_task(coroutine) for coroutine in around.running(log, broker)]
         try:
@@ -408,9 +413,14 @@ async def working(
             task.cancel()
 
 
-async def _log_recovery(log: Log) -> None:
+async def _check_recovery(log: Log, settings: BrokerSettings) -> None:
     await log.wait_until_recovered()
     state = log.state
+    if state.level > (settings.hold_format_level or NEWEST_LEVEL):
+        raise InvalidRequest(
+            f"the data already has format level {state.level}, which cannot be lowered. Raise or "
+            "remove --hold-format-level, or restore a backup"
+        )
     counts = {"slots": int(state.next_slot), "topics": len(state.topics)}
     logger.info("read the journal: %d slots, %d topics", *counts.values(), extra={"fields": counts})
     versions = {

@@ -114,6 +114,12 @@ class BrokerSettings:
     topic_defaults: tuple[tuple[str, str], ...] = ()
     """Defaults for other topic configs, as (name, value) pairs. The values must be valid."""
 
+    explicit_fields: frozenset[str] = frozenset()
+    """The fields that the user has set. An omitted retention yields to the stored one."""
+
+    hold_format_level: int | None = None
+    """The highest format level that the data may get; None unless an upgrade is on trial."""
+
     retention_check_interval_ms: int = 5 * 60 * 1000
     """How often the broker checks for records to delete."""
 

@@ -54,7 +54,7 @@ def offsets_after_retention(log: GroupsLog) -> dict[str, list[TopicPartition]]:
     async def main() -> None:
         clock = SimClock(lambda: 0.0)
         coordinator = GroupCoordinator(log, clock, random.Random(1))
-        retention = OffsetRetention(coordinator, log, clock, RETENTION_MS)
+        retention = OffsetRetention(coordinator, log, clock, lambda: RETENTION_MS)
         async with asyncio.TaskGroup() as tasks:
             running = [tasks.create_task(coordinator.run()), tasks.create_task(retention.run())]
             await asyncio.sleep(CHECK_INTERVAL_S + 1)

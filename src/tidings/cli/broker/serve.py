@@ -33,11 +33,13 @@ from tidings.cli.settings.serve import FIELDS, SERVE_SETTINGS
 from tidings.cli.settings.sources import SOURCE_OPTIONS, kafka_translation
 from tidings.cli.settings.tables import tables_parts
 from tidings.errors import Corrupt, InvalidRequest, TidingsError
+from tidings.inputs.config_type import InvalidConfig
 from tidings.inputs.file_permissions import warn_of_readable
 from tidings.inputs.paths import MEMORY_URL
 from tidings.inputs.urls import check_password
 from tidings.kafka import serve as broker
 from tidings.kafka.configs.group_configs import SESSION_CONFIGS, defaults_of_groups, field_of
+from tidings.kafka.configs.held_format import check_held
 from tidings.kafka.settings import BrokerSettings, DeclaredTopic
 from tidings.kafka.web.parts import WebPart
 from tidings.protocol.security.protocols import SecurityProtocol
@@ -173,6 +175,10 @@ def validated_settings(
         )
     check_first_users(settings)
     check_super_users(settings)
+    try:
+        check_held(settings, dict(settings.topic_defaults))
+    except InvalidConfig as error:
+        raise click.UsageError(f"{error}.") from error
     return fit_into_memory(context, settings, is_in_memory=location is None)
 
 
@@ -285,6 +291,7 @@ def broker_settings(context: click.Context, values: dict[str, object]) -> Broker
         UsageError: Two values contradict each other.
     """
     fields: dict[str, Any] = {field: values[key] for key, field in FIELDS.items()}
+    fields["explicit_fields"] = frozenset(FIELDS[key] for key in FIELDS if is_given(context, key))
     if values["store"] or values["order"]:
         for key, default in CLUSTER_DEFAULTS.items():
             if context.get_parameter_source(key) not in _SOURCES:

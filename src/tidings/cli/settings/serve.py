@@ -30,6 +30,7 @@ from tidings.cli.settings.values import (
     WholeDuration,
     Word,
 )
+from tidings.core.levels import NEWEST_LEVEL, VERIFIED_LEVEL
 from tidings.errors import InvalidRequest
 from tidings.inputs.config_type import ConfigType, InvalidConfig
 from tidings.inputs.quantities import MILLISECOND, MINUTE
@@ -154,7 +155,7 @@ _FIELDS = [
     ),
     _config("auto.create.topics.enable", option="--auto-create/--no-auto-create"),
     _config("num.partitions", option="--partitions"),
-    _config("log.retention.ms", default="7 days"),
+    _config("log.retention.ms", default="7 days, or the stored value if longer"),
     _config("log.retention.bytes", default="no limit"),
     _field(
         "topic_defaults",
@@ -164,7 +165,14 @@ _FIELDS = [
     _config("log.retention.check.interval.ms", default="5 minutes"),
     _config("log.cleaner.backoff.ms", default="15 seconds"),
     _config("blob.delete.delay.ms", default="20 seconds"),
-    _config("offsets.retention.minutes", default="7 days"),
+    _config("offsets.retention.minutes", default="7 days, or the stored value if longer"),
+    _field(
+        "hold_format_level",
+        Integer(VERIFIED_LEVEL, NEWEST_LEVEL),
+        "Keep the data at this format level, and refuse configs that the previous version lacks, "
+        "so that an upgrade can be undone. Version 0.2.0 has level 10.",
+        default="off",
+    ),
     _field(
         "offsets_topic",
         click.BOOL,

@@ -97,7 +97,7 @@ async def join(
         0,
         metrics_port=settings.metrics_port,
         listeners=tuple(others),
-        newest_level=NEWEST_LEVEL,
+        newest_level=settings.hold_format_level or NEWEST_LEVEL,
         listener=name,
         generation=storage.admission.generation_id,
     )

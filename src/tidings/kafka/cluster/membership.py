@@ -1,17 +1,20 @@
 """The cluster membership interface, and a trivial implementation for a single broker."""
 
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from tidings.core.levels import NEWEST_LEVEL
 from tidings.deployment.standalone import ENGINE, NoPeers
 from tidings.engine.log import Log
 from tidings.engine.settings import Settings
 from tidings.kafka.broker import Broker
-from tidings.kafka.known_brokers import KnownBrokers, Listener
+from tidings.kafka.known_brokers import Listener
 from tidings.kafka.settings import BrokerSettings
 from tidings.ports import Peers
 from tidings.web.prometheus import Family
+
+if TYPE_CHECKING:
+    from tidings.kafka.cluster.presence import Presence
 
 
 class ClusterMembership(Protocol):
@@ -30,7 +33,7 @@ class ClusterMembership(Protocol):
         """The connections to other brokers."""
 
     @property
-    def known(self) -> KnownBrokers | None:
+    def known(self) -> "Presence | None":
         """The brokers of the cluster; None for a single broker."""
 
     def known_level(self) -> int:
@@ -65,7 +68,7 @@ class StandaloneMembership:
 
     def known_level(self) -> int:
         """See `ClusterMembership`."""
-        return NEWEST_LEVEL
+        return self.settings.hold_format_level or NEWEST_LEVEL
 
     def running(self, log: Log, broker: Broker) -> Sequence[Coroutine[Any, Any, None]]:
         """See `ClusterMembership`."""

@@ -45,6 +45,7 @@ from tidings.kafka.configs.broker_configs import (
 )
 from tidings.kafka.configs.config_documents import ConfigChange
 from tidings.kafka.configs.connection_limits import ConnectionLimits, read_overrides
+from tidings.kafka.configs.held_format import check_held
 from tidings.kafka.settings import BrokerSettings
 from tidings.ports import OrderStore
 
@@ -79,7 +80,8 @@ class ClusterConfigs:
     ) -> None:
         """Start with no overrides. `on_change` is called whenever the dynamic configs change."""
         self._order = order
-        self._settings = settings
+        self.settings = settings
+        """The values that apply unless a dynamic config overrides them."""
         self._on_change = on_change
         self.changed: Mapping[str, str] = {}
         """The effective values, keyed by broker config name."""
@@ -90,6 +92,13 @@ class ClusterConfigs:
         self.topic_defaults: Mapping[str, str] = dict(settings.topic_defaults)
         """The effective topic defaults, including those that the broker was started with."""
         self.connection_limits = self._connection_limits({})
+
+    def set_settings(self, settings: BrokerSettings) -> None:
+        """Replace the settings with ones that have other retention defaults."""
+        if settings is not self.settings:
+            self.settings = settings
+            self.topic_defaults = dict(settings.topic_defaults) | topic_defaults_of(self.changed)
+            self._on_change(self)
 
     @property
     def overridden(self) -> set[str]:
@@ -103,13 +112,13 @@ class ClusterConfigs:
     @property
     def num_partitions(self) -> int:
         """The default partition count for new topics."""
-        return int(self.changed.get(NUM_PARTITIONS, self._settings.num_partitions))
+        return int(self.changed.get(NUM_PARTITIONS, self.settings.num_partitions))
 
     @property
     def auto_create_topics(self) -> bool:
         """Whether a missing topic is created when a client requests its metadata."""
         changed = self.changed.get(AUTO_CREATE_TOPICS)
-        return self._settings.auto_create_topics if changed is None else changed == "true"
+        return self.settings.auto_create_topics if changed is None else changed == "true"
 
     @property
     def replication_factor(self) -> int:
@@ -121,7 +130,7 @@ class ClusterConfigs:
         """How long a partition remembers an idle producer."""
         # Earlier versions stored 0 too, without effect.
         changed = int(self.changed.get(PRODUCER_EXPIRATION, 0))
-        return changed or self._settings.producer_id_expiration_ms
+        return changed or self.settings.producer_id_expiration_ms
 
     @property
     def compaction_interval_s(self) -> float | None:
@@ -132,7 +141,7 @@ class ClusterConfigs:
     @property
     def delete_delay_s(self) -> float:
         """How long a blob is kept after it has become garbage."""
-        return int(self.changed.get(BLOB_DELETE_DELAY, self._settings.blob_delete_delay_ms)) / 1000
+        return int(self.changed.get(BLOB_DELETE_DELAY, self.settings.blob_delete_delay_ms)) / 1000
 
     def _check(self, configs: Mapping[str, str]) -> None:
         """Check a complete set of effective values.
@@ -151,7 +160,7 @@ class ClusterConfigs:
     def _connection_limits(self, configs: Mapping[str, str]) -> ConnectionLimits:
         def value(name: str) -> str:
             changed = configs.get(name)
-            static = getattr(self._settings, CLUSTER_CONFIGS[name].field)
+            static = getattr(self.settings, CLUSTER_CONFIGS[name].field)
             return str(static) if changed is None else changed
 
         return ConnectionLimits(
@@ -200,7 +209,9 @@ class ClusterConfigs:
 
         def change_cell(cell: bytes | None) -> bytes | None:
             present = decode_configs(cell)
-            configs = self._with_changes(present, scope, plan(present.of(scope)))
+            changes = plan(present.of(scope))
+            check_held(self.settings, changes)
+            configs = self._with_changes(present, scope, changes)
             self._check(configs.effective)
             return None if validate_only or configs == present else encode_configs(configs)
 
@@ -217,17 +228,17 @@ class ClusterConfigs:
         ]
         shared = list(filter(_applies_to_all, scoped))
         if self._order.is_exclusive:
-            shared.sort(key=lambda entry: entry.scope == str(self._settings.node_id))
+            shared.sort(key=lambda entry: entry.scope == str(self.settings.node_id))
         return StoredConfigs({entry.name: entry.value for entry in shared}, tuple(scoped))
 
     def _take(self, configs: StoredConfigs) -> None:
-        self.own = _supported(configs.of(str(self._settings.node_id)))
+        self.own = _supported(configs.of(str(self.settings.node_id)))
         self.defaults = _supported(configs.of(ALL_BROKERS))
         supported = _supported(configs.effective)
         if supported == self.changed:
             return
         self.changed = supported
-        self.topic_defaults = dict(self._settings.topic_defaults) | topic_defaults_of(supported)
+        self.topic_defaults = dict(self.settings.topic_defaults) | topic_defaults_of(supported)
         self.connection_limits = self._connection_limits(supported)
         logger.info(
             "the cluster's configs: %s", supported, extra={"fields": {"configs": supported}}

@@ -7,6 +7,7 @@ starts at the commit. An offset stays longer if its commit asked for that.
 
 import asyncio
 import logging
+from collections.abc import Callable
 from functools import partial
 
 from tidings.core.membership.classic_group import GroupState
@@ -35,7 +36,11 @@ class OffsetRetention:
     """Periodically checks all groups for expired offsets."""
 
     def __init__(
-        self, coordinator: GroupCoordinator, log: GroupLog, clock: Clock, retention_ms: int
+        self,
+        coordinator: GroupCoordinator,
+        log: GroupLog,
+        clock: Clock,
+        retention_ms: Callable[[], int],
     ) -> None:
         self._coordinator = coordinator
         self._log = log
@@ -45,7 +50,7 @@ class OffsetRetention:
     async def run(self) -> None:
         """Check until cancelled."""
         while True:
-            await asyncio.sleep(min(CHECK_INTERVAL_S, self._retention_ms / 1000))
+            await asyncio.sleep(min(CHECK_INTERVAL_S, self._retention_ms() / 1000))
             await self.expire()
 
     async def expire(self) -> None:
@@ -57,7 +62,7 @@ class OffsetRetention:
                     tasks.create_task(self._expire_group(group_id))
 
     async def _expire_group(self, group_id: str) -> None:
-        find = partial(find_expired, now_ms=self._clock.now_ms(), retention_ms=self._retention_ms)
+        find = partial(find_expired, now_ms=self._clock.now_ms(), retention_ms=self._retention_ms())
         try:
             description = await self._coordinator.describe(group_id)
             if description is not None and description.state is GroupState.EMPTY:

@@ -38,6 +38,7 @@ from tidings.kafka.configs.client_metrics import (
 )
 from tidings.kafka.configs.cluster_configs import parse_cluster_configs
 from tidings.kafka.configs.group_configs import GROUP_CONFIGS
+from tidings.kafka.configs.held_format import check_held
 from tidings.kafka.handlers.refusal import REFUSALS, ItemError, check_right, error_fields, repeated
 from tidings.kafka.security.rights import (
     ALTER_CLUSTER_CONFIGS,
@@ -207,7 +208,7 @@ def _configs_of(
                 node for node in broker.brokers.live(context.listener) if str(node.node_id) == name
             )
             rack = next((node.rack for node in own), None)
-            start = Start(broker.settings, context.listener, rack)
+            start = Start(broker.configs.settings, context.listener, rack)
             return [
                 _broker_config(config, start, dynamic)
                 for config in BROKER_CONFIGS.values()
@@ -301,7 +302,7 @@ def describe_topic_configs(
 
     `configs` holds the topic's overrides.
     """
-    at_start = topic_defaults(broker.settings)
+    at_start = topic_defaults(broker.configs.settings)
     for config in TOPIC_CONFIGS.values():
         if names and config.name not in names:
             continue
@@ -472,6 +473,7 @@ async def _alter_topic(
     topic = broker.log.state.topics.get(resource.resource_name)
     present = own_configs(topic.configs) if topic else {}
     changes = plan(_Table(TOPIC_CONFIGS, parse_configs), present, resource.configs)
+    check_held(broker.settings, changes)
     merged = {**present, **changes}
     check_lags({name: value for name, value in merged.items() if value is not None})
     topic = _topic(broker, resource.resource_name)

@@ -79,7 +79,7 @@ SETTINGS: Final = _names("""
 
     auto_create_topics num_partitions default.replication.factor declared_topics topic_defaults
     retention_ms retention_bytes retention_check_interval_ms compaction_interval_ms
-    blob_delete_delay_ms
+    blob_delete_delay_ms explicit_fields hold_format_level
 
     request_bytes_max other_request_bytes_max fetch_bytes_max pipelined_requests_max
     pipelined_bytes_max memory_bytes_max cache_bytes_max idle_patience_s stall_patience_s

@@ -24,6 +24,12 @@ from tidings.core.pages import IN_SEGMENTS, PageFormat
 from tidings.deployment.identity import decode_identity
 from tidings.deployment.ownership import CLAIM_CELL
 from tidings.deployment.stored_configs import CONFIGS_CELL
+from tidings.deployment.stored_retention import (
+    RETENTION_CELL,
+    StoredRetention,
+    decode_retention,
+    encode_retention,
+)
 from tidings.engine.journal import CHECKPOINT_CELL
 from tidings.errors import Conflict, Corrupt, InvalidRequest, Unavailable
 from tidings.maintenance.copy.blobs import BlobCopier, Failures
@@ -300,6 +306,7 @@ class Copier:
 
     async def _open_destination(self, source: ReadOnlyStores | WritableStores) -> None:
         configs = await with_retries(source.order.read_cell, CONFIGS_CELL)
+        retention = decode_retention(await with_retries(source.order.read_cell, RETENTION_CELL))
         order = self._destination.order
         surplus = await with_retries(order.read, self.slots.next_slot, 1)
         await with_retries(self._claim.check)
@@ -313,6 +320,11 @@ class Copier:
             await set_cell(order, CHECKPOINT_CELL, self._checkpoint.cell)
         if configs is not None:
             await set_cell(order, CONFIGS_CELL, configs)
+        if retention.values:
+            # Without the source's brokers, which will not run there.
+            await set_cell(
+                order, RETENTION_CELL, encode_retention(StoredRetention(retention.values))
+            )
         await self._destination.release()
         await self._claim.release()
         try:

@@ -1,0 +1,85 @@
+"""The order-store cell with the defaults that can delete something, and the rules that change it.
+
+Any broker deletes the expired records of all partitions. If each followed only its own options, one
+forgotten option would delete the history of a cluster, or of a restored backup. So the values are
+stored with the data, beside the options of each broker.
+
+A broker that omits an option stands for the stored value. So that value begins to delete more only
+when every broker says so explicitly.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+
+import msgspec
+
+from tidings.errors import Corrupt
+from tidings.inputs.config_type import split_list
+from tidings.inputs.topic_configs import TOPIC_CONFIGS, UNLIMITED
+
+RETENTION_CELL = "retention"
+
+TIME, SIZE, POLICY = TOPIC_RETENTION = "retention.ms", "retention.bytes", "cleanup.policy"
+OFFSETS = "offsets.retention.minutes"
+
+BUILT_IN = {name: TOPIC_CONFIGS[name].default for name in TOPIC_RETENTION} | {OFFSETS: "10080"}
+"""Kafka's defaults."""
+
+KEEP_ALL = {TIME: str(UNLIMITED), SIZE: str(UNLIMITED), POLICY: "", OFFSETS: str(2**31 - 1)}
+"""The values that delete nothing."""
+
+
+class BrokerOptions(msgspec.Struct, frozen=True, array_like=True):
+    """The retention options with which a broker was started. A single broker has no identity."""
+
+    explicit: dict[str, str]
+    node_id: int = 0
+    incarnation: str = ""
+    address: tuple[str, int] = ("", 0)
+
+
+class StoredRetention(msgspec.Struct, frozen=True, array_like=True):
+    """The contents of the cell. Fields may be added at the end, with defaults."""
+
+    values: dict[str, str] = {}
+    """By config name. Data of earlier versions lacks them until a broker has inspected it."""
+    brokers: tuple[BrokerOptions, ...] = ()
+    """The brokers that run, or may be restarting."""
+
+    def with_brokers(
+        self, brokers: Sequence[BrokerOptions], initial: Mapping[str, str]
+    ) -> "StoredRetention":
+        """Return the contents for other brokers. `initial` stands in for missing values."""
+        values = {**initial, **self.values}
+        for name in BUILT_IN:
+            if name in values or all(name in broker.explicit for broker in brokers):
+                wanted = [(values | broker.explicit)[name] for broker in brokers]
+                values[name] = most_retaining(name, wanted)
+        return StoredRetention(values, tuple(brokers))
+
+    def effective(self, name: str) -> str:
+        """Return the value that every broker applies."""
+        wanted = [broker.explicit.get(name, BUILT_IN[name]) for broker in self.brokers]
+        return most_retaining(name, [*wanted, self.values.get(name, KEEP_ALL[name])])
+
+
+def most_retaining(name: str, values: Iterable[str]) -> str:
+    """Return the value of a config that deletes only what each of `values` would delete."""
+    if name == POLICY:
+        first, *others = map(split_list, values)
+        return ",".join(item for item in first if all(item in other for other in others))
+    return max(values, key=lambda value: (int(value) < 0, int(value)))
+
+
+def encode_retention(retention: StoredRetention) -> bytes:
+    """Return the contents of the cell."""
+    return msgspec.msgpack.encode(retention)
+
+
+def decode_retention(cell: bytes | None) -> StoredRetention:
+    """Decode the cell. Raises `Corrupt` if it is invalid."""
+    if cell is None:
+        return StoredRetention()
+    try:
+        return msgspec.msgpack.decode(cell, type=StoredRetention)
+    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
+        raise Corrupt(f"the cell {RETENTION_CELL} holds no valid defaults: {error}") from error

@@ -1,0 +1,37 @@
+"""What a broker refuses under `--hold-format-level`, so that the previous version can take over.
+
+The level itself keeps new operations out of the journal. Configs have no level, so those that the
+previous version knows are listed here.
+"""
+
+from collections.abc import Mapping
+
+from tidings.inputs.config_type import InvalidConfig
+from tidings.inputs.topic_configs import OWN_CONFIGS, TOPIC_CONFIG_OF
+from tidings.kafka.settings import BrokerSettings
+
+PREVIOUS_VERSION = "0.2.0"
+
+_PREVIOUS_CONFIGS = (
+    *("blob.linger.ms", "record.formats", "table.enable", "table.interval"),
+    *("table.rebuild", "table.retention", "table.types"),
+)
+"""The topic configs that the previous version has besides Kafka's."""
+
+
+def check_held(settings: BrokerSettings, configs: Mapping[str, str | None]) -> None:
+    """Check topic configs, or their broker-wide defaults, if the broker holds the format level.
+
+    Raises:
+        InvalidConfig: The previous version would ignore or misread one.
+    """
+    if settings.hold_format_level is None:
+        return
+    for name, value in configs.items():
+        topic_config = TOPIC_CONFIG_OF.get(name, name)
+        is_new = topic_config in OWN_CONFIGS and topic_config not in _PREVIOUS_CONFIGS
+        if is_new and value is not None:
+            raise InvalidConfig(
+                f"Tidings {PREVIOUS_VERSION} does not support {name}. To finish the upgrade, "
+                "restart all brokers without --hold-format-level"
+            )
