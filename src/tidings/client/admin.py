@@ -8,6 +8,7 @@ from uuid import UUID
 
 from kio.schema.errors import ErrorCode
 
+from tidings.client.checked_coordinator import Coordinator
 from tidings.client.cluster import Cluster, with_retries
 from tidings.client.errors import BrokerRefused, check
 from tidings.errors import Unavailable
@@ -270,6 +271,26 @@ async def commits(
     cluster: Cluster, group: str, topics: Mapping[str, Sequence[int]] | None = None
 ) -> dict[tuple[str, int], tuple[int, str]]:
     """Like `committed`, but also return the metadata of each offset."""
+
+    async def find() -> dict[tuple[str, int], tuple[int, str]]:
+        by_partition, _ = await commits_at(await cluster.coordinator(group), group, topics)
+        return by_partition
+
+    return await with_retries(find, _RETRIABLE)
+
+
+async def commits_at(
+    coordinator: Coordinator,
+    group: str,
+    topics: Mapping[str, Sequence[int]] | None = None,
+    *,
+    reports_pending: bool = False,
+) -> tuple[dict[tuple[str, int], tuple[int, str]], list[tuple[str, int]]]:
+    """Like `commits`, but with one request to a known coordinator.
+
+    With `reports_pending`, partitions that have an offset in an open transaction are in the second
+    result instead of the first.
+    """
     requested = (
         None
         if topics is None
@@ -277,27 +298,21 @@ async def commits(
             {"name": name, "partition_indexes": list(numbers)} for name, numbers in topics.items()
         ]
     )
-
-    async def find() -> dict[tuple[str, int], tuple[int, str]]:
-        coordinator = await cluster.coordinator(group)
-        response = await coordinator.ask("offset_fetch", group_id=group, topics=requested)
-        check(f"group {group}", getattr(response, "error_code", 0))
-        by_partition: dict[tuple[str, int], tuple[int, str]] = {}
-        for topic in response.topics:
-            for partition in topic.partitions:
-                check(f"group {group}", partition.error_code)
-                by_partition[topic.name, partition.partition_index] = (
-                    partition.committed_offset,
-                    partition.metadata or "",
-                )
-        return by_partition
-
-    committed_by_partition = await with_retries(find, _RETRIABLE)
-    return {
-        topic_partition: commit
-        for topic_partition, commit in sorted(committed_by_partition.items())
-        if commit[0] >= 0
-    }
+    response = await coordinator.ask(
+        "offset_fetch", group_id=group, topics=requested, require_stable=reports_pending
+    )
+    check(f"group {group}", getattr(response, "error_code", 0))
+    by_partition, pending = {}, []
+    for topic in response.topics:
+        for partition in topic.partitions:
+            name = topic.name, partition.partition_index
+            if partition.error_code == ErrorCode.unstable_offset_commit:
+                pending.append(name)
+                continue
+            check(f"group {group}", partition.error_code)
+            if partition.committed_offset >= 0:
+                by_partition[name] = partition.committed_offset, partition.metadata or ""
+    return dict(sorted(by_partition.items())), pending
 
 
 async def commit(cluster: Cluster, group: str, topic: str, offsets: Mapping[int, int]) -> None:

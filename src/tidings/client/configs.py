@@ -1,12 +1,13 @@
 """Describes and changes the configs of topics and brokers."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
 from tidings.client.cluster import Cluster
 from tidings.client.connection import Connection
 from tidings.client.errors import check
+from tidings.protocol.wire.schema import Entity
 
 ALL_BROKERS = ""
 """The resource name for cluster-wide configs."""
@@ -51,12 +52,31 @@ async def describe_configs(
         BrokerRefused: The resource does not exist, or the user is not authorized.
         Unavailable: The broker did not respond.
     """
-    resource = {"resource_type": owner, "resource_name": name, "configuration_keys": None}
-    response = await (at or cluster.first).ask(
-        "describe_configs", resources=[resource], include_synonyms=True
+    described = await describe_all_configs(at or cluster.first, owner, [name], has_defaults=True)
+    return described[name]
+
+
+async def describe_all_configs(
+    connection: Connection,
+    owner: ConfigResourceType,
+    names: Sequence[str],
+    keys: Sequence[str] | None = None,
+    *,
+    has_defaults: bool = False,
+) -> dict[str, list[Config]]:
+    """Like `describe_configs`, but for several resources, and optionally only for some `keys`."""
+    resources = [
+        {"resource_type": owner, "resource_name": name, "configuration_keys": keys}
+        for name in names
+    ]
+    response = await connection.ask(
+        "describe_configs", resources=resources, include_synonyms=has_defaults
     )
-    (result,) = response.results
-    check(_called(owner, name), result.error_code, result.error_message)
+    return {result.resource_name: _configs_of(owner, result) for result in response.results}
+
+
+def _configs_of(owner: ConfigResourceType, result: Entity) -> list[Config]:
+    check(_called(owner, result.resource_name), result.error_code, result.error_message)
     sources = _DYNAMIC_SOURCES[owner]
     return sorted(
         Config(

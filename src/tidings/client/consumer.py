@@ -13,10 +13,11 @@ from typing import NamedTuple, TypeVar
 from tidings.client.cluster import RETRY_PAUSE_S, Cluster
 from tidings.client.errors import BrokerRefused, check
 from tidings.errors import Unavailable
-from tidings.protocol.batches.fetched import batches_of, end_of
+from tidings.protocol.batches.fetched import batches_of, end_of, naming_partition
 from tidings.protocol.batches.record_batch import read_header
 from tidings.protocol.batches.records import RecordFields, decode_batch
 from tidings.protocol.wire.schema import Entity
+from tidings.types import TopicPartition
 
 MAX_WAIT_MS = 500
 FETCH_BYTES_MAX = 8 * 1024 * 1024
@@ -180,8 +181,14 @@ async def _until_advanced(
         await asyncio.sleep(RETRY_PAUSE_S)
     number, offset = next(iter(positions.items()))
     raise Unavailable(
+        f"{_no_records(topic, number, offset)}. Try again, or read up to that offset."
+    )
+
+
+def _no_records(topic: str, number: int, offset: int) -> str:
+    return (
         f"the broker returns no records at offset {offset} in partition {number} of {topic}, "
-        "although the partition ends later. Try again, or read up to that offset."
+        "although the partition ends later"
     )
 
 
@@ -203,24 +210,18 @@ async def _request(
     """Return the leaders' responses for the partitions."""
 
     async def request(leaders: Mapping[int, int]) -> list[Entity]:
-        by_leader: dict[int, list[dict[str, int]]] = {}
+        by_leader: dict[int, dict[TopicPartition, tuple[int, int]]] = {}
         for number, offset in positions.items():
-            by_leader.setdefault(leaders[number], []).append(
-                {
-                    "partition": number,
-                    "current_leader_epoch": -1,
-                    "fetch_offset": offset,
-                    "partition_max_bytes": partition_bytes,
-                }
-            )
-        responses: dict[int, list[Entity]] = {}
+            requests = by_leader.setdefault(leaders[number], {})
+            requests[TopicPartition(topic, number)] = offset, partition_bytes
+        responses: dict[int, dict[TopicPartition, Entity]] = {}
         errors: list[Exception] = []
 
         async def request_from(leader: int) -> None:
             # An exception would cancel the other requests, and leave their responses unread.
             try:
                 responses[leader] = await _fetch_from(
-                    cluster, leader, topic, by_leader[leader], fields
+                    cluster, leader, by_leader[leader], max_bytes=FETCH_BYTES_MAX, **fields
                 )
             except (BrokerRefused, Unavailable) as error:
                 errors.append(error)
@@ -230,33 +231,71 @@ async def _request(
                 tasks.create_task(request_from(leader))
         if errors:
             raise ExceptionGroup(f"fetching from {topic} failed", errors)
-        return [response for leader in by_leader for response in responses[leader]]
+        return [response for leader in by_leader for response in responses[leader].values()]
 
     return await cluster.on_leaders(topic, {n: leaders[n] for n in positions}, request)
 
 
-async def _fetch_from(
+async def fetch_committed(
     cluster: Cluster,
     leader: int,
-    topic: str,
-    partitions: Sequence[Mapping[str, int]],
-    fields: Mapping[str, int],
-) -> list[Entity]:
+    requests: Mapping[TopicPartition, tuple[int, int]],
+    size_bytes_max: int,
+) -> dict[TopicPartition, Fetched]:
+    """Fetch partitions of any topics from one leader, each with its offset and size limit.
+
+    Return those that got a complete batch. Nothing is retried.
+
+    Raises:
+        BrokerRefused: For example, the leader has changed.
+        Unavailable: The broker did not respond, or returned no records at all.
+    """
+    responses = await _fetch_from(
+        cluster, leader, requests, max_bytes=size_bytes_max, isolation_level=1, max_wait=MAX_WAIT_MS
+    )
+    results = {}
+    for name, response in responses.items():
+        with naming_partition(name):
+            fetched = _fetched(response)
+            if _advances(fetched.data, requests[name][0]):
+                results[name] = fetched
+    if not results:
+        name, (offset, _) = next(iter(requests.items()))
+        raise Unavailable(_no_records(*name, offset))
+    return results
+
+
+async def _fetch_from(
+    cluster: Cluster, leader: int, requests: Mapping[TopicPartition, tuple[int, int]], **fields: int
+) -> dict[TopicPartition, Entity]:
+    by_topic: dict[str, list[dict[str, int]]] = {}
+    for (topic, number), (offset, size_bytes_max) in requests.items():
+        by_topic.setdefault(topic, []).append(
+            {
+                "partition": number,
+                "current_leader_epoch": -1,
+                "fetch_offset": offset,
+                "partition_max_bytes": size_bytes_max,
+            }
+        )
     connection = await cluster.broker(leader)
     while True:
         reply = await connection.ask(
             "fetch",
             replica_id=-1,
             min_bytes=1,
-            max_bytes=FETCH_BYTES_MAX,
             session_epoch=-1,
-            topics=[{"topic": topic, "partitions": partitions}],
+            topics=[{"topic": topic, "partitions": rows} for topic, rows in by_topic.items()],
             **fields,
         )
         check("Fetch", getattr(reply, "error_code", 0))
-        responses = [partition for entry in reply.responses for partition in entry.partitions]
-        for response in responses:
-            check(f"partition {response.partition_index} of {topic}", response.error_code)
+        responses = {
+            TopicPartition(entry.topic, partition.partition_index): partition
+            for entry in reply.responses
+            for partition in entry.partitions
+        }
+        for (topic, number), response in responses.items():
+            check(f"partition {number} of {topic}", response.error_code)
         if responses or not reply.throttle_time:
             return responses
         # The fetch exceeded a quota, and the broker expects it again after this time (KIP-219).

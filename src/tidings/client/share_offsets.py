@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
+from tidings.client.checked_coordinator import Coordinator
 from tidings.client.cluster import Cluster
 from tidings.client.errors import check
 from tidings.client.group_details import GroupOffset, placed
@@ -19,21 +20,26 @@ async def share_group_offsets(
     Raises:
         BrokerRefused: There is no such group, or this client is not authorized.
     """
-    coordinator = await cluster.coordinator(group)
+    offsets = await start_offsets(await cluster.coordinator(group), group)
+    return await placed(cluster, sorted(offsets if partitions is None else partitions), offsets)
+
+
+async def start_offsets(coordinator: Coordinator, group: str) -> dict[PartitionKey, int]:
+    """Return a share group's start offsets in the partitions from which it has read."""
     response = await coordinator.ask(
         "describe_share_group_offsets", groups=[{"group_id": group, "topics": None}]
     )
     (result,) = response.groups
     check(f"group {group}", result.error_code, result.error_message)
-    start_offsets = {
+    for topic in result.topics:
+        for row in topic.partitions:
+            check(f"group {group}", row.error_code, row.error_message)
+    return {
         (topic.topic_name, row.partition_index): row.start_offset
         for topic in result.topics
         for row in topic.partitions
         if row.start_offset != NOT_READ_YET
     }
-    return await placed(
-        cluster, sorted(start_offsets if partitions is None else partitions), start_offsets
-    )
 
 
 async def move_share_group(

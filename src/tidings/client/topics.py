@@ -11,6 +11,7 @@ from tidings.client.cluster import Cluster
 from tidings.client.configs import Config, ConfigResourceType, describe_configs
 from tidings.client.errors import BrokerRefused, check
 from tidings.errors import UnknownTopicOrPartition
+from tidings.protocol.wire.schema import Entity
 
 _TO_THE_END = -1
 
@@ -40,19 +41,24 @@ async def summaries(
     """
     response = await cluster.metadata(names)
     return {
-        topic.name: TopicSummary(
-            topic.name,
-            {partition.partition_index: partition.leader_id for partition in topic.partitions},
-            {
-                partition.partition_index: list(partition.replica_nodes)
-                for partition in topic.partitions
-            },
-            topic.is_internal,
-            getattr(topic, "topic_id", None),
-        )
+        topic.name: summary_of(topic)
         for topic in sorted(response.topics, key=lambda topic: str(topic.name))
         if topic.error_code == 0
     }
+
+
+def summary_of(topic: Entity) -> TopicSummary:
+    """Convert a topic of a Metadata response."""
+    return TopicSummary(
+        topic.name,
+        {partition.partition_index: partition.leader_id for partition in topic.partitions},
+        {
+            partition.partition_index: list(partition.replica_nodes)
+            for partition in topic.partitions
+        },
+        topic.is_internal,
+        getattr(topic, "topic_id", None),
+    )
 
 
 async def summary(cluster: Cluster, name: str) -> TopicSummary:
@@ -74,12 +80,14 @@ async def offsets_of(
     timestamp_ms: int = LATEST,
     *,
     committed: bool = False,
+    is_complete: bool = False,
 ) -> dict[PartitionKey, int]:
     """Like `admin.offsets`, but for the partitions of several topics.
 
     A partition is omitted if it has no leader or its leader returns an error.
 
     Raises:
+        BrokerRefused: A leader returned an error, and `is_complete` is set.
         Unavailable: A broker did not respond.
     """
     by_leader: dict[int, list[dict[str, object]]] = {}
@@ -106,6 +114,9 @@ async def offsets_of(
             for partition in topic.partitions:
                 if partition.error_code == 0:
                     offsets[topic.name, partition.partition_index] = partition.offset
+                elif is_complete:
+                    subject = f"partition {partition.partition_index} of {topic.name}"
+                    raise BrokerRefused(subject, partition.error_code)
     return offsets
 
 

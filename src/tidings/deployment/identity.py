@@ -31,6 +31,12 @@ class Identity(msgspec.Struct, frozen=True, array_like=True):
         return f"Identity({self.cluster_id!r})"
 
 
+def new_identity(rng: Random) -> Identity:
+    """Return the identity of a new cluster. `rng` must be cryptographically secure."""
+    cluster_id = base64.urlsafe_b64encode(rng.randbytes(CLUSTER_ID_BYTES)).decode().rstrip("=")
+    return Identity(cluster_id, rng.randbytes(SECRET_BYTES))
+
+
 async def read_or_make_identity(order: OrderStore, rng: Random) -> Identity:
     """Return the cluster's identity, creating it if needed. `rng` must be cryptographically secure.
 
@@ -41,8 +47,7 @@ async def read_or_make_identity(order: OrderStore, rng: Random) -> Identity:
     """
 
     def create(cell: bytes | None) -> bytes:
-        cluster_id = base64.urlsafe_b64encode(rng.randbytes(CLUSTER_ID_BYTES)).decode().rstrip("=")
-        identity = Identity(cluster_id, rng.randbytes(SECRET_BYTES))
+        identity = new_identity(rng)
         return msgspec.msgpack.encode(identity) if cell is None else cell
 
     cell = await update_cell(order, CELL, create) or b""

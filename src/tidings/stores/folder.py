@@ -101,10 +101,10 @@ async def open_any_folder(
 
 
 @asynccontextmanager
-async def fill_folder(path: Path, cluster_id: str) -> AsyncIterator[Folder]:
+async def fill_folder(path: Path) -> AsyncIterator[Folder]:
     """Open or create a folder for data from other stores.
 
-    No broker opens it before `finish_folder`.
+    It has no cluster id, and no broker opens it, before `finish_folder`.
 
     Raises:
         Unavailable, Corrupt: See `open_folder`.
@@ -112,7 +112,7 @@ async def fill_folder(path: Path, cluster_id: str) -> AsyncIterator[Folder]:
     """
     _check_fillable(path)
     async with contextlib.AsyncExitStack() as stack:
-        yield _open(path, lambda: cluster_id, stack)
+        yield _open(path, lambda: "", stack)
 
 
 def _check_fillable(path: Path) -> None:
@@ -125,13 +125,13 @@ def _check_fillable(path: Path) -> None:
         _reject_foreign_files(path)
 
 
-def finish_folder(folder: Folder) -> None:
+def finish_folder(folder: Folder, cluster_id: str) -> None:
     """Mark a filled folder as ready for brokers; blocks for a few milliseconds.
 
     Raises:
         OSError: The folder may not have been marked.
     """
-    _write_identity(folder.path, folder.cluster_id)
+    _write_identity(folder.path, cluster_id)
 
 
 def _open(

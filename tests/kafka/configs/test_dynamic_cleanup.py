@@ -1,31 +1,18 @@
 """Dynamic broker configs control compaction and retention."""
 
 import asyncio
-from contextlib import asynccontextmanager
 from random import Random
 
+from tests.support.kafka.single_broker import working_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.deployment.standalone import new_memory
 from tidings.embedded.opening import running
-from tidings.kafka.cluster.membership import alone
-from tidings.kafka.serve import working
-from tidings.kafka.server.runtime import Runtime
-from tidings.kafka.settings import BrokerSettings
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
-from tidings.testing.clock import SimClock
 from tidings.types import TopicPartition
 
 PRICES = TopicPartition("prices", 0)
 WAIT_S = 400
-
-
-@asynccontextmanager
-async def start_broker(stores, **settings):
-    runtime = Runtime(clock=SimClock(asyncio.get_running_loop().time), rng=Random(1))
-    async with working(stores, await alone(BrokerSettings(**settings), []), runtime) as broker:
-        await broker.log.wait_until_recovered()
-        yield broker
 
 
 async def append_updates(broker):
@@ -40,7 +27,7 @@ async def append_updates(broker):
 @on_virtual_time
 async def test_cleaner_backoff_changes_at_run_time():
     configs = {"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0"}
-    async with start_broker(new_memory(), compaction_interval_ms=10**9) as broker:
+    async with working_broker(new_memory(), compaction_interval_ms=10**9) as broker:
         await broker.log.create_topic(PRICES.topic, configs=configs)
 
         async def compacts_updates():
@@ -59,10 +46,10 @@ async def test_cleaner_backoff_changes_at_run_time():
 @on_virtual_time
 async def test_delete_delay_of_shared_stores_changes_at_run_time():
     stores = new_memory()
-    async with start_broker(stores, blob_delete_delay_ms=5000) as broker:
+    async with working_broker(stores, blob_delete_delay_ms=5000) as broker:
         assert broker.log.delete_delay_s == 0
     stores.order.is_exclusive = False
-    async with start_broker(stores, blob_delete_delay_ms=5000) as broker:
+    async with working_broker(stores, blob_delete_delay_ms=5000) as broker:
         assert broker.log.delete_delay_s == 5
         await broker.configs.change(lambda _: {"blob.delete.delay.ms": "0"})
         assert broker.log.delete_delay_s == 0
@@ -71,7 +58,7 @@ async def test_delete_delay_of_shared_stores_changes_at_run_time():
 @on_virtual_time
 async def test_library_keeps_records_of_topic_compacted_by_default():
     stores = new_memory()
-    async with start_broker(stores) as broker:
+    async with working_broker(stores) as broker:
         await broker.configs.change(lambda _: {"log.cleanup.policy": "compact"})
         await broker.log.create_topic(PRICES.topic, configs={"retention.ms": "1000"})
         await append_updates(broker)
@@ -83,7 +70,7 @@ async def test_library_keeps_records_of_topic_compacted_by_default():
 @on_virtual_time
 async def test_library_ignores_default_retention():
     stores = new_memory()
-    async with start_broker(stores) as broker:
+    async with working_broker(stores) as broker:
         await broker.configs.change(lambda _: {"log.retention.ms": "60000"})
         await broker.log.create_topic(PRICES.topic)
         await append_updates(broker)

@@ -137,10 +137,10 @@ def test_copy_is_complete_if_killed_after_releasing_destination(
 
 def test_folder_cannot_be_opened_while_copy_is_filling_it(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with fill_folder(tmp_path / "new", "a" * 22) as folder:
+        async with fill_folder(tmp_path / "new") as folder:
             with pytest.raises(Unavailable, match="`tidings copy` is filling"):
                 await read(tmp_path / "new")
-            finish_folder(folder)
+            finish_folder(folder, "a" * 22)
             with pytest.raises(Unavailable, match="in use by process"):
                 await read(tmp_path / "new")
 

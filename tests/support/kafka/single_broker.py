@@ -8,13 +8,17 @@ from typing import Any
 
 from tests.support.kafka.broker_in_memory import CLUSTER_ID
 from tidings.core.levels import NEWEST_LEVEL
-from tidings.deployment.standalone import NoPeers
+from tidings.deployment.standalone import NoPeers, Storage
 from tidings.engine.log import Log
 from tidings.engine.settings import Settings
 from tidings.kafka.broker import Broker
+from tidings.kafka.cluster.membership import alone
+from tidings.kafka.serve import working
+from tidings.kafka.server.runtime import Runtime
 from tidings.kafka.settings import BrokerSettings
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.clock import SimClock
+from tidings.topics.workers import NoThreads
 
 
 @asynccontextmanager
@@ -45,3 +49,18 @@ async def single_broker(
         node = tasks.create_task(log.run())
         yield Broker(log, clock, BrokerSettings(**settings), CLUSTER_ID)
         node.cancel()
+
+
+@asynccontextmanager
+async def working_broker(stores: Storage, **settings: Any) -> AsyncIterator[Broker]:
+    """Run a broker with all its background tasks, as `tidings serve` does on a folder."""
+    history = await stores.order.read(0, 10_000)
+    runtime = Runtime(
+        clock=SimClock(asyncio.get_running_loop().time),
+        # A restart needs another incarnation.
+        rng=random.Random(repr(history)),
+        make_workers=NoThreads,
+    )
+    async with working(stores, await alone(BrokerSettings(**settings), []), runtime) as broker:
+        await broker.log.wait_until_recovered()
+        yield broker

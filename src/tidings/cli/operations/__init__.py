@@ -1,5 +1,6 @@
 """The commands for operators.
 
 `health`, `top` and `cluster` observe running brokers. `copy`, `verify` and `adopt` work on stored
-data, which `store_options` selects. `cost` estimates a bill from `prices.toml`.
+data, which `store_options` selects. `copy_from_kafka` has the options and the prompt for a Kafka
+source. `cost` estimates a bill from `prices.toml`.
 """

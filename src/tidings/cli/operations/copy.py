@@ -2,7 +2,7 @@
 
 import asyncio
 import sys
-from collections.abc import AsyncIterator, Coroutine
+from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from random import SystemRandom
@@ -12,8 +12,20 @@ import click
 from tidings.cli.client_options import INTERRUPTED
 from tidings.cli.confirmation import confirm, is_interactive
 from tidings.cli.logs import logs
+from tidings.cli.operations.copy_from_kafka import (
+    SCHEME,
+    Confirmation,
+    KafkaLocation,
+    explained,
+    kafka_location,
+    open_kafka,
+)
 from tidings.cli.output import say, show_progress
+from tidings.cli.security_options import connection_options
 from tidings.cli.settings.values import EnvironmentOption
+from tidings.client.errors import BrokerRefused
+from tidings.clock import SystemClock
+from tidings.deployment.identity import Identity
 from tidings.deployment.location import ClusterLocation
 from tidings.deployment.shared import ETCD, check_urls
 from tidings.errors import InvalidRequest, TidingsError
@@ -25,6 +37,8 @@ from tidings.maintenance.copy.copier import Copier
 from tidings.maintenance.copy.folders import open_folder_destination, open_folder_source
 from tidings.maintenance.copy.shared import open_shared_destination, open_shared_source
 from tidings.maintenance.copy.stores import CopySource, Destination
+from tidings.maintenance.kafka_copy.copier import KafkaCopier
+from tidings.protocol.batches.fetched import OldFormat
 
 StoreLocation = Path | ClusterLocation
 
@@ -46,8 +60,8 @@ MEGABYTE = 1_000_000
     envvar="TIDINGS_COPY_FROM",
     show_envvar=True,
     metavar="PLACE",
-    help="The source: a data folder, or the URL of an order store as for `tidings serve` "
-    "(postgres://HOST/DATABASE or etcd://HOST:PORT,…).",
+    help="The source: a data folder, the URL of an order store as for `tidings serve` "
+    "(postgres://HOST/DATABASE or etcd://HOST:PORT,…), or a Kafka cluster (kafka://HOST:PORT,…).",
 )
 @click.option(
     "--from-blobs",
@@ -85,6 +99,21 @@ MEGABYTE = 1_000_000
     help="Copy a snapshot and leave the source in service. Use this to create or restore a backup.",
 )
 @click.option("--yes", is_flag=True, help="Move the data without asking for confirmation.")
+@click.option(
+    "--topic",
+    "topics",
+    multiple=True,
+    metavar="PATTERN",
+    help="Copy only these topics from Kafka, such as 'shop.*', and the schemas. Repeatable.",
+)
+@click.option(
+    "--exclude-topic",
+    "excluded",
+    multiple=True,
+    metavar="PATTERN",
+    help="Do not copy these topics from Kafka, and drop them from an interrupted copy. Repeatable.",
+)
+@connection_options
 def copy(
     *,
     source: str,
@@ -93,6 +122,8 @@ def copy(
     destination_blobs: str | None,
     keep_source: bool,
     yes: bool,
+    topics: tuple[str, ...],
+    excluded: tuple[str, ...],
 ) -> None:
     """Back up, restore or move data while clients keep running.
 
@@ -103,18 +134,32 @@ def copy(
     The copy includes topics, records with their offsets, groups, users, schemas and open
     transactions. If it is interrupted, run the same command again to resume.
 
+    A Kafka cluster is only read, with the TLS and login options below. The copy keeps all offsets,
+    and follows the source until you have stopped its clients and confirm. With --yes, it ends once
+    the source has been quiet for two seconds.
+
     Pass URLs with passwords in environment variables, which process listings do not show.
     """
     try:
-        locations = (
-            _place("--from", source, source_blobs),
-            _place("--to", destination, destination_blobs),
-        )
-        _check_not_nested(*locations)
-        if not keep_source and not yes and is_interactive():
-            _confirm_move(*locations)
+        if _is_kafka(source):
+            if source_blobs:
+                raise click.UsageError("--from is a Kafka cluster. Omit --from-blobs.")
+            new = _place("--to", destination, destination_blobs)
+            kafka = kafka_location(without_quotes(source), topics, excluded)
+            confirmation = None if keep_source else Confirmation(_report, is_given=yes)
+            work = _copy_kafka(kafka, new, confirmation)
+        else:
+            _refuse_kafka_options()
+            old = _place("--from", source, source_blobs)
+            new = _place("--to", destination, destination_blobs)
+            _check_not_nested(old, new)
+            if not keep_source and not yes and is_interactive():
+                _confirm_move(old, new)
+            work = _copy(old, new, keeps_source=keep_source)
         with logs("text", "warning"), asyncio.Runner(loop_factory=loop_factory()) as runner:
-            runner.run(_without_groups(_copy(*locations, keeps_source=keep_source)))
+            runner.run(_without_groups(work))
+    except (BrokerRefused, OldFormat) as error:
+        raise click.ClickException(explained(error)) from error
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
     except TidingsError as error:
@@ -122,6 +167,20 @@ def copy(
     except KeyboardInterrupt:
         say("Interrupted. Run the same command again to resume.", err=True)
         sys.exit(INTERRUPTED)
+
+
+def _is_kafka(place: str) -> bool:
+    return without_quotes(place).lower().startswith(SCHEME)
+
+
+def _refuse_kafka_options() -> None:
+    context = click.get_current_context()
+    for option in context.command.params:
+        # The connection options keep their values in the context.
+        is_for_kafka = option.name in ("topics", "excluded") or not option.expose_value
+        source = context.get_parameter_source(str(option.name))
+        if is_for_kafka and source is click.core.ParameterSource.COMMANDLINE:
+            raise InvalidRequest(f"{option.opts[0]} requires --from {SCHEME}HOST:PORT.")
 
 
 def _confirm_move(source: StoreLocation, destination: StoreLocation) -> None:
@@ -137,6 +196,8 @@ def _place(option: str, text: str, blobs: str | None) -> StoreLocation:
     Raises:
         InvalidRequest: A value is invalid. The message never contains a password.
     """
+    if _is_kafka(text):
+        raise InvalidRequest(f"{option} cannot be a Kafka cluster. Use MirrorMaker to copy to one.")
     url, blobs_url = without_quotes(text), without_quotes(blobs or "")
     check_password(url, option)
     check_password(blobs_url, f"{option}-blobs")
@@ -177,10 +238,10 @@ def _check_not_nested(source: StoreLocation, destination: StoreLocation) -> None
 async def _copy(source: StoreLocation, destination: StoreLocation, *, keeps_source: bool) -> None:
     async with AsyncExitStack() as stack:
         old = await stack.enter_async_context(_open_source(source))
-        new = await stack.enter_async_context(_open_destination(destination, old))
+        new = await stack.enter_async_context(_open_destination(destination, old.identity))
         copier = Copier(old, new, SystemRandom(), _report)
         async with asyncio.TaskGroup() as tasks:
-            progress = tasks.create_task(_show_progress(copier))
+            progress = tasks.create_task(_show_progress(lambda: _progress(copier)))
             await (copier.back_up() if keeps_source else copier.move())
             progress.cancel()
         _report(f"Copied {_progress(copier)}.")
@@ -188,6 +249,24 @@ async def _copy(source: StoreLocation, destination: StoreLocation, *, keeps_sour
             say(f"{new.place} holds a complete copy.")
         else:
             say(f"All data has moved to {new.place}. Brokers can now start there.")
+
+
+async def _copy_kafka(
+    source: KafkaLocation, destination: StoreLocation, confirmation: Confirmation | None
+) -> None:
+    async with open_kafka(source, _report) as old, _open_destination(destination, None) as new:
+        copier = KafkaCopier(old, new, SystemClock(), SystemRandom(), _report)
+
+        def describe() -> str:
+            is_typing = confirmation is not None and confirmation.is_waiting and is_interactive()
+            return "" if is_typing else _kafka_progress(copier)
+
+        async with asyncio.TaskGroup() as tasks:
+            progress = tasks.create_task(_show_progress(describe))
+            await copier.run(confirmation)
+            progress.cancel()
+        _report(f"Copied and compared {_kafka_progress(copier)}.")
+        say(f"{new.place} holds a complete copy. Brokers can now start there.")
 
 
 async def _without_groups(work: Coroutine[None, None, None]) -> None:
@@ -209,13 +288,13 @@ def _open_source(location: StoreLocation) -> AbstractAsyncContextManager[CopySou
 
 @asynccontextmanager
 async def _open_destination(
-    location: StoreLocation, source: CopySource
+    location: StoreLocation, identity: Identity | None
 ) -> AsyncIterator[Destination]:
     if isinstance(location, ClusterLocation):
-        async with open_shared_destination(location, source.identity) as shared:
+        async with open_shared_destination(location, identity) as shared:
             yield shared
         return
-    async with open_folder_destination(location, source.identity) as folder:
+    async with open_folder_destination(location, identity) as folder:
         make_private(location)
         yield folder
 
@@ -225,16 +304,24 @@ def _report(text: str) -> None:
     say(text, err=True)
 
 
-async def _show_progress(copier: Copier) -> None:
+async def _show_progress(describe: Callable[[], str]) -> None:
     """Print the progress of a copy until cancelled."""
     has_terminal = sys.stderr.isatty()
     while True:
         await asyncio.sleep(REFRESH_INTERVAL_S if has_terminal else LOG_INTERVAL_S)
-        text = f"Copied {_progress(copier)}"
+        if not (amount := describe()):
+            continue
+        text = f"Copied {amount}"
         if has_terminal:
             show_progress(text)
         else:
             say(text, err=True)
+
+
+def _kafka_progress(copier: KafkaCopier) -> str:
+    topics, groups, size_bytes, copied, total = copier.progress
+    share = f", {100 * copied // total} %" if total else ""
+    return f"{size_bytes / MEGABYTE:,.0f} MB of {topics:,} topics with {groups:,} groups{share}"
 
 
 def _progress(copier: Copier) -> str:

@@ -7,13 +7,23 @@ process's writes for their own.
     A process writes to the destination only while the cell `cluster` there holds its mark.
 """
 
+from random import Random, SystemRandom
+
 import msgspec
 
 from tidings.deployment.cells import update_cell
+from tidings.deployment.identity import Identity, decode_identity, new_identity
+from tidings.deployment.ownership import CLAIM_CELL
+from tidings.deployment.stored_configs import CONFIGS_CELL
+from tidings.engine.journal import CHECKPOINT_CELL
 from tidings.errors import Fenced, InvalidRequest
-from tidings.maintenance.copy.stores import with_retries
+from tidings.maintenance.copy.stores import Destination, with_retries
 from tidings.ports import OrderStore
 from tidings.stores.transfer import CELL, Transfer, decode_cell, encode_cell
+from tidings.types import Slot
+
+BROKER_CELLS = (CELL, CHECKPOINT_CELL, CONFIGS_CELL, CLAIM_CELL, "brokers")
+"""The cells that brokers set. An empty destination has none of them."""
 
 
 class Mark(Transfer, frozen=True):
@@ -26,6 +36,10 @@ class Mark(Transfer, frozen=True):
     copied."""
     unverified_lists: int = 0
     """The number of leading blob lists that may come from a diverged history of the source."""
+    kafka_cluster_id: str = ""
+    """The id of the source, if that is a Kafka cluster."""
+    caught_up_ms: int = 0
+    """The copy from Kafka has missed no tombstone that was written before this time."""
 
 
 def decode_mark(cell: bytes | None) -> Mark | None:
@@ -33,6 +47,29 @@ def decode_mark(cell: bytes | None) -> Mark | None:
     if cell is None or decode_cell(cell) is None:
         return None
     return msgspec.msgpack.decode(cell, type=Mark)
+
+
+def random_id(rng: Random) -> str:
+    """Return an id for a copy or a process."""
+    return f"{rng.getrandbits(64):016x}"
+
+
+async def resumed_or_new_identity(order: OrderStore) -> Identity:
+    """Return the identity that an interrupted copy has chosen for a destination, or a new one."""
+    mark = decode_mark(await with_retries(order.read_cell, CELL))
+    return new_identity(SystemRandom()) if mark is None else decode_identity(mark.identity)
+
+
+async def check_empty(destination: Destination) -> None:
+    """Raise `InvalidRequest` unless the destination is empty."""
+    order, blobs = destination.order, destination.blobs
+    cells = [await with_retries(order.read_cell, name) for name in BROKER_CELLS]
+    has_cells = any(cell is not None for cell in cells)
+    has_slots = await with_retries(order.read, Slot(0), 1) != []
+    if has_cells or has_slots or not await with_retries(blobs.is_empty):
+        raise InvalidRequest(
+            f"{destination.place} already holds other data: choose an empty destination"
+        )
 
 
 class DestinationClaim:

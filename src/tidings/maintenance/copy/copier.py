@@ -22,7 +22,6 @@ import msgspec
 from tidings.core.blob_names import CheckpointName, named_checkpoint
 from tidings.core.pages import IN_SEGMENTS, PageFormat
 from tidings.deployment.identity import decode_identity
-from tidings.deployment.ownership import CLAIM_CELL
 from tidings.deployment.stored_configs import CONFIGS_CELL
 from tidings.deployment.stored_retention import (
     RETENTION_CELL,
@@ -33,7 +32,13 @@ from tidings.deployment.stored_retention import (
 from tidings.engine.journal import CHECKPOINT_CELL
 from tidings.errors import Conflict, Corrupt, InvalidRequest, Unavailable
 from tidings.maintenance.copy.blobs import BlobCopier, Failures
-from tidings.maintenance.copy.claim import DestinationClaim, Mark, decode_mark
+from tidings.maintenance.copy.claim import (
+    DestinationClaim,
+    Mark,
+    check_empty,
+    decode_mark,
+    random_id,
+)
 from tidings.maintenance.copy.slots import SlotCopier, find_end
 from tidings.maintenance.copy.stores import (
     CopySource,
@@ -55,9 +60,6 @@ SHORT_ROUND_S = 1.0
 INCOMPLETE_ROUNDS_MAX = 50
 """A backup gives up after this many consecutive rounds in which the source deleted a blob just
 before it was copied. Usually the first or second round is complete."""
-
-BROKER_CELLS = (CELL, CHECKPOINT_CELL, CONFIGS_CELL, CLAIM_CELL, "brokers")
-"""The cells that brokers set. An empty destination has none of them."""
 
 
 class Copier:
@@ -140,32 +142,19 @@ class Copier:
         if moved and moved.is_source and not is_this_move and not may_have_moved:
             raise _already_moved(source, moved)
         if mark is None:
-            await self._check_empty()
+            await check_empty(self._destination)
             await self.slots.start(source.stores)
             identity = msgspec.msgpack.encode(source.identity)
-            mark = Mark(self._random_id(), source.place, identity, is_source=False)
+            mark = Mark(random_id(self._rng), source.place, identity, is_source=False)
             is_proven = True
         else:
             is_proven = await self._check_prefix(mark)
-        mark = msgspec.structs.replace(mark, place=source.place, run=self._random_id())
+        mark = msgspec.structs.replace(mark, place=source.place, run=random_id(self._rng))
         await self._claim.take(cell, mark)
         await self.blobs.resume(mark.unverified_lists if is_proven else None)
         if not is_proven:
             await self._claim.update(unverified_lists=self.blobs.list_count)
         self._report(f"Copying {source.place} to {self._destination.place}.")
-
-    def _random_id(self) -> str:
-        return f"{self._rng.getrandbits(64):016x}"
-
-    async def _check_empty(self) -> None:
-        order, blobs = self._destination.order, self._destination.blobs
-        cells = [await with_retries(order.read_cell, name) for name in BROKER_CELLS]
-        has_cells = any(cell is not None for cell in cells)
-        has_slots = await with_retries(order.read, FIRST_SLOT, 1) != []
-        if has_cells or has_slots or not await with_retries(blobs.is_empty):
-            raise InvalidRequest(
-                f"{self._destination.place} already holds other data: choose an empty destination"
-            )
 
     async def _check_prefix(self, mark: Mark) -> bool:
         """Check that an interrupted copy can resume.

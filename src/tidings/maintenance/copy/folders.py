@@ -13,6 +13,7 @@ from tidings.core.blob_numbers import DATA_BLOBS
 from tidings.deployment.identity import SECRET_BYTES, Identity
 from tidings.deployment.ownership import Owner, StorePair, adopt_store, check_owner
 from tidings.errors import InvalidRequest, Unavailable
+from tidings.maintenance.copy.claim import resumed_or_new_identity
 from tidings.maintenance.copy.stores import ReadOnlyStores, WritableStores
 from tidings.ports import Trimmed
 from tidings.stores.files.blob_files import BlobFiles
@@ -173,31 +174,32 @@ async def open_folder_source(
 class FolderDestination:
     """A data folder as the destination of a copy."""
 
-    def __init__(self, folder: Folder) -> None:
+    def __init__(self, folder: Folder, identity: Identity) -> None:
+        self.identity = identity
         self.place = str(folder.path.absolute())
         self.order, self.blobs = folder.order, folder.blobs
         self._folder = folder
 
     async def release(self) -> None:
         """See `Destination`."""
-        await adopt_store(StorePair(self.order, self.blobs, Owner(self._folder.cluster_id)))
-        write = partial(finish_folder, self._folder)
+        await adopt_store(StorePair(self.order, self.blobs, Owner(self.identity.cluster_id)))
+        write = partial(finish_folder, self._folder, self.identity.cluster_id)
         await asyncio.get_running_loop().run_in_executor(None, write)
 
 
 @asynccontextmanager
 async def open_folder_destination(
-    path: Path, identity: Identity
+    path: Path, identity: Identity | None
 ) -> AsyncIterator[FolderDestination]:
-    """Open or create a folder as a destination.
+    """Open or create a folder as a destination. By default it gets its own identity.
 
     Raises:
         InvalidRequest: The path holds other data, or is a file.
         Corrupt, Unavailable: It cannot be used.
     """
     _refuse_file(path)
-    async with fill_folder(path, identity.cluster_id) as folder:
-        yield FolderDestination(folder)
+    async with fill_folder(path) as folder:
+        yield FolderDestination(folder, identity or await resumed_or_new_identity(folder.order))
 
 
 def _refuse_file(path: Path) -> None:

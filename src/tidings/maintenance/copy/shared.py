@@ -11,6 +11,7 @@ from tidings.deployment.ownership import Owner, StorePair, adopt_store, read_own
 from tidings.deployment.shared import open_stores
 from tidings.deployment.store_check import check_source
 from tidings.maintenance.cluster import open_cluster
+from tidings.maintenance.copy.claim import resumed_or_new_identity
 from tidings.maintenance.copy.stores import ReadOnlyStores, WritableStores, with_retries
 from tidings.ports import BlobStore, LoadableOrderStore, OrderStore, SearchableBlobStore
 
@@ -46,7 +47,8 @@ async def open_shared_source(location: ClusterLocation) -> AsyncIterator[SharedS
 class SharedDestination:
     """A new cluster's stores as the destination of a copy."""
 
-    def __init__(self, place: str, stores: StorePair) -> None:
+    def __init__(self, place: str, stores: StorePair, identity: Identity) -> None:
+        self.identity = identity
         self.place = place
         # Every store that has a URL implements these optional ports.
         self.order = cast("LoadableOrderStore", stores.order)
@@ -60,15 +62,16 @@ class SharedDestination:
 
 @asynccontextmanager
 async def open_shared_destination(
-    location: ClusterLocation, identity: Identity
+    location: ClusterLocation, identity: Identity | None
 ) -> AsyncIterator[SharedDestination]:
-    """Open the stores of a new cluster as a destination.
+    """Open the stores of a new cluster as a destination. By default it gets its own identity.
 
     Raises:
         InvalidRequest, Unavailable, Corrupt: The stores cannot be used.
     """
     async with AsyncExitStack() as stack:
         order, blobs = await open_stores(stack, location.order, location.blobs)
+        identity = identity or await resumed_or_new_identity(order)
         user = Owner.at(identity.cluster_id, location)
         await with_retries(read_owner, blobs, user)
-        yield SharedDestination(str(location), StorePair(order, blobs, user))
+        yield SharedDestination(str(location), StorePair(order, blobs, user), identity)

@@ -102,6 +102,10 @@ class Destination(Protocol):
         """The location of the stores, without passwords."""
 
     @property
+    def identity(self) -> Identity:
+        """The identity of the cluster that will run there."""
+
+    @property
     def order(self) -> LoadableOrderStore:
         """The order store."""
 
@@ -136,7 +140,11 @@ def _warn_once(failure_count: int, error: Exception) -> bool:
     return True
 
 
-async def for_each(items: Sequence[T], action: Callable[[T], Awaitable[object]]) -> None:
+async def for_each(
+    items: Sequence[T],
+    action: Callable[[T], Awaitable[object]],
+    concurrent_max: int = CONCURRENT_BLOBS_MAX,
+) -> None:
     """Process items with bounded concurrency; raise the first error without its ExceptionGroup."""
     remaining = iter(items)
 
@@ -146,7 +154,7 @@ async def for_each(items: Sequence[T], action: Callable[[T], Awaitable[object]])
 
     try:
         async with asyncio.TaskGroup() as tasks:
-            for _ in range(min(CONCURRENT_BLOBS_MAX, len(items))):
+            for _ in range(min(concurrent_max, len(items))):
                 tasks.create_task(work())
     except ExceptionGroup as group:
         raise group.exceptions[0] from None

@@ -1,0 +1,105 @@
+"""Fits the batches of a Kafka partition into one whose offsets are dense (P1).
+
+Compaction and aborted transactions leave gaps between the batches that are copied. The batch after
+a gap is stored as if it began there and compaction had removed its first records. Kafka creates
+such batches too, so every client reads them. All other batches are stored as they are.
+"""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import NamedTuple
+
+from tidings.client.consumer import Fetched
+from tidings.core.limits import RECORD_COUNT_MAX
+from tidings.engine.log import NewBatch
+from tidings.errors import Corrupt, InvalidRequest
+from tidings.maintenance.kafka_copy.snapshot import describe
+from tidings.protocol.batches.compression import compress, decompress
+from tidings.protocol.batches.fetched import batches_of, naming_partition
+from tidings.protocol.batches.record_batch import (
+    HEADER_BYTES,
+    BatchHeader,
+    has_valid_crc,
+    read_header,
+    rewritten,
+    stamped,
+)
+from tidings.protocol.batches.records import NO_PRODUCER, RecordFields, decode_batch, with_header
+from tidings.protocol.batches.varints import read_varint, varint
+from tidings.types import Offset, TopicPartition
+
+
+class SourceBatch(NamedTuple):
+    """A batch at the source."""
+
+    header: BatchHeader
+    data: bytes
+    """The batch without its base offset and leader epoch, which brokers set when they serve it."""
+    end_offset: int
+    is_aborted: bool
+
+
+def source_batches(name: TopicPartition, fetched: Fetched) -> Iterator[SourceBatch]:
+    """Yield the batches of a response. Raises `Corrupt` at one that is damaged."""
+    aborted = set(fetched.aborted)
+    with naming_partition(name):
+        for base, data in batches_of(fetched.data):
+            if not has_valid_crc(data):
+                raise Corrupt(
+                    f"the source's batch at offset {base} in {describe(name)} fails its CRC"
+                )
+            header = read_header(data)
+            end = base + header.last_offset_delta + 1
+            yield SourceBatch(header, b"".join(stamped(data, Offset(0))), end, base in aborted)
+
+
+def placed(name: TopicPartition, batch: SourceBatch, end_offset: int) -> Iterator[NewBatch]:
+    """Yield the appends that give a batch its offsets in a partition that ends at `end_offset`."""
+    header, data, base = batch.header, batch.data, batch.header.base_offset
+    if end_offset < base and batch.end_offset - end_offset <= RECORD_COUNT_MAX:
+        # Records that cannot be decoded stay as they are.
+        with suppress(InvalidRequest):
+            rebased = _rebased(batch, base - end_offset)
+            if records_by_offset(rebased, end_offset) == records_by_offset(data, base):
+                data, base = rebased, end_offset
+    yield from fillers(name, end_offset, base)
+    time_ms = max(header.max_timestamp_ms, -1)
+    yield NewBatch(name, data, batch.end_offset - base, None, time_ms, expected_offset=base)
+
+
+def fillers(name: TopicPartition, from_offset: int, to_offset: int) -> Iterator[NewBatch]:
+    """Yield empty batches that cover a range of offsets. Some clients are slow to skip these."""
+    for base in range(from_offset, to_offset, RECORD_COUNT_MAX):
+        count = min(to_offset - base, RECORD_COUNT_MAX)
+        empty = with_header(b"", 0, 0, (-1, -1), NO_PRODUCER)
+        header = read_header(empty)._replace(last_offset_delta=count - 1)
+        data = rewritten(empty, header, attributes=0, max_timestamp_ms=-1)
+        # With -1 the index would take the current time, and retention would stop here.
+        yield NewBatch(name, data, count, max_timestamp_ms=0, expected_offset=base)
+
+
+def records_by_offset(data: bytes, base_offset: int) -> dict[int, RecordFields]:
+    """Decode a batch. Raises `InvalidRequest` if it is malformed or too large."""
+    return {base_offset + delta: fields for delta, fields in decode_batch(data)}
+
+
+def _rebased(batch: SourceBatch, gap: int) -> bytes:
+    """Return a batch with all its offset deltas raised by `gap`."""
+    header, codec = batch.header, batch.header.compression_code
+    plain = bytes(decompress(codec, memoryview(batch.data)[HEADER_BYTES:]))
+    parts: list[bytes] = []
+    end = 0
+    for _ in range(header.record_count):
+        length, start = read_varint(plain, end)
+        _, before_delta = read_varint(plain, start + 1)
+        delta, after_delta = read_varint(plain, before_delta)
+        end = start + length
+        body = plain[start:before_delta] + varint(delta + gap) + plain[after_delta:end]
+        parts += (varint(len(body)), body)
+    return rewritten(
+        batch.data,
+        header._replace(last_offset_delta=header.last_offset_delta + gap),
+        attributes=header.attributes,
+        max_timestamp_ms=header.max_timestamp_ms,
+        records=compress(codec, b"".join(parts)),
+    )

@@ -1,0 +1,56 @@
+"""Translates the configs that a Kafka cluster reports into those that its copy stores."""
+
+from collections.abc import Callable, Mapping, Sequence
+
+from tidings.client.configs import Config
+from tidings.deployment.stored_retention import OFFSETS, POLICY, SIZE, TIME, TOPIC_RETENTION
+from tidings.inputs.config_type import InvalidConfig, Treatment
+from tidings.inputs.topic_configs import TOPIC_CONFIGS, UNLIMITED
+
+_FORMER_LIMIT = "message.timestamp.difference.max.ms"
+_SPLIT_LIMITS = ("message.timestamp.before.max.ms", "message.timestamp.after.max.ms")
+"""The configs that have replaced `_FORMER_LIMIT` since Kafka 3.6."""
+
+_RETENTION_UNITS_MS = {"ms": 1, "minutes": 60_000, "hours": 3_600_000}
+"""The suffixes of `log.retention.`, in order of precedence."""
+
+
+def topic_configs(effective: Sequence[Config], warn: Callable[[str], None]) -> dict[str, str]:
+    """Return the configs to store with a topic.
+
+    Values that it inherits from the source's brokers become its own, unless they are our defaults
+    too. Its retention always does, so that no option of a broker shortens it.
+    """
+    by_name = {config.name: config for config in effective}
+    if former := by_name.pop(_FORMER_LIMIT, None):
+        by_name = dict.fromkeys(_SPLIT_LIMITS, former) | by_name
+    stored = {}
+    for name, config in by_name.items():
+        row = TOPIC_CONFIGS.get(name)
+        if config.value is None or name.endswith(".throttled.replicas"):
+            continue
+        if row is None:
+            if config.is_set:
+                warn(f"Not copied: the topic config {name}, which Tidings does not have.")
+            continue
+        try:
+            value = row.parse(config.value)
+        except InvalidConfig as error:
+            if name in TOPIC_RETENTION:
+                raise
+            warn(f"Not copied: the topic config {name}. {error}.")
+            continue
+        differs = value != row.default and row.treatment is Treatment.OBEYED
+        if config.is_set or differs or name in TOPIC_RETENTION:
+            stored[name] = value
+    return stored
+
+
+def retention_defaults(broker: Mapping[str, str]) -> dict[str, str]:
+    """Return the defaults among a broker's configs that are stored with the data."""
+    names = {SIZE: f"log.{SIZE}", POLICY: f"log.{POLICY}", OFFSETS: OFFSETS}
+    defaults = {name: broker[source] for name, source in names.items() if source in broker}
+    for suffix, unit_ms in _RETENTION_UNITS_MS.items():
+        if value := broker.get(f"log.retention.{suffix}"):
+            defaults.setdefault(TIME, str(max(int(value) * unit_ms, UNLIMITED)))
+    return defaults

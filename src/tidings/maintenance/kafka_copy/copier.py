@@ -1,0 +1,313 @@
+"""Copies a Kafka cluster in rounds, each up to a snapshot of its offsets.
+
+No broker starts on the destination before the last round. That round opens the destination anew, as
+a broker will, and compares it with the source. It reads one batch of each partition, so its time
+does not depend on the size of the history.
+
+docs/decisions/0101-copying-from-kafka.md gives the reasons.
+"""
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable
+from functools import partial
+from random import Random
+from typing import NamedTuple, TypeVar
+
+import msgspec
+from kio.schema.errors import ErrorCode
+
+from tidings.client.errors import BrokerRefused
+from tidings.deployment.stored_retention import (
+    BUILT_IN,
+    KEEP_ALL,
+    POLICY,
+    RETENTION_CELL,
+    StoredRetention,
+    encode_retention,
+)
+from tidings.engine.log import Log
+from tidings.errors import Conflict, Indeterminate, InvalidRequest, Unavailable
+from tidings.maintenance.copy.claim import (
+    DestinationClaim,
+    Mark,
+    check_empty,
+    decode_mark,
+    random_id,
+)
+from tidings.maintenance.copy.stores import Destination, set_cell, with_retries
+from tidings.maintenance.kafka_copy import metadata
+from tidings.maintenance.kafka_copy.configs import retention_defaults
+from tidings.maintenance.kafka_copy.destination_log import open_log
+from tidings.maintenance.kafka_copy.leftovers import listed, warn_of_expired, warn_of_leftovers
+from tidings.maintenance.kafka_copy.records import RecordCopier
+from tidings.maintenance.kafka_copy.snapshot import Snapshot
+from tidings.maintenance.kafka_copy.source import KafkaSource
+from tidings.maintenance.kafka_copy.tombstones import check_tombstones
+from tidings.ports import AccessDenied, Clock
+from tidings.protocol.batches.fetched import OldFormat
+from tidings.stores.transfer import CELL
+from tidings.types import TopicPartition
+
+T = TypeVar("T")
+
+PAUSE_S = 0.4
+"""The pause between two rounds, and before a failed step is repeated."""
+
+QUIET_S = 2.0
+"""How long nothing may change at the source before a move ends."""
+
+SHORT_ROUND_S = 1.0
+"""The copy has caught up once a round is this short, or no shorter than the one before."""
+
+FAILURE_S_MAX = 120.0
+"""How long a step is repeated without any progress."""
+
+REPORT_INTERVAL_S = 10.0
+"""How often the reason for a wait is reported."""
+
+SNAPSHOT_ROUNDS_MAX = 10
+"""How many snapshots are tried to find one that is read before compaction reaches it."""
+
+
+class Progress(NamedTuple):
+    """What the destination holds, including the work of interrupted runs."""
+
+    topic_count: int = 0
+    group_count: int = 0
+    size_bytes: int = 0
+    copied_offsets: int = 0
+    total_offsets: int = 0
+
+
+class _Round(NamedTuple):
+    snapshot: Snapshot
+    started_s: float
+    read_s: float
+    """The loop time at which the snapshot was complete."""
+    compacted: list[str]
+    """The topics in which the round may have come after compaction."""
+
+
+_CopyRound = Callable[[], Awaitable[_Round]]
+
+
+class KafkaCopier:
+    """Runs one copy from Kafka, either from scratch or by resuming an interrupted one."""
+
+    def __init__(
+        self,
+        source: KafkaSource,
+        destination: Destination,
+        clock: Clock,
+        rng: Random,
+        report: Callable[[str], None],
+    ) -> None:
+        """`report` receives messages for the user. `rng` must differ between processes."""
+        self._source = source
+        self._destination = destination
+        self._clock = clock
+        self._rng = rng
+        self._report = report
+        self._claim = DestinationClaim(destination.order, destination.place)
+        self._now_s = asyncio.get_running_loop().time
+        self._report_at_s = -math.inf
+        self._latest: tuple[Log, Snapshot] | None = None
+
+    @property
+    def progress(self) -> Progress:
+        """The progress towards the latest snapshot."""
+        if self._latest is None:
+            return Progress()
+        log, snapshot = self._latest
+        partitions = snapshot.partitions.items()
+        return Progress(
+            len(snapshot.topics),
+            len(snapshot.groups) + len(snapshot.share_groups),
+            sum(partition.size_bytes for partition in log.state.partitions.values()),
+            sum(max(log.state.end_offset(name) - source.start, 0) for name, source in partitions),
+            sum(source.stable - source.start for _, source in partitions),
+        )
+
+    async def run(self, is_confirmed: Callable[[], bool] | None) -> None:
+        """Copy the source, compare the result, and release the destination to brokers.
+
+        Args:
+            is_confirmed: Returns whether the operator has stopped the clients. It is first called
+                once the copy has caught up. With None, the copy ends at a snapshot.
+
+        Raises:
+            InvalidRequest: The destination holds other data.
+            Diverged: A topic was truncated, recreated or compacted too far meanwhile.
+            BrokerRefused, Unavailable, Corrupt: Either side failed. The copy can be resumed.
+            Fenced: Another process has taken over this copy.
+        """
+        await self._begin()
+        await self._with_retries(self._prepare)
+        is_complete = False
+        while not is_complete:
+            async with open_log(self._destination, self._clock, self._rng) as log:
+                records = RecordCopier(self._source, log, self._claim.check)
+                # An interrupted run may have read past a missing tombstone.
+                records.thinned.update(log.state.partitions)
+                copy_round = partial(self._with_retries, partial(self._copy_round, log, records))
+                if is_confirmed is None:
+                    snapshot = await self._copy_snapshot(log, copy_round)
+                else:
+                    snapshot = await self._follow(log, copy_round, is_confirmed)
+                await self._with_retries(partial(self._complete, log, records, snapshot))
+            async with open_log(self._destination, self._clock, self._rng) as log:
+                current = await self._with_retries(partial(self._compare, log, snapshot))
+            is_complete = is_confirmed is None or not any(current.activity_since(snapshot))
+        await with_retries(self._claim.check)
+        await self._destination.release()
+        await self._claim.release()
+
+    async def _begin(self) -> None:
+        """Claim the destination, which must be empty or hold a copy of the same cluster."""
+        source, destination = self._source, self._destination
+        cluster_id = await source.identify()
+        cell = await with_retries(destination.order.read_cell, CELL)
+        mark = decode_mark(cell)
+        if mark is None or mark.is_source:
+            await check_empty(destination)
+            mark = Mark(
+                random_id(self._rng),
+                source.place,
+                msgspec.msgpack.encode(destination.identity),
+                is_source=False,
+                kafka_cluster_id=cluster_id,
+                caught_up_ms=self._clock.now_ms(),
+            )
+        elif mark.kafka_cluster_id != cluster_id:
+            raise InvalidRequest(
+                f"{destination.place} holds an interrupted copy of another cluster, which was at "
+                f"{mark.place}: finish that copy, or choose an empty destination"
+            )
+        await self._claim.take(cell, msgspec.structs.replace(mark, run=random_id(self._rng)))
+        self._report(f"Copying {source.place} to {destination.place}.")
+
+    async def _prepare(self) -> None:
+        """Store the source's retention defaults, and list what the copy will lack."""
+        source = self._source
+        configs = await source.broker_configs()
+        unknown = KEEP_ALL | {POLICY: BUILT_IN[POLICY]}
+        retention = StoredRetention(unknown | retention_defaults(configs))
+        await set_cell(self._destination.order, RETENTION_CELL, encode_retention(retention))
+        await warn_of_leftovers(source, await source.snapshot(), configs)
+
+    # Rounds -------------------------------------------------------------------------------------
+
+    async def _copy_round(self, log: Log, records: RecordCopier) -> _Round:
+        source, started_ms, started_s = self._source, self._clock.now_ms(), self._now_s()
+        snapshot = await source.snapshot()
+        self._latest, read_s = (log, snapshot), self._now_s()
+        await self._claim.check()
+        await metadata.create_topics(log, snapshot, source.selection)
+        await records.copy(snapshot)
+        behind_ms = self._clock.now_ms() - self._claim.mark.caught_up_ms
+        compacted = []
+        for name in sorted(records.thinned & snapshot.partitions.keys()):
+            lifetime_ms = _tombstone_lifetime_ms(log, snapshot, name)
+            if lifetime_ms < math.inf:
+                compacted.append(name.topic)
+            if behind_ms >= lifetime_ms:
+                await check_tombstones(source, log, name)
+        await self._claim.update(caught_up_ms=started_ms)
+        await metadata.update_configs(log, snapshot)
+        records.thinned.clear()
+        return _Round(snapshot, started_s, read_s, compacted)
+
+    async def _copy_snapshot(self, log: Log, copy_round: _CopyRound) -> Snapshot:
+        """Copy up to a snapshot that has a record for each of its keys."""
+        latest = await copy_round()
+        for _ in range(SNAPSHOT_ROUNDS_MAX):
+            if not latest.compacted:
+                await warn_of_expired(self._source, log, self._clock.now_ms())
+                return latest.snapshot
+            # Compaction may have dropped a record for a newer one beyond the snapshot.
+            latest = await copy_round()
+        raise Unavailable(
+            f"the source compacts {listed(set(latest.compacted))} faster than a snapshot can be "
+            "copied. Raise min.compaction.lag.ms, and run the same command again"
+        )
+
+    async def _follow(
+        self, log: Log, copy_round: _CopyRound, is_confirmed: Callable[[], bool]
+    ) -> Snapshot:
+        """Copy until the operator has confirmed, and the source has stood still."""
+        previous = await copy_round()
+        previous_s, changed_s, has_caught_up = math.inf, previous.read_s, False
+        await warn_of_expired(self._source, log, self._clock.now_ms())
+        while True:
+            latest = await copy_round()
+            duration_s = self._now_s() - latest.started_s
+            has_caught_up |= not SHORT_ROUND_S < duration_s < previous_s
+            may_end = has_caught_up and is_confirmed()
+            if activity := next(latest.snapshot.activity_since(previous.snapshot), None):
+                changed_s = latest.read_s
+                if may_end:
+                    self._report_wait(activity)
+            elif may_end and latest.started_s - changed_s >= QUIET_S:
+                if groups := latest.snapshot.active_groups:
+                    self._source.warn(
+                        f"The source still lists members of {listed(groups)}. Offsets that they "
+                        "commit from now on are not copied."
+                    )
+                return latest.snapshot
+            previous, previous_s = latest, duration_s
+            await asyncio.sleep(max(PAUSE_S - duration_s, 0))
+
+    async def _complete(self, log: Log, records: RecordCopier, snapshot: Snapshot) -> None:
+        await records.extend({name: source.stable for name, source in snapshot.partitions.items()})
+        await metadata.replace_groups_and_documents(log, snapshot, self._clock.now_ms())
+
+    async def _compare(self, log: Log, snapshot: Snapshot) -> Snapshot:
+        """Compare the log with the snapshot and the source's records; return the current state."""
+        source = self._source
+        metadata.compare(log, snapshot)
+        current = await source.snapshot()
+        metadata.check_topics(log, current, source.selection)
+        await RecordCopier(source, log, self._claim.check).compare_tails(current)
+        return current
+
+    # Waiting ------------------------------------------------------------------------------------
+
+    async def _with_retries(self, step: Callable[[], Awaitable[T]]) -> T:
+        """Repeat a step, on new connections, while leaders move or either side is unavailable."""
+        deadline_s, size_bytes = math.inf, -1
+        while True:
+            try:
+                if deadline_s < math.inf:
+                    await self._source.cluster.reconnect()
+                return await step()
+            except (AccessDenied, OldFormat):
+                raise
+            except (BrokerRefused, Unavailable, Indeterminate, Conflict) as error:
+                if isinstance(error, BrokerRefused) and not _is_temporary(error.code):
+                    raise
+                if size_bytes != self.progress.size_bytes:
+                    deadline_s, size_bytes = self._now_s() + FAILURE_S_MAX, self.progress.size_bytes
+                elif self._now_s() > deadline_s:
+                    raise Unavailable(f"{error}. Run the same command again to resume") from error
+                else:
+                    self._report_wait(str(error))
+            await asyncio.sleep(PAUSE_S)
+
+    def _report_wait(self, reason: str) -> None:
+        if self._now_s() >= self._report_at_s:
+            self._report_at_s = self._now_s() + REPORT_INTERVAL_S
+            self._report(f"Waiting: {reason}.")
+
+
+def _is_temporary(code: ErrorCode) -> bool:
+    # The next snapshot shows whether retention or a truncation has put an offset out of range.
+    return code.retriable or code is ErrorCode.offset_out_of_range
+
+
+def _tombstone_lifetime_ms(log: Log, snapshot: Snapshot, name: TopicPartition) -> float:
+    """Return the shorter `delete.retention.ms` of the last round and this one, if compacted."""
+    before = log.state.topics[name.topic]
+    now = msgspec.structs.replace(before, configs=snapshot.topics[name.topic].configs)
+    configs = map(log.config_of, (before, now))
+    return min(config.delete_retention_ms if config.compacts else math.inf for config in configs)

@@ -1,0 +1,204 @@
+"""The defaults that delete something are stored with the data."""
+
+import asyncio
+import random
+from contextlib import closing
+from functools import wraps
+
+import pytest
+
+from tests.support.cluster.started_brokers import Cluster
+from tests.support.kafka.broker_in_memory import call
+from tests.support.kafka.single_broker import single_broker, working_broker
+from tests.support.virtual_time import on_virtual_time
+from tidings.deployment.standalone import new_memory
+from tidings.embedded.opening import running
+from tidings.errors import Unavailable
+from tidings.kafka import retention_defaults
+from tidings.kafka.groups import offset_retention
+from tidings.protocol.batches.record_batch import Compression
+from tidings.protocol.batches.records import RecordFields, encode_batch
+from tidings.simulator.brokers.process import new_process_loop
+from tidings.types import TopicPartition
+
+LEDGER = TopicPartition("ledger", 0)
+DAY_MS = 86_400_000
+AGES = [100, 30, 3, 0]
+WEEK = {"explicit_fields": frozenset(["retention_ms", "offsets_retention_minutes"])}
+FOREVER, DAY = {"retention_ms": -1}, {"retention_ms": DAY_MS}
+COMPACT = {"topic_defaults": (("cleanup.policy", "compact"),)}
+OFTEN = {"retention_check_interval_ms": 1000}
+
+
+async def fill(broker, ages=AGES, **configs):
+    await broker.log.create_topic(LEDGER.topic, configs=configs)
+    for age in ages:
+        time_ms = broker.clock.now_ms() - age * DAY_MS
+        batch = encode_batch([RecordFields(time_ms, b"%d" % age, b"", ())], Compression.NONE)
+        await broker.log.append(LEDGER, batch, max_timestamp_ms=time_ms)
+
+
+async def ages_left(broker, ages=AGES):
+    await asyncio.sleep(15)
+    return ages[broker.log.state.log_start_offset(LEDGER) :]
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "left", "option"),
+    [
+        (FOREVER, {}, AGES, "--retention-ms"),
+        ({"retention_ms": 60 * DAY_MS}, {}, [30, 3, 0], "--retention-ms"),
+        (DAY, {}, [3, 0], "--retention-ms"),
+        ({"retention_bytes": 1}, {}, [3, 0], "--retention-bytes"),
+        (COMPACT, {}, AGES, "--topic-defaults cleanup.policy="),
+        ({}, {}, [3, 0], ""),
+        (FOREVER, WEEK, [3, 0], ""),
+        (FOREVER, DAY, [0], ""),
+        (DAY, FOREVER, AGES, ""),
+    ],
+)
+@on_virtual_time
+async def test_omitted_option_deletes_what_both_values_would(before, after, left, option, caplog):
+    stores = new_memory()
+    async with working_broker(stores, **before) as broker:
+        await fill(broker)
+    for _ in range(2):
+        caplog.clear()
+        async with working_broker(stores, **after, **OFTEN) as broker:
+            assert await ages_left(broker) == left
+            assert not broker.log.config_of(broker.log.state.topics[LEDGER.topic]).compacts
+        assert option in caplog.text if option else not caplog.text
+
+
+@on_virtual_time
+async def test_stored_value_is_described_and_yields_to_dynamic_config():
+    stores = new_memory()
+    async with working_broker(stores, **FOREVER) as broker:
+        await fill(broker)
+    async with working_broker(stores, **OFTEN) as broker:
+        keys = ["retention.ms", "log.retention.ms"]
+        resources = [
+            {"resource_type": kind, "resource_name": name, "configuration_keys": keys}
+            for kind, name in ((2, LEDGER.topic), (4, str(broker.settings.node_id)))
+        ]
+        response = await call(broker, "describe_configs", 4, resources=resources)
+        assert [result.configs[0].value for result in response.results] == ["-1", "-1"]
+        await broker.configs.change(lambda _: {"log.retention.ms": str(DAY_MS)})
+        assert await ages_left(broker) == [0]
+
+
+@pytest.mark.parametrize(("options", "is_kept"), [({}, True), (WEEK, False)])
+@pytest.mark.parametrize("is_released", [False, True])
+@on_virtual_time
+async def test_old_offsets_expire_only_with_an_option(is_released, options, is_kept, monkeypatch):
+    monkeypatch.setattr(offset_retention, "CHECK_INTERVAL_S", 1)
+    stores = new_memory()
+    async with (
+        single_broker(order=stores.order, blobs=stores.blobs)
+        if is_released
+        else working_broker(stores, offsets_retention_minutes=10**6)
+    ) as broker:
+        broker.clock.ahead_ms = -30 * DAY_MS
+        await fill(broker, [])
+        await broker.log.commit_offsets("audit", {LEDGER: 0})
+        broker.clock.ahead_ms = 0
+        await fill(broker, [0])
+    async with working_broker(stores, **options) as broker:
+        await asyncio.sleep(5)
+        assert ("audit" in broker.log.state.groups) is is_kept
+
+
+@pytest.mark.parametrize(
+    ("ages", "idle_days", "options", "left"),
+    [(AGES, 0, {}, AGES), (AGES, 0, WEEK, [3, 0]), ([7, 6, 0], 5, {}, [0])],
+)
+@on_virtual_time
+async def test_released_data_is_judged_at_its_last_write(ages, idle_days, options, left, caplog):
+    stores = new_memory()
+    async with single_broker(order=stores.order, blobs=stores.blobs) as broker:
+        broker.clock.ahead_ms = -idle_days * DAY_MS
+        await fill(broker, ages)
+        # These are old for a reason of their own.
+        for topic, value in ("retention.ms", "-1"), ("cleanup.policy", "compact"):
+            await broker.log.create_topic(topic, configs={topic: value})
+            batch = encode_batch([RecordFields(1, b"", b"", ())], Compression.NONE)
+            await broker.log.append(TopicPartition(topic, 0), batch, max_timestamp_ms=1)
+    async with working_broker(stores, **options, **OFTEN) as broker:
+        assert await ages_left(broker, ages) == left
+    assert ("--retention-ms" in caplog.text) is (left == ages)
+
+
+@on_virtual_time
+async def test_option_applies_on_a_full_disk_and_is_stored_later(monkeypatch):
+    async def refuse(*_):
+        raise Unavailable("the disk is full")
+
+    stores = new_memory()
+    async with working_broker(stores) as broker:
+        await fill(broker)
+    monkeypatch.setattr(stores.order, "swap_cell", refuse)
+    async with working_broker(stores, retention_ms=60 * DAY_MS, **OFTEN) as broker:
+        assert await ages_left(broker) == [30, 3, 0]
+        monkeypatch.undo()
+        await asyncio.sleep(5)
+    async with working_broker(stores, **OFTEN) as broker:
+        assert await ages_left(broker) == [30, 3, 0]
+
+
+@pytest.mark.parametrize(("options", "configs"), [(DAY, {}), (COMPACT, {"retention.ms": "1"})])
+@on_virtual_time
+async def test_library_deletes_nothing_by_stored_defaults(options, configs):
+    stores = new_memory()
+    async with working_broker(stores, **options) as broker:
+        await fill(broker, **configs)
+    async with running(stores, broker.clock, random.Random(2)) as log:
+        await asyncio.sleep(30)
+        assert len([record async for record in log.read(LEDGER.topic)]) == len(AGES)
+
+
+def in_processes(test):
+    @wraps(test)
+    def run(**fixtures):
+        fixtures["monkeypatch"].setattr(retention_defaults, "RESTART_S", 40)
+        with closing(new_process_loop()) as loop:
+            loop.run_until_complete(test(**fixtures))
+
+    return run
+
+
+@pytest.mark.parametrize(("options", "left"), [({}, AGES), (DAY, [0])])
+@in_processes
+async def test_stopped_broker_counts_while_it_may_restart(options, left, monkeypatch, caplog):
+    cluster = Cluster(monkeypatch)
+    async with cluster.broker("b", options | OFTEN) as other:
+        async with cluster.broker("a", FOREVER | OFTEN) as keeper:
+            await fill(keeper.broker)
+            assert await ages_left(other.broker) == AGES
+        assert ("brokers disagree" in caplog.text) is bool(options)
+        assert await ages_left(other.broker) == AGES
+        await asyncio.sleep(30)
+        assert await ages_left(other.broker) == left
+
+
+@pytest.mark.parametrize("host", ["b", "moved"])
+@in_processes
+async def test_broker_that_restarts_first_does_not_replace_another(host, monkeypatch):
+    cluster = Cluster(monkeypatch)
+    async with cluster.broker("a", FOREVER) as keeper, cluster.broker("b", DAY):
+        await fill(keeper.broker)
+    async with cluster.broker(host, DAY | OFTEN) as first:
+        assert first.broker.settings.node_id == keeper.broker.settings.node_id
+        assert await ages_left(first.broker) == AGES
+
+
+@pytest.mark.parametrize("suffix", ["", "-moved"])
+@in_processes
+async def test_rolling_restart_shortens_retention_with_the_last_broker(suffix, monkeypatch):
+    cluster = Cluster(monkeypatch)
+    async with cluster.broker("a", FOREVER) as keeper, cluster.broker("b", FOREVER):
+        await fill(keeper.broker)
+    async with cluster.broker("a" + suffix, DAY | OFTEN) as first:
+        async with cluster.broker("b", OFTEN):
+            assert await ages_left(first.broker) == AGES
+        async with cluster.broker("b" + suffix, DAY | OFTEN):
+            assert await ages_left(first.broker) == [0]

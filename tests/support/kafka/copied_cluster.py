@@ -1,0 +1,142 @@
+"""A copy from a broker in memory, which stands in for Kafka, to stores in memory."""
+
+from itertools import count
+from random import Random
+
+import pytest
+
+from tests.support.kafka.broker_in_memory import response_bytes
+from tests.support.kafka.single_broker import working_broker
+from tidings.client import admin
+from tidings.client.cluster import Cluster
+from tidings.client.connection import Connection
+from tidings.client.consumer import consume
+from tidings.core.entry import (
+    EndTransaction,
+    Inline,
+    InTransaction,
+    ProducerStamp,
+    RegisterProducer,
+)
+from tidings.deployment.identity import new_identity
+from tidings.deployment.standalone import new_memory
+from tidings.engine.log import NewBatch
+from tidings.maintenance.kafka_copy.copier import KafkaCopier
+from tidings.maintenance.kafka_copy.snapshot import Selection
+from tidings.maintenance.kafka_copy.source import KafkaSource
+from tidings.protocol.batches.record_batch import TRANSACTIONAL, Compression
+from tidings.protocol.batches.records import RecordFields, encode_batch
+from tidings.topics.transactions.markers import marker
+
+
+class Killed(Exception):
+    """Stands for the death of the copying process."""
+
+
+class DirectCluster(Cluster):
+    """A client that is its own transport. It awaits `before(api_key)` before each request."""
+
+    is_encrypted = False
+
+    def __init__(self, broker, before=None):
+        super().__init__(Connection("old", self), home=broker.settings.node_id)
+        self._broker, self._before = broker, before
+
+    async def exchange(self, frame):
+        if self._before:
+            await self._before(int.from_bytes(frame[:2]))
+        return (await response_bytes(self._broker, frame))[4:]
+
+    async def reconnect(self):
+        await self.first.learn_versions()
+
+
+async def client_of(broker, before=None):
+    cluster = DirectCluster(broker, before)
+    await cluster.reconnect()
+    return cluster
+
+
+class Copy:
+    """The destination of a copy."""
+
+    place = "new"
+
+    def __init__(self):
+        self.stores = new_memory()
+        self.order, self.blobs = self.stores.order, self.stores.blobs
+        self.identity = new_identity(Random(0))
+        self.is_released = False
+        self.messages = []
+        self._seeds = count()
+
+    async def release(self):
+        self.is_released = True
+
+    async def run(self, broker, is_confirmed=None, *, before=None, **selection):
+        report = self.messages.append
+        source = KafkaSource(await client_of(broker, before), "old", Selection(**selection), report)
+        copier = KafkaCopier(source, self, broker.clock, Random(next(self._seeds)), report)
+        try:
+            await copier.run(is_confirmed)
+        except ExceptionGroup as group:
+            while isinstance(group, ExceptionGroup):
+                group = group.exceptions[0]
+            raise group from None
+
+    async def interrupt(self, broker):
+        """Copy all records, and die before the end."""
+
+        def die():
+            raise Killed
+
+        with pytest.raises(Killed):
+            await self.run(broker, die)
+
+    async def contents(self):
+        """Return the records that a broker serves even to `read_uncommitted` consumers."""
+        assert self.is_released
+        async with working_broker(self.stores) as broker:
+            return await contents(broker, committed=False)
+
+
+async def contents(broker, *, committed=True):
+    """Return the start offsets, end offsets and records of each topic."""
+    cluster, result = await client_of(broker), {}
+    for topic in await admin.topics(cluster):
+        leaders = await cluster.leaders(topic)
+        starts = await admin.offsets(cluster, topic, leaders, admin.EARLIEST)
+        ends = await admin.offsets(cluster, topic, leaders, admin.LATEST, committed=committed)
+        records = consume(cluster, topic, leaders, dict(starts), ends, committed=committed)
+        result[topic] = starts, ends, sorted([record async for record in records])
+    return result
+
+
+async def append(broker, name, pairs, *, codec=Compression.NONE, transaction=None):
+    """Append one batch of keys and values."""
+    now_ms = broker.clock.now_ms()
+    records = [RecordFields(now_ms, key, value, (("trace", key),)) for key, value in pairs.items()]
+    if transaction is None:
+        data, stamp = encode_batch(records, codec), None
+    else:
+        producer = transaction.producer_id, transaction.epoch, 0
+        data, stamp = (
+            encode_batch(records, codec, producer, TRANSACTIONAL),
+            ProducerStamp(*producer),
+        )
+    batch = NewBatch(name, data, len(records), stamp, now_ms, transaction)
+    (offset,) = await broker.log.append_all([batch])
+    assert isinstance(offset, int), offset
+
+
+async def begin(broker, transactional_id):
+    """Return a transaction, which may append one batch to each partition."""
+    producer = await broker.log.register_producer(RegisterProducer(transactional_id, 10**7))
+    return InTransaction(transactional_id, producer.producer_id, producer.epoch, joins=True)
+
+
+async def end(broker, transaction, *, is_commit):
+    producer = transaction.producer_id, transaction.epoch
+    data = marker(*producer, is_commit=is_commit, now_ms=broker.clock.now_ms())
+    operation = EndTransaction(transaction.transactional_id, *producer, is_commit, Inline(data))
+    await broker.log.end_transaction(operation)
