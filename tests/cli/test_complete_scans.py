@@ -55,7 +55,9 @@ def truncated_to(size):
             )
             for partition in response.responses[0].partitions
         ]
-        return SimpleNamespace(error_code=0, responses=[SimpleNamespace(partitions=partitions)])
+        return SimpleNamespace(
+            error_code=0, responses=[SimpleNamespace(topic="orders", partitions=partitions)]
+        )
 
     return truncated
 

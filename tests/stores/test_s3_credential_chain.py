@@ -25,8 +25,10 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from tests.support.servers.isolation import isolated
+from tests.support.servers.ports import free_port
 from tests.support.stores.real_loop import run_real
 from tidings.errors import InvalidRequest, Unavailable
+from tidings.ports import AccessDenied
 from tidings.stores import credential_files
 from tidings.stores.s3 import S3BlobStore, profiles
 from tidings.stores.s3.credential_chain import choose_source
@@ -54,6 +56,9 @@ class Handler(BaseHTTPRequestHandler):
         status, body = 200, "role"
         if self.path.startswith("/bucket"):
             status, body = 404, "<Error><Code>NoSuchKey</Code></Error>"
+        elif self.path.startswith("/sts/"):
+            status, code = int(self.path.split("/")[2]), self.path.split("/")[3]
+            body = f"<ErrorResponse><Error><Code>{code}</Code></Error></ErrorResponse>"
         elif self.command == "POST":
             body = _ASSUMED_ROLE
         elif self.path.endswith(("/container", "/security-credentials/role")):
@@ -282,3 +287,21 @@ def test_renewed_google_key_file_is_used(tmp_path: Path) -> None:
         mock.patch.object(credential_files, "CHECK_INTERVAL_S", 0),
     ):
         run_real(main(cloud))
+
+
+@isolated
+def test_outage_of_sts_is_not_a_denial(tmp_path: Path) -> None:
+    with mock_cloud(tmp_path) as cloud:
+        token, role = cloud.sources["web"].values()
+        config = f"[profile broker]\nrole_arn={role}\nweb_identity_token_file={token}"
+        profile = {"AWS_PROFILE": "broker", "AWS_CONFIG_FILE": cloud.file("role", config)}
+        for endpoint, expected in (
+            (f"{cloud.plain}/sts/503/ServiceUnavailable", Unavailable),
+            (f"{cloud.plain}/sts/400/Throttling", Unavailable),
+            (f"http://127.0.0.1:{free_port()}", Unavailable),
+            (f"{cloud.plain}/sts/403/AccessDenied", AccessDenied),
+        ):
+            variables = profile | {"AWS_ENDPOINT_URL_STS": endpoint, "AWS_MAX_ATTEMPTS": "1"}
+            with cloud.environment(variables), pytest.raises(Unavailable) as raised:
+                cloud.signer()
+            assert raised.type is expected, raised.value

@@ -9,7 +9,7 @@ from tidings.client.metrics_client import MetricsPage, Sample, ask_page, parse, 
 from tidings.client.overview import quantile
 from tidings.client.security import OPEN, ClientSecurity
 from tidings.errors import InvalidRequest, Unavailable
-from tidings.inputs.urls import without_password
+from tidings.inputs.urls import describe_url
 
 CONCURRENT_REQUESTS_MAX = 16
 """The number of brokers that are queried concurrently."""
@@ -62,7 +62,7 @@ def cluster_state(url: str, security: ClientSecurity = OPEN) -> ClusterState:
     ]
     if not brokers:
         raise InvalidRequest(
-            f"the broker at {without_password(url)} is not part of a cluster; "
+            f"the broker at {describe_url(url)} is not part of a cluster; "
             "`tidings top` shows its activity"
         )
     with ThreadPoolExecutor(CONCURRENT_REQUESTS_MAX) as threads:

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 from tidings.client.security import OPEN, ClientSecurity
 from tidings.errors import InvalidRequest, Unavailable
-from tidings.inputs.urls import without_password
+from tidings.inputs.urls import describe_url
 
 TIMEOUT_S = 10.0
 PAGE_BYTES_MAX = 64 * 1024 * 1024
@@ -59,8 +59,7 @@ def ask_page(url: str, security: ClientSecurity = OPEN) -> HttpResponse:
         body = response.read(PAGE_BYTES_MAX)
     except (OSError, http.client.HTTPException) as error:
         raise Unavailable(
-            f"no response from {without_password(url)}: {error}. Start the broker with "
-            "--metrics-port."
+            f"no response from {describe_url(url)}: {error}. Start the broker with --metrics-port."
         ) from error
     finally:
         connection.close()
@@ -84,8 +83,7 @@ def _headers(security: ClientSecurity) -> dict[str, str]:
 
 def _no_address(url: str) -> InvalidRequest:
     return InvalidRequest(
-        f"{without_password(url)!r} is not a metrics URL. Use http://HOST:PORT/metrics, or "
-        "HOST:PORT."
+        f"{describe_url(url)!r} is not a metrics URL. Use http://HOST:PORT/metrics, or HOST:PORT."
     )
 
 
@@ -98,7 +96,7 @@ def read_page(url: str, security: ClientSecurity = OPEN) -> MetricsPage:
     response = ask_page(url, security)
     if not response.is_ok:
         raise Unavailable(
-            f"no metrics at {without_password(url)}: the response is {response.text!r:.100}"
+            f"no metrics at {describe_url(url)}: the response is {response.text!r:.100}"
         )
     return parse(response.text)
 

@@ -1,5 +1,6 @@
 """Opens a cluster's shared stores, given their URLs."""
 
+import re
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
@@ -10,13 +11,14 @@ from urllib.parse import urlsplit
 from tidings.core.pages import IN_SEGMENTS, PageFormat
 from tidings.deployment.admission import Admission
 from tidings.deployment.identity import Identity, read_or_make_identity
-from tidings.deployment.location import ClusterLocation
-from tidings.deployment.ownership import StorePair
+from tidings.deployment.location import ClusterLocation, without_credentials
+from tidings.deployment.ownership import CLAIM_CELL, StorePair
 from tidings.deployment.waiting import PAUSE_S, wait_for_stores
 from tidings.engine.retries import Retries
 from tidings.engine.settings import KIB, MIB, Settings
-from tidings.errors import InvalidRequest
+from tidings.errors import InvalidRequest, Unavailable
 from tidings.ports import BlobStore, OrderStore
+from tidings.stores.transfer import CELL, decode_cell
 from tidings.system import extras
 from tidings.types import Slot
 
@@ -24,6 +26,8 @@ ETCD = ("etcd", "etcds")
 POSTGRES = ("postgres", "postgresql")
 OBJECTS = ("s3", "s3a", "gs", "az", "adl", "azure", "abfs", "abfss", "https")
 """The URL schemes of the supported stores."""
+
+_SCHEME = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*(?=://)")
 
 ENGINE = Settings(
     linger_s=0.003,
@@ -90,11 +94,13 @@ async def open_shared(
     blobs_url: str,
     advertised: tuple[str, int] | None = None,
     on_wait: Callable[[str], None] | None = None,
+    before_creation: Callable[[], object] = lambda: None,
 ) -> AsyncIterator[SharedStorage]:
     """Open the order store and the blob store, creating them if needed.
 
     If a store is unavailable, wait for it. `on_wait` gets the reason after each attempt.
-    `advertised` is the address of the broker.
+    `advertised` is the address of the broker. `before_creation` may refuse the start of a new
+    cluster while the stores are still empty.
 
     Raises:
         InvalidRequest: A URL is not supported, or its library is not installed.
@@ -108,6 +114,10 @@ async def open_shared(
     async def attempt() -> tuple[SharedStorage, AsyncExitStack]:
         async with AsyncExitStack() as stack:
             order, blobs = await open_stores(stack, order_url, blobs_url)
+            if await order.read_cell(CLAIM_CELL) is None and not decode_cell(
+                await order.read_cell(CELL)
+            ):
+                before_creation()
             storage = await admit(order, blobs, location, SystemRandom(), advertised=advertised)
             return storage, stack.pop_all()
 
@@ -135,6 +145,9 @@ async def admit(
     stores = StorePair.at(order, blobs, identity.cluster_id, location)
     admission = Admission(stores, rng, advertised=advertised, page_format=page_format)
     await admission.start()
+    # Until the blob store is claimed, `tidings copy` may take the stores for empty.
+    if await read_or_make_identity(order, rng) != identity:
+        raise Unavailable("`tidings copy` has filled these stores meanwhile")
     return SharedStorage(order, admission, identity, engine_on(location.order))
 
 
@@ -154,27 +167,36 @@ def check_urls(order_url: str, blobs_url: str) -> None:
     order, blobs = _scheme(order_url), _scheme(blobs_url)
     if order not in (*ETCD, *POSTGRES):
         raise InvalidRequest(
-            f"{order}: is not an order store. Use etcd://HOST:PORT,… or postgres://HOST/DATABASE."
+            f"{_called(order)} is not an order store. "
+            "Use etcd://HOST:PORT,… or postgres://HOST/DATABASE."
         )
     if blobs not in (*OBJECTS, *POSTGRES):
         raise InvalidRequest(
-            f"{blobs}: is not a blob store. Use s3://BUCKET/PATH, gs://…, az://… or "
+            f"{_called(blobs)} is not a blob store. Use s3://BUCKET/PATH, gs://…, az://… or "
             "postgres://HOST/DATABASE."
         )
 
 
+def _called(scheme: str) -> str:
+    return f"{scheme}:" if scheme else "A value without ://"
+
+
 def _scheme(url: str) -> str:
-    scheme, _, rest = url.partition("://")
+    """Return a URL's scheme, or an empty string. No error quotes the URL's credentials."""
+    match = _SCHEME.match(url)
+    if match is None:
+        return ""
+    hosts = without_credentials(url).partition("://")[2].partition("/")[0]
     try:
-        if scheme not in ETCD:
-            return urlsplit(url).scheme
         # Hosts are checked one by one, because newer versions of Python refuse several in brackets.
-        for host in rest.split(","):
+        for host in hosts.split(","):
             urlsplit(f"//{host}")
-    except ValueError as error:
-        # The message omits the URL, which may contain a password.
-        raise InvalidRequest(f"The URL of a store is malformed: {error}.") from error
-    return scheme
+    except ValueError:
+        raise InvalidRequest(
+            "The URL of a store is malformed: its host is invalid. Only an IPv6 address may be in "
+            "brackets."
+        ) from None
+    return match[0].lower()
 
 
 async def open_stores(

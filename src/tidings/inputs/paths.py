@@ -3,7 +3,7 @@
 import os
 import re
 from pathlib import Path
-from urllib.parse import unquote, urlsplit
+from urllib.parse import quote, unquote, urlsplit
 
 from tidings.errors import InvalidRequest
 
@@ -59,11 +59,12 @@ def read_place(text: str | os.PathLike[str]) -> Path | None:
     scheme = _SCHEME.match(location)
     if scheme is None:
         return read_path(text)
-    parts = urlsplit(location)
+    # Brackets in a password would raise an error that quotes it.
+    parts = urlsplit(quote(location, safe="%:/?#@", errors="surrogateescape"))
     if parts.scheme != "file" or parts.netloc not in {"", "localhost"}:
         # The message omits the URL, which may contain a password.
         raise InvalidRequest(
             f"a URL with {parts.scheme}://{'…' if parts.netloc else ''} cannot be opened: use "
             f"{MEMORY_URL!r}, a folder path, or file:///PATH"
         )
-    return Path(unquote(parts.path))
+    return Path(unquote(parts.path, errors="surrogateescape"))

@@ -8,7 +8,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from dataclasses import replace
-from functools import lru_cache, partial
+from functools import cache, lru_cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
@@ -39,7 +39,7 @@ from tidings.kafka.state.loop_holds import Holds
 from tidings.kafka.table_retention import TableRetention
 from tidings.kafka.web.exposure import warn_of_open_listeners
 from tidings.kafka.web.guard import WebAddress
-from tidings.kafka.web.parts import WebPart, listen_for, serving_parts
+from tidings.kafka.web.parts import ListeningPart, WebPart, listen_for, serving_parts
 from tidings.protocol.batches.walk import walk_in_python, walk_records
 from tidings.stores.folder_lock import is_wanted
 from tidings.system.open_files import allow_open_files, open_files_max, reserve_of
@@ -63,6 +63,9 @@ HANDOVER_POLL_S = 0.5
 
 OnReady = Callable[[Sequence[Listening], WebAddress | None, Mapping[str, WebAddress]], None]
 """Called with the listeners, the metrics address (if any) and the address of each service."""
+
+Listen = Callable[[], tuple[Sequence[Listening], Sequence[ListeningPart]]]
+"""Opens the sockets of the listeners and the services when it is first called."""
 
 SWITCH_INTERVAL_S = 0.0001
 """How long a busy event loop may keep the store's threads waiting (Python's default: 0.005).
@@ -162,10 +165,11 @@ async def _open_and_serve(
         from tidings.kafka.metrics.startup import StartupServer  # noqa: PLC0415 -- a faster start
 
         startup = StartupServer(settings)
-    going = partial(serve, on_ready=say, stop=stop, parts=parts, between=between, startup=startup)
+    listen = cache(lambda: (open_listeners(settings), listen_for(parts)))
+    going = partial(serve, on_ready=say, stop=stop, listen=listen, between=between, startup=startup)
     try:
         async with nullcontext() if startup is None else startup.running():
-            await _serve_place(settings, place, going, stop, startup)
+            await _serve_place(settings, place, going, stop, startup, listen=listen)
     except asyncio.CancelledError:
         if not stop.received.is_set():
             raise
@@ -177,6 +181,8 @@ async def _serve_place(
     going: Callable[..., Coroutine[Any, Any, None]],
     stop: "StopSignal",
     startup: "StartupServer | None",
+    *,
+    listen: Listen,
 ) -> None:
     """Open the stores at `place`, and run the callback `going` with them."""
     if settings.is_secure:
@@ -199,13 +205,18 @@ async def _serve_place(
         return
     # These imports are slow, and a single broker does not need them.
     from tidings.deployment.shared import open_shared  # noqa: PLC0415
-    from tidings.kafka.cluster.joining import check_advertised, join  # noqa: PLC0415
+    from tidings.kafka.cluster.joining import check_advertised, join, listen_for_brokers  # noqa: PLC0415
 
     check_advertised(settings)
     first = settings.every_listener[0]
     advertised = first.advertised_host or first.host, first.advertised_port or first.port
     on_wait = None if startup is None else startup.note_waiting
-    async with open_shared(place.order, place.blobs, advertised, on_wait) as stores:
+
+    def check_ports() -> None:
+        listen()
+        listen_for_brokers(Runtime(), first.host, place.gossip_port).close()
+
+    async with open_shared(place.order, place.blobs, advertised, on_wait, check_ports) as stores:
         await going(stores, settings, join_cluster=partial(join, stores, place, on_wait=on_wait))
 
 
@@ -235,8 +246,8 @@ async def serve(
     *,
     on_ready: OnReady,
     stop: "StopSignal",
+    listen: Listen,
     join_cluster: JoinCluster = alone,
-    parts: Sequence[WebPart] = (),
     between: Interceptor | None = None,
     startup: "StartupServer | None" = None,
 ) -> None:
@@ -248,7 +259,7 @@ async def serve(
         InvalidRequest: An address cannot be bound.
         Corrupt: Stored data is damaged (raised in an exception group).
     """
-    listening, opened = open_listeners(settings), listen_for(parts)
+    listening, opened = listen()
     make_serving = _serving_logged if startup is None else partial(_serving_counted, startup)
     async with (
         make_serving(

@@ -114,7 +114,7 @@ class BrokerSettings:
     topic_defaults: tuple[tuple[str, str], ...] = ()
     """Defaults for other topic configs, as (name, value) pairs. The values must be valid."""
 
-    explicit_fields: frozenset[str] = frozenset()
+    explicit_fields: frozenset[str] = field(default=frozenset(), compare=False)
     """The fields that the user has set. An omitted retention yields to the stored one."""
 
     hold_format_level: int | None = None

@@ -49,8 +49,9 @@ def java_tool(name: str, *arguments: str) -> str:
 class KafkaCluster:
     """Three brokers, of which the first is also the controller."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, settings: tuple[str, ...] = ()) -> None:
         self._folder = folder
+        self._settings = settings
         self._controller = free_port()
         self._ports = {node: free_port() for node in (1, 2, 3)}
         self._running: dict[int, ExitStack] = {}
@@ -64,6 +65,7 @@ class KafkaCluster:
             "auto.leader.rebalance.enable=false",
             "quota.window.num=3",
             "group.coordinator.rebalance.protocols=classic",
+            *self._settings,
         ]
         folder = self._folder / str(node)
         folder.mkdir(exist_ok=True)

@@ -1,12 +1,14 @@
 """Options in libpq URLs either take effect or are rejected with an error that names them."""
 
+import os
 import socket
 import ssl
+import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 from random import Random
-from urllib.parse import parse_qs, urlsplit
+from urllib.parse import parse_qs, unquote, urlsplit
 
 import pytest
 
@@ -156,3 +158,25 @@ def test_ssl_options_are_translated_for_asyncpg(
     assert translated("ssl=true")["sslmode"] == ["require"]
     assert translated("sslrootcert=system")["sslmode"] == ["verify-full"]
     assert translated("sslrootcert=system")["sslrootcert"] == [str(roots)]
+
+
+@pytest.mark.parametrize("mode", ["prefer", "require"])
+def test_unreadable_home_is_an_error_instead_of_a_wait(server, mode, tmp_path) -> None:
+    home = tmp_path / "home"
+    home.mkdir(mode=0)
+    # Without its capabilities, root cannot read the folder either.
+    user = ["setpriv", "--bounding-set=-all", "--inh-caps=-all"] if os.geteuid() == 0 else []
+    url = f"{databases.postgres_url(server.address)}&sslmode={mode}"
+    command = [*user, sys.executable, "-m", "tidings", "serve", "--port=0", "--store", url]
+    variables = {**os.environ, "HOME": str(home)}
+    result = subprocess.run(command, env=variables, capture_output=True, check=False, timeout=120)
+    home.chmod(0o700)
+    assert result.returncode
+    assert b"Set HOME" in result.stderr
+
+
+@pytest.mark.parametrize("password", ["a[b]c", "a@b", "a b'\"", "a%2Fb", "a:b,c"])
+def test_driver_gets_an_awkward_password_whole(password: str) -> None:
+    (url,) = PostgresAddress.parse(f"postgres://ann:{password}@db/log").urls
+    assert url.count("@") == 1
+    assert unquote(urlsplit(url).password) == unquote(password)

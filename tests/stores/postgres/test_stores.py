@@ -596,3 +596,30 @@ async def fetch_column(server: databases.Server, query: str, *arguments: object)
         return [row[0] for row in await connection.fetch(query, *arguments)]
     finally:
         await connection.close()
+
+
+@pytest.mark.parametrize("is_analyzed", [False, True])
+def test_append_reads_few_blocks_while_a_snapshot_is_held(is_analyzed: bool) -> None:
+    appends = 1500
+    statistics = """
+    SELECT n_tup_upd, heap_blks_hit + heap_blks_read FROM pg_statio_user_tables
+    JOIN pg_stat_user_tables USING (relid) WHERE relid = 'tidings.journal'::regclass
+    """
+
+    async def main(url: str) -> None:
+        dump = await asyncpg.connect(url)
+        async with open_postgres(url, Random(1)) as stores:
+            if is_analyzed:
+                await dump.execute("VACUUM ANALYZE tidings.journal")
+            await dump.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+            for slot in range(appends):
+                assert await stores.order.append(Slot(slot), b"entry") == Appended()
+        await dump.execute("COMMIT")
+        # A server process reports its counts when it ends.
+        while (counts := await dump.fetchrow(statistics))[0] < appends:  # noqa: ASYNC110
+            await asyncio.sleep(0.05)
+        await dump.close()
+        assert counts[1] / appends < 0
+
+    with start_or_skip(databases.postgres) as running:
+        run_real(main(databases.postgres_url(running.address)))

@@ -19,7 +19,7 @@ from tidings.client.overview import CallFigures, Overview, overview
 from tidings.client.security import ClientSecurity
 from tidings.errors import TidingsError
 from tidings.inputs.escaping import visible
-from tidings.inputs.urls import without_password
+from tidings.inputs.urls import describe_url
 
 
 @click.command()
@@ -75,7 +75,7 @@ def screen(url: str, seen: Overview) -> list[str]:
     received, sent = _size(seen.request_bytes_per_s), _size(seen.response_bytes_per_s)
     counts = f"partitions {seen.partitions:,}   groups {seen.groups:,}"
     slots = f"{seen.slots_since_checkpoint:,} slots since the checkpoint"
-    address = visible(without_password(url))
+    address = visible(describe_url(url))
     lines = [
         f"{address}   cpu {seen.cpu:.0%}   memory {_size(seen.memory_bytes)}",
         f"connections {seen.connections:,}   {counts}",

@@ -80,7 +80,7 @@ async def join(
     """
     check_advertised(settings)
     runtime = runtime or Runtime()
-    gossip = _listen_for_brokers(runtime, settings.every_listener[0].host, location.gossip_port)
+    gossip = listen_for_brokers(runtime, settings.every_listener[0].host, location.gossip_port)
     (host, port, name), *others = listeners
     gossip_port = int(gossip.getsockname()[1])
     gossip_host, gossip_port = location.gossip_advertised or (host, gossip_port)
@@ -128,7 +128,8 @@ async def join(
     )
 
 
-def _listen_for_brokers(runtime: Runtime, host: str, port: int) -> socket.socket:
+def listen_for_brokers(runtime: Runtime, host: str, port: int) -> socket.socket:
+    """Open the socket for other brokers, or raise `InvalidRequest`."""
     try:
         return runtime.listen(host, port)
     except OSError as error:

@@ -22,8 +22,11 @@ from tidings.ports import OrderStore
 from tidings.stores.transfer import CELL, Transfer, decode_cell, encode_cell
 from tidings.types import Slot
 
-BROKER_CELLS = (CELL, CHECKPOINT_CELL, CONFIGS_CELL, CLAIM_CELL, "brokers")
-"""The cells that brokers set. An empty destination has none of them."""
+BROKER_CELLS = (CHECKPOINT_CELL, CONFIGS_CELL, CLAIM_CELL, "brokers")
+"""The cells that brokers set. An empty destination has none of them.
+
+It may have an identity, which a broker writes before it knows whether it can start.
+"""
 
 
 class Mark(Transfer, frozen=True):
@@ -92,6 +95,11 @@ class DestinationClaim:
         if not await with_retries(self._swap, cell, encode_cell(mark)):
             raise InvalidRequest(f"another process has started to use {self._place}")
         self.mark = mark
+        # A starting broker reads the identity again after it has claimed its blob store. So either
+        # it sees the mark, or its claim is seen here.
+        if cell and not decode_cell(cell) and await with_retries(self._order.read_cell, CLAIM_CELL):
+            await self._replace(cell)
+            raise InvalidRequest(f"a broker has started to use {self._place}")
 
     async def check(self) -> None:
         """Check that this process still holds the claim.

@@ -8,6 +8,7 @@ All other options are libpq's, and apply to each server; see `options`.
 from dataclasses import dataclass, field
 from urllib.parse import urlencode
 
+from tidings.inputs.urls import with_quoted_credentials
 from tidings.stores.postgres.options import Options
 
 
@@ -28,7 +29,7 @@ class PostgresAddress:
         Raises:
             InvalidRequest: An option is invalid or unsupported.
         """
-        base_url, _, query = url.partition("?")
+        base_url, _, query = with_quoted_credentials(url).partition("?")
         scheme, _, rest = base_url.partition("://")
         authority, slash, database = rest.partition("/")
         credentials, at, hosts = authority.rpartition("@")

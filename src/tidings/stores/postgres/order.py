@@ -6,7 +6,8 @@
     O2  The boundary moves BEFORE the rows below it are deleted, in another transaction. Rows below
         it no longer count as slots; a crash may leave some, and the next trim deletes them.
 
-Each call is one statement, one round trip, and one `read committed` transaction.
+Each call is one statement, one round trip, and one `read committed` transaction. An append takes
+a second one if the journal's row has changed right after this client's previous append.
 """
 
 import asyncio
@@ -83,18 +84,29 @@ _IS_SAFE = IS_SAFE.format(trusted="$4::boolean")
 _OUTCOME = f"SELECT EXISTS (SELECT FROM changed) AS is_changed, {_IS_SAFE} AS is_safe"  # noqa: S608
 """The result of a write in the WITH clause `changed`."""
 
-_APPEND = f"""
+_FILL = f"""
 WITH head AS (
   UPDATE tidings.journal SET end_slot = end_slot + 1
   WHERE {MARKED} AND name = $1 AND end_slot = $2 AND {_FOLLOWS}
-    AND {_IS_SAFE} AND {_LACKS} IS NULL
-  RETURNING end_slot
+    AND {_IS_SAFE} AND {_LACKS} IS NULL {{row}}
+  RETURNING ctid
 ), filled AS (
   INSERT INTO tidings.slot (journal, slot, entry) SELECT $1, $2, $3 FROM head
   RETURNING slot
 )
 SELECT
   (SELECT count(pg_notify('{CHANNEL}', slot || ' ' || $1)) FROM filled) AS filled,
+  (SELECT ctid FROM head) AS row_id
+"""  # noqa: S608 -- no value of a caller's is in it
+
+_APPEND_NEXT = _FILL.format(row="AND ctid = $8::tid")
+"""Appends only if the journal's row is still where this client's last append has left it.
+
+While any session holds a snapshot, as `pg_dump` does, each append leaves a version of that row, and
+a lookup by name visits them all.
+"""
+
+_APPEND = f"""{_FILL.format(row="")},
   below, end_slot, {_FOLLOWS} AS follows,
   (SELECT entry FROM tidings.slot WHERE journal = $1 AND slot = $2) AS held,
   {_IS_SAFE} AS is_safe, {_LACKS} AS lacks
@@ -205,6 +217,8 @@ class PostgresOrderStore:
         self._journal = journal
         self._can_follow = can_follow
         self._has_blobs = has_blobs
+        # The slot after this client's last append, and the `ctid` that the journal's row had then.
+        self._next: tuple[int, object] = (-1, None)
 
     async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
         """See `OrderStore`."""
@@ -231,14 +245,20 @@ class PostgresOrderStore:
         needed = blobs if self._has_blobs else ()
         trusts_storage = self._connections.trusts_storage
         values = (self._journal, slot, entry, trusts_storage, anchor.mark, needed, anchor.slot)
+        (next_slot, row_id), write = self._next, self._connections.write
         try:
-            rows = await self._connections.write(lambda session: session.fetch(_APPEND, *values))
+            rows = []
+            if slot == next_slot:
+                rows = await write(lambda session: session.fetch(_APPEND_NEXT, *values, row_id))
+            if not (rows and rows[0]["filled"]):
+                rows = await write(lambda session: session.fetch(_APPEND, *values))
         except Indeterminate as error:
             return Unsettled(str(error))
         if not rows:
             raise self._lost_journal()
         (row,) = rows
         if row["filled"]:
+            self._next = slot + 1, row["row_id"]
             return _APPENDED
         if slot < row["below"] or (anchor.slot < row["below"] and not row["follows"]):
             return Trimmed()

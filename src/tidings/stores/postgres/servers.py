@@ -12,6 +12,7 @@ import socket
 import ssl
 from collections.abc import Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, TypeAlias
 
 import asyncpg
@@ -288,11 +289,26 @@ def _connection_failure(host: str, error: Exception) -> Unavailable | InvalidReq
     text = f"cannot connect to PostgreSQL at {host}: {error_text(error)}"
     if isinstance(error, ssl.SSLCertVerificationError):
         return Misconfigured(f"{text}. Check the host name and sslrootcert.")
+    if isinstance(error, PermissionError) and (error.filename or _is_home_closed()):
+        return Misconfigured(
+            f"{text}. The driver looks for certificates in ~/.postgresql. Set HOME to a folder "
+            "that this user can read."
+        )
     if isinstance(error, ValueError):
         return InvalidRequest(f"invalid PostgreSQL URL: {error_text(error)}")
     if isinstance(error, _INVALID_SETTINGS) or any(part in text for part in _MISMATCHES):
         return Misconfigured(f"{text}. Correct or remove that option of the URL.")
     return (AccessDenied if isinstance(error, _DENIALS) else Unavailable)(text)
+
+
+def _is_home_closed() -> bool:
+    """Whether the driver's default files are out of reach. OpenSSL's errors name no file."""
+    try:
+        for file in Path("~/.postgresql").expanduser().iterdir():
+            file.open().close()
+    except (OSError, RuntimeError) as error:
+        return isinstance(error, PermissionError)
+    return False
 
 
 def _worst(errors: Sequence[Unavailable | InvalidRequest]) -> Unavailable | InvalidRequest:

@@ -11,7 +11,7 @@ from urllib.parse import parse_qsl, urlsplit, urlunsplit
 from obstore.store import S3Store, from_url
 
 from tidings.errors import InvalidRequest
-from tidings.inputs.urls import without_password
+from tidings.inputs.urls import with_quoted_credentials, without_password
 from tidings.stores.s3.credential_chain import Source, choose_source
 from tidings.stores.s3.failures import FAILURES, cause_of
 
@@ -75,7 +75,7 @@ class S3Address:
         Raises:
             InvalidRequest: The URL is not that of an object store, or the source is unusable.
         """
-        parts = urlsplit(url)
+        parts = urlsplit(with_quoted_credentials(url))
         base_url = urlunsplit(parts._replace(query=""))
         if parts.scheme not in SCHEMES:
             raise InvalidRequest(
@@ -122,7 +122,8 @@ class S3Address:
                 options.setdefault("disable_bulk_delete", "true")
                 store = from_url(self.base_url, config=options, **arguments)
         except (*FAILURES, ValueError) as error:
-            raise InvalidRequest(f"{self.base_url!r} cannot be used: {cause_of(error)}") from error
+            text = f"{self.base_url!r} cannot be used: {cause_of(error)}"
+            raise InvalidRequest(without_password(text)) from error
         return store
 
 

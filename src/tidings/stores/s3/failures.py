@@ -19,6 +19,7 @@ PART_CHARACTERS_MAX = 400
 """The maximum length of each part of a message: the server's explanation, and the request."""
 
 NO_CONTAINER_CREDENTIALS = "the container's endpoint gives no credentials"
+NO_PROFILE_CREDENTIALS = "the service behind the profile gives no credentials at the moment"
 
 _DENIALS = (PermissionDeniedError, UnauthenticatedError, PermissionError)
 
@@ -63,7 +64,7 @@ def translated(error: Exception) -> Unavailable:
             "no credentials for the object store: set AWS_ACCESS_KEY_ID or AWS_PROFILE, or the "
             f"equivalent of your provider. The machine's metadata service failed: {cause}"
         )
-    if NO_CONTAINER_CREDENTIALS in str(error):
+    if NO_CONTAINER_CREDENTIALS in str(error) or NO_PROFILE_CREDENTIALS in str(error):
         # obstore reports every failure of a credential provider as a denial.
         return Unavailable(cause)
     if isinstance(error, MISSES):

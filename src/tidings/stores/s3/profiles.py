@@ -9,10 +9,12 @@ import configparser
 import os
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
+from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from tidings.errors import InvalidRequest
+from tidings.errors import InvalidRequest, Unavailable
+from tidings.stores.s3.failures import NO_PROFILE_CREDENTIALS
 from tidings.stores.s3.options import option
 from tidings.system import extras
 
@@ -30,6 +32,9 @@ _CREDENTIAL_KEYS = ("aws_access_key_id", "credential_process", "login_session", 
 
 _MACHINE_ROLE, _CONTAINER_ROLE = "iam-role", "container-role"
 """botocore's names for the sources that it tries if a profile has no credentials."""
+
+_TEMPORARY_CODES = ("IDPCommunicationError", "Throttling", "TooManyRequestsException")
+"""The errors of STS and SSO that pass, although their status is below 500."""
 
 RECHECK_S = 10
 """How long credentials are used before the profile is consulted again."""
@@ -74,6 +79,21 @@ def _has_default_credentials(path: str) -> bool:
         return path == os.environ.get(_CONFIG_FILE)
     sections = filter(profiles.has_section, ("default", "profile default"))
     return any(key.startswith(_CREDENTIAL_KEYS) for name in sections for key in profiles[name])
+
+
+def _is_outage(error: Exception) -> bool:
+    """Whether STS, SSO or a role's endpoint has failed, rather than refused this client."""
+    from botocore import exceptions, parsers  # noqa: PLC0415 -- an extra
+
+    if isinstance(error, exceptions.ClientError):
+        status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0)
+        code = error.response.get("Error", {}).get("Code")
+        return status >= HTTPStatus.INTERNAL_SERVER_ERROR or code in _TEMPORARY_CODES
+    if isinstance(error, exceptions.CredentialRetrievalError):
+        return error.kwargs["provider"] in (_CONTAINER_ROLE, "EcsContainer", "Ec2InstanceMetadata")
+    # A proxy's error page cannot be parsed.
+    failures = exceptions.ConnectionError, exceptions.HTTPClientError, parsers.ResponseParserError
+    return isinstance(error, failures)
 
 
 class Profile:
@@ -121,7 +141,12 @@ class Profile:
 
     async def __call__(self) -> "S3Credential":
         """Return current credentials. This may run a process, or call STS or SSO."""
-        return await asyncio.get_running_loop().run_in_executor(None, self._load)
+        try:
+            return await asyncio.get_running_loop().run_in_executor(None, self._load)
+        except Exception as error:
+            if _is_outage(error):
+                raise Unavailable(f"{NO_PROFILE_CREDENTIALS}: {error}") from error
+            raise
 
     def _find(self) -> Any:  # noqa: ANN401 -- botocore has no types
         session = self._new_session()
