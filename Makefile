@@ -92,12 +92,17 @@ scans: setup  ## Compare sql, export and consume with kafka-console-consumer on 
 	tests/support/servers/install_from_debian
 	$(BIN)/python -m tests.programs.comparisons.scans $(OPTIONS)
 
+migration: setup  ## Copy from Apache Kafka under load and faults, and go back with MirrorMaker.
+	tests/support/servers/install_from_debian
+	$(BIN)/python -m tests.programs.kafka_copy.run
+	$(BIN)/python -m tests.programs.kafka_copy.secured
+	$(BIN)/python -m tests.programs.comparisons.migration
+
 clients: setup  ## Test all client releases, compare with Apache Kafka, and update docs/reference/clients.md.
 	$(BIN)/python -m tests.programs.comparisons.rights
 	$(BIN)/python -m tests.programs.comparisons.groups
 	$(BIN)/python -m tests.programs.comparisons.configs
 	$(BIN)/python -m tests.programs.comparisons.admin.run
-	$(BIN)/python -m tests.programs.comparisons.migration
 	$(BIN)/python -m tests.programs.comparisons.trouble
 	$(BIN)/python -m tests.programs.comparisons.transactions
 	$(BIN)/python -m tests.programs.comparisons.timing

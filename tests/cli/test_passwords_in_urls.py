@@ -37,8 +37,8 @@ COMMANDS = [
     "copy --from kafka://ann:{}@127.0.0.1:1 --to new",
     "copy --from old --to mysql://ann:{}@127.0.0.1:1/log",
     "copy --from file://ann:{}@127.0.0.1:1/log --to new",
-    f"schemas list --registry {HTTP}",
-    f"health {HTTP}",
+    f"schemas list --schema-registry {HTTP}",
+    f"serve {POSTGRES}",
     f"cluster {HTTP}",
 ]
 

@@ -133,7 +133,10 @@ def check_command(words: list[str]) -> None:
             pass
         case ["kcat" | "curl", *_] | ["echo", _, "|", "kcat", *_]:
             pass
-        case ["./maelstrom", "test", *_] | ["etcdctl" | "kafka-configs" | "kafka-topics.sh", *_]:
+        case ["./maelstrom", "test", *_] | [
+            "etcdctl" | "kafka-configs" | "kafka-topics.sh" | "kafka-configs.sh",
+            *_,
+        ]:
             pass
         case ["docker", "build", "-f", file, *_]:
             assert (ROOT / file).exists()

@@ -19,6 +19,7 @@ from pathlib import Path
 import click
 
 from tests import ROOT
+from tests.programs.downgrade import cluster_downgrade, folder_downgrade
 from tests.programs.failover import lagging_replica
 from tests.support.cluster.operator import (
     NO_SERVICES,
@@ -43,7 +44,7 @@ BATCHES = 9000
 LARGE_BYTES = 200_000
 
 LEVEL_8_RELEASE = "c6c2f1be"
-PREVIOUS_RELEASE = "157d3119"
+PREVIOUS_RELEASE = "b0504b2f"
 
 
 def fill(address: str, prefix: str) -> Records:
@@ -264,6 +265,8 @@ PROCEDURES = {
         lagging_replica,
         rolling_upgrade,
         upgrade_from_level_8,
+        folder_downgrade,
+        cluster_downgrade,
     )
 }
 

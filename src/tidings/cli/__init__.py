@@ -82,11 +82,18 @@ class _Commands(GroupBySection):
         return words[: 2 if isinstance(self.get_command(ctx, words[0]), click.Group) else 1]
 
     def invoke(self, ctx: click.Context) -> Any:  # noqa: ANN401 -- click's own signature
+        urls = [word for word in ctx.args if "://" in word and "@" in word]
         try:
             return super().invoke(ctx)
         except click.ClickException as error:
+            from tidings.inputs.urls import describe_url  # noqa: PLC0415 -- help starts faster
+
+            message = error.message
+            # Click quotes an argument that it does not expect.
+            for url in urls if isinstance(error, click.UsageError) else ():
+                message = message.replace(url, describe_url(url))
             # The message may quote a client-supplied name.
-            error.message = visible(error.message)  # type: ignore[misc] # click never does
+            error.message = visible(message)  # type: ignore[misc] # click never does
             raise
         except OSError as error:
             # Click handles a broken pipe itself.

@@ -30,7 +30,7 @@ def with_quoted_credentials(url: str) -> str:
 
 def describe_url(url: str) -> str:
     """Return one URL for a message, even if its password has spaces, quotes or slashes."""
-    return re.sub(r"(?s)^([\w+.-]+://)?.*@", r"\1…@", url)
+    return re.sub(r"(?s)^([^:]*://)?.*@", r"\1…@", url)
 
 
 def read_http_url(text: str) -> str:

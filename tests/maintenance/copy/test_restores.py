@@ -20,7 +20,7 @@ pytestmark = pytest.mark.real
 
 
 def test_restore_after_refused_starts_brings_the_stored_retention(tmp_path):
-    with testing.broker(tmp_path / "backup") as broker:
+    with testing.broker(data=tmp_path / "backup") as broker:
         broker.create_topic("ledger")
 
     async def create_other_cluster():

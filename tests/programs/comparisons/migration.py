@@ -1,4 +1,4 @@
-"""Follows docs/guides/migrating.md from Apache Kafka to Tidings and back. Part of `make clients`.
+"""Follows docs/guides/migrating.md from Kafka to Tidings and back. Part of `make migration`.
 
 After each move, every record must be there once and in order, and the group must resume at the end.
 """
@@ -17,13 +17,19 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from tests import ROOT
-from tests.support.servers import brokers, dependencies
+from tests.support.cluster.operator import serving
+from tests.support.servers import brokers, databases, dependencies
+from tidings.clock import SystemClock
+from tidings.inputs.topic_configs import OWN_CONFIGS
 
 PAGE = (ROOT / "docs" / "guides" / "migrating.md").read_text()
 TOPIC, GROUP, PARTITIONS = "orders", "billing", (0, 1)
 MIRROR_MAKER = "org.apache.kafka.connect.mirror.MirrorMaker"
-TOPIC_COMMAND = "org.apache.kafka.tools.TopicCommand"
-DIRECTION_LINES = 5
+TOOLS = {
+    "kafka-topics.sh": "org.apache.kafka.tools.TopicCommand",
+    "kafka-configs.sh": "kafka.admin.ConfigCommand",
+}
+MONTH_AGO_MS = SystemClock().now_ms() - 30 * 86_400_000
 TIMEOUT_S = 600
 
 
@@ -43,16 +49,19 @@ def consumer(address: str, group: str) -> closing[Consumer]:
 
 
 def produce(address: str, numbers: range) -> None:
-    """Append numbers, most in a transaction, whose markers make the clusters' offsets differ."""
+    """Append numbers, most in a transaction, and the last in 2 MB that compress well."""
     producer = Producer({"bootstrap.servers": address, "transactional.id": "shop", "log_level": 0})
     producer.init_transactions(TIMEOUT_S)
     producer.begin_transaction()
     for number in numbers[: -len(PARTITIONS)]:
-        producer.produce(TOPIC, b"%d" % number, partition=number % len(PARTITIONS))
+        producer.produce(
+            TOPIC, b"%d" % number, partition=number % len(PARTITIONS), timestamp=MONTH_AGO_MS
+        )
     producer.commit_transaction(TIMEOUT_S)
-    plain = Producer({"bootstrap.servers": address, "log_level": 0})
+    large = {"compression.type": "gzip", "message.max.bytes": 10**7}
+    plain = Producer({"bootstrap.servers": address, "log_level": 0, **large})
     for number in numbers[-len(PARTITIONS) :]:
-        plain.produce(TOPIC, b"%d" % number, partition=number % len(PARTITIONS))
+        plain.produce(TOPIC, b"%2000000d" % number, partition=number % len(PARTITIONS))
     assert plain.flush(TIMEOUT_S) == 0
 
 
@@ -77,19 +86,27 @@ def in_partition_order(count: int) -> list[int]:
     return sorted(range(count), key=lambda number: number % len(PARTITIONS))
 
 
-def java(jars: Path, *arguments: str) -> list[str]:
-    return dependencies.java("-cp", f"{jars}/*", *arguments)
+def java(jars: Path, *arguments: str, is_measured: bool = False) -> list[str]:
+    return dependencies.java("-cp", f"{jars}/*", *arguments, is_measured=is_measured)
+
+
+def recipe(source: str, target: str) -> str:
+    """Return the guide's file for MirrorMaker."""
+    (text,) = re.findall(r"```properties\n(.*?)```", PAGE, re.DOTALL)
+    return text.replace("tidings:9092", source).replace("kafka:9092", target)
 
 
 @contextmanager
-def mirror_maker(properties: str) -> Iterator[None]:
+def mirror_maker(properties: str, *, is_measured: bool = False) -> Iterator[subprocess.Popen]:
     with tempfile.TemporaryDirectory() as folder, Path(folder, "log").open("w+") as log:
         file = Path(folder, "mirror.properties")
         file.write_text(properties)
-        command = java(dependencies.software_jars(), MIRROR_MAKER, str(file))
+        command = java(
+            dependencies.software_jars(), MIRROR_MAKER, str(file), is_measured=is_measured
+        )
         with subprocess.Popen(command, stdout=log, stderr=log) as process:
             try:
-                yield
+                yield process
             except AssertionError as error:
                 error.add_note(Path(log.name).read_text()[-3000:])
                 raise
@@ -112,34 +129,43 @@ def create_topic(address: str) -> None:
     admin.create_topics([NewTopic(TOPIC, len(PARTITIONS), 1)])[TOPIC].result()
 
 
+def run(command: str) -> str:
+    program, *arguments = shlex.split(command)
+    if program in TOOLS:
+        start = java(dependencies.kafka_jars(), TOOLS[program])
+    else:
+        start = [sys.executable, "-m", program]
+    return subprocess.check_output([*start, *arguments], input="yes\n", text=True)
+
+
+def migrate_back(tidings: str, kafka: str) -> None:
+    page = PAGE.replace("kafka:9092", kafka).replace("tidings:9092", tidings)
+    # Kafka would refuse a topic with any of these configs.
+    configs = " ".join(f"--config={name}={row.default}" for name, row in OWN_CONFIGS.items())
+    run(f"tidings topics alter {TOPIC} {configs} --broker {tidings}")
+    for command in re.findall(r"^ *(kafka-.*)", page, re.MULTILINE):
+        run(command)
+    move(recipe(tidings, kafka), kafka, 420)
+    ours, theirs = map(run, re.findall(r"^ *(tidings sql .*)", page, re.MULTILINE))
+    assert ours == theirs, f"{ours} differs from {theirs}"
+
+
 def main() -> None:
     """Migrate there and back; raise AssertionError if a record is lost or repeated."""
-    with brokers.kafka(is_measured=False) as kafka, brokers.tidings() as tidings:
-        page = PAGE.replace("kafka:9092", kafka.address).replace("tidings:9092", tidings.address)
-        forward, back = re.findall(r"```properties\n(.*?)```", page, re.DOTALL)
-        (deletion,) = re.findall(r"```sh\s+kafka-topics.sh (.*?)```", page, re.DOTALL)
+    with (
+        brokers.kafka(is_measured=False, settings=["log.retention.ms=7776000000"]) as kafka,
+        databases.postgres() as postgres,
+    ):
+        url = databases.postgres_url(postgres.address)
         create_topic(kafka.address)
         produce(kafka.address, range(300))
         read(kafka.address, GROUP, commits=True)
-        move(forward, tidings.address, 300)
-
-        produce(tidings.address, range(300, 420))
-        assert sorted(read(tidings.address, GROUP, commits=True)) == list(range(300, 420))
-        # Kafka would refuse a topic with this config.
-        alter = [
-            "topics",
-            "alter",
-            TOPIC,
-            "--config=table.interval=5m",
-            "--broker",
-            tidings.address,
-        ]
-        subprocess.run([sys.executable, "-m", "tidings", *alter], check=True)
-
-        tool = java(dependencies.kafka_jars(), TOPIC_COMMAND, *shlex.split(deletion))
-        subprocess.run(tool, check=True, capture_output=True)
-        shared = forward.splitlines(keepends=True)[DIRECTION_LINES:]
-        move("".join([back, *shared]), kafka.address, 420)
+        copy = re.search(r"tidings copy --from .*", PAGE)[0]
+        run(copy.replace("old:9092", kafka.address).replace("postgres://db/tidings", url))
+        with serving(["--store", url, "--retention-check-interval-ms=100"]) as tidings:
+            produce(tidings.address, range(300, 420))
+            assert sorted(read(tidings.address, GROUP, commits=True)) == list(range(300, 420))
+            migrate_back(tidings.address, kafka.address)
         produce(kafka.address, range(420, 424))
         assert sorted(read(kafka.address, GROUP)) == list(range(420, 424))
 

@@ -30,7 +30,7 @@ SETTINGS = (
     *("default.replication.factor=3", "offsets.topic.replication.factor=3"),
     *("offsets.topic.num.partitions=3", "transaction.state.log.replication.factor=3"),
     *("log.cleaner.backoff.ms=500", "log.cleaner.dedupe.buffer.size=10000000"),
-    "broker.session.timeout.ms=30000",
+    *("broker.session.timeout.ms=30000", "unclean.leader.election.interval.ms=1000"),
 )
 COMPACTED = {"cleanup.policy": "compact", "segment.ms": "1000", "min.cleanable.dirty.ratio": "0.01"}
 TOPICS = {

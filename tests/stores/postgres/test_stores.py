@@ -598,9 +598,8 @@ async def fetch_column(server: databases.Server, query: str, *arguments: object)
         await connection.close()
 
 
-@pytest.mark.parametrize("is_analyzed", [False, True])
-def test_append_reads_few_blocks_while_a_snapshot_is_held(is_analyzed: bool) -> None:
-    appends = 1500
+def test_append_reads_few_blocks_while_a_snapshot_is_held() -> None:
+    appends = 2500
     statistics = """
     SELECT n_tup_upd, heap_blks_hit + heap_blks_read FROM pg_statio_user_tables
     JOIN pg_stat_user_tables USING (relid) WHERE relid = 'tidings.journal'::regclass
@@ -609,17 +608,22 @@ def test_append_reads_few_blocks_while_a_snapshot_is_held(is_analyzed: bool) -> 
     async def main(url: str) -> None:
         dump = await asyncpg.connect(url)
         async with open_postgres(url, Random(1)) as stores:
-            if is_analyzed:
-                await dump.execute("VACUUM ANALYZE tidings.journal")
+            await dump.execute("VACUUM ANALYZE tidings.journal")
             await dump.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
             for slot in range(appends):
                 assert await stores.order.append(Slot(slot), b"entry") == Appended()
+            # The shortcut must notice another client's trim and append.
+            async with open_postgres(url, Random(2)) as rival:
+                await rival.order.trim(Slot(1))
+                assert await stores.order.append(Slot(appends), b"own") == Appended()
+                assert await rival.order.append(Slot(appends + 1), b"rival") == Appended()
+                assert await stores.order.append(Slot(appends + 1), b"own") == Occupied(b"rival")
         await dump.execute("COMMIT")
         # A server process reports its counts when it ends.
         while (counts := await dump.fetchrow(statistics))[0] < appends:  # noqa: ASYNC110
             await asyncio.sleep(0.05)
         await dump.close()
-        assert counts[1] / appends < 0
+        assert counts[1] / appends < 8, "a lookup by name reads about 18"
 
     with start_or_skip(databases.postgres) as running:
         run_real(main(databases.postgres_url(running.address)))

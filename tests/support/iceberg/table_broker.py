@@ -65,7 +65,9 @@ class TableBroker(NamedTuple):
 def running_broker(folder: Path, *options: str) -> Iterator[TableBroker]:
     # Users start brokers in project folders whose modules may shadow the standard library.
     (folder / "queue.py").write_text("raise SystemExit")
-    serve = ["serve", f"--data={folder / 'data'}", "--log-format=json", *_OPTIONS, *options]
+    has_store = any(option.startswith("--store") for option in options)
+    data = [] if has_store else [f"--data={folder / 'data'}"]
+    serve = ["serve", *data, "--log-format=json", *_OPTIONS, *options]
     command = [sys.executable, "-P", "-m", "tidings", *serve]
     with subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, text=True) as process:
         try:

@@ -4,9 +4,11 @@ The level itself keeps new operations out of the journal. Configs have no level,
 previous version knows are listed here.
 """
 
+import re
 from collections.abc import Mapping
 
 from tidings.inputs.config_type import InvalidConfig
+from tidings.inputs.record_formats import FORMATS_CONFIG
 from tidings.inputs.topic_configs import OWN_CONFIGS, TOPIC_CONFIG_OF
 from tidings.kafka.settings import BrokerSettings
 
@@ -17,6 +19,9 @@ _PREVIOUS_CONFIGS = (
     *("table.rebuild", "table.retention", "table.types"),
 )
 """The topic configs that the previous version has besides Kafka's."""
+
+_NEW_FORMATS = r"(?::|(?<!schema)\()\s*string\s*(?:[,)]|$)|@\d+\s*[,)]"
+"""Matches the record formats `string` and `schema(SUBJECT@VERSION)`."""
 
 
 def check_held(settings: BrokerSettings, configs: Mapping[str, str | None]) -> None:
@@ -30,8 +35,9 @@ def check_held(settings: BrokerSettings, configs: Mapping[str, str | None]) -> N
     for name, value in configs.items():
         topic_config = TOPIC_CONFIG_OF.get(name, name)
         is_new = topic_config in OWN_CONFIGS and topic_config not in _PREVIOUS_CONFIGS
+        is_new |= name == FORMATS_CONFIG and bool(re.search(_NEW_FORMATS, value or ""))
         if is_new and value is not None:
             raise InvalidConfig(
-                f"Tidings {PREVIOUS_VERSION} does not support {name}. To finish the upgrade, "
+                f"Tidings {PREVIOUS_VERSION} does not support {name}={value}. To end the upgrade, "
                 "restart all brokers without --hold-format-level"
             )

@@ -6,8 +6,8 @@
     O2  The boundary moves BEFORE the rows below it are deleted, in another transaction. Rows below
         it no longer count as slots; a crash may leave some, and the next trim deletes them.
 
-Each call is one statement, one round trip, and one `read committed` transaction. An append takes
-a second one if the journal's row has changed right after this client's previous append.
+Each call is one statement, one round trip, and one `read committed` transaction. Only an append
+whose shortcut fails (`_APPEND_NEXT`) takes a second one.
 """
 
 import asyncio
@@ -54,6 +54,12 @@ READ_SLOTS_MAX = 64
 
 TRIM_STEP_SLOTS = 256
 """Rows deleted per transaction."""
+
+BLOATED_PAGES = 5
+"""The size of the table `journal` from which appends address their row directly.
+
+PostgreSQL would scan a smaller table instead, and keep that plan while the table grows.
+"""
 
 CHANNEL = "tidings"
 """The NOTIFY channel for appends; the payload is `<slot> <journal>`."""
@@ -258,7 +264,9 @@ class PostgresOrderStore:
             raise self._lost_journal()
         (row,) = rows
         if row["filled"]:
-            self._next = slot + 1, row["row_id"]
+            page, _ = row_id = row["row_id"]
+            if page >= BLOATED_PAGES:
+                self._next = slot + 1, row_id
             return _APPENDED
         if slot < row["below"] or (anchor.slot < row["below"] and not row["follows"]):
             return Trimmed()

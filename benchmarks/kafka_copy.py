@@ -1,0 +1,107 @@
+"""Compares `tidings copy` with MirrorMaker 2, from Apache Kafka into a data folder.
+
+    python benchmarks/kafka_copy.py [--megabytes 200] [--record-bytes 1000] [--batch-bytes 16384]
+
+The copy also runs on ten times the size. Its time includes its start; MirrorMaker's begins with its
+first record. The last round lasts from a last record in each partition until the command has ended.
+Requires Linux.
+"""
+
+import argparse
+import os
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
+
+sys.path.insert(0, str(Path(__file__).parents[1]))
+
+from tests.programs.chaos.command import print_line
+from tests.programs.comparisons.migration import mirror_maker, recipe
+from tests.programs.kafka_copy.clients import TIMEOUT_S, consumer, producer
+from tests.support.cli.copy_process import copying
+from tests.support.cluster.operator import NO_SERVICES
+from tests.support.servers import brokers
+
+TOPIC = "history"
+
+
+def fill(address: str, count: int, options: argparse.Namespace) -> None:
+    """Append incompressible records to all partitions in turn."""
+    client = producer(address, batch_size=options.batch_bytes)
+    for number in range(count):
+        client.produce(
+            TOPIC, os.urandom(options.record_bytes), partition=number % options.partitions
+        )
+        if number % 20_000 == 0:
+            client.flush(TIMEOUT_S)
+    assert client.flush(TIMEOUT_S) == 0
+
+
+def measure_mirror_maker(old: str, count: int, options: argparse.Namespace) -> str:
+    """Return MirrorMaker's cells of the table."""
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        brokers.tidings("--data", folder, *NO_SERVICES) as new,
+        mirror_maker(recipe(old, new.address).replace("zstd", "none"), is_measured=True) as process,
+        consumer(new.address, "benchmark") as client,
+    ):
+        ends = [TopicPartition(TOPIC, number, -1) for number in range(options.partitions)]
+        copied, started_s = 0, 0.0
+        while copied < count:
+            assert process.poll() is None, "MirrorMaker has ended"
+            started_s = started_s if copied else time.perf_counter()
+            time.sleep(0.1)
+            if TOPIC in client.list_topics(timeout=TIMEOUT_S).topics:
+                copied = sum(end.offset for end in client.offsets_for_times(ends, TIMEOUT_S))
+        rate = options.megabytes / (time.perf_counter() - started_s)
+        process.kill()
+        return f"{rate:.0f} | {usage(process.pid)[1]} |"
+
+
+def measure_copy(old: str, megabytes: int, options: argparse.Namespace) -> str:
+    """Return the copy's cells of the table."""
+    started_s = time.perf_counter()
+    with tempfile.TemporaryDirectory() as folder, copying(old, folder, f"--topic={TOPIC}") as copy:
+        copy.wait_for("has caught up")
+        rate = megabytes / (time.perf_counter() - started_s)
+        fill(old, options.partitions, options)
+        stopped_s = time.perf_counter()
+        copy.answer("yes")
+        status, cells = usage(copy.pid)
+        assert status == 0, copy.stdout.read()
+        return f"{rate:.0f} | {cells} | {time.perf_counter() - stopped_s:.1f}"
+
+
+def usage(pid: int) -> tuple[int, str]:
+    """Wait for a process; return its status, and the cells for its CPU time and peak memory."""
+    _, status, used = os.wait4(pid, 0)
+    return status, f"{used.ru_utime + used.ru_stime:.1f} | {used.ru_maxrss * 1024 / 10**6:.0f}"
+
+
+def main() -> None:
+    """Print a table."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--megabytes", type=int, default=200)
+    parser.add_argument("--record-bytes", type=int, default=1000)
+    parser.add_argument("--batch-bytes", type=int, default=16_384)
+    parser.add_argument("--partitions", type=int, default=12)
+    options = parser.parse_args()
+    size, count = options.megabytes, options.megabytes * 10**6 // options.record_bytes
+    with brokers.kafka() as kafka:
+        old = kafka.address
+        admin = AdminClient({"bootstrap.servers": old, "log_level": 0})
+        admin.create_topics([NewTopic(TOPIC, options.partitions, 1)])[TOPIC].result()
+        fill(old, count, options)
+        print_line("| | MB/s | CPU, s | peak memory, MB | last round, s |\n|---|---|---|---|---|")
+        print_line(f"| `tidings copy`, {size} MB | {measure_copy(old, size, options)} |")
+        print_line(f"| MirrorMaker, {size} MB | {measure_mirror_maker(old, count, options)} |")
+        fill(old, 9 * count, options)
+        print_line(f"| `tidings copy`, {10 * size} MB | {measure_copy(old, 10 * size, options)} |")
+
+
+if __name__ == "__main__":
+    main()

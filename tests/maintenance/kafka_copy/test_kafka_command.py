@@ -1,0 +1,136 @@
+"""`tidings copy --from kafka://…` as a command, and what only a real Kafka would send it."""
+
+import json
+import struct
+from urllib.request import ProxyHandler, Request, build_opener
+
+import pytest
+from click.testing import CliRunner
+
+from tests.support.cli.copy_process import copying
+from tidings import testing
+from tidings.cli.operations.copy import copy
+from tidings.client.configs import Config
+from tidings.client.consumer import Fetched
+from tidings.errors import Corrupt
+from tidings.maintenance.kafka_copy.batches import placed, source_batches
+from tidings.maintenance.kafka_copy.configs import retention_defaults, topic_configs
+from tidings.protocol.batches.fetched import OldFormat
+from tidings.protocol.batches.records import NO_PRODUCER, with_header
+from tidings.types import TopicPartition
+
+ORDERS = TopicPartition("orders", 0)
+MALFORMED = (5).to_bytes(8) + with_header(b"not gzip", 2, 1, (0, 0), NO_PRODUCER)[8:]
+
+
+def registry(broker, path, body=None):
+    data, headers = body and json.dumps(body).encode(), {"Content-Type": "application/json"}
+    request = Request(f"{broker.schema_registry_url}/{path}", data, headers)
+    with build_opener(ProxyHandler({})).open(request) as response:
+        return json.load(response)
+
+
+@pytest.mark.real
+def test_move_needs_a_confirmation_and_keeps_schema_ids(tmp_path):
+    with testing.broker() as old:
+        old.create_topic("orders")
+        old.append("orders", [b"first"])
+        for kind in ("int", "long"):
+            registry(old, f"subjects/{kind}/versions", {"schema": f'"{kind}"'})
+        with copying(old.bootstrap_servers, tmp_path) as process:
+            process.stdin.close()
+            assert "not confirmed" in process.finish(1)
+        with pytest.raises(Corrupt, match="tidings copy"), testing.broker(data=tmp_path):
+            pass
+        with copying(old.bootstrap_servers, tmp_path) as process:
+            process.answer("maybe")
+            process.wait_for("Enter yes to finish")
+            old.append("orders", [b"last"])
+            process.answer("yes")
+            assert "holds a complete copy" in process.finish()
+        with testing.broker(data=tmp_path) as new:
+            assert new.records("orders") == old.records("orders")
+            assert registry(new, "schemas/ids/2") == registry(old, "schemas/ids/2")
+            assert registry(new, "subjects/next/versions", {"schema": '"bytes"'})["id"] == 3
+
+
+@pytest.mark.real
+def test_snapshot_uses_tls_and_a_login(tmp_path):
+    with testing.broker(security="SASL_SSL") as old:
+        old.create_topic("orders")
+        file = tmp_path / "client.properties"
+        file.write_text("\n".join(map("=".join, old.client("alice").properties().items())))
+        options = [f"--from=kafka://{old.bootstrap_servers}", f"--to={tmp_path / 'new'}"]
+        assert "TLS" in CliRunner().invoke(copy, options).output
+        assert not (tmp_path / "new").exists()
+        result = CliRunner().invoke(copy, [*options, "--keep-source", f"--command-config={file}"])
+        assert "compared 0 MB of 1 topics" in result.output
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ("--from old --to new --topic orders", "--topic requires --from kafka://"),
+        ("--from old --to new --tls", "--tls requires --from kafka://"),
+        ("--from old --to kafka://127.0.0.1:1", "MirrorMaker"),
+        ("--from kafka://127.0.0.1:1/orders --to new", "--topic to select"),
+        ("--from kafka://127.0.0.1:1 --from-blobs s3://old --to new", "Omit --from-blobs"),
+    ],
+)
+def test_misplaced_option_is_refused(options, message):
+    result = CliRunner().invoke(copy, options.split())
+    assert result.exit_code == 2
+    assert message in result.output
+
+
+@pytest.mark.parametrize("magic", [0, 1])
+def test_old_message_format_is_refused_by_name(magic):
+    body = bytes([0, 0, 0, 0, magic, 0]) + bytes(8 * magic) + struct.pack(">ii", -1, -1)
+    fetched = Fetched(0, struct.pack(">qi", 0, len(body)) + body, ())
+    with pytest.raises(OldFormat, match=f"partition 0 of orders: .* format v{magic}"):
+        list(source_batches(ORDERS, fetched))
+
+
+def test_damaged_batch_is_refused():
+    with pytest.raises(Corrupt, match="offset 5 in partition 0 of orders"):
+        list(source_batches(ORDERS, Fetched(0, MALFORMED[:-1] + b"?", ())))
+
+
+def test_undecodable_batch_after_a_gap_keeps_its_bytes_and_offsets():
+    (batch,) = source_batches(ORDERS, Fetched(0, MALFORMED, ()))
+    filler, kept = placed(ORDERS, batch, 2)
+    assert (filler.expected_offset, filler.record_count) == (2, 3)
+    assert (kept.expected_offset, kept.data[16:]) == (5, MALFORMED[16:])
+
+
+def test_configs_of_other_versions_are_translated_or_listed():
+    inherited = {
+        "retention.ms": "604800000",
+        "segment.ms": "604800000",
+        "message.format.version": "3.0-IV1",
+        "message.timestamp.difference.max.ms": "9223372036854775807",
+    }
+    own = {"remote.storage.enable": "true", "confluent.value.schema.validation": "true"}
+    configs = [
+        Config(name, value, name in own, is_read_only=False, default=None, is_secret=False)
+        for name, value in (inherited | own).items()
+    ]
+    warnings = []
+    assert topic_configs(configs, warnings.append) == {
+        "retention.ms": "604800000",
+        "message.timestamp.after.max.ms": "9223372036854775807",
+    }
+    assert all(name in warning for name, warning in zip(own, warnings, strict=True))
+
+
+@pytest.mark.parametrize(
+    ("units", "expected"),
+    [
+        ({"hours": "2"}, "7200000"),
+        ({"hours": "-1"}, "-1"),
+        ({"hours": "2", "minutes": "1"}, "60000"),
+    ],
+)
+def test_finest_unit_of_the_default_retention_applies(units, expected):
+    configs = {f"log.retention.{unit}": value for unit, value in units.items()}
+    assert retention_defaults(configs) == {"retention.ms": expected}

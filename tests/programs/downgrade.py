@@ -1,0 +1,91 @@
+"""Upgrades with `--hold-format-level`, and goes back. These are procedures of `restores`."""
+
+import json
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+from confluent_kafka import Producer
+
+from tests.support.cluster.operator import new_database, read, tidings
+from tests.support.iceberg.table_broker import TableBroker, duckdb_reader, running_broker
+from tests.support.servers import old_versions
+from tests.support.servers.databases import Server
+from tidings.kafka.cluster.settings import PresenceSettings
+
+RELEASE, HOLD = "b0504b2f", "--hold-format-level=10"
+TOPIC = "orders"
+
+BATCHES = 9000
+"""More than fit in one index page."""
+
+
+class History:
+    """A topic with a table, to which each version adds records."""
+
+    def __init__(self, folder: Path, *stores: str) -> None:
+        self._folder, self._stores = folder, stores
+        self._count = 0
+
+    @contextmanager
+    def broker(self, *, is_old: bool) -> Iterator[TableBroker]:
+        with ExitStack() as stack:
+            options = [*self._stores, "--log-level=warning", *([] if is_old else [HOLD])]
+            with old_versions.importing_from_path(
+                old_versions.install(RELEASE) if is_old else None
+            ):
+                broker = stack.enter_context(running_broker(self._folder, *options))
+            yield broker
+
+    def extend(self, broker: TableBroker) -> None:
+        """Commit records with a new field, and check all records and rows."""
+        if not self._count:
+            broker.run("topics", "create", TOPIC)
+            broker.alter(TOPIC, "table.enable=true", "table.interval=1s")
+        settings = {"transactional.id": "shop", "batch.num.messages": 1, "log_level": 0}
+        producer = Producer({"bootstrap.servers": broker.address, **settings})
+        producer.init_transactions()
+        producer.begin_transaction()
+        for number in range(self._count, self._count + BATCHES):
+            text = "." * (200_000 if number % 3000 == 0 else 1)
+            producer.produce(TOPIC, json.dumps({"id": number, f"from_{self._count}": text}))
+        producer.commit_transaction()
+        self._count += BATCHES
+        broker.wait_for_rows(TOPIC, self._count)
+        ids = [json.loads(value)["id"] for value in read(broker.address, topic=TOPIC).values()]
+        with duckdb_reader(broker.catalog) as reader:
+            rows = reader.execute(f"SELECT value.id FROM tidings.topics.{TOPIC} ORDER BY 1")
+            assert [number for (number,) in rows.fetchall()] == ids == list(range(self._count))
+
+
+def verify_with_release(*location: str) -> None:
+    with old_versions.importing_from_path(old_versions.install(RELEASE)):
+        status, output = tidings("verify", *location)
+    assert status == 0, output
+
+
+def folder_downgrade(folder: Path, _postgres: Server) -> None:
+    history = History(folder)
+    for is_old in (True, False, True, False):
+        with history.broker(is_old=is_old) as broker:
+            history.extend(broker)
+    verify_with_release(str(folder / "data"))
+
+
+def cluster_downgrade(folder: Path, postgres: Server) -> None:
+    """Replace the broker twice. Each runs beside its predecessor, and then alone."""
+    store = f"--store={new_database(postgres, 'downgraded')}"
+    history = History(folder, store)
+    with ExitStack() as previous:
+        for is_old in (True, False, True):
+            with ExitStack() as current:
+                broker = current.enter_context(history.broker(is_old=is_old))
+                history.extend(broker)
+                previous.close()
+                if not is_old:
+                    # After this time, the level would rise without the hold.
+                    time.sleep(PresenceSettings().forget_s + 5)
+                history.extend(broker)
+                previous.push(current.pop_all())
+    verify_with_release(store)
