@@ -7,6 +7,7 @@ follows those of the others, and infers the values of data that has none.
 import asyncio
 import logging
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -31,6 +32,7 @@ from tidings.deployment.stored_retention import (
 from tidings.deployment.waiting import wait_for_stores
 from tidings.engine.wakeup import Wakeup
 from tidings.errors import Corrupt, TidingsError, Unavailable
+from tidings.inputs.topic_configs import TopicDefaults
 from tidings.kafka.broker import Broker
 from tidings.kafka.configs.cluster_configs import REFRESH_S
 from tidings.kafka.configs.held_format import PREVIOUS_VERSION
@@ -50,6 +52,9 @@ RESTART_S = 600.0
 OVERDUE_MS = 60 * 60 * 1000
 """What has outlived the built-in retention by this much was kept on purpose."""
 
+INFERENCE_WAIT_S = 5.0
+"""How long the first start on data without stored values may be delayed."""
+
 _FIELDS = {TIME: "retention_ms", SIZE: "retention_bytes", OFFSETS: "offsets_retention_minutes"}
 """The `BrokerSettings` field of each default, except for the one in `topic_defaults`."""
 
@@ -61,8 +66,9 @@ class RetentionDefaults:
         """`presence` is None for a single broker."""
         self._broker = broker
         self._explicit = _explicit_options(broker.settings)
-        # The values for data that has none. Those of time depend on its contents.
-        self._initial = {name: BUILT_IN[name] for name in (SIZE, POLICY)}
+        # The values for data that has none. The others depend on its contents.
+        self._initial = {SIZE: BUILT_IN[SIZE]}
+        self._is_complete = asyncio.Event()
         self._stored = StoredRetention()
         self._is_saved = False
         # By incarnation: the loop time at which this broker first missed its registration.
@@ -91,19 +97,22 @@ class RetentionDefaults:
         await broker.log.wait_until_recovered()
         # A checkpoint does not have the time of its last entry.
         last_write_ms = broker.log.state.now_ms or broker.clock.now_ms()
-        while not (broker.known is None and self._is_saved and self._is_complete):
+        while not (broker.known is None and self._is_saved and self._is_complete.is_set()):
             self._wakeup.clear()
             try:
-                if not self._is_complete:
+                if not self._is_complete.is_set():
                     self._initial = await self._infer(last_write_ms - OVERDUE_MS)
                 await self._refresh()
             except TidingsError as error:
                 logger.info("cannot update the stored retention yet: %s", error)
             await self._wakeup.wait_for(REFRESH_S)
 
-    @property
-    def _is_complete(self) -> bool:
-        return self._stored.values.keys() >= BUILT_IN.keys()
+    async def wait_until_inferred(self) -> None:
+        """Wait a limited time for all values. Until then, clients would see unlimited retention."""
+        if not self._is_complete.is_set():
+            with suppress(TimeoutError):
+                async with asyncio.timeout(INFERENCE_WAIT_S):
+                    await self._is_complete.wait()
 
     # The cell -----------------------------------------------------------------------------------
 
@@ -124,6 +133,8 @@ class RetentionDefaults:
         if updated != self._stored:
             self._stored = updated
             self._apply()
+            is_complete = updated.values.keys() >= BUILT_IN.keys()
+            (self._is_complete.set if is_complete else self._is_complete.clear)()
 
     async def _note_absences(self, brokers: Sequence[BrokerOptions]) -> None:
         if self._broker.known is None:
@@ -220,10 +231,9 @@ class RetentionDefaults:
     async def _infer(self, at_ms: int) -> dict[str, str]:
         """Return the built-in values, except for those that would have deleted data by `at_ms`."""
         values, pace = dict(BUILT_IN), Pace()
-        is_open = TIME not in self._stored.values
-        for name in list(self._broker.log.state.partitions) if is_open else ():
-            if await self._has_expired_records(name, at_ms):
-                return values | {TIME: KEEP_ALL[TIME], OFFSETS: KEEP_ALL[OFFSETS]}
+        for name in list(self._broker.log.state.partitions):
+            for default in await self._contradicted(name, at_ms):
+                values[default] = KEEP_ALL[default]
             await pace.step()
         for group in list(self._broker.log.state.groups.values()):
             is_empty = not group.document or not decode_group(group.document).members
@@ -232,19 +242,32 @@ class RetentionDefaults:
             await pace.step()
         return values
 
-    async def _has_expired_records(self, name: TopicPartition, at_ms: int) -> bool:
+    async def _contradicted(self, name: TopicPartition, at_ms: int) -> Sequence[str]:
+        """Return the defaults that cannot be trusted, given a partition's oldest batch."""
         log = self._broker.log
         topic = log.state.topics.get(name.topic)
-        if topic is None or not log.config_of(topic).deletes:
-            return False
-        if TIME in topic.configs or TIME in topic_defaults_of(self._broker.configs.changed):
-            return False
+        if topic is None:
+            return ()
+        overrides = topic_defaults_of(self._broker.configs.changed) | topic.configs
+        config = TopicDefaults(self._explicit).resolve(overrides)
+        if TIME not in overrides:
+            suspects = [] if TIME in self._stored.values else [TIME, OFFSETS]
+        else:
+            # Besides the policy, a table that is behind can keep expired records.
+            suspects = [] if POLICY in overrides or config.table_enable else [POLICY]
+        if not suspects or not config.deletes or config.retention_ms < 0:
+            return ()
         try:
-            oldest = await log.fetch(name, log.state.log_start_offset(name), 0)
+            batches = await log.fetch(name, log.state.log_start_offset(name), 0)
         except Corrupt:
             # Their age is unknown, and a wrong guess in the other direction could not be undone.
-            return True
-        return bool(oldest) and oldest[0].max_timestamp_ms < at_ms - int(BUILT_IN[TIME])
+            return suspects if TIME in suspects else ()
+        for oldest in batches:
+            # An empty policy also suspends the retention that topics set, so it needs more proof.
+            has_waited = TIME in suspects or oldest.appended_ms < at_ms
+            if has_waited and oldest.max_timestamp_ms < at_ms - config.retention_ms:
+                return suspects
+        return ()
 
 
 def _explicit_options(settings: BrokerSettings) -> dict[str, str]:

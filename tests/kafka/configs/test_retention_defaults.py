@@ -128,6 +128,20 @@ async def test_released_data_is_judged_at_its_last_write(ages, idle_days, option
     assert ("--retention-ms" in caplog.text) is (left == ages)
 
 
+@pytest.mark.parametrize(("stored_days", "left"), [(1, [3, 0]), (0, [0])])
+@on_virtual_time
+async def test_released_data_that_only_its_policy_has_kept_stays(stored_days, left):
+    stores = new_memory()
+    async with single_broker(order=stores.order, blobs=stores.blobs) as broker:
+        broker.log.set_topic_defaults({"cleanup.policy": "compact"})
+        broker.clock.ahead_ms = -stored_days * DAY_MS
+        await fill(broker, [3], **{"retention.ms": str(DAY_MS)})
+        broker.clock.ahead_ms = 0
+        await fill(broker, [0])
+    async with working_broker(stores, **OFTEN) as broker:
+        assert await ages_left(broker, [3, 0]) == left
+
+
 @on_virtual_time
 async def test_option_applies_on_a_full_disk_and_is_stored_later(monkeypatch):
     async def refuse(*_):
