@@ -59,7 +59,7 @@ def test_snapshot_uses_tls_and_a_login(tmp_path):
     with testing.broker(security="SASL_SSL") as old:
         old.create_topic("orders")
         file = tmp_path / "client.properties"
-        file.write_text("\n".join(map("=".join, old.client("alice").properties().items())))
+        file.write_text("\n".join(map("=".join, old.client("alice").properties.items())))
         options = [f"--from=kafka://{old.bootstrap_servers}", f"--to={tmp_path / 'new'}"]
         assert "TLS" in CliRunner().invoke(copy, options).output
         assert not (tmp_path / "new").exists()

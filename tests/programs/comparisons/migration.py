@@ -132,7 +132,11 @@ def create_topic(address: str) -> None:
 def run(command: str) -> str:
     program, *arguments = shlex.split(command)
     if program in TOOLS:
-        start = java(dependencies.kafka_jars(), TOOLS[program])
+        start = java(
+            dependencies.kafka_jars(),
+            "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+            TOOLS[program],
+        )
     else:
         start = [sys.executable, "-m", program]
     return subprocess.check_output([*start, *arguments], input="yes\n", text=True)
