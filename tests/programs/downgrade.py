@@ -44,6 +44,7 @@ class History:
             broker.run("topics", "create", TOPIC)
             broker.alter(TOPIC, "table.enable=true", "table.interval=1s")
         settings = {"transactional.id": "shop", "batch.num.messages": 1, "log_level": 0}
+        settings["transaction.timeout.ms"] = 900_000
         producer = Producer({"bootstrap.servers": broker.address, **settings})
         producer.init_transactions()
         producer.begin_transaction()
