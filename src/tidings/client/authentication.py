@@ -4,6 +4,7 @@ import base64
 import hmac
 import secrets
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
 from typing import Protocol
 
 from kio.schema.errors import ErrorCode
@@ -33,8 +34,10 @@ class RequestSender(Protocol):
         """See `Connection.ask`."""
 
 
-async def log_in(connection: RequestSender, login: ClientLogin, *, is_encrypted: bool) -> None:
-    """Authenticate a connection with SASL.
+async def log_in(
+    connection: RequestSender, login: ClientLogin, *, is_encrypted: bool
+) -> ClientLogin | None:
+    """Authenticate a connection with SASL, or return the login that needs a new connection.
 
     Raises:
         BrokerRefused: The name or password is wrong.
@@ -44,10 +47,12 @@ async def log_in(connection: RequestSender, login: ClientLogin, *, is_encrypted:
     mechanism = login.mechanism or SCRAMS[0]
     response = await connection.ask("sasl_handshake", mechanism=mechanism)
     if response.error_code == ErrorCode.unsupported_sasl_mechanism and login.mechanism is None:
-        # Apache Kafka closes the connection at this point, whereas Tidings and others let the
-        # client retry.
         mechanism = _best(connection.address, response.mechanisms, is_encrypted=is_encrypted)
-        response = await connection.ask("sasl_handshake", mechanism=mechanism)
+        try:
+            response = await connection.ask("sasl_handshake", mechanism=mechanism)
+        except Unavailable:
+            # Apache Kafka has closed the connection, whereas Tidings lets the client retry.
+            return replace(login, mechanism=mechanism)
     if response.error_code == ErrorCode.unsupported_sasl_mechanism:
         raise InvalidRequest(
             f"{connection.address} does not support {mechanism}, only "
@@ -71,6 +76,7 @@ async def log_in(connection: RequestSender, login: ClientLogin, *, is_encrypted:
                 await send(b"\x01")
         case _:
             await log_in_by_scram(Scram(mechanism), login.user, login.secret, send)
+    return None
 
 
 def _best(address: str, offered: Sequence[str], *, is_encrypted: bool) -> str:

@@ -3,6 +3,7 @@
 import asyncio
 import ssl
 import struct
+from dataclasses import replace
 from types import TracebackType
 from typing import Protocol
 
@@ -285,7 +286,9 @@ async def connect(host: str, port: int, security: ClientSecurity = OPEN) -> Conn
             from tidings.client.authentication import log_in  # noqa: PLC0415
 
             is_encrypted = security.tls is not None
-            await log_in(connection, security.login, is_encrypted=is_encrypted)
+            if login := await log_in(connection, security.login, is_encrypted=is_encrypted):
+                connection.close()
+                return await connect(host, port, replace(security, login=login))
     except BaseException:
         connection.close()
         raise
