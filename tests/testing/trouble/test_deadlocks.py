@@ -3,6 +3,8 @@
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack, asynccontextmanager, closing
+from dataclasses import replace
+from urllib.parse import urlsplit
 
 import asyncpg
 import pytest
@@ -10,9 +12,12 @@ import pytest
 from tests.support.servers import databases
 from tests.support.servers.dependencies import Missing
 from tests.support.servers.mysql import mysql
+from tests.support.servers.skipping import start_or_skip
 from tests.support.trouble.forced_trouble import kind_named
+from tests.support.trouble.own_databases import own_server, shell
 from tidings.testing.trouble.cluster.model import Cluster
 from tidings.testing.trouble.cluster.scope import UNLIMITED
+from tidings.testing.trouble.databases.variables import engine_of
 from tidings.testing.trouble.relays.addresses import read_dependency
 from tidings.testing.trouble.relays.deadlocks import MySqlDeadlocks
 from tidings.testing.trouble.relays.relay import Relay
@@ -31,7 +36,7 @@ def postgres_url() -> Iterator[str]:
 
 
 @asynccontextmanager
-async def relayed(url: str, *, victim: int) -> AsyncIterator[str]:
+async def relayed(url: str, *, victim: int, has_gate: bool = False) -> AsyncIterator[str]:
     """Yield the address of a relay that fails the write with this number."""
     cluster, kind, writes = Cluster(UNLIMITED, print), kind_named("deadlock"), []
 
@@ -43,6 +48,7 @@ async def relayed(url: str, *, victim: int) -> AsyncIterator[str]:
 
     dependency = read_dependency("DATABASE", url)
     with closing(Relay(cluster, dependency, inject, follows_delivery=False)) as relay:
+        relay.gate = engine_of(dependency).gate() if has_gate else None
         yield dependency.value(await relay.listen(0), {})
 
 
@@ -144,3 +150,17 @@ def test_mysql_rolls_back_the_transaction_and_keeps_the_connection() -> None:
         except Missing as error:
             pytest.skip(str(error))
         assert asyncio.run(main(server.address.rpartition(":")[2])) == [3]
+
+
+@pytest.mark.parametrize("engine", ["postgres", "mysql"])
+def test_client_with_tls_gets_a_deadlock_behind_a_gate(engine: str) -> None:
+    async def delete() -> str:
+        async with relayed(server.url(), victim=1, has_gate=True) as url:
+            client = replace(server, port=urlsplit(url).port).client(has_tls=True)
+            line = f"echo 'delete from t' | {client} shop 2>&1 || true"
+            return await asyncio.get_running_loop().run_in_executor(None, shell, line)
+
+    with start_or_skip(lambda: own_server(engine)) as server:
+        server.reset()
+        assert "deadlock" in asyncio.run(delete()).lower()
+        assert server.execute("select id from t", "shop") == "1"

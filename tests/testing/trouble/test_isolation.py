@@ -199,6 +199,8 @@ def test_client_with_its_own_authority_cannot_follow_pgport_to_the_original(serv
     address = f"dbname=shop sslmode=verify-full sslrootcert={server.authority}"
     options = "--input=orders=orders", f"--database=URL={server.url()}"
     assert "That was denied" in trouble(*options, "psql", "-X", address, "-c", "delete from t")
+    Path("setup").write_text(f"psql -X '{address}' -c 'delete from t'")
+    assert "That was denied" in trouble(*options, "--setup=sh setup $URL", "true")
 
 
 @MYSQL

@@ -85,7 +85,13 @@ class Protection:
                 "statement that computes the name of your database can change it"
             )
             self.repeat_run()
-        if gate.is_distrusted and not (gate.passes_tls or had_kill):
+        if gate.is_distrusted and gate.passes_tls:
+            raise InvalidRequest(
+                f"{client.capitalize()} connects to the server of {variable} directly, and accepts "
+                "only that server's certificate, so nothing shows which database it uses. That was "
+                "denied. If you are sure that it is not your own, add --no-fence."
+            )
+        if gate.is_distrusted and not had_kill:
             self._distrusting.add((variable, client))
             if database.is_copy:
                 self.warn(
