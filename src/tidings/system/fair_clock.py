@@ -1,11 +1,11 @@
 """A clock for timeouts, which a busy machine does not shorten."""
 
-import os
-import sys
 import time
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
+
+from tidings.system.process_group import members_of
 
 UPDATE_INTERVAL_S = 0.5
 
@@ -33,9 +33,7 @@ class FairClock:
 
 
 def _waits_ns(process_groups: Collection[int]) -> Iterator[tuple[Path, int]]:
-    if sys.platform == "linux" and process_groups:
-        for process in Path("/proc").glob("[0-9]*"):
-            with suppress(OSError, IndexError):  # It has ended.
-                if os.getpgid(int(process.name)) in process_groups:
-                    for thread in (process / "task").iterdir():
-                        yield thread, int((thread / "schedstat").read_bytes().split()[1])
+    for process in members_of(process_groups):
+        with suppress(OSError, IndexError):  # It has ended.
+            for thread in (process / "task").iterdir():
+                yield thread, int((thread / "schedstat").read_bytes().split()[1])

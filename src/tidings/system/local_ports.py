@@ -3,10 +3,16 @@
 import errno
 import os
 import socket
+from collections.abc import Collection
 from contextlib import suppress
 from functools import lru_cache
+from pathlib import Path
+
+from tidings.system.process_group import members_of
 
 HOSTS_MAX = 256
+
+_LISTENING = "0A"
 
 
 def is_taken(port: int) -> bool:
@@ -21,6 +27,22 @@ def is_taken(port: int) -> bool:
             if error.errno == errno.EADDRINUSE:
                 return True
     return False
+
+
+def is_served_by(port: int, process_groups: Collection[int]) -> bool | None:
+    """Whether some process groups, and only they, listen on a port; None where that is unknown."""
+    tables = [path.read_text() for path in Path("/proc/net").glob("tcp*")]
+    rows = (line.split() for table in tables for line in table.splitlines()[1:])
+    sockets = {
+        f"socket:[{row[9]}]" for row in rows if (row[1][-4:], row[3]) == (f"{port:04X}", _LISTENING)
+    }
+    own = set()
+    for process in members_of(process_groups) if sockets else ():
+        with suppress(OSError):  # The process has ended.
+            for descriptor in (process / "fd").iterdir():
+                with suppress(OSError):
+                    own.add(str(descriptor.readlink()))
+    return bool(sockets) and sockets <= own if tables else None
 
 
 def is_local(ip_address: str) -> bool:

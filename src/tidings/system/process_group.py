@@ -11,8 +11,9 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
+from pathlib import Path
 
 _WATCHDOG_SCRIPT = 'read -r group || exit; read -r _; kill -s KILL -- "-$group"'
 
@@ -98,3 +99,12 @@ class ProcessGroup:
         if watchdog is not None:
             with watchdog:
                 watchdog.kill()
+
+
+def members_of(process_groups: Collection[int]) -> Iterator[Path]:
+    """Yield the folder in /proc of each process in some groups. Only Linux has any."""
+    if sys.platform == "linux" and process_groups:
+        for name in filter(str.isdecimal, os.listdir("/proc")):  # noqa: PTH208 -- this is polled
+            with suppress(OSError):  # It has ended.
+                if os.getpgid(int(name)) in process_groups:
+                    yield Path("/proc", name)

@@ -37,6 +37,7 @@ from tidings.errors import InvalidRequest, TidingsError
 from tidings.system import extras
 from tidings.system.process import STOP_TIMEOUT_S
 from tidings.testing.environment import BROKER_VARIABLES, REGISTRY_VARIABLES
+from tidings.testing.trouble.history.outputs import SENT_REQUESTS
 from tidings.testing.trouble.injection.input_writer import Input
 from tidings.testing.trouble.planning.plan import Plan, read_plan
 from tidings.testing.trouble.promises.baseline import Rules
@@ -274,8 +275,15 @@ def task_of(
         click.UsageError, InvalidRequest: The options are invalid.
     """
     sources, sinks = _named("source", source_command), _named("sink", sink_command)
+    # With --source, any file has records.
+    files, requests = (files, []) if promised.source else files.without_requests()
+    if requests and (input_command or sources or promised.key):
+        raise click.UsageError(
+            "With a .http file, omit --input-command, --source-command and --key."
+        )
     named = (*promised.source, *sources_of(files, has_sources=bool(promised.source)))
-    is_supervised = bool(files.input_paths or input_command or sources)
+    named += (SENT_REQUESTS,) * bool(requests)
+    is_supervised = bool(files.input_paths or requests or input_command or sources)
     if results.database and not (is_supervised or (named and setup)):
         raise click.UsageError("--database needs --input, --input-command or --source-command.")
     # Earlier releases refused these command lines, so none of them has to keep its verdict.
@@ -289,7 +297,11 @@ def task_of(
     )
     promise = learned_promise(promised, any_sink=any_sink) if preset.compares_all else None
     promise = promise or promised.promise(needs_sink=not is_supervised and not check)
-    origins = [name for name in promise.origins if name not in sources] if promise else []
+    origins = (
+        [name for name in promise.origins if name not in (*sources, SENT_REQUESTS)]
+        if promise
+        else []
+    )
     sink_count = len(promise.destinations) if promise else 0
     for is_invalid, message in (
         (results.ignore and not promise, "--ignore needs --input or --source."),
@@ -340,6 +352,7 @@ def task_of(
         (*BROKER_VARIABLES, "TIDINGS_BROKER", *variables),
         inputs=inputs,
         input_command=input_command or "",
+        requests=requests,
         dependencies=dependencies,
         instance_count=instances,
         is_restarted=is_supervised and not no_restart,

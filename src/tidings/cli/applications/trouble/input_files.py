@@ -13,7 +13,7 @@ import msgspec
 
 from tidings.cli.administration.schemas import registration_body
 from tidings.cli.client_options import split_pair
-from tidings.cli.output import warn
+from tidings.cli.output import say, warn
 from tidings.cli.records import produce_input
 from tidings.cli.settings.values import FilePath
 from tidings.client.file_loader import Encoder, Encoders
@@ -23,6 +23,8 @@ from tidings.inputs.rows.formats import detect_format
 from tidings.inputs.rows.model import RowOptions
 from tidings.inputs.text import read_separator
 from tidings.system import extras
+from tidings.testing.trouble.http_input.syntax import SUFFIXES, Request
+from tidings.testing.trouble.http_input.variables import read_requests
 from tidings.topics.names import name_refusal
 
 _FILE = FilePath(exists=True, dir_okay=False)
@@ -58,6 +60,26 @@ class InputOptions(NamedTuple):
     input_schema: tuple[Path, ...]
     input_message: tuple[str, ...]
     input_key_schema: tuple[Path, ...]
+
+    def without_requests(self) -> "tuple[InputOptions, list[Request]]":
+        """Return the options for records, and the requests of `.http` files.
+
+        Raises:
+            click.UsageError, InvalidRequest: The options or a file are invalid.
+        """
+        paths = [
+            file.path
+            for file in self.input_paths
+            if file.path.suffix.lower() in SUFFIXES and not file.topic
+        ]
+        if not paths:
+            return self, []
+        if len(set(paths)) < len(self.input_paths) or any(self[1:]):
+            raise click.UsageError(
+                "Give each .http file once, and without files of records or --input-… options. To "
+                "fill a topic before the requests, use --setup."
+            )
+        return self._replace(input_paths=()), read_requests(paths, say)
 
     def read(self, topics: Sequence[str]) -> "InputFiles":
         """Read the file of each of the first topics.
@@ -213,7 +235,8 @@ def input_options(command: Callable[..., Any]) -> Callable[..., Any]:
             metavar="[TOPIC=]FILE",
             help="Write this file's lines, or the items of a .json file, to the topic that the "
             "application reads, or to TOPIC or --source. The command is restarted if it exits "
-            "before processing them all. Can be repeated, once for each source.",
+            "before processing them all. Can be repeated, once for each source. The requests of a "
+            ".http file are sent to the application instead.",
         ),
         click.option(
             "--input-key",

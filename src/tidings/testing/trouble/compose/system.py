@@ -33,6 +33,7 @@ from tidings.testing.trouble.compose.startup import Startup
 from tidings.testing.trouble.compose.survey import LOG_NAME, Survey, describe_roles, take_survey
 from tidings.testing.trouble.databases import Database
 from tidings.testing.trouble.databases.variables import require_driver
+from tidings.testing.trouble.http_input.listeners import LOCALHOST, Endpoint, Forwarding
 from tidings.testing.trouble.relays.addresses import MYSQL, POSTGRESQL
 from tidings.testing.trouble.supervision.application import FOLDER_VARIABLE, RUN_VARIABLE
 from tidings.testing.trouble.supervision.fenced_shell import fenced_shell
@@ -209,6 +210,7 @@ class ComposeSystem:
                 stack=stack,
                 dependencies=stack.relayed,
                 environment=environment,
+                forwardings=dict(_forwardings(project, survey)) if application.requests else {},
             ),
             databases=databases,
         )
@@ -233,6 +235,19 @@ def _set_up(
             application.protection.settle(run)
     except InvalidRequest as error:  # The services may yet start without it.
         say(f"--setup failed during the first start: {error}")
+
+
+def _forwardings(project: Project, survey: Survey) -> Iterator[tuple[Endpoint, Forwarding]]:
+    """Yield each address that a request file may have for a container."""
+    for definition in project.started:
+        name = definition.name
+        for port in {*definition.published, *survey.behaviors[name].ports}:
+            forwarding = Forwarding(
+                project.local_port(name, port), partial(project.front.reaches, name, port)
+            )
+            yield from (((host.lower(), port), forwarding) for host in definition.host_names)
+            if outer_port := definition.published.get(port):
+                yield (LOCALHOST, outer_port), forwarding
 
 
 def _databases(survey: Survey) -> Iterator[Database]:

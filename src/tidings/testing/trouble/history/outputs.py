@@ -10,6 +10,13 @@ TABLE_PREFIX = "table "
 DATABASES = "the database"
 """The name of the listing that reads all tables."""
 
+SENT_REQUESTS = "the requests"
+FAILED_REQUESTS = "the failed requests"
+"""The listings of the HTTP requests that are an application's input, with the same offsets."""
+
+NO_EFFECT = ", and has changed nothing"
+"""Ends the `words` of a failed request that was not sent, or only reads."""
+
 _REQUESTS = re.compile(r"[A-Z]+ .* to \w+")
 
 

@@ -7,7 +7,7 @@ from itertools import chain, pairwise
 from msgspec.structs import replace
 
 from tidings.testing.trouble.history.events import What
-from tidings.testing.trouble.history.outputs import medium_of
+from tidings.testing.trouble.history.outputs import SENT_REQUESTS, medium_of
 from tidings.testing.trouble.promises import names
 from tidings.testing.trouble.promises.baseline import Link, Output
 from tidings.testing.trouble.promises.comparison import RowKey, key_of, reduced
@@ -31,7 +31,11 @@ def find_link(
             is_named, is_complete = leaf_of(column) == leaf_of(field), len(values) == len(records)
             # Small numbers of different meaning often coincide.
             if is_named or (len(records) > 1 and (is_complete or None in map(number_of, values))):
-                is_unique = len(records) == sum(map(len, records.values())) == record_count
+                is_unique = len(records) == sum(map(len, records.values()))
+                # Requests of several kinds have different fields.
+                is_unique &= (
+                    len(records) == record_count or sample.flow.promise.source == SENT_REQUESTS
+                )
                 rank = field in preferred, len(values), is_complete, is_named
                 ranked.append((rank, Link(column, field, is_unique)))
     return max(ranked, key=lambda entry: entry[0])[1] if ranked else None

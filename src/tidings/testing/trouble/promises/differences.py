@@ -7,7 +7,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from tidings.testing.trouble.history.events import What
-from tidings.testing.trouble.history.outputs import Medium, medium_of
+from tidings.testing.trouble.history.outputs import FAILED_REQUESTS, Medium, medium_of
 from tidings.testing.trouble.promises import names
 from tidings.testing.trouble.promises.baseline import Output, subject_of
 from tidings.testing.trouble.promises.comparison import Mismatch, compare, describe, key_of
@@ -211,7 +211,7 @@ class Differences:
     def is_doubtful(self, entry: DeadLetter) -> bool:
         """Whether a dead letter may be a wrong result instead, such as a refusal."""
         name = entry.letter.topic
-        if self._rules.ignores(name) or name in self._flow.promise.sinks:
+        if self._rules.ignores(name) or name in (*self._flow.promise.sinks, FAILED_REQUESTS):
             return False
         # With all of its results, only a fault since its last delivery explains it.
         causes = [
@@ -266,7 +266,7 @@ def judge_results(flow: Flow, verdict: Verdict) -> None:
         if differences.is_doubtful(entry):
             sentence = f"{name} got the valid record at {location_of(entry.input)}; {_NO_LETTER}"
             verdict.doubts.setdefault(ignoring(subject_of(name)), sentence)
-        else:
+        elif name != FAILED_REQUESTS:
             verdict.warnings["dead letters"] = (
                 f"Trouble sent valid records to {name}. They count as handled."
             )

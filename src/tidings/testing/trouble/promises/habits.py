@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from tidings.testing.trouble.history.events import Event, What
 from tidings.testing.trouble.history.keys import RECORD_KEY, key_of
-from tidings.testing.trouble.history.outputs import Medium, medium_of
+from tidings.testing.trouble.history.outputs import SENT_REQUESTS, Medium, medium_of
 from tidings.testing.trouble.promises import comparison
 from tidings.testing.trouble.promises.baseline import Baseline, Output, subject_of
 from tidings.testing.trouble.promises.flow import Flow
@@ -66,7 +66,9 @@ def learn_habits(lesson: Lesson, histories: Sequence[Sequence[Event]]) -> None:
     stopped = [Flow(promise, _before_stop(history)) for history in histories]
     ends_at_stop = any(_differ(baseline, *pair) for pair in zip(flows, stopped, strict=True))
     lesson.promise = promise.with_baseline(ends_at_stop=ends_at_stop)
-    if promise.commits is not Commits.REQUIRED:
+    if promise.source == SENT_REQUESTS:  # Any result may follow the response.
+        lesson.promise = lesson.promise.with_baseline(has_stages=True)
+    elif promise.commits is not Commits.REQUIRED:
         _learn_commits(lesson, baseline, flows)
         lesson.conflicts += _unfinished_work(Flow(lesson.promise, stopped[0].events))
         if promise.once and len({r.content for r in flows[0].inputs}) == len(flows[0].inputs):

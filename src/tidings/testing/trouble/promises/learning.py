@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from tidings.testing.trouble.history.events import Event
 from tidings.testing.trouble.history.keys import FIELD, RECORD_KEY
-from tidings.testing.trouble.history.outputs import Medium, medium_of
+from tidings.testing.trouble.history.outputs import SENT_REQUESTS, Medium, medium_of
 from tidings.testing.trouble.promises import columns, generated, habits, names
 from tidings.testing.trouble.promises.baseline import Baseline, Column, Output, Rules, subject_of
 from tidings.testing.trouble.promises.comparison import compare, reduced, total_of
@@ -131,7 +131,10 @@ def _uncertainty(output: Output, sample: Results, rules: Rules, restless: Collec
         (name in restless, "it changes even without input"),
         (output.precedes_input, "the application writes it while it starts"),
         (names.is_internal(name), "its name suggests the state of a stream processor"),
-        (name in sample.flow.transit.topics, "the application consumes it itself"),
+        (
+            name in sample.flow.transit.topics and sample.flow.promise.source != SENT_REQUESTS,
+            "the application consumes it itself",
+        ),
         (
             name in sample.read and name in sample.flow.topics.compacted,
             "the application reads it back",

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from tidings.testing.trouble.history.events import What
 from tidings.testing.trouble.history.keys import describe_key
+from tidings.testing.trouble.history.outputs import SENT_REQUESTS
 from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.promises.matching import Matched, key_of_output
 from tidings.testing.trouble.promises.promise import Promise
@@ -118,6 +119,8 @@ def name_of(promise: Promise, matched: Matched, record: LoggedRecord) -> str:
 
 def location_of(record: LoggedRecord) -> str:
     """Describe a record's topic, partition and offset."""
+    if record.topic == SENT_REQUESTS:
+        return str(record.content.key)
     if record.is_listed:
         return f"record {record.offset + 1} of {record.topic}"
     return f"{record.topic}/{record.partition} offset {record.offset}"

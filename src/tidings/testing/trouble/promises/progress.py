@@ -6,6 +6,7 @@ from itertools import chain
 
 from tidings.testing.trouble.history.events import Event, What
 from tidings.testing.trouble.history.keys import Key
+from tidings.testing.trouble.history.outputs import SENT_REQUESTS
 from tidings.testing.trouble.promises.differences import Differences
 from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.promises.judge import verdict_of
@@ -78,6 +79,8 @@ def _progress(flow: Flow, *, is_running: bool, allows_duplicates: bool) -> Progr
         return Progress.DONE
     if not promise.offsets or (not is_running and _all_left(events)):
         return Progress.DONE
+    if promise.source == SENT_REQUESTS and not all(map(flow.is_settled, flow.inputs)):
+        return Progress.SETTLING
     is_removed = [record.removed is not None for record in flow.inputs if record.is_listed]
     if not allows_duplicates and any(is_removed) and not all(is_removed):
         return Progress.SETTLING  # An outbox relay may send the remaining rows again.
@@ -113,7 +116,10 @@ def _progress_of_results(flow: Flow, *, is_running: bool) -> Progress | None:
     is_held = len({difference.kind for difference in awaited}) > 1
     may_follow = (baseline.has_stages or is_held) and not all(entry.doubt for entry in awaited)
     # A baseline without the dead letters may explain the difference, once this run has ended.
-    may_follow &= not differences.letters
+    inputs = {
+        record.content for entry in awaited if len(entry.inputs) == 1 for record in entry.inputs
+    }
+    may_follow &= not differences.unhandled or not inputs <= differences.unhandled
     is_settled = all(map(flow.is_settled, flow.inputs))
     return Progress.SETTLING if is_settled and not may_follow else Progress.WORKING
 

@@ -1,7 +1,12 @@
 """Describes events in sentences."""
 
 from tidings.testing.trouble.history.events import Binary, Content, Data, Event, What
-from tidings.testing.trouble.history.outputs import DATABASES, TABLE_PREFIX
+from tidings.testing.trouble.history.outputs import (
+    DATABASES,
+    FAILED_REQUESTS,
+    SENT_REQUESTS,
+    TABLE_PREFIX,
+)
 
 CONTENT_CHARS_MAX = 80
 CONTENTS_MAX = 3
@@ -67,6 +72,8 @@ def action_of(event: Event) -> str:
             return f"transaction not committed: {offsets(event)} of {partition}"
         case What.COMPACTED:
             return f"{event.topic} is compacted"
+        case What.APPEARED | What.DISAPPEARED if event.topic in (SENT_REQUESTS, FAILED_REQUESTS):
+            return f"{event.records[0].key} {event.words or 'was sent'}"
         case What.APPEARED | What.DISAPPEARED if is_of_table(event):
             verb = "had" if event.what is What.APPEARED else "no longer had"
             return f"{verb} {_short(event.records[0].value)} in {event.topic}"

@@ -7,8 +7,8 @@ learned, and the `examiner` repeats the `orders` of runs that differ.
 
 The `supervisor` leads one run through its `phases` to its `result`. The `wiring` has its relays and
 its `database_guard`. The `deployment` starts one of the `services` for each instance, and
-`restarts` replaces those that exit or report `fatal_errors`. The `feeder` or an `input_command`
-writes the input, and `work` and `readiness` tell how far the application has got.
+`restarts` replaces those that exit or report `fatal_errors`. The `feeder`, an `input_command` or
+the `request_phase` gives it the input, and `work` and `readiness` tell how far it has got.
 
 The user's own databases have the `protection` of that guard, and of the `fenced_shell`.
 """

@@ -5,6 +5,10 @@ from typing import NamedTuple
 
 from tidings.system.process import STOP_TIMEOUT_S
 from tidings.testing.environment import BROKER_VARIABLES
+from tidings.testing.trouble.history.outputs import SENT_REQUESTS
+from tidings.testing.trouble.http_input.listeners import Endpoint, Forwarding
+from tidings.testing.trouble.http_input.sender import record_of
+from tidings.testing.trouble.http_input.syntax import Request
 from tidings.testing.trouble.injection.input_writer import Input
 from tidings.testing.trouble.relays.addresses import Dependency
 from tidings.testing.trouble.supervision.protection import Protection
@@ -31,6 +35,10 @@ class Application(NamedTuple):
     inputs: Sequence[Input] = ()
     input_command: str = ""
     """A shell command that writes the input once the application is ready."""
+    requests: Sequence[Request] = ()
+    """The input, if it arrives by HTTP."""
+    forwardings: Mapping[Endpoint, Forwarding] = {}
+    """The addresses at which requests reach its containers."""
     dependencies: Sequence[Dependency] = ()
     instance_count: int = 1
     is_restarted: bool = False
@@ -59,6 +67,11 @@ class Application(NamedTuple):
     """A search with databases needs one of its own."""
     shell: Shell = Shell()
     """Runs the user's commands around the current run."""
+
+    @property
+    def fixed_inputs(self) -> Sequence[Input]:
+        """The records or requests of which a baseline can get any selection."""
+        return self.inputs or [Input(SENT_REQUESTS, list(map(record_of, self.requests)))]
 
     def shell_variables(self, broker_address: str) -> dict[str, str]:
         """Return the variables of a command that reaches the dependencies without their relays."""

@@ -95,7 +95,7 @@ class Baselines:
         is_required = self.task.learns_sinks
         if self.task.rules is None and not is_required:
             return self._first_run(plan, None)
-        self.stated, self.order = self.promise, order_of_files(self.task.application.inputs)
+        self.stated, self.order = self.promise, order_of_files(self.task.application.fixed_inputs)
         variation = None if plan == BASELINE else PLAIN
         if self.task.preset.learns_first:
             return self._learn_first(variation, others)
@@ -262,7 +262,7 @@ class Baselines:
 
     def _add(self, *, repeats: int, needs_partial: bool) -> None:
         assert self.task.rules is not None
-        half = second_half(self.order)
+        half = second_half(self.order, self.task.application.requests)
         has_partial = needs_partial and self.task.rules.has_fixed_input and half != self.order
         orders = [self.order] * repeats + [half] * has_partial
         with ThreadPoolExecutor(self._job_count, "tidings baseline") as pool:

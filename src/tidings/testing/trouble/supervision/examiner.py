@@ -5,18 +5,19 @@ records, and without the dead letters that have no results.
 """
 
 import threading
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
-from itertools import product, starmap
+from itertools import combinations, islice, product, starmap
 
 from tidings.testing.trouble.history.events import Content
+from tidings.testing.trouble.history.outputs import NO_EFFECT
 from tidings.testing.trouble.planning.plan import Plan
 from tidings.testing.trouble.promises import Promise
 from tidings.testing.trouble.promises.baseline import Baseline, subject_of
 from tidings.testing.trouble.promises.differences import Differences
 from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.promises.learning import expecting
-from tidings.testing.trouble.promises.verdict import Doubts, ignoring
+from tidings.testing.trouble.promises.verdict import Breach, Doubts, ignoring
 from tidings.testing.trouble.runs.search import Run
 from tidings.testing.trouble.supervision.baselines import BaselineFailed, Baselines, Execute
 from tidings.testing.trouble.supervision.orders import Orders
@@ -30,6 +31,10 @@ CONFIRMATIONS_MAX = 4
 HISTORIES_MAX = 64
 """How many baselines with other orders are kept for later runs."""
 
+OMISSIONS_MAX = 8
+"""How many selections of the input that has failed may be tried for one run."""
+
+_UNKNOWN_EFFECTS = "too many inputs failed to find out which of them took effect"
 _UNKNOWN_ORDER = "that depends on the order of records, which the run does not show"
 
 _NO_RESULT = "the input led to no result that could be seen: add --sink, --sink-command or --check"
@@ -134,7 +139,7 @@ class Examiner:
     def _explained(self, run: Run[Result]) -> Run[Result]:
         """Judge a run by the baseline that is most like it."""
         baselines, history = self.baselines, run.details.history
-        promise, inputs = baselines.promise, baselines.task.application.inputs
+        promise, inputs = baselines.promise, baselines.task.application.fixed_inputs
         if not (promise.baseline or Baseline()).rules.has_fixed_input or not any(
             self._open_count(run)
         ):
@@ -143,10 +148,12 @@ class Examiner:
         subjects, likely = baselines.subjects_differing_in(history), orders.likely()
         if len(likely[0]) < len(baselines.order):  # The run ended before it had its whole input.
             return run
-        omissions = _omissions(promise, run.details)
+        omissions = list(islice(_omissions(promise, run.details), OMISSIONS_MAX + 1))
         may_differ = orders.has_several_partitions or likely != [baselines.order]
         if not (may_differ and subjects & baselines.order_dependent):
             run = self._closest(run, [orders.without(baselines.order, gone) for gone in omissions])
+        if len(omissions) > OMISSIONS_MAX:
+            run = _doubting(run, subjects, _UNKNOWN_EFFECTS)
         if not (may_differ and any(self._open_count(run))):
             return run
         for order in (likely[0], orders.contrary()):
@@ -155,12 +162,7 @@ class Examiner:
         if not subjects & baselines.order_dependent:
             return run
         run = self._closest(run, list(starmap(orders.without, product(likely, omissions))))
-        (closest,) = run.details.promises
-        uncertain = dict.fromkeys(baselines.order_dependent, _UNKNOWN_ORDER)
-        return rejudged(
-            run,
-            closest.with_baseline(uncertain=uncertain | (closest.baseline or Baseline()).uncertain),
-        )
+        return _doubting(run, baselines.order_dependent, _UNKNOWN_ORDER)
 
     def _closest(self, run: Run[Result], orders: Sequence[Order]) -> Run[Result]:
         for order in orders:
@@ -191,9 +193,27 @@ class Examiner:
         )
 
 
-def _omissions(promise: Promise, result: Result) -> list[frozenset[Content]]:
-    """Return the sets of dead letters that may have had no effect, the most likely first."""
-    parts = [Differences(Flow(part, result.history)) for part in promise.parts]
-    letters = [e.input.content for p in parts for e in p.letters if e.input.content in p.unhandled]
-    # The first may have been given up only because the response to its last write was lost.
-    return list(dict.fromkeys(map(frozenset, (letters, letters[1:], ()))))
+def _doubting(run: Run[Result], subjects: Iterable[str], reason: str) -> Run[Result]:
+    """Return a run whose differences in some subjects are only doubts."""
+    (promise,) = run.details.promises
+    uncertain = dict.fromkeys(subjects, reason) | (promise.baseline or Baseline()).uncertain
+    return rejudged(run, promise.with_baseline(uncertain=uncertain))
+
+
+def _omissions(promise: Promise, result: Result) -> Iterator[set[Content]]:
+    """Yield the sets of dead letters and failed requests that may have had no effect."""
+    unhandled: dict[Content, None] = {}
+    absent = set()
+    for differences in (Differences(Flow(part, result.history)) for part in promise.parts):
+        lost = [entry.inputs for entry in differences.all if entry.kind is Breach.LOST]
+        for entry in differences.letters:
+            if entry.input.content in differences.unhandled:
+                unhandled[entry.input.content] = None
+            if [entry.input] in lost or result.history[entry.letter.event].words.endswith(
+                NO_EFFECT
+            ):
+                absent.add(entry.input.content)
+    # The response to a last write may have been lost, so any of the others may have had its effect.
+    unknown = [content for content in unhandled if content not in absent]
+    for count in range(len(unknown) + 1):
+        yield from map(set(unhandled).difference, combinations(unknown, count))

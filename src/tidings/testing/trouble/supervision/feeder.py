@@ -69,7 +69,7 @@ class Feeder:
         self.is_split_by_restart = any(isinstance(kind, IdleRestart) for kind in layout)
         """Whether the application is killed before it gets the late records."""
         writes_max = PACED_WRITES_MAX
-        if variation is not None and variation.is_paced:
+        if sources and variation is not None and variation.is_paced:
             self._hold_back(sources, variation.order)
             self._commit_waits_s = COMMIT_WAITS_MAX_S
             writes_max = BASELINE_WRITES_MAX

@@ -30,6 +30,7 @@ from tidings.testing.trouble.supervision.application import Application
 from tidings.testing.trouble.supervision.feeder import READER_WAIT_S
 from tidings.testing.trouble.supervision.input_command import InputCommand
 from tidings.testing.trouble.supervision.readiness import STARTS_PER_TIMEOUT
+from tidings.testing.trouble.supervision.request_phase import RequestPhase
 from tidings.testing.trouble.supervision.restarts import Restarts
 from tidings.testing.trouble.supervision.result import End
 from tidings.testing.trouble.supervision.sources import has_skipped_stage
@@ -96,6 +97,8 @@ class Phases:
             yield next(course)
 
     def _course(self) -> Iterator[End | None]:
+        if self._work.requests is not None:
+            yield from self._send_requests(self._work.requests)
         if self._wiring.input_command is not None:
             yield from self._run_input_command(self._wiring.input_command)
         if self._work.awaited_topics:
@@ -123,11 +126,13 @@ class Phases:
         """Pace the input of an application that is ready."""
         variation = self._role.variation
         if variation is not None and variation.is_paced and not self._has_begun_input:
-            self._has_begun_input = True
             self._work.read_listings()  # Its migrations have run by now.
             columns = advance_sequences_of(self._wiring.databases, variation.sequence_step)
             self.unshifted = [(TABLE_PREFIX + table, column) for table, column in columns]
-        if self._wiring.guard.allows_record(self._work.committed_count):
+        self._has_begun_input = True
+        # The first requests may only log in or read, so they prove nothing about the database.
+        count = int if self._application.requests else self._work.committed_count
+        if self._wiring.guard.allows_record(count):
             self._work.feeder.pace(
                 self._now_s(),
                 self._work.has_committed_all,
@@ -191,6 +196,28 @@ class Phases:
 
         # The waiter reads the listings meanwhile, since rows of an outbox come and go.
         yield from self._wait(inf, None, until=is_finished)
+
+    def _send_requests(self, requests: RequestPhase) -> Iterator[End | None]:
+        readiness, sender = self._readiness, requests.sender
+        while not sender.is_finished:
+            since_s = self._now_s()
+            while (
+                readiness.is_starting
+                or self._is_busy()
+                or self._wiring.guard.withholds_input
+                or not self._has_begun_input
+            ):
+                since_s = (
+                    since_s if readiness.is_starting and not self._is_busy() else self._now_s()
+                )
+                if self._now_s() > since_s + max(readiness.timeout_s(), WORK_TIMEOUT_S):
+                    missing = sender.missing_listeners()
+                    sender.notes[:0] = [
+                        f"No service of this search listens at {name}." for name in missing
+                    ]
+                    yield End.NOT_RESTARTED if self._restarts.count else End.FINISHED
+                yield None
+            yield from requests.send_next(self._now_s, self._work.read_listings)
 
     def _use_first_pause(self) -> Iterator[End | None]:
         """Let a second member visit when the application is first idle, then write late input."""

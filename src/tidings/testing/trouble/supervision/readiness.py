@@ -58,6 +58,8 @@ class Readiness:
         self._began_s = recorder.now()
         self._is_restart = False
         self._has_work = lru_cache(1)(lambda _steps: has_work())
+        self.is_serving: Callable[[], bool] | None = None
+        """Tells whether an application is ready whose input are requests."""
         self.is_starting = True
         self.start_s = start_s
         """The duration of the longest start so far."""
@@ -72,7 +74,9 @@ class Readiness:
 
     def update(self) -> None:
         """Add an event to the history if the start has just been completed."""
-        if self._topics:
+        if self.is_serving is not None:
+            is_ready = self.is_starting and self.is_serving()
+        elif self._topics:
             is_ready = self._combine(map(self._instances.is_reading, self._topics))
         else:
             is_ready = bool(self._instances.working)
@@ -91,13 +95,22 @@ class Readiness:
     def is_silent(self) -> bool:
         """Whether the application has to connect, and has yet to. It is not idle before that."""
         must_connect = bool(self._topics) or not self._is_restart
-        return self.is_starting and must_connect and not self._instances.connected
+        return (
+            self.is_starting
+            and must_connect
+            and not self.is_serving
+            and not self._instances.connected
+        )
 
     def timeout_s(self) -> float:
         """Return how long the application must be idle before a start is given up; else 0."""
         if not self.is_starting:
             return 0.0
-        if self._is_restart and not self._topics and not self._has_work(self._recorder.steps):
+        if (
+            self._is_restart
+            and not (self._topics or self.is_serving)
+            and not self._has_work(self._recorder.steps)
+        ):
             return STARTS_PER_SILENT_RESTART * self.start_s
         scaled_s = round(STARTS_PER_TIMEOUT * self.start_s, 1)
         if self._idle_timeout_s is None:

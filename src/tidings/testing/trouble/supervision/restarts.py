@@ -81,7 +81,8 @@ class Restarts:
         if status:
             # With the work done and no trouble to blame, the failure is the command's own.
             return has_trouble or self._work.progress() is not Progress.DONE
-        return self._work.progress() is Progress.WORKING
+        has_requests_left = self._work.requests and not self._work.requests.sender.is_finished
+        return bool(has_requests_left) or self._work.progress() is Progress.WORKING
 
     def _progress_counts(self) -> tuple[int, int]:
         """Return the number of distinct commits and removals, and the number of trouble events."""

@@ -27,6 +27,7 @@ from tidings.testing.trouble.runs.idle_detection import (
 from tidings.testing.trouble.supervision.application import Application
 from tidings.testing.trouble.supervision.fatal_errors import FatalErrors
 from tidings.testing.trouble.supervision.phases import Phases
+from tidings.testing.trouble.supervision.request_phase import RequestPhase
 from tidings.testing.trouble.supervision.restarts import Restarts
 from tidings.testing.trouble.supervision.result import End, Result
 from tidings.testing.trouble.supervision.sources import SUBSCRIPTION_WAIT_S
@@ -39,6 +40,9 @@ POLL_S = 0.04
 
 OUTPUT_BYTES_MAX = 1024 * 1024 * 1024
 """How much a command may print in one run."""
+
+REQUEST_NOTES_MAX = 5
+"""How many failed requests of a run are described."""
 
 _STALLED = (
     "A member was told to rejoin its group, but kept repeating its commit instead. The group can "
@@ -124,6 +128,7 @@ class Supervisor:
                 thread.record().note(Event(at=thread.record().now(), what=What.STOPPED))
         wiring.guard.check()
         hints = wiring.hints(had_input=self._role.until is None)
+        hints += work.requests.sender.notes[:REQUEST_NOTES_MAX] if work.requests else ()
         if fatal_errors.latest:
             hints.append(f"The application reported a fatal error: {fatal_errors.latest}")
         result = Result(
@@ -153,7 +158,15 @@ class Supervisor:
     def _start(self, output: IO[bytes], stack: ExitStack) -> Restarts:
         """Start the application, and expose it to trouble."""
         application, thread, cluster = self._application, self._thread, self._thread.trouble.cluster
-        self._wiring.deploy(output, stack, follows_delivery=self._work.has_topics)
+        self._wiring.deploy(
+            output, stack, follows_delivery=self._work.has_topics or bool(application.requests)
+        )
+        if application.requests and self._work.readiness is not None:
+            requests = RequestPhase(
+                application, thread, self._wiring.deployment, self._role.variation
+            )
+            stack.callback(requests.sender.close)
+            self._work.requests, self._work.readiness.is_serving = requests, requests.is_serving
         restarts = Restarts(application, thread, self._wiring, self._work)
         if self._work.promises:  # Of a test suite, the summary at the end matters most.
             cluster.announce = partial(mark_trouble, output)
@@ -245,6 +258,6 @@ class Supervisor:
                 verdict.note_timeout(phases.timed_out.timed_out_after_s, self._idle_option)
             if result.end is End.STALLED:
                 verdict.remarks.append(_STALLED)
-            if result.end is End.NOT_RESTARTED:
+            if result.end is End.NOT_RESTARTED and not self._application.requests:
                 verdict.remarks.append(_NOT_RESTARTED.format(option=self._idle_option))
         return result._replace(verdicts=verdicts, history=history, promises=self._work.promises)

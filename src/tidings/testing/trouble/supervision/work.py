@@ -18,6 +18,7 @@ from tidings.testing.trouble.runs.idle_detection import (
 from tidings.testing.trouble.supervision.application import Application
 from tidings.testing.trouble.supervision.feeder import Feeder
 from tidings.testing.trouble.supervision.readiness import Readiness
+from tidings.testing.trouble.supervision.request_phase import RequestPhase
 from tidings.testing.trouble.supervision.result import Timing
 from tidings.testing.trouble.supervision.variations import Role
 
@@ -52,6 +53,8 @@ class Work:
         filled = [n for n in origins if n in fed or thread.with_log(partial(has_records, topic=n))]
         self.awaited_topics = filled or (origins if application.input_command else [])
         """The topics that the application reads once it is ready."""
+        self.requests: RequestPhase | None = None
+        """Set before the start, if the input arrives by HTTP."""
         self.readiness = None
         """Set if there are promises."""
         if promises:
@@ -81,7 +84,8 @@ class Work:
 
     def due_promises(self) -> Sequence[Promise]:
         """Return what the application can have done by now. A baseline's results need all input."""
-        if not self.feeder.is_holding_back:
+        has_requests_left = self.requests and not self.requests.sender.is_finished
+        if not (self.feeder.is_holding_back or has_requests_left):
             return self.promises
         return [
             msgspec.structs.replace(

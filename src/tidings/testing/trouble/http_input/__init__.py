@@ -1,0 +1,5 @@
+"""HTTP requests as an application's input, from the `.http` files of IntelliJ and VS Code.
+
+`syntax` parses a file, and `variables` fills in its placeholders, partly from earlier `responses`.
+The `sender` of a run sends each request once, and only to `listeners` that the search has started.
+"""
