@@ -76,7 +76,7 @@ def avro_schema(rng: Random) -> object:
     return {"type": "record", "name": "Top", "fields": [{"name": "a", "type": any_type(0)}]}
 
 
-def _zigzag(number: int) -> bytes:
+def zigzag(number: int) -> bytes:
     rest, data = (number << 1) ^ (number >> 63), b""
     while rest > 127:
         rest, data = rest >> 7, data + bytes([rest & 127 | 128])
@@ -84,21 +84,21 @@ def _zigzag(number: int) -> bytes:
 
 
 def _sized(data: bytes) -> bytes:
-    return _zigzag(len(data)) + data
+    return zigzag(len(data)) + data
 
 
 def avro_payload(rng: Random, schema) -> bytes:
     """Return a payload in canonical form, so that different bytes are different values."""
     if isinstance(schema, list):
         index = rng.randrange(len(schema))
-        return _zigzag(index) + avro_payload(rng, schema[index])
+        return zigzag(index) + avro_payload(rng, schema[index])
     match schema["type"]:
         case "null":
             return b""
         case "boolean" | "enum" as kind:
             return bytes([rng.randrange(2) * (2 if kind == "enum" else 1)])
         case "int" | "long" as kind:
-            return _zigzag(rng.choice([0, 1, -1, 1234, 2**31 - 1 if kind == "int" else 2**62]))
+            return zigzag(rng.choice([0, 1, -1, 1234, 2**31 - 1 if kind == "int" else 2**62]))
         case "float" | "double" as kind:
             return struct.pack("<" + kind[0], rng.choice(FLOATS))
         case "string":

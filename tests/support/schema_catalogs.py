@@ -12,11 +12,17 @@ from tidings.data.schemas.topic_records import SCHEMA, RecordKey, SchemaVersion
 
 
 def catalog_of(*schemas, subject="t-value") -> Catalog:
-    """Register versions with the ids 1, 2, …. A string is Protobuf, and anything else is Avro."""
+    """Register versions with the ids 1, 2, …. A string is Protobuf; others are Avro or JSON."""
     versions = [
         SchemaVersion(subject, number, number, schema, "PROTOBUF")
         if isinstance(schema, str)
-        else SchemaVersion(subject, number, number, json.dumps(schema))
+        else SchemaVersion(
+            subject,
+            number,
+            number,
+            json.dumps(schema),
+            "JSON" if "properties" in schema else "AVRO",
+        )
         for number, schema in enumerate(schemas, 1)
     ]
     catalog = Catalog()

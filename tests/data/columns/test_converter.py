@@ -14,6 +14,7 @@ from tidings.data.columns.batches import RAW
 from tidings.data.columns.column import ColumnPurpose
 from tidings.data.columns.converter import Converter
 from tidings.data.columns.registered.schemas import Schemas
+from tidings.data.columns.type_counts import KEYS_MAX
 from tidings.data.schemas.catalog import Catalog
 
 
@@ -130,7 +131,7 @@ def test_type_hint_overrides_inference(target, hint, values, expected):
 
 @pytest.mark.parametrize("target", ColumnPurpose)
 def test_object_with_many_keys_becomes_map(target):
-    values = [{"stock": {f"sku{number}": number}} for number in range(inference.KEYS_MAX + 50)]
+    values = [{"stock": {f"sku{number}": number}} for number in range(KEYS_MAX + 50)]
     table = convert(values, target, sample=5)
     assert table["value"].to_pylist() == [{"stock": [*value["stock"].items()]} for value in values]
 

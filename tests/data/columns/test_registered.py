@@ -5,7 +5,6 @@ import json
 import random
 from collections.abc import Callable
 from datetime import UTC, date, datetime
-from decimal import Decimal
 from typing import Any
 from uuid import UUID
 
@@ -221,12 +220,12 @@ def test_date_after_year_9999_nulls_only_that_field(target):
 
 
 @pytest.mark.parametrize("target", ColumnPurpose)
-def test_precision_64_decimal_converts_values_up_to_38_digits(target):
+def test_precision_64_decimal_becomes_a_string_for_a_value_beyond_38_digits(target):
     price = {"type": "bytes", "logicalType": "decimal", "precision": 64, "scale": 2}
     payloads = [b"\4\0\x96", b"\x28" + (10**42).to_bytes(20, "big")]
     assert convert(record_of(price=price), payloads, target) == (
-        [{"price": Decimal("1.50")}, {"price": None}],
-        [False, True],
+        [{"price": "1.50"}, {"price": f"{10**40}.00"}],
+        [False, False],
     )
 
 

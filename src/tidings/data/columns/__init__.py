@@ -4,7 +4,8 @@
 into rows. The key and the value each have a `column`, which works in three steps:
 
 1. It decodes records, with `json_records` or with the schemas in `registered`.
-2. `inference` derives a type from them. `types` is the type model.
+2. `inference` derives a type from their `type_counts`, with `widening` for declared types. `types`
+   is the type model.
 3. `coercion` fits one value into the type, and notes the fields that do not fit. Regular JSON
    takes a faster bulk path through `arrays`, with the same result.
 

@@ -1,6 +1,5 @@
 """Converts the keys or the values of a topic to a typed column."""
 
-from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 from functools import partial
@@ -13,17 +12,12 @@ from tidings.data.columns import connect, envelopes, types
 from tidings.data.columns.arrays import Conformed, Irregular, any_of, arrow_type, conform, rows_in
 from tidings.data.columns.batches import text_in
 from tidings.data.columns.coercion import Fitter
-from tidings.data.columns.inference import (
-    TypeCounts,
-    has_conflicts,
-    infer,
-    with_json,
-    with_wider_decimals,
-)
+from tidings.data.columns.inference import Rules, has_conflicts, infer, rebuilt, with_json
 from tidings.data.columns.json_records import are_objects, parse_objects
 from tidings.data.columns.registered import bulk
 from tidings.data.columns.registered.groups import Group, are_framed, groups_of, schema_headers
 from tidings.data.columns.registered.schemas import Layout, Schemas
+from tidings.data.columns.type_counts import TypeCounts
 from tidings.data.columns.types import BINARY, STRING, STRINGS, TEXT, Struct, Type
 from tidings.data.schemas.decoding import labelled
 from tidings.data.schemas.json_values import parse_json
@@ -55,7 +49,7 @@ class ColumnPurpose(Enum):
     """The purpose of a column, which determines how its type is chosen."""
 
     QUERY = auto()
-    """A field gets its most common type."""
+    """A field gets its most common type, widened for the values that a schema declares."""
     TABLE = auto()
     """Like `QUERY`, but limited to the types and names that Iceberg can store."""
     EXPORT = auto()
@@ -122,7 +116,11 @@ class Column:
         self._schemas = schemas
         self._target = target
         self._hints = hints
-        self._has_floats = has_floats and target is not ColumnPurpose.EXPORT
+        self._rules = Rules(
+            fits_all=target is ColumnPurpose.EXPORT,
+            is_permanent=target is ColumnPurpose.TABLE,
+            has_floats=has_floats and target is not ColumnPurpose.EXPORT,
+        )
         self._applies_connect = any(hint.type == CONNECT for hint in hints)
         self._needs_logical = any(hint.type in (CONNECT, *TIMES, types.DECIMAL) for hint in hints)
         self._connect_hints = connect.ConnectHints(can_widen=target is not ColumnPurpose.TABLE)
@@ -178,21 +176,16 @@ class Column:
     def _declare_labels(self) -> None:
         if self._labels and self.record_types.seen and isinstance(self._inferred, Struct):
             for name in filter(self._labels.__contains__, _LABELS):
-                self._profile.field(name).add(_LABELS[name])
+                self._profile.field(name, is_declared=True).add(_LABELS[name])
             self._infer()
 
     def _infer(self) -> None:
         if (default_hints := [*envelopes.default_hints(self._profile)]) != self._default_hints:
             self._default_hints = default_hints
             self._apply_hints()
-        fits_all = self._target is ColumnPurpose.EXPORT
-        inferred = infer(
-            self._profile,
-            self.hint if fits_all else self._inferred,
-            fits_all=fits_all,
-            is_permanent=self._target is ColumnPurpose.TABLE,
-            has_floats=self._has_floats,
-        )
+        current = self.hint if self._rules.fits_all else self._inferred
+        fixed = types.pinned(self.hint, types.reopened(self._stored))
+        inferred = infer(self._profile, current, self._rules, fixed)
         if inferred != self._inferred:
             self._adopt(inferred)
 
@@ -205,8 +198,8 @@ class Column:
 
     @property
     def rebuilt_type(self) -> Type:
-        """The stored type, with the decimal scales that the records need."""
-        return with_wider_decimals(self._stored, self._profile)
+        """The stored type, widened for the declared values of the records."""
+        return BINARY if self._stored == BINARY else rebuilt(self._stored, self._profile)
 
     @property
     def is_complete(self) -> bool:
@@ -275,11 +268,13 @@ class Column:
 
     def learn(self, records: Sequence[Datum | None]) -> None:
         """Update the inferred type with more decoded records."""
-        schemas = Counter(record.declared for record in records if record and record.declared)
-        for declared, count in schemas.items():
-            self._profile.merge(declared, count)
-        for value, _, data, logical, _ in filter(None, records):
+        for declared in dict.fromkeys(record.declared for record in records if record):
+            if declared is not None:
+                self._profile.merge(declared)
+        for value, declared, data, logical, _ in filter(None, records):
             self._add_hints(logical, value)
+            if not (declared or self._rules.has_votes or value is _UNDECODABLE):
+                self._rules = self._rules._replace(has_votes=True)
             if data is None:
                 self._profile.add(value)
             else:
@@ -322,21 +317,25 @@ class Column:
     def sample(self, records: pa.BinaryArray, headers: pa.ListArray) -> None:
         """Update the inferred type with more records.
 
-        A schema says what types its records have, so only its open fields are decoded. The
-        exception is a field to which the schemas give several types.
+        A schema says what types its records have, so only its open fields are decoded. All values
+        are counted if the schemas give a field several types, or if some records have no schema.
         """
         is_counted = records.is_null()
         groups = [*self._registered_groups(records, headers)]
         declared = TypeCounts()
         for group in groups:
             declared.merge(group.layout.declared if group.layout else TypeCounts())
-        is_settled = self._inferred not in (BINARY, TEXT) and not has_conflicts(declared)
+        with_schema = sum(group.mask.true_count for group in groups if group.layout)
+        needs_values = with_schema < is_counted.false_count or has_conflicts(declared)
+        is_settled = self._inferred not in (BINARY, TEXT) and not needs_values
         for mask, layout, start in groups if is_settled else ():
             if layout is None or layout.root is None:
                 continue
-            own_type = types.filled(infer(layout.declared, None, fits_all=False), types.NULL)
+            own_type = types.filled(infer(layout.declared, None, Rules()), types.NULL)
             read = self._read_bulk(layout, records.filter(mask), start, Fitter(own_type, self.name))
             if read is not None and len(read.rows):
+                self._add_hints(layout.logical)
+                self._profile.merge(layout.declared)
                 self._observe(layout, read)
                 rows = pc.indices_nonzero(mask).take(read.rows)
                 is_counted = pc.or_(is_counted, rows_in(rows, len(records)))
@@ -405,7 +404,7 @@ class Column:
     ) -> Iterator[Converted]:
         """Convert records that have one layout. Their values begin after `start` bytes."""
         self._add_hints(layout.logical)
-        self._profile.merge(layout.declared, len(records))
+        self._profile.merge(layout.declared)
         self._infer()
         if layout.is_json and not self._labels_of(layout):
             yield from self._convert_group(records, headers, partial(self._read_framed_json, start))
@@ -415,8 +414,9 @@ class Column:
         if read is None:
             yield from self._convert_group(records, headers)
             return
-        self._observe(layout, read)
-        self._infer()
+        if read.observed:
+            self._observe(layout, read)
+            self._infer()
         misfits = any_of([*read.misfits.values()], len(read.rows))
         parts = [Converted(read.array, misfits, [*read.misfits])]
         if len(read.rows) < len(records):
@@ -440,9 +440,7 @@ class Column:
         return bulk.read(part, records, start, fitter, renames=layout.renames, labels=labels)
 
     def _observe(self, layout: Layout, read: bulk.Bulk) -> None:
-        """Count records that were read in bulk. The declared types stand for their values."""
-        self._add_hints(layout.logical)
-        self._profile.merge(layout.declared, len(read.rows))
+        """Count the values of a bulk read for which the declared types do not stand."""
         for path, values, counts in read.observed:
             self._profile.at(path).add_all(values, counts, len(path))
             for value in values if self._applies_connect else ():

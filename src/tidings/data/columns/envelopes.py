@@ -11,7 +11,8 @@ from collections.abc import Iterator
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from tidings.data.columns.inference import TypeCounts, candidates
+from tidings.data.columns.inference import candidates
+from tidings.data.columns.type_counts import TypeCounts
 from tidings.data.columns.types import Struct, Type
 from tidings.inputs.type_hints import Hint, ItemStep, Path
 

@@ -1,28 +1,23 @@
-"""Infers a type from values and from registered schemas.
+"""Chooses a column's type from its profile.
 
-A `TypeCounts` counts the types that were seen in each field, and `infer` chooses among them.
+Values without a schema vote for a type. Declared types do not: `widening` makes room for them all.
 """
 
-from collections import Counter, defaultdict
-from collections.abc import Iterable
-from datetime import date, datetime, time
-from decimal import Decimal
-from typing import Any
-from uuid import UUID
-
-import pyarrow as pa
-import pyarrow.compute as pc
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
 
 from tidings.data.columns import types
+from tidings.data.columns.type_counts import ANY, ARRAY, DECIMAL, INTEGER, OBJECT, UNION, TypeCounts
 from tidings.data.columns.types import (
     BINARY,
     DOUBLE,
-    EXACT_MAX,
     FLOAT,
     JSON,
     LONG,
-    LONG_MAX,
     STRING,
+    STRINGS,
     TEXT,
     UNSIGNED,
     List,
@@ -31,193 +26,45 @@ from tidings.data.columns.types import (
     Struct,
     Type,
 )
-from tidings.data.schemas.json_values import LongNumber, is_unicode
-from tidings.inputs.float32 import Float32
-from tidings.inputs.type_hints import DEPTH_MAX, FIELDS_MAX, PRECISION_MAX, ItemStep, Path
-
-KEYS_MAX = 1000
-"""An object with more distinct keys than this is treated as a map."""
-
-# Kinds that a profile counts in addition to the scalar types.
-OBJECT, ARRAY, DECIMAL = Scalar("object"), Scalar("array"), Scalar(types.DECIMAL)
-INTEGER = Scalar("integer")
-"""An integer that both a long and a double can represent exactly. Larger integers are counted as
-`LONG`.
-"""
-UNION = Scalar("union")
-"""The type of a field for which a schema allows several types."""
+from tidings.data.columns.widening import common_kind, decimal_for, kind_of, valid_kinds
+from tidings.inputs.type_hints import FIELDS_MAX, ItemStep
 
 _QUOTED = {STRING, BINARY, types.DATE, types.TIME, types.TIMESTAMP, types.TIMESTAMPTZ}
 """The kinds that JSON represents as strings."""
 
 _WIDER_THAN_FLOAT = {INTEGER, LONG, DOUBLE}
 
-_KINDS: dict[type, Scalar] = {
-    str: STRING,
-    UUID: STRING,
-    bool: types.BOOLEAN,
-    float: DOUBLE,
-    Float32: FLOAT,
-    LongNumber: DOUBLE,
-    bytes: BINARY,
-    date: types.DATE,
-    time: types.TIME,
-}
 
+class Rules(NamedTuple):
+    """How the types of a column are chosen."""
 
-class TypeCounts:
-    """Counts how often each type has occurred in a field."""
-
-    __slots__ = ("counts", "entries", "fields", "integer_digits", "is_unsigned", "items", "scale")
-
-    def __init__(self) -> None:
-        self.counts: Counter[Scalar] = Counter()
-        self.fields: dict[str, TypeCounts] = {}
-        self.items: TypeCounts | None = None
-        """The profile of the field's list items."""
-        self.entries: TypeCounts | None = None
-        """The profile of the map values, once the field's objects are known to be maps."""
-        self.integer_digits = self.scale = 0
-        self.is_unsigned = False
-        """Whether a schema allows integers up to 2⁶⁴. Those above a long are counted as `JSON`."""
-
-    def at(self, path: Path) -> "TypeCounts":
-        """Return the profile of a nested field, or of its items."""
-        profile = self
-        for step in path:
-            if step is ItemStep.LIST:
-                profile.items = profile.items or TypeCounts()
-                profile = profile.items
-            else:
-                profile = profile.field(step) if isinstance(step, str) else profile.as_map()
-        return profile
-
-    def add_all(self, values: Iterable[object], counts: Iterable[int], depth: int) -> None:
-        """Count distinct values that each occurred several times."""
-        by_count: defaultdict[int, TypeCounts] = defaultdict(TypeCounts)
-        for value, count in zip(values, counts, strict=True):
-            by_count[count].add(value, depth)
-        for count, profile in by_count.items():
-            self.merge(profile, count)
-
-    def add(self, value: Any, depth: int = 0) -> None:  # noqa: ANN401 -- any decoded value
-        """Count a decoded value."""
-        kind = _KINDS.get(type(value))
-        if kind is not None:
-            self.counts[kind] += 1
-        elif type(value) is int:
-            size = value if value >= 0 else ~value
-            self.counts[INTEGER if size < EXACT_MAX else LONG if size <= LONG_MAX else JSON] += 1
-        elif isinstance(value, dict | list) and depth >= DEPTH_MAX:
-            self.counts[UNION] += 1
-        elif isinstance(value, dict):
-            self.counts[OBJECT] += 1
-            for name, item in value.items():
-                (self.fields.get(name) or self.field(name)).add(item, depth + 1)
-        elif isinstance(value, list):
-            items = self.add_list()
-            for item in value:
-                items.add(item, depth + 1)
-        elif isinstance(value, datetime):
-            self.counts[types.TIMESTAMPTZ if value.tzinfo else types.TIMESTAMP] += 1
-        elif isinstance(value, Decimal):
-            _, digits, exponent = value.as_tuple()
-            self.add_decimal(len(digits) + int(exponent), -int(exponent))
-
-    def add_list(self) -> "TypeCounts":
-        """Count a list, and return the profile of its items."""
-        self.counts[ARRAY] += 1
-        self.items = self.items or TypeCounts()
-        return self.items
-
-    def add_map(self) -> "TypeCounts":
-        """Count a map, and return the profile of its values."""
-        self.counts[OBJECT] += 1
-        return self.as_map()
-
-    def add_decimal(self, integer_digits: int, scale: int) -> None:
-        """Count a decimal, given its number of digits before and after the decimal point."""
-        self.counts[DECIMAL] += 1
-        self.integer_digits = max(self.integer_digits, integer_digits)
-        self.scale = max(self.scale, scale)
-
-    def add_extremes(self, array: pa.Array) -> None:
-        """Count the minimum and maximum integers of a converted array.
-
-        This detects integers that are too large to be widened to double.
-        """
-        if pa.types.is_struct(array.type):
-            for name, child in zip(array.type.names, array.flatten(), strict=True):
-                if name in self.fields:
-                    self.fields[name].add_extremes(child)
-        elif pa.types.is_list(array.type) and self.items is not None:
-            self.items.add_extremes(array.flatten())
-        elif pa.types.is_int64(array.type) and LONG not in self.counts:
-            for extreme in pc.min_max(array).as_py().values():
-                self.add(extreme)
-
-    def field(self, name: str) -> "TypeCounts":
-        """Return the profile of a nested field."""
-        if name in self.fields:
-            return self.fields[name]
-        # Arrow's C interface cannot represent a name that contains NUL.
-        if self.entries or len(self.fields) == KEYS_MAX or "\0" in name or not is_unicode(name):
-            return self.as_map()
-        self.fields[name] = TypeCounts()
-        return self.fields[name]
-
-    def as_map(self) -> "TypeCounts":
-        """Treat this field's objects as maps, and return the profile of their values."""
-        if self.entries is None:
-            self.entries = TypeCounts()
-            for field in self.fields.values():
-                self.entries.merge(field)
-            self.fields = {}
-        return self.entries
-
-    def merge(self, other: "TypeCounts", weight: int = 1) -> None:
-        """Add the counts of another profile, multiplied by `weight`."""
-        for kind, count in other.counts.items():
-            self.counts[kind] += count * weight
-        self.integer_digits = max(self.integer_digits, other.integer_digits)
-        self.scale = max(self.scale, other.scale)
-        self.is_unsigned |= other.is_unsigned
-        if other.items is not None:
-            self.items = self.items or TypeCounts()
-            self.items.merge(other.items, weight)
-        if other.entries is not None:
-            self.as_map().merge(other.entries, weight)
-        for name, field in other.fields.items():
-            self.field(name).merge(field, weight)
-
-
-def infer(
-    profile: TypeCounts,
-    current: Type,
-    *,
-    fits_all: bool,
-    is_permanent: bool = False,
-    has_floats: bool = True,
-) -> Type:
-    """Infer the type of a column from its profile and its current type.
-
-    With `fits_all`, a field that has values of several types becomes a string. Otherwise the most
-    common type is chosen and then kept: later values can only add fields or widen numeric types.
-    With `is_permanent`, unsigned integers get their full range before a value needs it. Without
-    `has_floats`, 32-bit floats become doubles.
+    fits_all: bool = False
+    """Whether every value must fit. Otherwise values without a schema get their most common type,
+    and later ones can only add fields or widen numeric types.
     """
-    fields_left = FIELDS_MAX - types.width(current)
-    inference = _Inference(
-        fields_left, fits_all=fits_all, is_permanent=is_permanent, has_floats=has_floats
-    )
+    is_permanent: bool = False
+    """Whether numbers get their range before a value needs it."""
+    has_floats: bool = True
+    """If False, 32-bit floats become doubles."""
+    has_votes: bool = False
+    """Whether some records have no schema."""
+
+
+def infer(profile: TypeCounts, current: Type, rules: Rules, fixed: Type = None) -> Type:
+    """Infer the type of a column. `fixed` is the part of `current` that is hinted or stored."""
+    inference = _Inference(rules, FIELDS_MAX - types.width(current))
     kinds = candidates(profile)
-    if current is None and len(kinds) > 1:
+    if current is None and len(kinds) > 1 and rules.has_votes:
         # A whole record can be stored as a string or as binary without conversion.
-        if fits_all:
+        if rules.fits_all:
             return BINARY if BINARY in kinds else TEXT
         if kinds[OBJECT] == max(kinds.values()):
             current = Struct({})
-    return inference.type_of(profile, current)
+        elif kinds[BINARY] == max(kinds.values()) > kinds[STRING]:
+            current = BINARY
+    if current == BINARY and rules.has_votes:
+        return BINARY
+    return inference.type_of(profile, current, fixed, ())
 
 
 def with_json(column: Type, inferred: Type, profile: TypeCounts | None, stored: Type) -> Type:
@@ -241,44 +88,40 @@ def with_json(column: Type, inferred: Type, profile: TypeCounts | None, stored: 
             container = List if isinstance(column, List) else Map
             return container(with_json(item, inferred_item, items, old_item))
         case _:
-            has_json = stored == JSON or (profile is not None and profile.counts.keys() - _QUOTED)
+            has_json = stored == JSON or (profile is not None and {*profile.kinds} - _QUOTED)
             return JSON if inferred == TEXT and has_json else column
 
 
-def with_wider_decimals(stored: Type, profile: TypeCounts | None) -> Type:
-    """Give the decimals of a stored type the largest scale in a profile, where the digits allow.
-
-    A long becomes a decimal if it has unsigned values that do not fit.
-    """
-    if profile is None:
+def rebuilt(stored: Type, profile: TypeCounts | None, allowed: Sequence[TypeCounts] = ()) -> Type:
+    """Widen a stored type for the declared values in a profile, beyond what Iceberg allows."""
+    if profile is None or stored is None or stored in STRINGS:
         return stored
+    allowed = [*allowed, profile.allowed] if profile.allowed else allowed
+    kind = common_kind([kind_of(stored), *valid_kinds(profile, allowed)], profile)
     match stored:
+        case _ if kind is None:
+            return JSON
         case Struct(fields):
             return Struct(
-                {n: with_wider_decimals(fields[n], profile.fields.get(n)) for n in fields}
+                {n: rebuilt(fields[n], profile.fields.get(n), _inside(allowed, n)) for n in fields}
             )
         case List(item):
-            return List(with_wider_decimals(item, profile.items))
+            return List(rebuilt(item, profile.items, _inside(allowed, ItemStep.LIST)))
         case Map(item):
-            return Map(with_wider_decimals(item, profile.entries))
-        case Scalar(types.DECIMAL, precision, scale) if (
-            precision - scale + profile.scale <= PRECISION_MAX
-        ):
-            return _widened(stored, profile)
-        case Scalar("long") if profile.is_unsigned and JSON in profile.counts:
-            return UNSIGNED
-        case _:
-            return stored
+            return Map(rebuilt(item, profile.entries, _inside(allowed, ItemStep.MAP)))
+        case Scalar():
+            return decimal_for(profile, stored, is_permanent=True) if kind == DECIMAL else kind
 
 
 def candidates(profile: TypeCounts) -> Counter[Scalar]:
     """Return a field's candidate types, each with the number of values that it can represent."""
-    if UNION in profile.counts:
+    kinds = Counter({kind: profile.counts[kind] for kind in profile.kinds})
+    if UNION in kinds:
         return Counter([JSON])
-    kinds = profile.counts.copy()
     if FLOAT in kinds and kinds.keys() & _WIDER_THAN_FLOAT:
         kinds[DOUBLE] += kinds.pop(FLOAT)
-    if integers := kinds.pop(INTEGER, 0):
+    if INTEGER in kinds:
+        integers = kinds.pop(INTEGER)
         for kind in [kind for kind in (LONG, DOUBLE) if kind in kinds] or [LONG]:
             kinds[kind] += integers
     return kinds
@@ -290,70 +133,114 @@ def has_conflicts(profile: TypeCounts) -> bool:
     return len(candidates(profile)) > 1 or any(map(has_conflicts, filter(None, inner)))
 
 
+@dataclass
 class _Inference:
-    def __init__(
-        self, fields_left: int, *, fits_all: bool, is_permanent: bool, has_floats: bool
-    ) -> None:
-        self._fields_left = fields_left
-        self._is_permanent = is_permanent
-        self._has_floats = has_floats
-        self._fits_all = fits_all
+    rules: Rules
+    fields_left: int
 
-    def type_of(self, profile: TypeCounts | None, current: Type) -> Type:
-        if profile is None or not profile.counts:
+    def type_of(
+        self, profile: TypeCounts | None, current: Type, fixed: Type, allowed: Sequence[TypeCounts]
+    ) -> Type:
+        if profile is None or not (profile.counts or profile.declared):
             return current
-        match current or self._choose(profile):
-            case Struct() if profile.entries is not None:
-                return Map(self.type_of(profile.entries, None))
-            case Struct(fields):
-                return self._struct(profile, dict(fields))
-            case Map(item):
-                return Map(self.type_of(profile.as_map(), item))
+        allowed = [*allowed, profile.allowed] if profile.allowed else allowed
+        if current is None or (fixed is None and current not in (JSON, TEXT)):
+            current = self._choose(profile, current, allowed)
+        fixed_item = fixed.item if isinstance(fixed, List | Map) else None
+        match current:
+            case Struct(fields) if profile.entries is None:
+                return self._struct(profile, dict(fields), fixed, allowed)
+            case Struct() | Map():
+                item = current.item if isinstance(current, Map) else None
+                allowed = _inside(allowed, ItemStep.MAP)
+                return Map(self.type_of(profile.as_map(), item, fixed_item, allowed))
             case List(item):
-                return List(self.type_of(profile.items, item))
-            case Scalar("long") if self._needs_unsigned(profile):
-                return UNSIGNED
-            case Scalar() as scalar:
-                return _widened(scalar, profile)
+                allowed = _inside(allowed, ItemStep.LIST)
+                return List(self.type_of(profile.items, item, fixed_item, allowed))
+            case Scalar():
+                return self._widened(current, profile)
 
-    def _needs_unsigned(self, profile: TypeCounts) -> bool:
-        # A query keeps the long while it can, because SQL has more functions for it.
-        is_needed = self._is_permanent or JSON in profile.counts
-        return profile.is_unsigned and is_needed and not self._fits_all
-
-    def _choose(self, profile: TypeCounts) -> Scalar | Struct | List:
-        kinds = candidates(profile)
-        if self._fits_all and len(kinds) > 1:
-            return JSON
-        if profile.is_unsigned and LONG in kinds:
-            kinds[LONG] += kinds.pop(JSON, 0)
-        # A string wins a tie, because it can also represent the other values.
-        kind = max(kinds, key=lambda kind: (kinds[kind], kind == STRING, kind.name))
+    def _choose(
+        self, profile: TypeCounts, current: Type, allowed: Sequence[TypeCounts]
+    ) -> Scalar | Struct | List | Map:
+        current_kind = None if current is None else kind_of(current)
+        kind = self._kind(profile, current_kind, valid_kinds(profile, allowed))
+        if current is not None and kind == current_kind:
+            return current
         if kind == OBJECT:
-            return Struct({}) if len(profile.fields) <= self._fields_left else JSON
-        if kind == FLOAT and not self._has_floats:
+            return Struct({}) if len(profile.fields) <= self.fields_left else JSON
+        if kind == FLOAT and not self.rules.has_floats:
             return DOUBLE
         return List(None) if kind == ARRAY else kind
 
-    def _struct(self, profile: TypeCounts, fields: dict[str, Type]) -> Struct:
-        added = [name for name in profile.fields if name not in fields][: max(self._fields_left, 0)]
-        self._fields_left -= len(added)
+    def _kind(self, profile: TypeCounts, current: Scalar | None, valid: list[Scalar]) -> Scalar:
+        declared = [*profile.declared]
+        if not (declared or valid):
+            return current or self._vote(profile)
+        if UNION in declared and current is None:
+            return JSON
+        if self.rules.fits_all:
+            if JSON in profile.counts:
+                return JSON
+            valid = [*profile.counts]
+        elif self.rules.has_votes and profile.counts:
+            current = current or self._vote(profile)
+            if current in profile.counts or (current == LONG and INTEGER in profile.counts):
+                valid = [*valid, current]
+        kept = [*valid, current] if current else valid
+        choices = [*declared, *kept], kept, valid or declared[:1]
+        return next(filter(None, (common_kind(kinds, profile) for kinds in choices)), JSON)
+
+    def _vote(self, profile: TypeCounts) -> Scalar:
+        kinds = candidates(profile)
+        if self.rules.fits_all and len(kinds) > 1:
+            return JSON
+        # A string wins a tie, because it can also represent the other values.
+        return max(kinds, key=lambda kind: (kinds[kind], kind == STRING, kind.name))
+
+    def _struct(
+        self,
+        profile: TypeCounts,
+        fields: dict[str, Type],
+        fixed: Type,
+        allowed: Sequence[TypeCounts],
+    ) -> Struct:
+        added = [name for name in profile.fields if name not in fields][: max(self.fields_left, 0)]
+        self.fields_left -= len(added)
         fields |= dict.fromkeys(added)
-        return Struct(
-            {name: self.type_of(profile.fields.get(name), field) for name, field in fields.items()}
-        )
+        fixed_fields = fixed.fields if isinstance(fixed, Struct) else {}
+        for name, field in fields.items():
+            inner = profile.fields.get(name)
+            fields[name] = self.type_of(
+                inner, field, fixed_fields.get(name), _inside(allowed, name)
+            )
+        return Struct(fields)
+
+    def _widened(self, scalar: Scalar, profile: TypeCounts) -> Scalar:
+        kinds = {*profile.kinds}
+        # A query keeps the long while it can, because SQL has more functions for it.
+        if scalar == LONG and profile.is_unsigned and self.rules.is_permanent:
+            return UNSIGNED
+        if scalar == LONG and kinds & {FLOAT, DOUBLE} and LONG not in kinds:
+            return DOUBLE
+        if scalar == FLOAT and kinds & _WIDER_THAN_FLOAT:
+            return DOUBLE
+        if scalar.name == types.DECIMAL and kinds & {DECIMAL, JSON}:
+            return decimal_for(profile, scalar, is_permanent=self.rules.is_permanent)
+        if scalar == STRING and kinds & {UNION, types.TIME, DECIMAL}:
+            # Tables store these types as strings, and their schemas do not record the original.
+            return JSON
+        return scalar
 
 
-def _widened(scalar: Scalar, profile: TypeCounts) -> Scalar:
-    counts = profile.counts
-    if scalar == LONG and counts.keys() & {FLOAT, DOUBLE} and LONG not in counts:
-        return DOUBLE
-    if scalar == FLOAT and counts.keys() & _WIDER_THAN_FLOAT:
-        return DOUBLE
-    if scalar.name == types.DECIMAL and DECIMAL in counts:
-        integer_digits = max(profile.integer_digits, scalar.precision - scalar.scale)
-        return types.decimal(integer_digits, max(profile.scale, scalar.scale))
-    if scalar == STRING and any(kind in counts for kind in (UNION, types.TIME, DECIMAL)):
-        # Tables store these types as strings, and their schemas do not record the original type.
-        return JSON
-    return scalar
+def _inside(allowed: Sequence[TypeCounts], step: str | ItemStep) -> list[TypeCounts]:
+    """Return the profiles of `TypeCounts.allowed` for a nested field, or for the items."""
+    inner: list[TypeCounts | None] = []
+    for profile in allowed:
+        if ANY in profile.declared:
+            return [profile]
+        if isinstance(step, str):
+            inner += profile.fields.get(step), profile.entries
+        else:
+            inner.append(profile.items if step is ItemStep.LIST else profile.entries)
+    return [*filter(None, inner)]

@@ -85,8 +85,6 @@ UNSIGNED = Scalar(DECIMAL, 20, 0)
 
 def decimal(integer_digits: int, scale: int) -> Scalar:
     """Return a decimal type with the given integer digits and scale, capped at the maximum."""
-    if scale > PRECISION_MAX:
-        return TEXT
     return Scalar(DECIMAL, max(min(integer_digits + scale, PRECISION_MAX), 1), scale)
 
 

@@ -72,6 +72,8 @@ class Open(NamedTuple):
     """A value that only a `Fallback` reads."""
 
     usual_type: Scalar | None = None
+    is_json: bool = False
+    """Whether it is arbitrary JSON, for which no schema declares any types."""
 
 
 class Fallback(NamedTuple):

@@ -75,7 +75,7 @@ class _Mapping:
     def message(self, kind: MessageType, parents: tuple[str, ...]) -> Part:
         name, special = kind.full_name, special_name(kind)
         if name in parents or special in OPEN_TYPES or 2 * len(parents) >= DEPTH_MAX:
-            return Open()
+            return Open(is_json=special in ("Struct", "ListValue", "Value"))
         if special == "FieldMask":
             return Open(types.STRING)
         if special in WRAPPERS:

@@ -1,6 +1,6 @@
 """Renames the fields of declared types."""
 
-from tidings.data.columns.inference import TypeCounts
+from tidings.data.columns.type_counts import TypeCounts
 from tidings.data.schemas.renames import Renames
 from tidings.inputs.type_hints import ItemStep
 

@@ -9,16 +9,16 @@ import msgspec
 import pyarrow as pa
 
 from tidings.data.columns import connect
-from tidings.data.columns.inference import TypeCounts
 from tidings.data.columns.registered import serdes
 from tidings.data.columns.registered.declared_types import declare, declare_json
-from tidings.data.columns.registered.parts import FieldBudget, Root
+from tidings.data.columns.registered.parts import Root
 from tidings.data.columns.registered.renames import renamed_profile
 from tidings.data.columns.registered.versions import (
     History,
     history_of_rows,
     history_of_version,
 )
+from tidings.data.columns.type_counts import TypeCounts
 from tidings.data.schemas.catalog import Catalog
 from tidings.data.schemas.decoding import VERSIONS_MAX, Decoder, labels_of
 from tidings.data.schemas.lookup import Origin, WriterSchema, own_subject
@@ -162,7 +162,7 @@ class Schemas:
         declared = TypeCounts()
         if schema.schema_type == "JSON":
             document = msgspec.json.decode(schema.schema)
-            declare_json(declared, document, FieldBudget())
+            declare_json(declared, document)
             return Layout(declared, decode, is_json=True, logical=connect.in_json_schema(document))
         mapping = import_module(f"{__package__}.{schema.schema_type.lower()}")
         root: Root = mapping.root_of(parsed, payload, names_types=names_types)
