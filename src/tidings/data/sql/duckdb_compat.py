@@ -11,7 +11,7 @@ from typing import Any
 import duckdb
 import pyarrow as pa
 
-from tidings.data.sql.names import literal
+from tidings.data.sql.names import literal, quoted
 from tidings.data.sql.projection import is_lossy, projected
 from tidings.errors import InvalidRequest
 
@@ -78,8 +78,7 @@ def read(
     *_, parsed = connection.extract_statements(statement)
     # In DuckDB 2, a PIVOT that has to find its columns is a compound statement.
     is_pivot = parsed.type.name == "MULTI" and _QUERY.match(statement)
-    # Binding reads the start of a file, which a pipe such as /dev/stdin gives only once.
-    reads_pipe = "'/dev/" in statement
+    reads_pipe = _reads_pipe(statement)
     is_projected = (parsed.type.name == "SELECT" or is_pivot) and not reads_pipe
     if is_projected:
         text = parsed.query if statement.lstrip()[:6].lower() == "pragma" else statement
@@ -98,6 +97,11 @@ def read(
         # DuckDB 2 advises against `execute`, which a pipe needs.
         warnings.filterwarnings("ignore", "Arrow output on a DB-API result")
         return open_reader(batch_rows)
+
+
+def _reads_pipe(statement: str) -> bool:
+    # Binding reads the start of a file, which a pipe such as /dev/stdin gives only once.
+    return "'/dev/" in statement
 
 
 def _columns(
@@ -144,16 +148,46 @@ def has_views(connection: duckdb.DuckDBPyConnection) -> bool:
 
 def plans(connection: duckdb.DuckDBPyConnection, statement: str) -> list[Mapping[str, Any]]:
     """Return the optimized plans of a statement, or none if DuckDB cannot serialize them."""
-    rows = connection.execute(
-        f"SELECT json_serialize_plan({literal(statement)}, optimize := true) "
-        "WHERE contains(current_setting('disabled_optimizers'), 'statistics_propagation')"
-    ).fetchall()
-    # Unlike msgspec, `json` accepts the constants NaN and Infinity. DuckDB 2 writes NAN.
-    texts = (text.replace('"value":NAN', '"value":NaN') for (text,) in rows)
-    try:
-        return [plan for text in texts for plan in json.loads(text).get("plans", [])]
-    except (RecursionError, ValueError):
+    query = "SELECT contains(current_setting('disabled_optimizers'), 'statistics_propagation')"
+    if connection.execute(query).fetchall() != [(True,)]:
         return []
+    return [*serialized_plans(connection, statement, optimizes=True).get("plans", [])]
+
+
+def serialized_plans(
+    connection: duckdb.DuckDBPyConnection, statement: str, *, optimizes: bool
+) -> dict[str, Any]:
+    """Return a statement's `plans`, or the `error_type` that prevented them."""
+    if _reads_pipe(statement):
+        return {"error_type": "pipe"}
+    query = f"SELECT json_serialize_plan({literal(statement)}, optimize := {optimizes})"
+    ((text,),) = connection.execute(query).fetchall()
+    try:
+        # Unlike msgspec, `json` accepts the constants NaN and Infinity. DuckDB 2 writes NAN.
+        return dict(json.loads(text.replace('"value":NAN', '"value":NaN')))
+    except (RecursionError, ValueError):
+        return {"error_type": "serialization"}
+
+
+def name_of(node: Mapping[str, Any]) -> str:
+    """Return the name of a serialized function, or the type of any other node."""
+    if node.get("type") != "BOUND_FUNCTION":
+        return str(node.get("type"))
+    return str(node.get("name") or node["qname"]["path"][-1])
+
+
+def operands_of(node: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    """Return the operands of a serialized function or cast."""
+    return [node["child"]] if "child" in node else node.get("children", [])
+
+
+def with_names_of(connection: duckdb.DuckDBPyConnection, changed: str, original: str) -> str:
+    """Give the columns of a changed query their original names. Other statements are unchanged."""
+    if connection.extract_statements(original)[-1].type.name != "SELECT":
+        return changed
+    names = _columns(connection, original, is_pivot=False)[0]
+    columns = ", ".join(f"#{number} AS {quoted(name)}" for number, name in enumerate(names, 1))
+    return f"SELECT {columns} FROM ({changed}\n)"  # noqa: S608 -- the user's query
 
 
 def filtered_column(scan: Mapping[str, Any], key: int) -> int:

@@ -12,7 +12,7 @@ import duckdb
 from tidings.data.columns.converter import RAW_COLUMNS
 from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.schemas.record_types import SCHEMA_ID, TYPE
-from tidings.data.sql import duckdb_compat, latest, syntax, views
+from tidings.data.sql import duckdb_compat, floats, latest, syntax, views
 from tidings.data.sql.names import fields_of, identifier
 from tidings.data.sql.reader import ScanOvertaken, read_catalog
 from tidings.data.sql.source import BlockingSource
@@ -39,6 +39,7 @@ class QueryTables:
         self._latest: dict[str, latest.LatestRecords | None] = {}
         self._other_tables: list[str] = []
         self._deletions = 0
+        self._is_rounded = False
 
     @cached_property
     def topics(self) -> Sequence[str]:
@@ -64,6 +65,7 @@ class QueryTables:
 
     def prepare(self, statements: Sequence[str], *, binds: bool) -> None:
         """Create the tables of `latest`. With `binds`, look for all topics before that."""
+        self._is_rounded = False
         prepared = {
             name: latest.LatestRecords(self._connection, name, self.tables[name])
             for name in self._latest
@@ -74,9 +76,14 @@ class QueryTables:
         for records in prepared.values():
             records.fill()
 
-    def set_bounds(self, statement: str) -> None:
-        """See `views.set_bounds`."""
-        views.set_bounds(self._connection, self._viewed, statement)
+    def plan(self, statement: str, precision: floats.DoublePrecision) -> str:
+        """Set the topics' bounds for a statement, and return the statement to run."""
+        precision.is_needed |= any(table.has_floats for table in self.active.values())
+        with views.stand_ins(self._connection, self._viewed) as tables:
+            views.set_bounds(self._connection, tables, statement)
+            statement, is_rounded = precision.prepare(statement)
+        self._is_rounded |= is_rounded
+        return statement
 
     @contextmanager
     def staged(self) -> Iterator[None]:
@@ -113,6 +120,7 @@ class QueryTables:
             if name != path[-1]
             and any(used in ((), path) and token.name == path[-1] for used, token in spelled)
         ]
+        warnings += [floats.WARNING] if self._is_rounded else []
         self.warnings |= dict.fromkeys(warnings)
 
     def restart(self) -> None:

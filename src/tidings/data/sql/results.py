@@ -102,9 +102,14 @@ def _as_lists(column: pa.Array) -> pa.Array:
 
 
 def _merged_scalars(column: pa.Array, twin: pa.Array) -> list[Any]:
-    if pa.types.is_decimal(column.type) or pa.types.is_floating(column.type):
-        number = Decimal if pa.types.is_decimal(column.type) else float
-        return [None if text is None else number(text) for text in twin.to_pylist()]
+    if pa.types.is_decimal(column.type):
+        return [None if text is None else Decimal(text) for text in twin.to_pylist()]
+    if pa.types.is_floating(column.type):
+        # The shortest digits of the float 2³⁰ would spell another integer, 1073741800.
+        return [
+            value if value is None or (value.is_integer() and abs(value) <= 2**64) else float(text)
+            for value, text in zip(column.to_pylist(), twin.to_pylist(), strict=True)
+        ]
     if not pc.any(pc.match_substring_regex(twin, _NOT_IN_PYTHON.pattern)).as_py():
         with suppress(OverflowError, ValueError):
             return list(column.to_pylist())

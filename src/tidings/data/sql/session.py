@@ -12,6 +12,7 @@ import pyarrow as pa
 
 from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.sql import duckdb_compat, latest, syntax
+from tidings.data.sql.floats import DoublePrecision
 from tidings.data.sql.names import fields_of, literal, numbered
 from tidings.data.sql.query_tables import QueryTables
 from tidings.data.sql.reader import ScanOvertaken, read_catalog
@@ -75,6 +76,7 @@ class QuerySession:
             self._connection.execute("SET enable_external_access = false")
             self._connection.execute("SET lock_configuration = true")
         latest.define_macro(self._connection)
+        self._precision = DoublePrecision(self._connection)
         self._tables = QueryTables(self._connection, reader)
 
     @property
@@ -185,14 +187,15 @@ class QuerySession:
 
     def _statements(self, step: QueryStep, run_last: Callable[[str], T]) -> T:
         tables = self._tables
+        self._precision.reset()
         tables.prepare(step.statements, binds=step.has_side_effects and bool(tables.active))
         *earlier, last = step.statements
         for statement in earlier:
-            tables.set_bounds(statement)
-            self._discard(statement)
-        tables.set_bounds(last)
+            self._discard(tables.plan(statement, self._precision))
+            self._precision.reset()
+        planned = tables.plan(last, self._precision)
         if not step.has_side_effects:
-            result = run_last(last)
+            result = run_last(planned)
             if tables.are_stale:
                 raise _Stale
             return result
@@ -200,7 +203,9 @@ class QuerySession:
             raise _Stale
         with tables.staged():
             self._has_started_effects = bool(tables.active)
-            result = run_last(last)
+            # Staging may have changed the types.
+            self._precision.reset()
+            result = run_last(tables.plan(last, self._precision))
         has_changed = any(table.converter.has_changed for table in tables.active.values())
         assert not has_changed, "staged records do not change the columns"
         return result

@@ -12,6 +12,7 @@ from tidings.data.columns.column import ColumnPurpose
 from tidings.data.columns.converter import Converter
 from tidings.data.columns.export import read_spool, write_spool
 from tidings.data.columns.registered.schemas import Schemas
+from tidings.data.columns.types import FLOAT, walk
 from tidings.data.sql.bounds import Bounds, overlap
 from tidings.data.sql.names import Path, distinct, sql_names
 from tidings.data.sql.reader import FIRST_BYTES, ScanOvertaken, read_batches, stored_in
@@ -92,6 +93,12 @@ class TopicTable:
     def is_complete(self) -> bool:
         """Whether every field that was seen has a type."""
         return all(column.is_complete for column in self.converter.columns)
+
+    @property
+    def has_floats(self) -> bool:
+        """Whether any field is a 32-bit float."""
+        columns = self.converter.columns
+        return any(type_ == FLOAT for column in columns for _, type_ in walk(column.type))
 
     def _sample(self) -> list[pa.RecordBatch]:
         step = -(-len(self._spans) // SAMPLED_PARTITIONS_MAX) or 1

@@ -6,7 +6,7 @@ statement, DuckDB plans it on a *stand-in*: an empty table with the topic's colu
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
 import duckdb
@@ -45,26 +45,33 @@ def drop(connection: duckdb.DuckDBPyConnection, name: str) -> None:
     connection.execute(f"DROP VIEW IF EXISTS temp.main.{identifier(_records(name))}")
 
 
+@contextmanager
+def stand_ins(
+    connection: duckdb.DuckDBPyConnection, tables: Mapping[str, TopicTable]
+) -> Iterator[dict[str, TopicTable]]:
+    """Point views at their stand-ins, and yield their topics. Use it in a transaction."""
+    # An earlier statement may have dropped a view.
+    views = duckdb_compat.views_of(connection) if tables else []
+    viewed = {name: table for name, table in tables.items() if name in views}
+    for name in viewed:
+        _define(connection, name, identifier(_stand_in(name)))
+    yield viewed
+    for name in viewed:
+        _define(connection, name, f"{identifier(_records(name))} OFFSET 0")
+
+
 def set_bounds(
     connection: duckdb.DuckDBPyConnection, tables: Mapping[str, TopicTable], statement: str
 ) -> None:
-    """Limit each table to the records that a statement can match.
+    """Limit each of the `stand_ins` to the records that a statement can match.
 
     Run the statement in the same transaction, so that `now()` does not change.
     """
     if not tables:
         return
-    # An earlier statement may have dropped a view.
-    views = duckdb_compat.views_of(connection)
-    names = [name for name in tables if name in views]
-    for name in names:
-        _define(connection, name, identifier(_stand_in(name)))
     scans = [scan for plan in duckdb_compat.plans(connection, statement) for scan in scans_in(plan)]
-    for name in names:
-        _define(connection, name, f"{identifier(_records(name))} OFFSET 0")
-        tables[name].bounds = covering(
-            bounds for table, bounds in scans if table == _stand_in(name)
-        )
+    for name, table in tables.items():
+        table.bounds = covering(bounds for scanned, bounds in scans if scanned == _stand_in(name))
 
 
 def _define(connection: duckdb.DuckDBPyConnection, name: str, source: str) -> None:
