@@ -129,9 +129,10 @@ def _set(message: Message, field: Field, value: Json, where: ValuePath) -> None:
         if not isinstance(value, dict):
             raise ValueError(f"{where}: {value!r} is not an object")
         keys, values = (field.message_type.fields_by_name[item] for item in ("key", "value"))
+        spellings = {"true": True, "false": False} if keys.type == keys.TYPE_BOOL else {}
         for name, item in value.items():
             location = where.inside(f"key {name}")
-            read = _scalar(keys, {"true": True, "false": False}.get(name, name), location)
+            read = _scalar(keys, spellings.get(name, name), location)
             if values.message_type is None:
                 holder[key][read] = _scalar(values, item, location)
             else:
