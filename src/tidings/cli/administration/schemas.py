@@ -1,12 +1,13 @@
 """`tidings schemas`: manages the subjects of any Confluent-compatible schema registry."""
 
 from collections.abc import Callable, Sequence
-from pathlib import PurePath
+from pathlib import Path
 from typing import BinaryIO, TypeVar
 
 import click
 import msgspec
 
+from tidings.cli.administration.proto_imports import ProtoImports
 from tidings.cli.client_options import json_option, or_of_group
 from tidings.cli.confirmation import confirm
 from tidings.cli.output import counted, say, say_json, say_table, say_text, warn
@@ -60,6 +61,15 @@ def _schema_options(command: _Command) -> _Command:
             multiple=True,
             metavar="NAME=SUBJECT@VERSION",
             help="A referenced schema, imported as NAME. Can be repeated.",
+        ),
+        click.option(
+            "--proto-path",
+            "-I",
+            "proto_paths",
+            multiple=True,
+            type=click.Path(exists=True, file_okay=False, path_type=Path),
+            help="A folder with the files that a .proto file imports. Can be repeated. "
+            "Default: the current folder, and that of FILE.",
         ),
     ]
     for option in reversed(options):
@@ -123,11 +133,13 @@ def register(
     file: BinaryIO,
     schema_type: str | None,
     references: Sequence[str],
+    proto_paths: Sequence[Path],
     url: str,
     as_json: bool,
 ) -> None:
     """Register the schema in FILE under SUBJECT. Registering it again changes nothing."""
-    registry, body = _Registry(url), registration_body(file, schema_type, references)
+    registry = _Registry(url)
+    body = registration_body(file, schema_type, references, registry.register_import, proto_paths)
     schema_id = registry.call("POST", "subjects", subject, "versions", body=body)["id"]
     version = registry.call("POST", "subjects", subject, body=body)["version"]
     if as_json:
@@ -145,11 +157,13 @@ def check(
     file: BinaryIO,
     schema_type: str | None,
     references: Sequence[str],
+    proto_paths: Sequence[Path],
     url: str,
     as_json: bool,
 ) -> None:
     """Check that the schema in FILE is compatible with SUBJECT. If not, exit with status 1."""
-    registry, body = _Registry(url), registration_body(file, schema_type, references)
+    registry = _Registry(url)
+    body = registration_body(file, schema_type, references, registry.version_of_import, proto_paths)
     result = registry.call(
         "POST", "compatibility", "subjects", subject, "versions", body=body, flag="verbose"
     )
@@ -199,6 +213,26 @@ class _Registry:
     def __init__(self, url: str) -> None:
         self._registry = UrlRegistry(url, security_settings())
 
+    def register_import(self, subject: str, body: Json) -> int:
+        """Register an imported file, and return its version."""
+        try:
+            self.call("POST", "subjects", subject, "versions", body=body)
+        except click.ClickException as error:
+            raise click.ClickException(f"Cannot register the import {subject}: {error}") from error
+        version = self.version_of_import(subject, body)
+        say(f"registered the import {subject} version {version}", err=True)
+        return version
+
+    def version_of_import(self, subject: str, body: Json) -> int:
+        """Look up an imported file."""
+        schema = self.call("POST", "subjects", subject, body=body, ignores_status=404)
+        if schema is None:
+            raise click.ClickException(
+                f"The import {subject} is new or has changed. Check and register it first, under "
+                f"the subject {subject}."
+            )
+        return int(schema["version"])
+
     def call(
         self,
         method: str,
@@ -217,7 +251,8 @@ class _Registry:
         except RegistryError as error:
             if error.status == ignores_status:
                 return None
-            raise click.ClickException(f"{error} (error code {error.code})") from error
+            hint = ". Name its folder with --proto-path." if "File not found" in str(error) else ""
+            raise click.ClickException(f"{error} (error code {error.code}){hint}") from error
         except Unavailable as error:
             hint = "Start a broker with `tidings serve`, or name a registry with --schema-registry."
             if not extras.REGISTRY.is_installed():
@@ -227,21 +262,44 @@ class _Registry:
             raise click.ClickException("The response is not from a schema registry.") from error
 
 
-def registration_body(file: BinaryIO, schema_type: str | None, references: Sequence[str]) -> Json:
-    """Return the body of a request that registers the schema in a file."""
+def registration_body(
+    file: BinaryIO,
+    schema_type: str | None,
+    references: Sequence[str],
+    version_of: Callable[[str, Json], int],
+    proto_paths: Sequence[Path] = (),
+) -> Json:
+    """Return the body of a request that registers the schema in a file.
+
+    `version_of` is called with the subject and the body of each local file that it imports.
+    """
+    text, path = _text_of(file), Path(str(getattr(file, "name", "")))
+    schema_type = (schema_type or _TYPES.get(path.suffix.lower()) or _type_of(text)).upper()
+    resolved = [*map(_reference, references)]
+    if schema_type == "PROTOBUF":
+        imports = ProtoImports(proto_paths or [Path(), path.parent], resolved, _read, version_of)
+        resolved += [found for found in imports.references_of(text) if found not in resolved]
+    elif proto_paths:
+        raise click.UsageError("--proto-path applies only to Protobuf schemas.")
+    return {"schema": text, "schemaType": schema_type, "references": resolved}
+
+
+def _read(path: Path) -> str:
+    try:
+        with path.open("rb") as file:
+            return _text_of(file)
+    except (OSError, click.ClickException) as error:
+        raise click.ClickException(f"Cannot import {path}: {error}") from error
+
+
+def _text_of(file: BinaryIO) -> str:
     data = file.read(SCHEMA_BYTES_MAX + 1)
     if len(data) > SCHEMA_BYTES_MAX:
         raise click.ClickException(f"The file is too large (limit: {SCHEMA_BYTES_MAX:,} bytes).")
     try:
-        text = decode_text(data)
+        return decode_text(data)
     except UnicodeDecodeError as error:
         raise click.ClickException(f"The file is not UTF-8: {error}") from error
-    suffix = PurePath(str(getattr(file, "name", ""))).suffix.lower()
-    return {
-        "schema": text,
-        "schemaType": (schema_type or _TYPES.get(suffix) or _type_of(text)).upper(),
-        "references": [_reference(reference) for reference in references],
-    }
 
 
 def _type_of(text: str) -> str:

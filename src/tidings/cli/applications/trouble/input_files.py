@@ -202,16 +202,21 @@ class _Schemas:
         from tidings.services.registry.routes import handle  # noqa: PLC0415
         from tidings.services.registry.state import Registry  # noqa: PLC0415
 
-        with path.open("rb") as file:
-            body = msgspec.json.encode(registration_body(file, None, ()))
         registry = Registry()
-        try:
-            for record in self.records:
-                registry.catalog.apply(record.key or b"", record.value)
-            request = Request("POST", ["subjects", subject, "versions"], body=body)
+
+        def register_body(name: str, body: object) -> int:
+            data = msgspec.json.encode(body)
+            request = Request("POST", ["subjects", name, "versions"], body=data)
             for key, value in handle(registry, request).records:
                 registry.catalog.apply(key, value)
                 self.records.append(NewRecord(value, key))
+            return registry.version(name, "latest").version
+
+        try:
+            for record in self.records:
+                registry.catalog.apply(record.key or b"", record.value)
+            with path.open("rb") as file:
+                register_body(subject, registration_body(file, None, (), register_body))
             schema = registry.version(subject, "latest")
             return SchemaEncoder(schema, registry.parser.parse(schema), message)
         except (RegistryError, ValueError) as error:
