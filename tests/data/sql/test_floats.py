@@ -34,7 +34,7 @@ AS_WITH_DOUBLES = [
     "create or replace table kept as from {t}; select value.f + 1 from kept",
     "create or replace view seen as select value.f + 1 as x from {t}; from seen",
     "create or replace macro total(a, b) as a * b; select total(value.f, value.n) from {t}",
-    "pivot (select key, value from {t}) on key using sum(value.f * value.n)",
+    "pivot (select key, unnest(value) from {t}) on key using sum(f * n)",
     "copy (select value.f * value.n as x from {t}) to '{file}'; from '{file}'",
     "select value.f + 1 from {t} join '{file}' on x = value.f * value.n order by 1",
 ]
@@ -50,6 +50,8 @@ def results(queries):
 
     async def run():
         async with tidings.open("memory:") as log:
+            for topic in "_schemas", "singles", "doubles":
+                await log.create_topic(topic)
             for key, value in catalog.records(versions):
                 await log.append("_schemas", value, key=key)
             for schema_id, (topic, layout) in enumerate([("singles", "<f"), ("doubles", "<d")], 1):
@@ -94,5 +96,6 @@ def test_single_precision_that_remains_gets_a_warning():
     queries = [
         "select value.f + value.f, time + '1 hour' from singles",
         "select 1 from singles where value.f in (select value.n from singles)",
+        "pivot (select key, time + '1 hour' as later from singles) on key using max(later)",
     ]
-    assert [warnings for *_, warnings in results(queries)] == [[floats.WARNING]] * 2
+    assert [warnings for *_, warnings in results(queries)] == [[floats.WARNING]] * 3

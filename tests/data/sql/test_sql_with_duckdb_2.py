@@ -19,6 +19,7 @@ SUITE = [
     "test_printed_values.py",
     "test_side_effects.py",
     "test_latest.py",
+    "test_wide_values.py",
     "test_floats.py",
     "test_query_process.py::test_query_cannot_access_files_network_or_environment",
     "test_query_process.py::test_large_result_is_truncated",

@@ -4,7 +4,7 @@ import itertools
 import json
 import re
 import warnings
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -167,6 +167,21 @@ def serialized_plans(
         return dict(json.loads(text.replace('"value":NAN', '"value":NaN')))
     except (RecursionError, ValueError):
         return {"error_type": "serialization"}
+
+
+def expressions_in(
+    root: Mapping[str, Any],
+) -> Iterator[tuple[Mapping[str, Any], Mapping[str, Any]]]:
+    """Yield each expression of a plan, with the expression or operator that it belongs to."""
+    waiting: list[tuple[object, Mapping[str, Any]]] = [(root, {})]
+    while waiting:
+        node, parent = waiting.pop()
+        if isinstance(node, list):
+            waiting += ((item, parent) for item in node)
+        elif isinstance(node, dict):
+            if "expression_class" in node:
+                yield node, parent
+            waiting += ((item, node if "type" in node else parent) for item in node.values())
 
 
 def name_of(node: Mapping[str, Any]) -> str:

@@ -9,8 +9,8 @@ rounds whatever meets a FLOAT to 32 bits. A statement's plan shows where, and th
 DuckDB plans the statement again after each change. A change that it rejects is not made.
 """
 
-from collections.abc import Iterator, Mapping
-from itertools import islice
+from collections.abc import Mapping
+from itertools import islice, pairwise
 from typing import Any, NamedTuple
 
 import duckdb
@@ -92,7 +92,10 @@ class DoublePrecision:
         is_rounded = False
         if plan.arithmetic or is_opaque:
             shadowed = self._shadow([*_ARITHMETIC] if is_opaque else plan.arithmetic, statement)
-            if shadowed.error in ("", plan.error):
+            # A macro gives a string literal a type, and only a plan shows whether that is harmless.
+            pairs = pairwise(token.text for token in syntax.tokens(statement))
+            has_literal = any(first in _ARITHMETIC and then[0] == "'" for first, then in pairs)
+            if not shadowed.error or (shadowed.error == plan.error and not has_literal):
                 plan = shadowed
             else:
                 self.reset()
@@ -133,7 +136,7 @@ class DoublePrecision:
     def _plan(self, statement: str) -> _Plan:
         serialized = duckdb_compat.serialized_plans(self._connection, statement, optimizes=False)
         plan = _Plan(serialized.get("error_type", ""), [], [], [])
-        for node, parent in _nodes(serialized):
+        for node, parent in duckdb_compat.expressions_in(serialized):
             name, operands = duckdb_compat.name_of(node), duckdb_compat.operands_of(node)
             if name in _ARITHMETIC and len(operands) == 2 and _type_of(node) == "FLOAT":
                 plan.arithmetic.append(name)
@@ -164,16 +167,3 @@ def _position(node: _Node) -> int:
 def _type_of(node: _Node) -> str:
     type_ = node.get("return_type") or node.get("value", {}).get("type", {})
     return str(type_.get("id"))
-
-
-def _nodes(root: _Node) -> Iterator[tuple[_Node, _Node]]:
-    """Yield each expression of a plan, with the expression or operator that it belongs to."""
-    waiting: list[tuple[object, _Node]] = [(root, {})]
-    while waiting:
-        node, parent = waiting.pop()
-        if isinstance(node, list):
-            waiting += ((item, parent) for item in node)
-        elif isinstance(node, dict):
-            if "expression_class" in node:
-                yield node, parent
-            waiting += ((item, node if "type" in node else parent) for item in node.values())

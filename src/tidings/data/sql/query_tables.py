@@ -79,7 +79,7 @@ class QueryTables:
     def plan(self, statement: str, precision: floats.DoublePrecision) -> str:
         """Set the topics' bounds for a statement, and return the statement to run."""
         precision.is_needed |= any(table.has_floats for table in self.active.values())
-        with views.stand_ins(self._connection, self._viewed) as tables:
+        with views.stand_ins(self._connection, self._viewed, statement) as tables:
             views.set_bounds(self._connection, tables, statement)
             statement, is_rounded = precision.prepare(statement)
         self._is_rounded |= is_rounded

@@ -192,7 +192,7 @@ class TopicTable:
                 if annotation is not None:
                     records = batch[start : start + len(rows)]
                     rows = rows.append_column(annotation.column, annotation.compute(records, rows))
-                rows, start = rows.select(columns.names), start + len(rows)
+                rows, start = _selected(rows, columns), start + len(rows)
                 assert rows.schema.types == columns.types, "DuckDB reads the memory as these types"
                 yield rows
             if self.converter.has_changed:
@@ -226,6 +226,16 @@ class TopicTable:
             }
         # An upper time bound cannot end the reading, because any later record may be a backfill.
         return read_batches(self._reader, self.topic, spans)
+
+
+def _selected(rows: pa.RecordBatch, columns: pa.Schema) -> pa.RecordBatch:
+    """Select columns, and those fields of `value` that they have."""
+    rows, index = rows.select(columns.names), columns.get_field_index("value")
+    if index < 0 or rows[index].type == columns.types[index]:
+        return rows
+    value, names = rows[index], columns.types[index].names
+    struct = pa.StructArray.from_arrays([*map(value.field, names)], names, mask=value.is_null())
+    return rows.set_column(index, "value", struct)
 
 
 def _renamed(rows: pa.RecordBatch, schema: pa.Schema) -> pa.RecordBatch:

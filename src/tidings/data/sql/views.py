@@ -7,7 +7,7 @@ statement, DuckDB plans it on a *stand-in*: an empty table with the topic's colu
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import duckdb
 import pyarrow as pa
@@ -17,6 +17,12 @@ from tidings.data.sql import duckdb_compat
 from tidings.data.sql.bounds import covering, scans_in
 from tidings.data.sql.names import identifier
 from tidings.data.sql.table import Annotation, TopicTable
+
+NARROWED_WIDTH_MIN = 50
+"""From this many fields on, DuckDB gets only those of `value` that a statement uses.
+
+It spends time on every field inside a null struct, which a wide `oneof` has in each row.
+"""
 
 
 def _records(name: str) -> str:
@@ -47,17 +53,45 @@ def drop(connection: duckdb.DuckDBPyConnection, name: str) -> None:
 
 @contextmanager
 def stand_ins(
-    connection: duckdb.DuckDBPyConnection, tables: Mapping[str, TopicTable]
+    connection: duckdb.DuckDBPyConnection, tables: Mapping[str, TopicTable], statement: str
 ) -> Iterator[dict[str, TopicTable]]:
-    """Point views at their stand-ins, and yield their topics. Use it in a transaction."""
+    """Point views at their stand-ins, and yield their topics. Use it in a transaction.
+
+    Afterwards the views have the fields that `statement` needs.
+    """
     # An earlier statement may have dropped a view.
     views = duckdb_compat.views_of(connection) if tables else []
     viewed = {name: table for name, table in tables.items() if name in views}
     for name in viewed:
         _define(connection, name, identifier(_stand_in(name)))
     yield viewed
-    for name in viewed:
-        _define(connection, name, f"{identifier(_records(name))} OFFSET 0")
+    wide = [n for n, t in viewed.items() if t.converter.columns[1].width >= NARROWED_WIDTH_MIN]
+    plans = duckdb_compat.serialized_plans(connection, statement, optimizes=False) if wide else {}
+    for name, table in viewed.items():
+        source = identifier(_records(name))
+        if name in wide:
+            fields = _used_fields(plans, table.schema.field("value").type)
+            connection.register(_records(name), Dataset(table, fields=fields))
+            # The cast supplies the other fields as constant nulls.
+            value = f"cast_to_type(value, (FROM {identifier(_stand_in(name))} SELECT value))"
+            source += f" SELECT * REPLACE ({value} AS value)" if fields else ""
+        _define(connection, name, f"{source} OFFSET 0")
+
+
+def _used_fields(plans: Mapping[str, Any], struct: pa.DataType) -> list[str]:
+    """Return the fields that plans extract from a struct, or none if they use it in another way."""
+    names = struct.names if pa.types.is_struct(struct) else []
+    used = set()
+    for node, parent in duckdb_compat.expressions_in(plans):
+        members = (node.get("return_type", {}).get("type_info") or {}).get("child_types", ())
+        if names and [member["first"] for member in members] == names:
+            if [child["type"] for child in parent.get("children", ())] == ["LOGICAL_GET"]:
+                continue  # The view itself passes all columns on.
+            is_extracted = duckdb_compat.name_of(parent) in ("struct_extract", "array_extract")
+            if not is_extracted or parent["children"][1]["type"] != "VALUE_CONSTANT":
+                return []
+            used.add(str(parent["children"][1]["value"].get("value")).lower())
+    return [name for name in names if name.lower() in used]
 
 
 def set_bounds(
@@ -84,10 +118,17 @@ class Dataset(ds.Dataset):  # type: ignore[misc] # pyarrow declares no types
     DuckDB relies on the types not changing after the dataset is registered.
     """
 
-    def __init__(self, table: TopicTable, annotation: Annotation | None = None) -> None:
+    def __init__(
+        self, table: TopicTable, annotation: Annotation | None = None, fields: Sequence[str] = ()
+    ) -> None:
+        """With `fields`, the column `value` has only those."""
         self._table = table
         self._annotation = annotation
         self._schema = table.schema.append(annotation.column) if annotation else table.schema
+        if fields:
+            index = self._schema.get_field_index("value")
+            struct = pa.struct(map(self._schema.types[index].field, fields))
+            self._schema = self._schema.set(index, pa.field("value", struct))
 
     @property
     def schema(self) -> pa.Schema:
