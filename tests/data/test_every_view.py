@@ -129,3 +129,47 @@ def test_console_produces_in_the_formats_of_a_topic(broker, console):
     (line,) = json_lines(broker, "consume", "edited", "--json")
     assert (line["key"], line["value"]) == ("\0" * 7 + "\7", "\x08\5")
     assert line["headers"] == [["n", "\1\2"], ["other", "258"]]
+
+
+def test_refused_rebuild_fails_the_command_and_the_table_goes_on(broker):
+    configs = "record.formats=value:bigint", "table.enable=true", "table.interval=1s"
+    broker.run("topics", "create", "padded", *(f"--config={config}" for config in configs))
+    producer = Producer({"bootstrap.servers": broker.address})
+    for count, format_, status in (1, "double", 1), (2, "bigint", 0):
+        producer.produce("padded", bytes(8))
+        producer.flush()
+        broker.wait_for_rows("padded", count)
+        broker.alter("padded", f"record.formats=value:{format_}")
+        result = CliRunner().invoke(main, ["tables", "rebuild", "padded", "-b", broker.address])
+        assert (result.exit_code, "is unchanged" in result.stderr) == (status, bool(status))
+
+
+def test_local_imports_of_a_proto_file_are_registered(broker, tmp_path, monkeypatch):
+    files = {
+        "order": 'import "shop/item.proto"; import "shop/money.proto"; /* import "../x"; */ '
+        "message Order { Item item = 1; Money fee = 2; }",
+        "item": 'import public "shop/money.proto"; message Item { Money price = 1; }',
+        "money": 'import "google/type/date.proto"; message Money { int32 cents = 1; }',
+        "loop": 'import "shop/loop.proto";',
+        "outside": 'import "../shop/money.proto";',
+    }
+    (tmp_path / "shop").mkdir()
+    for name, text in files.items():
+        (tmp_path / f"shop/{name}.proto").write_text(f'syntax = "proto3"; {text}')
+
+    def output(command, name, *options):
+        file, url = str(tmp_path / f"shop/{name}.proto"), f"--schema-registry={broker.registry}"
+        return CliRunner().invoke(main, ["schemas", command, name, file, url, *options]).output
+
+    assert "--proto-path" in output("register", "order")
+    assert "is new or has changed" in output("check", "order", f"-I{tmp_path}")
+    assert "registered order version 1" in output("register", "order", f"-I{tmp_path}")
+    monkeypatch.chdir(tmp_path)
+    assert "registered order version 1" in output("register", "order")
+    assert output("check", "order") == "compatible\n"
+    assert "circular" in output("register", "loop")
+    assert "must be relative" in output("register", "outside")
+    order = {"item": {"price": {"cents": 5}}}
+    arguments = ["produce", "imported", "--schema=order", "-b", broker.address]
+    CliRunner().invoke(main, arguments, json.dumps(order))
+    assert json_lines(broker, "consume", "imported", "--decode") == [order]

@@ -59,6 +59,10 @@ def as_json(cell):
         ("float", struct.pack(">f", -4.5), -4.5),
         ("double", DoubleSerializer()(-0.1), -0.1),
         ("boolean", b"\1", True),
+        ("string", b'{"a": 1}', '{"a": 1}'),
+        ("string", framed(b"\2"), framed(b"\2").decode()),
+        ("schema(s@1)", b"\x0e", {"id": 7}),
+        ("schema(s@2, A)", b"\x08\7", {"a": 7}),
         ("windowed", b"ada" + struct.pack(">q", 60_000), {"key": "ada", "window_start": MINUTE}),
         (
             "windowed",
@@ -100,6 +104,7 @@ def test_avro_without_an_id_may_begin_with_a_zero_byte():
         ("int", bytes(4), bytes(8), "expected 4 bytes, not 8"),
         ("bigint", b"\1", b"", "expected 1 to 8 bytes"),
         ("boolean", b"\0", b"\2", "0 or 1"),
+        ("string", b"a", b"\xff", "invalid start byte"),
         ("session", bytes(16), bytes(15), "at least 16 bytes"),
         ("windowed", bytes(8), b"no window here", "not the time of a window"),
         ("windowed", bytes(8), bytes(16), "windowed(long)"),
@@ -115,13 +120,58 @@ def test_record_in_another_format_keeps_its_bytes(format_, good, bad, reason):
 
 @pytest.mark.parametrize(
     ("format_", "reason"),
-    [("schema(x)", "that subject was not found"), ("schema(s)", "Choose one of: shop.A, shop.B")],
+    [
+        ("schema(s@3)", "that version was not found"),
+        ("schema(x)", "that subject was not found"),
+        ("schema(s)", "Choose one of: shop.A, shop.B"),
+    ],
 )
 def test_unusable_schema_is_explained(format_, reason):
     printed, rows, warnings = views_of(format_, [b"\x08\1"])
     assert reason in printed[0]
     assert reason in warnings[-1]
     assert rows["raw"].to_pylist() == [b"\x08\1"]
+
+
+def message(fields):
+    return f'syntax = "proto3"; message M {{ {fields} }}'
+
+
+@pytest.mark.parametrize(
+    ("later", "warns"),
+    [
+        (record("R", id="long", price="int") | {"doc": "An order."}, False),
+        (record("R", id="int", price="int", note=["null", "string"]), False),
+        (record("R", id="int"), False),
+        (record("R", price="int", discount="int"), True),
+        (record("R", id="int", note=["null", "string"], price="int"), True),
+        (record("R", id="int", price=["null", "int"]), True),
+        (message("int64 price = 1; string note = 2;"), False),
+        (message("sint32 price = 1;"), True),
+        (message("int32 id = 1; int32 price = 2;"), True),
+    ],
+)
+def test_old_record_keeps_its_value_or_gets_a_warning(later, warns):
+    first, data = record("R", id="int", price="int"), b"\4\xd8\4"
+    if isinstance(later, str):
+        first, data = message("int32 price = 1;"), b"\x08\xac\2"
+    catalog = catalog_of(first, later, subject="s")
+    for format_ in "schema(s@1)", "schema(s)":
+        printed, rows, warnings = views_of(format_, [data], catalog)
+        if warns and format_ == "schema(s)":
+            assert "as in schema(s@1)" in warnings[-1]
+            assert "s@1" in views_of("windowed(schema(s))", [data + bytes(8)], catalog)[2][-1]
+        else:
+            assert (printed[0]["price"], rows["value"][0]["price"].as_py(), warnings) == (
+                300,
+                300,
+                [],
+            )
+
+
+def test_subject_may_have_an_at_sign_in_its_name():
+    catalog = catalog_of(record("R", id="long"), subject="s@2")
+    assert views_of("schema(s@2)", [b"\2"], catalog)[0] == [{"id": 1}]
 
 
 def test_table_keeps_header_bytes_and_takes_a_new_format_in_a_rebuild():

@@ -98,7 +98,7 @@ def test_json_differs_for_different_records_and_encodes_back(topics, dialect):
 def test_rows_differ_for_different_records_and_agree_with_filters(topics, target):
     decoder, records = topics
     schemas = Schemas(lambda: decoder.catalog)
-    schemas._decoder = decoder
+    schemas.decoder = decoder
     exact_count = total = 0
     for topic, by_version in records.items():
         values = [value for group in by_version.values() for value in group]

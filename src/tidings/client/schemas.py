@@ -89,6 +89,10 @@ class RegisteredSchemas:
                 expirations = self._expirations
                 await self._topic.read_new(cluster)
                 self._loaded_after = expirations
+                if origin.format is not None:
+                    # This parses and compares the versions of its subject.
+                    compare = partial(self.decoder.named_writer, origin)
+                    await asyncio.get_running_loop().run_in_executor(None, compare)
                 schema = self._writer_schema(origin, data, header)
             if schema is not None and schema.schema_type:
                 loop = asyncio.get_running_loop()

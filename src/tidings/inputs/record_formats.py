@@ -11,7 +11,7 @@ from tidings.errors import InvalidRequest
 
 FORMATS_CONFIG = "record.formats"
 
-SCALARS = ("short", "int", "long", "bigint", "float", "double", "boolean")
+SCALARS = ("short", "int", "long", "bigint", "float", "double", "boolean", "string")
 """The formats of Kafka's serializers. `bigint` is a Java BigInteger, which has any length."""
 
 WINDOWS = ("windowed", "windowed-changelog", "session")
@@ -50,6 +50,7 @@ class Format(NamedTuple):
     inner: "Format | None" = None
     """The format of the key inside a window. By default it is read as any other key."""
     subject: str = ""
+    """`SUBJECT` or `SUBJECT@VERSION`. Only the registry knows whether a name has an @ itself."""
     message: str = ""
     """The Protobuf message, which may be omitted if the schema has only one."""
 
@@ -106,5 +107,7 @@ def _format(text: str, allowed: tuple[str, ...]) -> Format:
         return Format(name, None if arguments is None else _format(arguments, (*SCALARS, SCHEMA)))
     subject, *messages = (argument.strip() for argument in (arguments or "").split(","))
     if not subject or len(messages) > 1:
-        raise InvalidRequest("expected schema(SUBJECT) or schema(SUBJECT, MESSAGE)")
+        raise InvalidRequest(
+            "expected schema(SUBJECT) or schema(SUBJECT, MESSAGE). SUBJECT may end in @VERSION"
+        )
     return Format(name, None, subject, *messages)

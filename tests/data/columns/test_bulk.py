@@ -96,7 +96,7 @@ def test_generated_records_convert_as_they_do_alone(schema_type, decoded):
         if schema_type == "AVRO":
             payloads = [generated.avro_payload(rng, schema) for _ in range(20)]
         else:
-            parsed = schemas._decoder.parsed(catalog.version("t-value", 1))
+            parsed = schemas.decoder.parsed(catalog.version("t-value", 1))
             payloads = [generated.protobuf_payload(rng, parsed.message_type) for _ in range(20)]
         intact = [*map(framed, payloads)]
         left_over += assert_same_rows(schemas, intact, rng.choice([*ColumnPurpose]), [], decoded)
@@ -201,3 +201,18 @@ def test_unusual_protobuf_encodings(decoded):
         values = [framed(b"\0" + payload) for payload in payloads]
         left_over = assert_same_rows(schemas, values, ColumnPurpose.QUERY, [], decoded)
         assert left_over <= len(payloads) - len(usual)
+
+
+def test_unknown_fields_and_wide_oneofs_are_read_in_bulk(decoded):
+    members = " ".join(f"Event e{number} = {number};" for number in range(1, 81))
+    catalog = catalog_of(
+        f'syntax = "proto3"; message M {{ oneof o {{ {members} }} }} message Event {{ '
+        "optional int32 a = 1; optional string b = 2; repeated bool c = 3; optional bool d = 4; }"
+    )
+    schemas = Schemas(lambda: catalog)
+    usual = [b"", b"\x0a\2\x08\7", b"\x0a\3\x12\1x", b"\x82\5\4\x18\1\x20\1", b"\x12\2\x78\1"]
+    usual += [b"\xf8\x7f\1", b"\xf9\x7f12345678", b"\xfa\x7f\1x\x0a\0", b"\xfd\x7f1234"]
+    # The number 0, one beyond the largest, a group, no such wire type, and too few bytes.
+    unusual = [b"\0\1", b"\x80\x80\x80\x80\x10\1", b"\xfb\x7f\xfc\x7f", b"\xfe\x7f", b"\xfa\x7f\2x"]
+    values = [framed(b"\0" + payload) for payload in usual + unusual]
+    assert assert_same_rows(schemas, values, ColumnPurpose.QUERY, [], decoded) == len(unusual)

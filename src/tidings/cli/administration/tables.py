@@ -11,6 +11,7 @@ from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.configs import ConfigResourceType, change_configs
 from tidings.errors import InvalidRequest
+from tidings.inputs.record_formats import FORMATS_CONFIG
 from tidings.inputs.topic_configs import TABLE_ENABLE, TABLE_REBUILD
 from tidings.inputs.type_hints import TYPES_CONFIG
 
@@ -51,8 +52,14 @@ def rebuild(*, topic: str, types: str | None, no_wait: bool, broker: Brokers) ->
         say(f"requested a rebuild of the table {topic}")
         if no_wait:
             return
-        while await _config(cluster, topic, TABLE_REBUILD) == "true":  # noqa: ASYNC110 -- remote
+        while (state := await _config(cluster, topic, TABLE_REBUILD)) == "true":  # noqa: ASYNC110 -- remote
             await asyncio.sleep(POLL_INTERVAL_S)
+        if state is not None:
+            raise InvalidRequest(
+                f"the table {topic} is unchanged. Some rows were read with another format, schema "
+                "version or unit, and cannot safely be read again. The broker's log names it: "
+                f"set it again in {FORMATS_CONFIG} or {TYPES_CONFIG}."
+            )
         say(f"rebuilt the table {topic}")
 
     run_with_cluster(broker, act)

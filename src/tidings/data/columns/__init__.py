@@ -14,5 +14,6 @@ columns directly.
 
 `connect` reads the logical types of Kafka Connect, `units` decodes their values, and `envelopes`
 handles its embedded schemas. `export` creates an Arrow table or a Parquet file, and `cells` turns
-stored rows back into values.
+stored rows back into values, which `conversions` gives their original form and `originals` their
+bytes.
 """

@@ -25,10 +25,10 @@ def restored(cell: Any, stored: Type) -> Any:  # noqa: ANN401 -- any value of a 
         case _ if stored == FLOAT:
             return Float32(cell)
         case _:
-            return _parsed(cell) if stored in (JSON, EMPTY) else cell
+            return parsed(cell) if stored in (JSON, EMPTY) else cell
 
 
-def _parsed(text: str) -> object:
+def parsed(text: str) -> object:
     """Parse a string if the converter writes some other value in exactly this way."""
     with suppress(ValueError, RecursionError):
         value = parse_json(text)

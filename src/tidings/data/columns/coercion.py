@@ -17,6 +17,7 @@ from uuid import UUID
 import msgspec
 
 from tidings.data.columns import types
+from tidings.data.columns.conversions import NUMBER, ROUNDED, STRING, TYPED, Conversion
 from tidings.data.columns.types import EXACT_MAX, LONG_MAX, List, Map, Scalar, Struct, Type
 from tidings.data.columns.units import composed, counted_time, unscaled_decimal
 from tidings.data.schemas.json_values import (
@@ -35,6 +36,9 @@ Fit = Callable[[Any], Any]
 
 _NUMBERS = (int, float, Float32, LongNumber, Decimal)
 
+_CONVERTED = (*TIMES, types.DECIMAL, types.FLOAT.name)
+"""The types that also take values of other types."""
+
 _NANOSECONDS = re.compile(r"[.,][0-9]{6}0*[1-9]")
 
 
@@ -50,13 +54,20 @@ class TypeMismatch(Exception):
 class Fitter:
     """Coerces values to one type. A type mismatch in one field does not affect the other fields."""
 
-    def __init__(self, type_: Type, path: str, hints: Iterable[Hint] = ()) -> None:
-        """The paths of `hints` begin inside the column."""
+    def __init__(
+        self,
+        type_: Type,
+        path: str,
+        hints: Iterable[Hint] = (),
+        conversions: dict[Conversion, None] | None = None,
+    ) -> None:
+        """The paths of `hints` begin inside the column. The fitter adds to `conversions`."""
+        self._conversions = conversions
         self.type = type_
         self.path = path
         self.logical: Mapping[Path, Hint] = {}
         """The logical types of the record to fit. Their units take precedence over the hints'."""
-        self._hints = {path + "".join(map(_step, hint.path)): hint for hint in hints}
+        self._hints = {spelled(path, hint.path): hint for hint in hints}
         self.misfits: list[str] = []
         """The paths of the fields with a type mismatch. The caller is responsible for clearing the
         list.
@@ -111,7 +122,39 @@ class Fitter:
         if hint is not None and isinstance(type_, Scalar) and _has_unit(hint, type_):
             # A table stores a time of day as a string.
             convert = partial(self._from_unit, hint, _text if type_ in types.STRINGS else convert)
+        is_converted = hint or (isinstance(type_, Scalar) and type_.name in _CONVERTED)
+        if self._conversions is not None and isinstance(type_, Scalar) and is_converted:
+            convert = partial(self._noting, convert, path, type_)
         return partial(self._scalar, convert, path)
+
+    def _noting(self, convert: Fit, path: str, type_: Scalar, value: object) -> object:
+        if type(value) in TYPED:
+            # Even if it does not fit, since a rebuild may keep it as JSON.
+            self.note(path, type_, TYPED[type(value)])
+            return convert(value)
+        cell = convert(value)
+        if type_ != types.FLOAT:
+            is_number = type(value) in _NUMBERS
+            self.note(path, type_, NUMBER if is_number else STRING if type(value) is str else "")
+        elif type(value) is not Float32 and cell != value:
+            self.note(path, type_, ROUNDED)
+        return cell
+
+    def note(self, path: str, type_: Scalar, source: str) -> None:
+        """Note the form of a field's value. Its unit, if it has one, follows from the hints."""
+        if self._conversions is None or not (path in self._hints or type_.name in _CONVERTED):
+            return
+        conversion = Conversion(path, source)
+        if (hint := self.hint_at(path, type_)) is not None:
+            given = self.logical.get(hint.path, hint)
+            logical = "" if given is hint else given.type
+            if source == NUMBER and hint.type in TIMES and hint.unit:
+                conversion = Conversion(
+                    path, hint.unit, 0, logical if given.unit == hint.unit else ""
+                )
+            elif source == STRING and hint.type == types.DECIMAL and given.unit == BASE64:
+                conversion = Conversion(path, BASE64, given.scale, logical)
+        self._conversions[conversion] = None
 
     def _from_unit(self, hint: Hint, convert: Fit, value: object) -> object:
         """Convert a value that may be a count of time units, or an encoded decimal."""
@@ -142,10 +185,10 @@ class Fitter:
             return misfit.substitute
 
     def _struct(self, fits: dict[str, Fit], path: str, value: object) -> object:
+        if not isinstance(value, dict):
+            return self._reject(path, value)
         if type(value) is not dict:
             self.misfits.append(path)
-        if not isinstance(value, dict):
-            return None
         fields = {}
         for name, item in value.items():
             if item is None:
@@ -159,13 +202,17 @@ class Fitter:
     def _list(self, fit: Fit, path: str, value: object) -> object:
         if isinstance(value, list):
             return [None if item is None else fit(item) for item in value]
+        return self._reject(path, value)
+
+    def _reject(self, path: str, value: object) -> object:
         self.misfits.append(path)
+        if self._conversions is not None and type(value) in TYPED:
+            self._conversions[Conversion(path, TYPED[type(value)])] = None
         return None
 
     def _map(self, fit: Fit, path: str, value: object) -> object:
         if not isinstance(value, dict):
-            self.misfits.append(path)
-            return None
+            return self._reject(path, value)
         entries = [
             (key, None if item is None else fit(item))
             for key, item in value.items()
@@ -176,8 +223,9 @@ class Fitter:
         return entries
 
 
-def _step(step: object) -> str:
-    return f".{step}" if isinstance(step, str) else "[]"
+def spelled(column: str, path: Path) -> str:
+    """Return the path of a field as text, such as `value.items[].price`."""
+    return column + "".join(f".{step}" if isinstance(step, str) else "[]" for step in path)
 
 
 def _has_unit(hint: Hint, type_: Scalar) -> bool:

@@ -12,10 +12,17 @@ from tidings.data.columns import connect, envelopes, types
 from tidings.data.columns.arrays import Conformed, Irregular, any_of, arrow_type, conform, rows_in
 from tidings.data.columns.batches import text_in
 from tidings.data.columns.coercion import Fitter
+from tidings.data.columns.conversions import Conversion
 from tidings.data.columns.inference import Rules, has_conflicts, infer, rebuilt, with_json
 from tidings.data.columns.json_records import are_objects, parse_objects
 from tidings.data.columns.registered import bulk
-from tidings.data.columns.registered.groups import Group, are_framed, groups_of, schema_headers
+from tidings.data.columns.registered.groups import (
+    GROUPS_MAX,
+    Group,
+    are_framed,
+    groups_of,
+    schema_headers,
+)
 from tidings.data.columns.registered.schemas import Layout, Schemas
 from tidings.data.columns.type_counts import TypeCounts
 from tidings.data.columns.types import BINARY, STRING, STRINGS, TEXT, Struct, Type
@@ -24,6 +31,7 @@ from tidings.data.schemas.json_values import parse_json
 from tidings.data.schemas.lookup import Origin
 from tidings.data.schemas.parsed_schema import Losses
 from tidings.data.schemas.record_types import SCHEMA_ID, TYPE, TopicTypes
+from tidings.inputs.record_formats import Format
 from tidings.inputs.type_hints import CONNECT, TIMES, Hint, ItemStep, Path
 
 SINGLY_MIN, SINGLY_MAX = 32, 4096
@@ -112,7 +120,9 @@ class Column:
         """Why some records have no known schema."""
         self.assumptions: dict[str, None] = {}
         """The warnings about schemas that were chosen from several."""
-        self._origin = origin
+        self.conversions: dict[Conversion, None] = {}
+        """For a table, the forms that the values of its cells had."""
+        self.origin = origin
         self._schemas = schemas
         self._target = target
         self._hints = hints
@@ -149,7 +159,11 @@ class Column:
             self._labels |= self._inferred.fields.keys() & _LABELS
         # Only the fitter detects ambiguous strings in a `JSON` field.
         self._has_json = any(part == types.JSON for _, part in types.walk(self._inferred))
-        self._fitter = Fitter(self.type, self.name, [*self._connect_hints, *self._hints])
+        hints = [*self._connect_hints, *self._hints]
+        conversions = self.conversions if self._target is ColumnPurpose.TABLE else None
+        self._fitter = Fitter(self.type, self.name, hints, conversions)
+        # The readers for this type, by the declared types that identify a layout, and its labels.
+        self._readers: dict[tuple[TypeCounts, int], bulk.Reader | None] = {}
 
     def _add_hints(self, logical: connect.LogicalTypes | None, value: object = None) -> None:
         """Apply a record's Kafka Connect types to the fields that have no hint of their own."""
@@ -202,6 +216,11 @@ class Column:
         return BINARY if self._stored == BINARY else rebuilt(self._stored, self._profile)
 
     @property
+    def has_ids(self) -> bool:
+        """Whether the column has no format, and a record was decoded by its schema id."""
+        return self.origin.format is None and bool(self._profile.declared or self._profile.allowed)
+
+    @property
     def is_complete(self) -> bool:
         """Whether every field has a type. A field that has only been null has no type yet."""
         return all(part not in (None, Struct({})) for _, part in types.walk(self._inferred))
@@ -221,12 +240,14 @@ class Column:
             for record, header in zip(records.to_pylist(), schema_ids, strict=True)
         ]
 
-    def layout_of(self, record: bytes, schema_header: bytes | None) -> tuple[Layout, bytes] | None:
+    def layout_of(
+        self, record: bytes, schema_header: bytes | None, origin: Origin | None = None
+    ) -> tuple[Layout, bytes] | None:
         """Return the layout and payload of a key or value that has a registered schema."""
-        if record[:1] != b"\0" and not schema_header and self._origin.format is None:
+        if record[:1] != b"\0" and not schema_header and self.origin.format is None:
             return None
         found = self._schemas.find(
-            self._origin, record, schema_header, names_types=self._names_types
+            origin or self.origin, record, schema_header, names_types=self._names_types
         )
         if found and self.record_types.add(found[0].record_type):
             self.add_label(TYPE)
@@ -237,9 +258,14 @@ class Column:
     def _labels_of(self, layout: Layout) -> dict[str, Any]:
         return {name: label for name, label in layout.labels.items() if name in self._labels}
 
-    def decode_one(self, record: bytes, schema_header: bytes | None = None) -> Datum:
-        """Decode a key or value; errors from `Schemas.find` propagate."""
-        if registered := self.layout_of(record, schema_header):
+    def decode_one(
+        self, record: bytes, schema_header: bytes | None = None, origin: Origin | None = None
+    ) -> Datum:
+        """Decode a key or value; errors from `Schemas.find` propagate.
+
+        `origin` names another version of the schema in the column's format.
+        """
+        if registered := self.layout_of(record, schema_header, origin):
             layout, payload = registered
             losses: Losses = {}
             try:
@@ -247,7 +273,7 @@ class Column:
             except Exception:  # noqa: BLE001 -- see `Layout.decode`
                 value = _UNDECODABLE
             # A 64-bit integer key can look like the start of a schema id prefix.
-            may_be_integer = self.name == "key" and len(record) == 8 and not self._origin.format
+            may_be_integer = self.name == "key" and len(record) == 8 and not self.origin.format
             is_integer = value is _UNDECODABLE and may_be_integer
             if is_integer or (self._inferred == BINARY and not isinstance(value, bytes)):
                 return Datum(data=record)
@@ -283,8 +309,10 @@ class Column:
                 self._profile.counts[BINARY if is_integer or text_in(data) is None else STRING] += 1
         self._infer()
 
-    def fit(self, records: Sequence[Datum | None]) -> Converted:
-        """Convert decoded records to the current type."""
+    def fit(
+        self, records: Sequence[Datum | None], conversions: list[list[Conversion]] | None = None
+    ) -> Converted:
+        """Convert decoded records to the current type. `conversions` gets those of each record."""
         fit, paths = self._fitter.fit, self._fitter.misfits
         values, misfits = [], []
         for record in records:
@@ -302,6 +330,9 @@ class Column:
                 new_paths = paths[misfit_count:]
                 paths[misfit_count:] = [p for p in new_paths if not envelopes.is_default(p)]
             misfits.append(len(paths) > misfit_count)
+            if conversions is not None:
+                conversions.append([*self.conversions])
+                self.conversions.clear()
         fields = list(dict.fromkeys(paths))[:FIELDS_REPORTED_MAX]
         paths.clear()
         return Converted(pa.array(values, self.arrow_type), pa.array(misfits, pa.bool_()), fields)
@@ -332,7 +363,8 @@ class Column:
             if layout is None or layout.root is None:
                 continue
             own_type = types.filled(infer(layout.declared, None, Rules()), types.NULL)
-            read = self._read_bulk(layout, records.filter(mask), start, Fitter(own_type, self.name))
+            reader = _reader(layout, Fitter(own_type, self.name), {})
+            read = reader(records.filter(mask), start) if reader else None
             if read is not None and len(read.rows):
                 self._add_hints(layout.logical)
                 self._profile.merge(layout.declared)
@@ -370,7 +402,8 @@ class Column:
         """Group the records by the way in which they can be converted."""
         yield records.is_null(), partial(self._convert_group, read=self._read_nulls)
         rest = records.is_valid()
-        for mask, layout, start in self._registered_groups(records, headers):
+        is_text = self.origin.format == Format("string") and self._inferred in _PLAIN
+        for mask, layout, start in () if is_text else self._registered_groups(records, headers):
             rest = pc.and_not(rest, mask)
             if layout is None or self._inferred in (BINARY, TEXT):
                 yield mask, self._convert_group
@@ -394,8 +427,8 @@ class Column:
     def _registered_groups(self, records: pa.BinaryArray, headers: pa.ListArray) -> Iterator[Group]:
         schema_ids = schema_headers(self.name, headers)
         has_schema = records.is_valid()
-        if self._origin.format is None:
-            has_id = are_framed(records, partial(self._schemas.knows, self._origin))
+        if self.origin.format is None:
+            has_id = are_framed(records, partial(self._schemas.knows, self.origin))
             has_schema = pc.and_(has_schema, pc.or_(has_id, schema_ids.is_valid()))
         return groups_of(records, schema_ids, has_schema, self.layout_of)
 
@@ -403,17 +436,23 @@ class Column:
         self, layout: Layout, start: int, records: pa.BinaryArray, headers: pa.ListArray
     ) -> Iterator[Converted]:
         """Convert records that have one layout. Their values begin after `start` bytes."""
-        self._add_hints(layout.logical)
-        self._profile.merge(layout.declared)
-        self._infer()
+        key = layout.declared, len(self._labels)
+        if key not in self._readers:
+            self._add_hints(layout.logical)
+            self._profile.merge(layout.declared)
+            self._infer()
         if layout.is_json and not self._labels_of(layout):
             yield from self._convert_group(records, headers, partial(self._read_framed_json, start))
             return
         self._fitter.logical = (self._needs_logical and layout.logical) or {}
-        read = self._read_bulk(layout, records, start, self._fitter, self._labels_of(layout))
-        if read is None:
+        if key not in self._readers:
+            if len(self._readers) >= GROUPS_MAX:
+                self._readers.clear()
+            self._readers[key] = _reader(layout, self._fitter, self._labels_of(layout))
+        if (reader := self._readers[key]) is None:
             yield from self._convert_group(records, headers)
             return
+        read = reader(records, start)
         if read.observed:
             self._observe(layout, read)
             self._infer()
@@ -425,19 +464,6 @@ class Column:
             if all(part.array.type == self.arrow_type for part in parts):
                 parts = [_joined(parts, [read.rows.cast(pa.uint64()), pc.indices_nonzero(rest)])]
         yield from parts
-
-    @staticmethod
-    def _read_bulk(
-        layout: Layout,
-        records: pa.BinaryArray,
-        start: int,
-        fitter: Fitter,
-        labels: Mapping[str, object] = {},
-    ) -> bulk.Bulk | None:
-        if layout.root is None:
-            return None
-        part = layout.root.part
-        return bulk.read(part, records, start, fitter, renames=layout.renames, labels=labels)
 
     def _observe(self, layout: Layout, read: bulk.Bulk) -> None:
         """Count the values of a bulk read for which the declared types do not stand."""
@@ -521,6 +547,12 @@ class Column:
         if not pc.all(are_objects(payloads)).as_py():
             raise Irregular
         return self._read_json(payloads)
+
+
+def _reader(layout: Layout, fitter: Fitter, labels: Mapping[str, object]) -> bulk.Reader | None:
+    if layout.root is None:
+        return None
+    return bulk.reader(layout.root.part, fitter, renames=layout.renames, labels=labels)
 
 
 def _joined(parts: Sequence[Converted], rows: Sequence[pa.Array]) -> Converted:

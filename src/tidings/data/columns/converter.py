@@ -184,7 +184,7 @@ class Converter:
             arrays["time"] = times.cast(self._time)
             arrays["raw_time"] = self.originals("time", times_ms, is_lost)
         if "headers" in selected:
-            arrays["headers"] = self._convert_headers(batch["headers"])
+            arrays["headers"] = self.convert_headers(batch["headers"])
         for column in columns:
             converted = column.convert(batch[column.name], batch["headers"])
             if converted is None:
@@ -214,7 +214,7 @@ class Converter:
         self.raw_columns.add(RAW_COLUMNS[name])
         return pc.if_else(misfits, originals, pa.scalar(None, originals.type))
 
-    def _convert_headers(self, headers: pa.ListArray) -> pa.Array:
+    def convert_headers(self, headers: pa.ListArray) -> pa.Array:
         """Convert header values to strings.
 
         Values that are not UTF-8 are escaped in queries, and kept in the `raw` field in tables. In

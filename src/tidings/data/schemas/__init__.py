@@ -20,7 +20,8 @@
   that stand for a decimal, date or time.
 - `decoding` turns the bytes of a record into a value, with the schema from `lookup`. It names
   `record_types`, and `renames` the `fields` that later versions rename.
-  `serdes` decodes the formats of Kafka's own serializers.
+  `serdes` decodes the formats of Kafka's own serializers, and `wire_layouts` compares the versions
+  that may have written a record without an id.
 - `encoding` turns JSON into bytes. `literals` keeps the digits of that JSON's numbers.
 
 The formats require the `registry` extra.

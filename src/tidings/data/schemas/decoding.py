@@ -26,18 +26,19 @@ from tidings.data.schemas.catalog import Catalog
 from tidings.data.schemas.fields import Field, avro_fields, protobuf_fields
 from tidings.data.schemas.formats import Parser
 from tidings.data.schemas.json_values import is_unicode, parse_json, reformatted
-from tidings.data.schemas.lookup import Origin, WriterSchema, find_writer
+from tidings.data.schemas.lookup import Origin, WriterSchema, find_writer, named_versions
 from tidings.data.schemas.parsed_schema import JsonDialect, Losses, ParsedSchema
 from tidings.data.schemas.record_types import SCHEMA_ID, TYPE, RecordType
 from tidings.data.schemas.renames import Renames, latest_names
 from tidings.data.schemas.topic_records import SchemaVersion
+from tidings.data.schemas.wire_layouts import Match, avro_match, protobuf_match
 from tidings.errors import Unavailable
 from tidings.inputs.record_formats import FORMATS_CONFIG, SCALARS, SCHEMA, Format
 from tidings.inputs.type_hints import Path
 from tidings.types import Json
 
 VERSIONS_MAX = 50
-"""The number of a subject's latest versions that are compared for renamed fields."""
+"""The number of a subject's latest versions that are compared with each other."""
 
 CACHED_MAX = 10_000
 """The maximum number of cached lookups. Any binary record can appear to have a schema id."""
@@ -143,17 +144,47 @@ class Decoder:
             Unavailable: The schema that a format names temporarily cannot be parsed.
         """
         if origin.format is not None:
-            writer = self._writer(origin, b"")
-            assert writer is not None, "a format always has a schema, or a reason"
+            named = self.named_writer(origin)
+            if named.earlier:
+                return named._replace(schema=self._version_for(named, data)), data
             # No message begins with a zero byte, so a topic can move on to records with an id.
-            if not (writer.indexes and data[:1] == b"\0"):
-                return writer, writer.indexes + data
+            if not (named.indexes and data[:1] == b"\0"):
+                return named, named.indexes + data
         if header is not None:
             size = _GUID_BYTES if header[:1] == b"\1" else _PREFIX.size
             if len(header) >= size and (writer := self._writer(origin, header[:size])):
                 return writer, header[size:] + data
         writer = self._writer(origin, data[: _PREFIX.size]) if data[:1] == b"\0" else None
         return None if writer is None else (writer, data[_PREFIX.size :])
+
+    def named_writer(self, origin: Origin) -> WriterSchema:
+        """Return the version that the format `SCHEMA` names. For errors, see `unframe`."""
+        writer = self._writer(origin, b"")
+        assert writer is not None, "a format always has a schema, or a reason"
+        return writer
+
+    def match(self, reader: WriterSchema, writer: WriterSchema) -> Match:
+        """Compare two results of `named_writer`."""
+        if reader.ambiguity or writer.ambiguity:
+            return Match.MISREAD
+        new: Any = self.parsed(reader.schema)
+        old: Any = self.parsed(writer.schema)
+        if new is None or type(new) is not type(old):
+            return Match.MISREAD
+        if reader.indexes:
+            return protobuf_match(
+                new.message_type(reader.indexes), old.message_type(writer.indexes)
+            )
+        is_avro = reader.schema.schema_type == "AVRO"
+        return avro_match(new.schema, old.schema) if is_avro else Match.SAME
+
+    def _version_for(self, writer: WriterSchema, payload: bytes) -> SchemaVersion:
+        for schema in writer.schema, *writer.earlier:
+            if (parsed := self.parsed(schema)) is not None:
+                with suppress(ValueError, RecursionError):
+                    parsed.decode(payload)
+                    return schema
+        return writer.schema
 
     def to_value(
         self,
@@ -249,7 +280,7 @@ class Decoder:
             return serdes.scalar_bytes(origin.format.name, text)
         if origin.format is None or origin.format.name != SCHEMA:
             raise ValueError(f"{origin.part}s cannot be written in the format {origin.format}")
-        writer = self._named_writer(origin.format)
+        writer = self.named_writer(origin)
         parsed = writer.ambiguity or self._parse(writer.schema)
         if isinstance(parsed, str):
             raise ValueError(parsed)  # noqa: TRY004 -- a reason
@@ -340,7 +371,7 @@ class Decoder:
             self._writers = writers = {}
         writer: WriterSchema | None = None
         if not prefix and origin.format is not None:
-            writer = self._named_writer(origin.format)
+            writer = self._latest_writer(origin, origin.format)
         elif len(prefix) == _GUID_BYTES:
             writer = find_writer(catalog, origin, catalog.with_guid(str(UUID(bytes=prefix[1:]))))
         elif schema_id := schema_id_of(prefix):
@@ -348,13 +379,37 @@ class Decoder:
         writers[origin, prefix] = writer
         return writer
 
-    def _named_writer(self, format_: Format) -> WriterSchema:
-        """Return the latest version of the subject that the format `SCHEMA` names."""
-        problem = f"{FORMATS_CONFIG} names {format_}, but"
-        versions = self.catalog.live(format_.subject)
+    def _latest_writer(self, origin: Origin, format_: Format) -> WriterSchema:
+        """Return the latest version that a format names, and how it treats the others' records."""
+        versions = named_versions(self.catalog, format_.subject)[-VERSIONS_MAX:]
         if not versions:
-            return WriterSchema(_placeholder(format_), f"{problem} that subject was not found")
-        schema = versions[-1]
+            missing = "version" if "@" in format_.subject else "subject"
+            problem = f"{FORMATS_CONFIG} names {format_}, but that {missing} was not found"
+            return WriterSchema(_placeholder(format_), problem)
+        latest, *others = (self._as_writer(schema, format_) for schema in reversed(versions))
+        if latest.ambiguity:
+            return latest
+        readers, misread = [latest], list[int]()
+        for other in (other for other in others if not other.ambiguity):
+            matches = [self.match(reader, other) for reader in readers]
+            if Match.MISREAD in matches:
+                misread.insert(0, other.schema.version)
+            elif Match.SAME not in matches:
+                readers.append(other)
+        latest = latest._replace(earlier=tuple(reader.schema for reader in readers[1:]))
+        if not misread:
+            return latest
+        example = format_._replace(subject=f"{format_.subject}@{misread[-1]}")
+        assumption = (
+            f"The {origin.part}s of {origin.topic} are decoded with version "
+            f"{latest.schema.version} of {format_.subject}, which misreads records of version "
+            f"{' or '.join(map(str, misread))}. In {FORMATS_CONFIG}, name the version that wrote "
+            f"them, as in {example}."
+        )
+        return latest._replace(assumption=assumption, misread=tuple(misread))
+
+    def _as_writer(self, schema: SchemaVersion, format_: Format) -> WriterSchema:
+        problem = f"{FORMATS_CONFIG} names {format_}, but"
         if schema.schema_type != "PROTOBUF":
             return WriterSchema(schema, f"{problem} it is not Protobuf" if format_.message else "")
         parsed: Any = self._parse(schema)

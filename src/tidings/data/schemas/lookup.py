@@ -14,6 +14,7 @@ the record is ambiguous and is not decoded. The exception is the last group: the
 context wins, as in Confluent's deserializers, and the reader is warned.
 """
 
+import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -56,9 +57,13 @@ class WriterSchema(NamedTuple):
     follows_renames: bool = False
     """Whether the later versions of its subject describe this topic."""
     assumption: str = ""
-    """A warning, if `schema` was chosen from several only because it is in the default context."""
+    """A warning, if `schema` was chosen only for its default context, or for being the latest."""
     indexes: bytes = b""
     """The Protobuf message indexes that the format `schema` supplies for the records."""
+    earlier: tuple[SchemaVersion, ...] = ()
+    """For the format `schema`: other versions, whose records no second version can read."""
+    misread: tuple[int, ...] = ()
+    """For the format `schema`: the versions whose records may get other values."""
 
 
 def find_writer(
@@ -103,6 +108,13 @@ def find_writer(
     candidates = named or ([] if catalog.in_any_context(origin.subject) else alike)
     is_clear = len({version.subject for version in candidates}) == 1
     return WriterSchema(candidates[-1], follows_renames=True) if is_clear else WriterSchema(schema)
+
+
+def named_versions(catalog: Catalog, name: str) -> list[SchemaVersion]:
+    """Return the versions of `SUBJECT`, or the one of `SUBJECT@VERSION` even if it is deleted."""
+    match = re.fullmatch(r"(.+)@([0-9]{1,10})", name)
+    version = match and catalog.version(match[1], int(match[2]))
+    return catalog.live(name) or ([version] if version else [])
 
 
 def own_subject(catalog: Catalog, origin: Origin) -> str:

@@ -1,4 +1,4 @@
-"""Decodes what Kafka's own serializers write: numbers, and the windowed keys of Kafka Streams."""
+"""Decodes what Kafka's own serializers write: scalars, and the windowed keys of Kafka Streams."""
 
 import struct
 from collections.abc import Mapping
@@ -27,8 +27,10 @@ _WINDOWS: Final = {
 """The layout and the names of the numbers that follow the key."""
 
 
-def scalar_of(name: str, data: bytes) -> float:
-    """Decode a number or a boolean. Raises ValueError if the bytes do not have that format."""
+def scalar_of(name: str, data: bytes) -> float | str:
+    """Decode a scalar. Raises ValueError if the bytes do not have that format."""
+    if name == "string":
+        return data.decode()
     size = SIZES.get(name)
     if not (len(data) == size if size else 0 < len(data) <= BIGINT_BYTES_MAX):
         raise ValueError(f"expected {size or f'1 to {BIGINT_BYTES_MAX}'} bytes, not {len(data)}")
@@ -50,9 +52,11 @@ def scalar_bytes(name: str, text: str) -> bytes:
     """Encode JSON; the inverse of `scalar_json`. Raises ValueError if it has another type."""
     try:
         value = msgspec.json.decode(text)
+        if name == "string" and isinstance(value, str):
+            return value.encode()
         if name in _FLOATS and (type(value) in (int, float) or value in [*NON_FINITE]):
             return _FLOATS[name].pack(stored_as(value, name))
-        if name not in _FLOATS and type(value) is (bool if name == "boolean" else int):
+        if name not in (*_FLOATS, "string") and type(value) is (bool if name == "boolean" else int):
             shortest = (value + (value < 0)).bit_length() // 8 + 1
             size = SIZES.get(name, min(shortest, BIGINT_BYTES_MAX))
             return int.to_bytes(value, size, signed=True)
@@ -79,9 +83,22 @@ def split_window(name: str, data: bytes) -> tuple[bytes, dict[str, datetime | in
     return data[:start], times | {field: n for field, n in numbers.items() if field not in times}
 
 
+def window_bytes(name: str, fields: Mapping[str, object]) -> bytes:
+    """Encode the fields that `split_window` returns. Raises ValueError if they are others."""
+    layout, names = _WINDOWS[name]
+    parts = (datetime.fromisoformat(p) if isinstance(p, str) else p for p in map(fields.get, names))
+    numbers = [
+        (part - EPOCH) // timedelta(milliseconds=1) if isinstance(part, datetime) else part
+        for part in parts
+    ]
+    if fields.keys() - {"key", *names} or not all(isinstance(part, int) for part in numbers):
+        raise ValueError(f"expected the fields key, {', '.join(names)}")
+    return layout.pack(*numbers)
+
+
 def header_text(formats: Mapping[str, Format], name: str, data: bytes | None) -> bytes | None:
     """Return a header's value as text if it has its format, and otherwise unchanged."""
-    if data is None or name not in formats:
+    if data is None or name not in formats or formats[name].name == "string":
         return data
     try:
         return scalar_json(formats[name].name, data).strip(b'"')

@@ -15,7 +15,8 @@ from tidings.client.producer import Producer, first_failure
 from tidings.client.topic_source import formats_of
 from tidings.clock import SystemClock
 from tidings.data.schemas.decoding import header_name
-from tidings.data.schemas.lookup import Origin, origins_of
+from tidings.data.schemas.lookup import PARTS, Origin, origins_of
+from tidings.inputs.record_formats import Format
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields
 from tidings.services.console.schema_decoding import Schemas
@@ -43,7 +44,9 @@ class NewContent(msgspec.Struct, forbid_unknown_fields=True):
         if self.subject and self.text is not None:
             encode = partial(schemas.encode, self.subject, self.version, self.text, old)
             return await asyncio.get_running_loop().run_in_executor(None, encode)
-        if self.has_format and origin.format is not None and self.text is not None:
+        # A header is shown without the quotes of JSON.
+        is_text = origin.part not in PARTS and origin.format == Format("string")
+        if self.has_format and not is_text and origin.format is not None and self.text is not None:
             encode = partial(schemas.encode_format, origin, self.text)
             return await asyncio.get_running_loop().run_in_executor(None, encode)
         if self.base64 is not None:

@@ -6,6 +6,10 @@ from typing import Protocol
 import msgspec
 
 
+class RebuildRefused(Exception):
+    """A table lacks the bytes that its settings would need. The message says what to do."""
+
+
 class TopicInfo(msgspec.Struct, frozen=True, array_like=True):
     """Describes the topic that a table is built from."""
 
@@ -83,7 +87,11 @@ class Rebuild(Protocol):
     """A rewrite of all of a table's data files."""
 
     async def next_file(self, names: Names) -> Mapping[str, bytes]:
-        """Rewrite the next data file. Return {name: contents}, or an empty mapping when done."""
+        """Rewrite the next data file. Return {name: contents}, or an empty mapping when done.
+
+        Raises:
+            RebuildRefused: Another attempt with the same settings would fail too.
+        """
 
     async def onto(self, base: bytes, names: Names) -> Change | None:
         """Return the change that swaps in the new files, or None if the table has changed."""

@@ -14,6 +14,7 @@ the other writer only merged files, the commit is rebased and retried.
 """
 
 import asyncio
+import logging
 from collections import deque
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -35,13 +36,22 @@ from tidings.inputs.topic_configs import TABLE_REBUILD
 from tidings.ports import BlobStore, Clock
 from tidings.services.iceberg.committed_records import CommittedRecords
 from tidings.services.iceberg.files import Files, read_file
-from tidings.services.iceberg.format import Addition, Change, Merger, TableFormat, TopicInfo
+from tidings.services.iceberg.format import (
+    Addition,
+    Change,
+    Merger,
+    RebuildRefused,
+    TableFormat,
+    TopicInfo,
+)
 
 TRIES_MAX = 20
 """The maximum number of attempts when other brokers change the table concurrently."""
 
 OLD_METADATA_FILES_MAX = 100
 """The number of superseded metadata files kept for readers until `cleanup` deletes them."""
+
+logger = logging.getLogger(__name__)
 
 
 class VersionedDocument(NamedTuple):
@@ -207,30 +217,44 @@ class Table:
             table = await self._load()
 
     async def rebuild(self) -> None:
-        """Rewrite all rows with the topic's type hints, then clear the `table.rebuild` config.
+        """Rewrite all rows with the topic's settings, then clear the `table.rebuild` config.
 
         The config stays set if the hints change or another broker changes the table during the
-        rebuild.
+        rebuild. If the rebuild is refused, the config becomes `false`.
 
         Raises:
             UnknownTopicOrPartition, Unavailable, Indeterminate, Corrupt: See `append`.
         """
         await self._log.barrier()
         table, topic = await self._load(), self._info()
-        if table.document is not None and table.base is not None:
-            await self._log.check_space(table.document.size_bytes)
-            self._files.forget()
-            rebuild = await self._format.rebuild(topic, table.base)
-            while files := await rebuild.next_file(await self._files.names()):
-                await self._files.store(files)
-            table = await self._load()
-            if table.document is None or table.base is None:
+        outcome = None
+        try:
+            if not await self._rewrite(table, topic):
                 return
-            change = await rebuild.onto(table.base, await self._files.names())
-            if not change or not await self._commit(table, change, changed(table.document, change)):
-                return
+        except RebuildRefused as error:
+            logger.warning("the table of %s was not rebuilt: %s", self._topic, error)
+            outcome = "false"
         if self._info() == topic:
-            await self._log.alter_topic(self._topic, {TABLE_REBUILD: None}, topic_id=self.topic_id)
+            await self._log.alter_topic(
+                self._topic, {TABLE_REBUILD: outcome}, topic_id=self.topic_id
+            )
+
+    async def _rewrite(self, table: Loaded, topic: TopicInfo) -> bool:
+        """Return False if another writer has changed the table meanwhile."""
+        if table.document is None or table.base is None:
+            return True
+        await self._log.check_space(table.document.size_bytes)
+        self._files.forget()
+        rebuild = await self._format.rebuild(topic, table.base)
+        while files := await rebuild.next_file(await self._files.names()):
+            await self._files.store(files)
+        table = await self._load()
+        if table.document is None or table.base is None:
+            return False
+        change = await rebuild.onto(table.base, await self._files.names())
+        return change is not None and await self._commit(
+            table, change, changed(table.document, change)
+        )
 
     def _info(self) -> TopicInfo:
         self._check_topic()

@@ -16,7 +16,7 @@
 #error "fixed-size numbers are copied unchanged, which requires a little-endian machine"
 #endif
 
-#define VERSION 1          /* must match wire.py */
+#define VERSION 2          /* must match wire.py */
 #define DEPTH_MAX 200      /* bounds the recursion while a recursive type is skipped */
 #define VALUES_PER_BYTE 16 /* bounds the time and memory for values that take no bytes */
 #define DECIMAL_BYTES 16
@@ -25,7 +25,7 @@
 typedef enum {
     NOTHING, VARINT, ZIGZAG, FIXED, BYTES, STRING, DECIMAL,
     RECORD, UNION, BLOCKS, SPAN,
-    MESSAGE, SINGULAR, REPEATED, OCCURRENCES,
+    MESSAGE, SINGULAR, REPEATED, OCCURRENCES, OPTIONAL,
     OP_COUNT
 } Op;
 
@@ -39,10 +39,10 @@ typedef struct {
 typedef struct Node {
     int op;
     long long low, high, size;
-    int number, oneof;
+    int number, oneof, skips_unknown;
     Py_ssize_t child_count;
     struct Node **children;
-    int32_t count;
+    int32_t count, last_message;
     Buffer data, indexes, rows;
 } Node;
 
@@ -97,7 +97,7 @@ static inline bool count_value(Reader *reader, Node *node)
 static void clear(Reader *reader)
 {
     for (Node *node = reader->nodes; node < reader->nodes + reader->node_count; node++) {
-        node->count = 0;
+        node->count = node->last_message = 0;
         node->data.size = node->indexes.size = node->rows.size = 0;
         if (node->op != UNION && node->op != SINGULAR)
             append_index(reader, &node->indexes, 0);
@@ -330,12 +330,12 @@ static bool read_repeated(Reader *reader, Node *item, WireType wire_type, Cursor
     return true;
 }
 
-/* Give each field exactly one value for the message that has just been read. */
+/* Give each field but the OPTIONAL ones one value for the message that has just been read. */
 static bool end_fields(Reader *reader, const Node *message)
 {
     for (Py_ssize_t index = 0; index < message->child_count; index++) {
         Node *field = message->children[index];
-        if (field->count == message->count)
+        if (field->op == OPTIONAL || field->count == message->count)
             continue;
         bool is_stored = field->op == SINGULAR ? select_child(reader, field, 0)
                          : field->op == REPEATED
@@ -347,28 +347,45 @@ static bool end_fields(Reader *reader, const Node *message)
     return true;
 }
 
-/* Read fields in any order. An unknown field, or one that overwrites another, is rejected. */
-static bool read_fields(Reader *reader, const Node *message, Cursor cursor, int depth)
+static bool read_optional(Reader *reader, const Node *message, Node *field, Cursor *cursor, int depth)
+{
+    bool is_first = field->last_message != message->count;
+    field->last_message = message->count;
+    return is_first && append_index(reader, &field->data, message->count - 1)
+           && count_value(reader, field) && read_value(reader, field->children[1], cursor, depth);
+}
+
+/* Read fields in any order. A field that overwrites another is rejected. */
+static bool read_fields(Reader *reader, Node *message, Cursor cursor, int depth)
 {
     uint64_t oneofs = 0, tag;
     while (cursor.at < cursor.end) {
         const uint8_t *start = cursor.at;
-        Node *field = read_varint(&cursor, &tag) ? find_field(message, tag >> 3) : NULL;
-        if (field == NULL || cursor.at - start > 5)
+        if (!read_varint(&cursor, &tag) || cursor.at - start > 5 || tag < 8 || tag > UINT32_MAX)
             return false;
+        WireType wire_type = tag & 7;
+        Node *field = find_field(message, tag >> 3);
+        if (field == NULL) {
+            if (!message->skips_unknown || !skip_field(reader, wire_type, &cursor)
+                || !append_index(reader, &message->data, reader->row))
+                return false;
+            continue;
+        }
         if (field->oneof) {
             uint64_t bit = (uint64_t)1 << field->oneof % 64;
             if (oneofs & bit)
                 return false;
             oneofs |= bit;
         }
-        WireType wire_type = tag & 7;
         bool is_read;
         if (field->op == SINGULAR)
             is_read = field->count < message->count
                       && wire_type == wire_type_of(field->children[1])
                       && select_child(reader, field, 1) && count_value(reader, field)
                       && read_value(reader, field->children[1], &cursor, depth + 1);
+        else if (field->op == OPTIONAL)
+            is_read = wire_type == wire_type_of(field->children[1])
+                      && read_optional(reader, message, field, &cursor, depth + 1);
         else if (field->op == REPEATED)
             is_read = read_repeated(reader, field->children[0], wire_type, &cursor, depth + 1);
         else
@@ -471,7 +488,7 @@ static bool has_valid_children(const Node *node)
         for (Py_ssize_t index = 0; index < node->child_count; index++)
             if (node->children[index]->op < SINGULAR)
                 return false;
-    if (node->op == SINGULAR)
+    if (node->op == SINGULAR || node->op == OPTIONAL)
         return node->child_count == 2;
     return node->child_count == 1 || (node->op != BLOCKS && node->op != SPAN && node->op != REPEATED);
 }
@@ -479,8 +496,9 @@ static bool has_valid_children(const Node *node)
 static bool parse_node(Reader *reader, Node *node, PyObject *entry)
 {
     PyObject *children;
-    if (!PyArg_ParseTuple(entry, "iLLLiiO!", &node->op, &node->low, &node->high, &node->size,
-                          &node->number, &node->oneof, &PyList_Type, &children))
+    if (!PyArg_ParseTuple(entry, "iLLLiipO!", &node->op, &node->low, &node->high, &node->size,
+                          &node->number, &node->oneof, &node->skips_unknown, &PyList_Type,
+                          &children))
         return false;
     node->child_count = PyList_Size(children);
     node->children = calloc((size_t)node->child_count + 1, sizeof(Node *));

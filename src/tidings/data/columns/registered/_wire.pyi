@@ -3,7 +3,7 @@ from typing_extensions import Buffer
 VERSION: int
 
 def split(
-    plan: list[tuple[int, int, int, int, int, int, list[int]]],
+    plan: list[tuple[int, int, int, int, int, int, bool, list[int]]],
     is_avro: bool,
     data: Buffer,
     offsets: Buffer,

@@ -5,6 +5,7 @@ exists is decoded and fitted one distinct value at a time, which costs only its 
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from itertools import accumulate
 from typing import NamedTuple
 
@@ -14,6 +15,7 @@ import pyarrow.compute as pc
 from tidings.data.columns import types
 from tidings.data.columns.arrays import arrow_type
 from tidings.data.columns.coercion import Fitter
+from tidings.data.columns.conversions import NUMBER
 from tidings.data.columns.registered import wire
 from tidings.data.columns.registered.casts import cast_for, is_integer_in
 from tidings.data.columns.registered.parts import (
@@ -74,24 +76,23 @@ class _Bound(NamedTuple):
     """If the node is `NOTHING`, the array has one value, however often that occurs."""
 
 
-def read(
-    part: Part,
-    records: pa.BinaryArray,
-    start: int,
-    fitter: Fitter,
-    *,
-    renames: Renames,
-    labels: Mapping[str, object],
-) -> Bulk | None:
-    """Convert records to the type of `fitter`, or return None if that is impossible in bulk.
+Reader = Callable[[pa.BinaryArray, int], Bulk]
+"""Converts records whose values begin after some bytes. It omits invalid and unusual ones."""
 
-    Their values begin after `start` bytes. Records that are invalid or unusual are omitted.
-    """
+
+def reader(
+    part: Part, fitter: Fitter, *, renames: Renames, labels: Mapping[str, object]
+) -> Reader | None:
+    """Return a reader that converts to the type of `fitter`, or None if that is impossible."""
     place = _Place(fitter.type, fitter.path, (), renames, labels)
     bound = _Binder(fitter).bind(part, place) if wire.is_available() else None
     if bound is None or bound.node.op is Op.NOTHING:
         return None
-    batch = Batch(wire.split(bound.node, records, start))
+    return partial(_read, bound, wire.Plan(bound.node))
+
+
+def _read(bound: _Bound, plan: wire.Plan, records: pa.BinaryArray, start: int) -> Bulk:
+    batch = Batch(plan.split(records, start))
     rows, array = batch.values[bound.node].rows, bound.build(batch)
     if batch.rejected:
         is_kept = pc.invert(pc.is_in(rows, pa.concat_arrays(batch.rejected)))
@@ -138,12 +139,15 @@ class _Binder:
         return bound
 
     def _constant(self, value: object, place: _Place) -> _Bound | None:
+        if value is None:
+            return _Bound(Node(Op.NOTHING), lambda _: pa.nulls(1, arrow_type(place.type)))
         fitted, misfits = self._fitter.fit_at(place.path, place.type)(value)
         if misfits:
             return None
         return _Bound(Node(Op.NOTHING), lambda _: pa.array([fitted], arrow_type(place.type)))
 
     def _leaf(self, leaf: Leaf, place: _Place, target: Scalar) -> _Bound | None:
+        source = NUMBER if leaf.type == types.LONG else leaf.type.name.removesuffix("tz")
         hint = self._fitter.hint_at(place.path, target)
         if hint is not None and hint.type != types.DECIMAL:
             if leaf.type == types.LONG and hint.unit:
@@ -156,6 +160,8 @@ class _Binder:
 
         def build(batch: Batch) -> pa.Array:
             values = leaf.read(batch, leaf.node, place.path)
+            if len(values) and target != types.FLOAT:
+                self._fitter.note(place.path, target, source)
             if leaf.shadowed is not None:
                 is_shadowed = is_integer_in(values, leaf.shadowed)
                 batch.note_misfits(leaf.node, is_shadowed, self._fitter.path)
@@ -181,15 +187,17 @@ class _Binder:
                 return None
             children.append(bounds[0].node)
             columns |= zip(names[slot.name], bounds, strict=True)
-        node, kind = record.node.having(children), arrow_type(place.type)
+        node, kind = record.node.having(children), [*arrow_type(place.type)]
 
         def build(batch: Batch) -> pa.Array:
             length = batch.values[node].length
+            if batch.values[node].data:
+                batch.misfits.setdefault(place.path, []).append(batch.values[node].skipped)
             # The fields that the column lacks are built too, because their values are misfits.
             arrays = {name: _repeated(bound, batch, length) for name, bound in columns.items()}
             return pa.StructArray.from_arrays(
                 [arrays[f.name] if f.name in arrays else pa.nulls(length, f.type) for f in kind],
-                fields=[*kind],
+                fields=kind,
             )
 
         return _Bound(node, build)
@@ -215,6 +223,8 @@ class _Binder:
                 return None
             members.append(bound)
         node = union.node.having([member.node for member in members])
+        if node.op is Op.OPTIONAL:
+            return _Bound(node, _unless_empty(node, place, members[1].build))
         irregular = [
             index
             for index, slot in enumerate(union.members)
@@ -291,11 +301,20 @@ class _Binder:
 
 
 def _repeated(bound: _Bound, batch: Batch, length: int) -> pa.Array:
-    """Build an array of a given length, also for a constant."""
+    """Build an array of a given length, also for a constant or an optional field."""
     array = bound.build(batch)
+    if bound.node.op is Op.OPTIONAL and len(array) < length:
+        return _scattered(array, batch.values[bound.node].fixed(pa.int32()), length)
     if bound.node.op is not Op.NOTHING:
         return array
     return pa.nulls(length, array.type) if array.null_count else pa.repeat(array[0], length)
+
+
+def _scattered(values: pa.Array, positions: pa.Int32Array, length: int) -> pa.Array:
+    """Return an array that has values at some positions, and null at the others."""
+    if not len(values):
+        return pa.nulls(length, values.type)
+    return values.take(pc.inverse_permutation(positions, max_index=length - 1))
 
 
 def _unless_empty(

@@ -35,6 +35,8 @@ def declare(profile: TypeCounts, part: Part) -> None:
         case Leaf(type_):
             profile.declared[INTEGER if type_ == types.LONG else type_] = None
             profile.is_unsigned |= part.is_unsigned
+            if part.is_open_enum:
+                _allow(profile, INTEGER)
         case Record(_, fields):
             # An empty message differs from a missing one, and only a string can represent the
             # difference.
@@ -47,12 +49,16 @@ def declare(profile: TypeCounts, part: Part) -> None:
         case Open(usual_type) if usual_type is not None:
             profile.declared[usual_type] = None
         case Open(is_json=False):
-            profile.allowed = TypeCounts()
-            profile.allowed.declared[ANY] = None
+            _allow(profile, ANY)
         case Union():
             _declare_union(profile, part)
         case _:
             pass
+
+
+def _allow(profile: TypeCounts, kind: types.Scalar) -> None:
+    profile.allowed = profile.allowed or TypeCounts()
+    profile.allowed.declared[kind] = None
 
 
 def _declare_union(profile: TypeCounts, union: Union) -> None:

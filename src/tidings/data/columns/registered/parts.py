@@ -58,6 +58,8 @@ class Leaf(NamedTuple):
     is_unsigned: bool = False
     shadowed: range | None = None
     """The integers that another member of the same union could have written."""
+    is_open_enum: bool = False
+    """Whether a valid value may also be a number that has no name."""
 
 
 class Constant(NamedTuple):

@@ -85,7 +85,9 @@ class _Mapping:
         if not self._budget.take(len(kind.fields)):
             return Open()
         fields = [self._field(field, (*parents, name)) for field in kind.fields]
-        return Record(Node(Op.MESSAGE), fields, well_known.scalar_of(kind))
+        # What looks like an unknown field may be an extension.
+        node = Node(Op.MESSAGE, skips_unknown=not kind.is_extendable)
+        return Record(node, fields, well_known.scalar_of(kind))
 
     def _field(self, field: Field, parents: tuple[str, ...]) -> Slot:
         part: Part
@@ -111,7 +113,7 @@ class _Mapping:
 
     def _singular(self, field: Field, missing: Constant, parents: tuple[str, ...]) -> Union:
         members = [Slot("", missing), Slot("", self._value(field, parents))]
-        return Union(_node(Op.SINGULAR, field), members)
+        return Union(_node(Op.OPTIONAL if missing == Constant() else Op.SINGULAR, field), members)
 
     def _value(self, field: Field, parents: tuple[str, ...]) -> Part:
         kind = field.message_type
@@ -156,7 +158,9 @@ def _scalar(field: Field) -> Leaf:
         case _:
             members = field.enum_type.values_by_number
             names = [members[number].name for number in members]
-            return Leaf(types.STRING, Node(Op.VARINT), partial(_enum, [*members], names))
+            return Leaf(
+                types.STRING, Node(Op.VARINT), partial(_enum, [*members], names), is_open_enum=True
+            )
 
 
 def _enum(

@@ -11,7 +11,7 @@ import pyarrow as pa
 from tidings.data.columns import connect
 from tidings.data.columns.registered import serdes
 from tidings.data.columns.registered.declared_types import declare, declare_json
-from tidings.data.columns.registered.parts import Root
+from tidings.data.columns.registered.parts import Open, Root
 from tidings.data.columns.registered.renames import renamed_profile
 from tidings.data.columns.registered.versions import (
     History,
@@ -80,18 +80,19 @@ class Schemas:
         self._serdes: dict[Origin, Layout] = {}
 
     @cached_property
-    def _decoder(self) -> Decoder:
+    def decoder(self) -> Decoder:
+        """The decoder for single records."""
         return Decoder(self._load())
 
     def history(self, origin: Origin) -> History:
         """See `history_of_rows`. Raises Unavailable if a schema cannot be parsed at the moment."""
-        catalog = self._decoder.catalog
+        catalog = self.decoder.catalog
         versions = catalog.live(own_subject(catalog, origin))
-        return history_of_rows(self._decoder, versions[-VERSIONS_MAX:])
+        return history_of_rows(self.decoder, versions[-VERSIONS_MAX:])
 
     def knows(self, origin: Origin, prefix: bytes) -> bool:
         """Return whether a wire format prefix has the id of a schema."""
-        return self._decoder.unframe(origin, prefix) is not None
+        return self.decoder.unframe(origin, prefix) is not None
 
     def find(
         self,
@@ -111,7 +112,7 @@ class Schemas:
             return self._serde_layout(origin, origin.format), record
         if origin.format is not None and not self._layouts:
             extras.REGISTRY.require(f"The format {origin.format}")
-        framed = self._decoder.unframe(origin, record, header)
+        framed = self.decoder.unframe(origin, record, header)
         if framed is None:
             return None
         writer, payload = framed
@@ -120,9 +121,9 @@ class Schemas:
         if not self._layouts:
             extras.REGISTRY.require("Decoding records that have a registered schema")
         try:
-            record_type = self._decoder.record_type(writer, payload)
+            record_type = self.decoder.record_type(writer, payload)
         except ValueError:
-            return _INVALID, payload
+            return _INVALID._replace(assumption=writer.assumption), payload
         schema = writer.schema
         key = schema.subject, schema.version, writer.follows_renames, record_type.name, names_types
         if key not in self._layouts:
@@ -138,7 +139,7 @@ class Schemas:
 
     def _serde_layout(self, origin: Origin, format_: Format) -> Layout:
         def decode(data: bytes, losses: Losses) -> object:
-            decoded = self._decoder.to_value(origin, data)
+            decoded = self.decoder.to_value(origin, data)
             assert decoded is not None, "it has a format"
             if decoded.reason:
                 raise ValueError(decoded.reason)
@@ -150,14 +151,20 @@ class Schemas:
             declared, root = TypeCounts(), serdes.root_of(format_.name)
             if root is not None:
                 declare(declared, root.part)
-            self._serdes[origin] = Layout(declared, decode, root)
+            elif format_.inner is not None:
+                declare(declared, Open())
+            assumption = ""
+            if format_.inner is not None and format_.inner.name == SCHEMA:
+                inner = origin._replace(format=format_.inner)
+                assumption = self.decoder.named_writer(inner).assumption
+            self._serdes[origin] = Layout(declared, decode, root, assumption=assumption)
         return self._serdes[origin]
 
     def _layout(
         self, writer: WriterSchema, record_type: RecordType, payload: bytes, *, names_types: bool
     ) -> Layout:
         schema = writer.schema
-        parsed: Any = self._decoder.parsed(schema)
+        parsed: Any = self.decoder.parsed(schema)
         decode = partial(parsed.decode, names_types=names_types)
         declared = TypeCounts()
         if schema.schema_type == "JSON":
@@ -168,7 +175,7 @@ class Schemas:
         root: Root = mapping.root_of(parsed, payload, names_types=names_types)
         declare(declared, root.part)
         renames, logical = history_of_version(
-            self._decoder, writer, record_type, keeps_former=self._keeps_former_names
+            self.decoder, writer, record_type, keeps_former=self._keeps_former_names
         )
         if not renames:
             return Layout(declared, decode, root, logical=logical)

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import pyarrow as pa
 
-_VERSION = 1
+_VERSION = 2
 
 
 class Op(IntEnum):
@@ -35,12 +35,17 @@ class Op(IntEnum):
     SPAN = 10
     """Stores the encoded form of its child, which may be recursive."""
     MESSAGE = 11
-    """Its children are fields, which have one of the next three ops, in order of their numbers."""
+    """Its children are fields, which have one of the next ops, in order of their numbers.
+
+    Stores the index of the payload for each unknown field that it skips.
+    """
     SINGULAR = 12
     """Like a `UNION` of the missing and the present value."""
     REPEATED = 13
     OCCURRENCES = 14
     """Stores the encoded form of a field, with its tags."""
+    OPTIONAL = 15
+    """Like `SINGULAR`, but stores only the present values, each with the index of its message."""
 
 
 @dataclass(eq=False, slots=True)
@@ -56,6 +61,8 @@ class Node:
     """The number of a Protobuf field."""
     oneof: int = 0
     """Equal and positive for the Protobuf fields that exclude each other."""
+    skips_unknown: bool = False
+    """Whether a message may have fields that the plan lacks."""
 
     def having(self, children: Sequence["Node"]) -> "Node":
         """Return a copy with these children."""
@@ -86,6 +93,11 @@ class Values(NamedTuple):
         return _array(pa.int32(), len(self.index_data) // 4, self.index_data)
 
     @property
+    def skipped(self) -> pa.Int32Array:
+        """The payloads in which a message has an unknown field."""
+        return _array(pa.int32(), len(self.data) // 4, self.data)
+
+    @property
     def rows(self) -> pa.Int32Array:
         """The index of the payload that each value comes from."""
         return _array(pa.int32(), self.length, self.row_data)
@@ -107,26 +119,33 @@ _split = _compiled()
 
 
 def is_available() -> bool:
-    """Return whether `split` can be used."""
+    """Return whether a `Plan` can be used."""
     return _split is not None
 
 
-def split(root: Node, records: pa.BinaryArray, start: int) -> dict[Node, Values]:
-    """Read the payloads that begin `start` bytes into the records, which must not be null.
+class Plan:
+    """A tree of nodes, in the form that `_wire.c` takes."""
 
-    Payloads that are invalid or unusual are omitted. The rows of `root` are the others.
-    """
-    assert _split is not None, "the caller has checked `is_available`"
-    nodes, numbers = [root], {root: 0}
-    plan = []
-    for node in nodes:
-        for child in node.children:
-            if child not in numbers:
-                numbers[child] = len(nodes)
-                nodes.append(child)
-        children = [numbers[child] for child in node.children]
-        plan.append((node.op, node.low, node.high, node.size, node.number, node.oneof, children))
-    _, offsets, data = records.buffers()
-    offsets = offsets.slice(4 * records.offset, 4 * (len(records) + 1))
-    results = _split(plan, root.op is not Op.MESSAGE, data or b"", offsets, start)
-    return {node: Values(*result) for node, result in zip(nodes, results, strict=True)}
+    def __init__(self, root: Node) -> None:
+        self._nodes, numbers = [root], {root: 0}
+        self._steps = []
+        for node in self._nodes:
+            for child in node.children:
+                if child not in numbers:
+                    numbers[child] = len(self._nodes)
+                    self._nodes.append(child)
+            children = [numbers[child] for child in node.children]
+            field = node.number, node.oneof, node.skips_unknown
+            self._steps.append((node.op, node.low, node.high, node.size, *field, children))
+
+    def split(self, records: pa.BinaryArray, start: int) -> dict[Node, Values]:
+        """Read the payloads that begin `start` bytes into the records, which must not be null.
+
+        Payloads that are invalid or unusual are omitted. The rows of the root are the others.
+        """
+        assert _split is not None, "the caller has checked `is_available`"
+        _, offsets, data = records.buffers()
+        offsets = offsets.slice(4 * records.offset, 4 * (len(records) + 1))
+        is_avro = self._nodes[0].op is not Op.MESSAGE
+        results = _split(self._steps, is_avro, data or b"", offsets, start)
+        return dict(zip(self._nodes, map(Values._make, results), strict=True))

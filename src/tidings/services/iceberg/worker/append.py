@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 import msgspec
 import pyarrow as pa
+from msgspec.structs import replace
 from pyiceberg.manifest import DataFile
 from pyiceberg.schema import Schema
 
@@ -20,8 +21,19 @@ from tidings.data.schemas.renames import Renames
 from tidings.inputs.record_formats import parse_formats
 from tidings.services.iceberg.addresses import name_in
 from tidings.services.iceberg.format import Change, Names, StoredBatch, TopicInfo
-from tidings.services.iceberg.worker.data_files import read_rows, without_placeholders, write_rows
+from tidings.services.iceberg.worker.data_files import (
+    read_labelled,
+    without_placeholders,
+    write_rows,
+)
 from tidings.services.iceberg.worker.metadata import Metadata
+from tidings.services.iceberg.worker.readings import (
+    LABELS,
+    Readings,
+    checksum_of,
+    reading_of,
+    with_labels,
+)
 from tidings.services.iceberg.worker.rows import rows_of
 from tidings.services.iceberg.worker.snapshots import SnapshotBuilder, change_of, data_files
 from tidings.services.iceberg.worker.table_io import Store, TableIO
@@ -93,14 +105,14 @@ class FileWriter:
     def write(
         self,
         converter: Converter,
-        rows: Callable[[], Iterator[pa.RecordBatch]],
+        rows: Callable[[Readings], Iterator[pa.RecordBatch]],
         new_io: Callable[[], TableIO],
     ) -> tuple[DataFile, dict[str, bytes]]:
         """Write rows to one file. Return its `DataFile` and {name: contents}."""
 
         def attempt() -> tuple[DataFile, dict[str, bytes]]:
-            io = new_io()
-            return write_rows(rows(), self._evolved(converter)[0], io), io.written
+            io, readings = new_io(), Readings()
+            return write_rows(rows(readings), self._evolved(converter)[0], io, readings), io.written
 
         written = converter.until_stable(attempt)
         self.evolve(converter)
@@ -179,7 +191,7 @@ class Addition:
         converter.learn(batches)
         file, written = self._writer.write(
             converter,
-            lambda: converter.convert_all(batches),
+            lambda readings: self._rows(converter, batches, readings),
             lambda: self._store.open(self._metadata.location, names),
         )
         self._files = [file]
@@ -192,6 +204,29 @@ class Addition:
             logger.info("%s", warning)
         return written | self._retype(Names(names.origin, names.first + len(written)))
 
+    def _rows(
+        self, converter: Converter, batches: Sequence[pa.RecordBatch], readings: Readings
+    ) -> Iterator[pa.RecordBatch]:
+        """Yield the labelled rows. Each column has one reading, which is known after the last."""
+        for column in converter.columns:
+            column.conversions.clear()
+        for rows in converter.convert_all(batches):
+            labels = {
+                LABELS[column.name]: pa.repeat(pa.scalar(number, pa.int32()), len(rows))
+                for number, column in enumerate(converter.columns)
+            }
+            yield with_labels(rows, pa.record_batch(labels))
+        for column in converter.columns:
+            reading = replace(
+                reading_of(self._schemas.decoder, column.origin, self._topic.hints),
+                conversions=tuple(sorted(column.conversions)),
+                has_ids=column.has_ids,
+            )
+            records = (
+                data for rows in batches for data in rows[column.name].drop_null().to_pylist()
+            )
+            readings.add(reading, checksum_of(records) if reading.format else 0)
+
     def _retype(self, names: Names) -> dict[str, bytes]:
         """Rewrite the table's existing rows if the new schema has replaced one of their fields."""
         old, new = self._schema, self._writer.schema
@@ -199,10 +234,13 @@ class Addition:
             return {}
         io = self._store.open(self._metadata.location, names)
         files = (io.read(name_in(file.file_path)) for file in data_files(self._metadata, io))
+        readings = Readings()
         rows = (
-            without_placeholders(batch, old) for file in files for batch in read_rows(file, old)
+            without_placeholders(batch, old)
+            for file in files
+            for batch in read_labelled(file, old, readings)
         )
-        self._retyped = write_rows(rows, new, io)
+        self._retyped = write_rows(rows, new, io, readings)
         return io.written
 
     def onto(

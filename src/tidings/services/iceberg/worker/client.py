@@ -18,6 +18,7 @@ from tidings.services.iceberg.format import (
     Merger,
     Names,
     Rebuild,
+    RebuildRefused,
     StoredBatch,
     TableFormat,
     TopicInfo,
@@ -135,8 +136,8 @@ class WorkerProcess:
         """
         try:
             self._child = self._child or await Child.start(_MODULE, *self._around)
-            async with asyncio.timeout(TIMEOUT_S):
-                response = await self._exchange(self._child, request)
+            async with asyncio.timeout(TIMEOUT_S) as deadline:
+                response = await self._exchange(self._child, request, deadline)
         except (ChildExited, MessageTooLarge, OSError) as error:
             await self.close()
             reason = str(error) or ("it timed out" if isinstance(error, OSError) else "it died")
@@ -146,11 +147,13 @@ class WorkerProcess:
             await self.close()
             raise
         if isinstance(response, messages.Failed):
+            if response.is_refusal:
+                raise RebuildRefused(response.reason)
             raise Unavailable(f"the table files could not be created: {response.reason}")
         return msgspec.convert(response.result, kind)
 
     async def _exchange(
-        self, child: Child, request: messages.WorkerRequest
+        self, child: Child, request: messages.WorkerRequest, deadline: asyncio.Timeout
     ) -> messages.Done | messages.Failed:
         await child.send(request)
         while True:
@@ -158,6 +161,8 @@ class WorkerProcess:
                 case messages.LogRecord(level, text):
                     logger.log(level, "%s", text)
                 case messages.Read(name):
+                    # A rebuild examines all files of its table in one request.
+                    deadline.reschedule(asyncio.get_running_loop().time() + TIMEOUT_S)
                     await child.send(messages.File(await self._read(name)))
                 case _:
                     return message

@@ -17,6 +17,7 @@ from pyiceberg.typedef import Record
 from tidings.data.columns.arrays import arrow_type, conform, row_numbers
 from tidings.data.columns.converter import CELLS_MAX
 from tidings.data.columns.types import reopened
+from tidings.services.iceberg.worker.readings import LABELS, Readings, with_labels
 from tidings.services.iceberg.worker.table_io import TableIO
 from tidings.services.iceberg.worker.types import arrow_schema, columns_of, field_id, file_schema
 
@@ -37,6 +38,20 @@ def read_rows(file: bytes, schema: Schema) -> Iterator[pa.RecordBatch]:
             yield _conformed(rows, columns, field_id)
 
 
+def read_labels(file: bytes, readings: Readings) -> pa.RecordBatch:
+    """Add the readings of a data file to `readings`, and return the `LABELS` of its rows."""
+    footer = pq.read_metadata(pa.BufferReader(file))
+    return readings.add_file(footer.metadata or {}, footer.num_rows)
+
+
+def read_labelled(file: bytes, schema: Schema, readings: Readings) -> Iterator[pa.RecordBatch]:
+    """Combine `read_rows` and `read_labels`."""
+    labels = read_labels(file, readings)
+    for rows in read_rows(file, schema):
+        yield with_labels(rows, labels[: len(rows)])
+        labels = labels[len(rows) :]
+
+
 def without_placeholders(rows: pa.RecordBatch, schema: Schema) -> pa.RecordBatch:
     """Reset placeholder fields (whose type is still unknown), so they can be cast to any type."""
     types = columns_of(schema)
@@ -51,11 +66,17 @@ def without_placeholders(rows: pa.RecordBatch, schema: Schema) -> pa.RecordBatch
     )
 
 
-def write_rows(batches: Iterable[pa.RecordBatch], schema: Schema, io: TableIO) -> DataFile:
-    """Write rows to a new data file. Their columns are matched with the schema by name."""
+def write_rows(
+    batches: Iterable[pa.RecordBatch], schema: Schema, io: TableIO, readings: Readings
+) -> DataFile:
+    """Write rows with `LABELS` to a new data file. Columns are matched with the schema by name."""
     in_file = file_schema(schema)
     original, sanitized = arrow_schema(schema), arrow_schema(in_file)
-    rows = (_conformed(_conformed(batch, original), sanitized, field_id) for batch in batches)
+    rows = (
+        with_labels(_conformed(_conformed(batch, original), sanitized, field_id), batch)
+        for batch in batches
+    )
+    labels = []
     output = io.next_output()
     with output.create() as stream:
         # The specification stores decimals of up to 18 digits as integers.
@@ -67,7 +88,10 @@ def write_rows(batches: Iterable[pa.RecordBatch], schema: Schema, io: TableIO) -
             store_decimal_as_integer=True,
         )
         for group in _row_groups(rows):
-            writer.write_table(group, row_group_size=len(group))
+            writer.write_table(group.select(sanitized.names), row_group_size=len(group))
+            labels.append(group.select([*LABELS.values()]))
+        if labels:
+            writer.add_key_value_metadata(readings.footer(labels))
         writer.close()
     statistics = data_file_statistics_from_parquet_metadata(
         writer.writer.metadata,

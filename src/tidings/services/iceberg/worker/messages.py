@@ -141,6 +141,7 @@ class Failed(_Message, frozen=True):
     """The error from a failed request."""
 
     reason: str
+    is_refusal: bool = False
 
 
 WorkerMessage = Read | LogRecord | Done | Failed

@@ -15,7 +15,7 @@ from tidings.data.columns.registered.schemas import Schemas, apply_records
 from tidings.data.schemas.catalog import Catalog
 from tidings.errors import Unavailable
 from tidings.services.iceberg.addresses import Addresses
-from tidings.services.iceberg.format import StoredBatch
+from tidings.services.iceberg.format import RebuildRefused, StoredBatch
 from tidings.services.iceberg.worker import messages
 from tidings.services.iceberg.worker.append import Addition
 from tidings.services.iceberg.worker.rebuild import Rebuild
@@ -56,6 +56,8 @@ class Worker:
             return messages.Done(self._execute(request))
         except ChildExited:
             raise
+        except RebuildRefused as error:
+            return messages.Failed(str(error), is_refusal=True)
         except Unavailable as error:
             return messages.Failed(str(error))
         except Exception as error:

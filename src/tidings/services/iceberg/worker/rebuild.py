@@ -1,34 +1,31 @@
-"""Rewrites a table with the hinted types, using its rows and the original bytes in `raw`.
+"""Rewrites a table with the current formats and hints, using only its own rows.
 
 The topic is not read, because it may no longer have the records. Each row is turned back into its
 record, which the converter then treats like a new one. If the new row cannot be turned back in the
-same way, `raw` keeps the record, so that another rebuild can undo a wrong hint.
+same way, `raw` keeps the record, so that another rebuild can undo a mistake.
 """
 
 from collections.abc import Iterator
 from functools import partial
-from typing import Any
 
 import pyarrow as pa
-import pyarrow.compute as pc
 from pyiceberg.manifest import DataFile
 from pyiceberg.schema import Schema
 
-from tidings.data.columns.batches import HEADERS
-from tidings.data.columns.cells import is_same, restored, with_bytes
-from tidings.data.columns.coercion import to_json
-from tidings.data.columns.column import Column, ColumnPurpose, Datum
+from tidings.data.columns.column import Column, ColumnPurpose
+from tidings.data.columns.conversions import Conversion
 from tidings.data.columns.converter import RAW_COLUMNS, Converter
-from tidings.data.columns.registered.groups import schema_headers
 from tidings.data.columns.registered.schemas import Schemas
-from tidings.data.columns.types import BINARY, STRING, TEXT, List, Struct, Type, reopened
+from tidings.data.columns.types import List, Struct, Type, reopened
 from tidings.data.schemas.lookup import origins_of
 from tidings.inputs.record_formats import parse_formats
 from tidings.services.iceberg.addresses import name_in
 from tidings.services.iceberg.format import Change, Names, TopicInfo
 from tidings.services.iceberg.worker.append import FileWriter, current_schema
-from tidings.services.iceberg.worker.data_files import read_rows
+from tidings.services.iceberg.worker.data_files import read_labelled
 from tidings.services.iceberg.worker.metadata import Metadata
+from tidings.services.iceberg.worker.readings import LABELS, Readings, checksum_of
+from tidings.services.iceberg.worker.recovery import Recovered, Recovery, original_headers
 from tidings.services.iceberg.worker.snapshots import SnapshotBuilder, change_of, data_files
 from tidings.services.iceberg.worker.table_io import Store
 from tidings.services.iceberg.worker.types import columns_of
@@ -54,11 +51,9 @@ class Rebuild:
         self._new: list[DataFile] = []
         self._types = {name: reopened(type_) for name, type_ in self._old_types.items()}
         origins = origins_of(topic.name, parse_formats(topic.formats))
-        self._histories = {name: schemas.history(origin) for name, origin in origins.items()}
-        for name, origin in origins.items():
-            # Such a column has the records' bytes, which were stored before they had a format.
-            if origin.format is not None and self._types.get(name) in (STRING, BINARY):
-                del self._types[name]
+        self._recoveries = {
+            name: Recovery(origin, topic.hints, schema, schemas) for name, origin in origins.items()
+        }
         # Iceberg cannot change the type of a field, so keys and values get new field ids.
         kept = [field for field in schema.fields if field.name not in ("key", "value")]
         self._writer = FileWriter(Schema(*kept), self._metadata.last_column_id)
@@ -75,15 +70,20 @@ class Rebuild:
         )
 
     def next_file(self, names: Names) -> dict[str, bytes]:
-        """Rewrite the next data file. Return {name: contents}, or an empty dict when done."""
+        """Rewrite the next data file. Return {name: contents}, or an empty dict when done.
+
+        Raises:
+            RebuildRefused: The settings need bytes that cannot be recovered.
+        """
         converter = self._converter() if self._new else self._first_converter()
         if len(self._new) == len(self._old):
             self._writer.evolve(converter)
             return {}
-        data = self._store.read(name_in(self._old[len(self._new)]))
+        address = self._old[len(self._new)]
+        data = self._store.read(name_in(address))
         file, written = self._writer.write(
             converter,
-            partial(self._converted, converter, data),
+            partial(self._converted, converter, address, data),
             lambda: self._store.open(self._metadata.location, names),
         )
         self._new.append(file)
@@ -91,13 +91,28 @@ class Rebuild:
         return written
 
     def _first_converter(self) -> Converter:
-        """Apply the hints to the stored types, and the hints and scales that the records bring."""
+        """Apply the settings to the stored types, and the types that the records bring."""
+        before = dict(self._types)
+        self._survey()
+        reads_all = self._types != before
         self._apply(self._converter())
         while True:
             converter = self._converter()
-            self._learn(converter)
+            self._learn(converter, reads_all=reads_all)
             if not self._apply(converter):
                 return converter
+            reads_all = True
+
+    def _survey(self) -> None:
+        """Find out how all rows were read, and drop the types that former settings gave."""
+        for address in self._old:
+            file = self._store.read(name_in(address))
+            for recovery in self._recoveries.values():
+                recovery.survey(address, file)
+        for name, recovery in self._recoveries.items():
+            if name in self._types:
+                stored = None if recovery.needs_new_type else self._types[name]
+                self._types[name] = recovery.hint_changes.reopened(stored)
 
     def _apply(self, converter: Converter) -> bool:
         """Change the types as a converter's columns require, and return whether any changed."""
@@ -108,72 +123,55 @@ class Rebuild:
                 self._types[column.name] = type_
         return self._types != before
 
-    def _learn(self, converter: Converter) -> None:
-        """Infer the undetermined types from a sample of every file."""
+    def _learn(self, converter: Converter, *, reads_all: bool) -> None:
+        """Infer the undetermined types from every file. A sample suffices if none changes."""
         for address in self._old:
-            for rows in read_rows(self._store.read(name_in(address)), self._old_schema):
+            file, readings = self._store.read(name_in(address)), Readings()
+            for rows in read_labelled(file, self._old_schema, readings):
                 for column in converter.columns:
-                    column.learn(self._restored(column, rows[:SAMPLED_ROWS]))
-                    # The rows that did not fit are those that need a wider type.
-                    if (raw_name := RAW_COLUMNS[column.name]) in rows.schema.names:
-                        rest = rows[SAMPLED_ROWS:]
-                        misfits = rest.filter(rest[raw_name].is_valid())
-                        column.learn(self._restored(column, misfits[-SAMPLED_ROWS:]))
-
-    def _converted(self, converter: Converter, file: bytes) -> Iterator[pa.RecordBatch]:
-        for rows in read_rows(file, self._old_schema):
-            arrays = dict(zip(rows.schema.names, rows.columns, strict=True))
-            for column in converter.columns:
-                raw_name = RAW_COLUMNS[column.name]
-                records = self._restored(column, rows)
-                column.learn(records)
-                array, misfits, _ = column.fit(records)
-                new_type = column.stored_type
-                originals = [
-                    original or _encoded(record)
-                    if is_misfit or not _is_reversible(record, restored(cell, new_type))
-                    else None
-                    for original, record, cell, is_misfit in zip(
-                        _cells(rows, raw_name),
-                        records,
-                        array.to_pylist(),
-                        misfits.to_pylist(),
-                        strict=True,
+                    sample = rows if reads_all else _sample(rows, RAW_COLUMNS[column.name])
+                    recovered = self._recoveries[column.name].records(
+                        column, address, sample, readings
                     )
-                ]
-                raw = pa.array(originals, pa.binary())
+                    column.learn([record for record, _, _ in recovered])
+
+    def _converted(
+        self, converter: Converter, address: str, file: bytes, readings: Readings
+    ) -> Iterator[pa.RecordBatch]:
+        for rows in read_labelled(file, self._old_schema, former := Readings()):
+            arrays = dict(zip(rows.schema.names, rows.columns, strict=True))
+            arrays["headers"] = converter.convert_headers(original_headers(rows["headers"]))
+            for column in converter.columns:
+                recovered = self._recoveries[column.name].records(column, address, rows, former)
+                array, raw, arrays[LABELS[column.name]] = self._fit(column, recovered, readings)
                 arrays[column.name] = array
-                arrays[raw_name] = converter.originals(column.name, raw, raw.is_valid())
+                arrays[RAW_COLUMNS[column.name]] = converter.originals(
+                    column.name, raw, raw.is_valid()
+                )
                 converter.has_changed |= array.type != converter.schema.field(column.name).type
             if not converter.has_changed:
                 yield pa.record_batch(arrays)
 
-    def _restored(self, column: Column, rows: pa.RecordBatch) -> list[Datum | None]:
-        """Reconstruct the original record keys or values from table rows."""
-        old = self._old_types.get(column.name)
-        values, raw = _cells(rows, column.name), _cells(rows, RAW_COLUMNS[column.name])
-        headers = schema_headers(column.name, _original_headers(rows["headers"])).to_pylist()
-        history = self._histories[column.name]
-        records: list[Datum | None] = []
-        record: Datum | None
-        for row, (value, original) in enumerate(zip(values, raw, strict=True)):
-            cell = restored(value, old)
-            if original is not None:
-                record = column.decode_one(original, headers[row])
-            elif cell is None:
-                record = None
-            elif old in (STRING, BINARY):
-                record = column.decode_one(cell.encode() if old == STRING else cell)
-            elif column.type in (BINARY, TEXT) and isinstance(cell, dict):
-                record = Datum(data=to_json(cell, []).encode())
-            else:
-                record = column.of_json(cell)
-            if record is not None and record.declared is None and isinstance(record.value, dict):
-                # It may have had a registered schema, of any version.
-                fields = history.renames.value(with_bytes(record.value, cell))
-                record = Datum(fields, logical=record.logical or history.logical)
-            records.append(record)
-        return records
+    def _fit(
+        self, column: Column, recovered: list[Recovered], readings: Readings
+    ) -> tuple[pa.Array, pa.Array, pa.Array]:
+        """Return the cells, the originals and the labels of keys or values."""
+        records = [record for record, _, _ in recovered]
+        column.learn(records)
+        conversions: list[list[Conversion]] = []
+        array, misfits, _ = column.fit(records, conversions)
+        stored, recovery = column.stored_type, self._recoveries[column.name]
+        originals, labels = [], []
+        for (record, former, data), own, cell, is_misfit in zip(
+            recovered, conversions, array.to_pylist(), misfits.to_pylist(), strict=True
+        ):
+            reading = readings.covering(former, own)
+            row = Recovered(record, reading, data)
+            originals.append(recovery.raw_of(row, cell, stored, is_misfit=is_misfit))
+            labels.append(
+                readings.add(reading, checksum_of([data]) if data and reading.format else 0)
+            )
+        return array, pa.array(originals, pa.binary()), pa.array(labels, pa.int32())
 
     def onto(self, base: bytes, names: Names, now_ms: int) -> Change | None:
         """Return the change that swaps in the new files, or None if the table has changed."""
@@ -203,26 +201,9 @@ def _overridden(stored: Type, hint: Type) -> Type:
             return hint
 
 
-def _cells(rows: pa.RecordBatch, name: str) -> list[Any]:
-    return list(rows[name].to_pylist()) if name in rows.schema.names else [None] * len(rows)
-
-
-def _is_reversible(record: Datum | None, cell: object) -> bool:
-    return record is None or record.data is not None or is_same(record.value, cell)
-
-
-def _encoded(record: Datum | None) -> bytes | None:
-    """Return the bytes to store in `raw`, encoding the value as JSON if there are no originals.
-
-    The original bytes were not stored if the row fit its former type.
-    """
-    if record is None:
-        return None
-    return to_json(record.value, []).encode() if record.data is None else record.data
-
-
-def _original_headers(headers: pa.ListArray) -> pa.ListArray:
-    keys, texts, raw = headers.flatten().flatten()
-    values = pc.coalesce(raw, texts.cast(pa.binary()))
-    items = pa.StructArray.from_arrays([keys, values], fields=list(HEADERS.value_type))
-    return pa.ListArray.from_arrays(pc.subtract(headers.offsets, headers.offsets[0]), items)
+def _sample(rows: pa.RecordBatch, raw_name: str) -> pa.RecordBatch:
+    """Return the first rows, and those that did not fit, which may need a wider type."""
+    first, rest = rows[:SAMPLED_ROWS], rows[SAMPLED_ROWS:]
+    if raw_name not in rows.schema.names:
+        return first
+    return pa.concat_batches([first, rest.filter(rest[raw_name].is_valid())])

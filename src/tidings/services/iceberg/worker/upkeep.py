@@ -10,8 +10,9 @@ from pyiceberg.types import TimestamptzType
 from tidings.services.iceberg.addresses import name_in
 from tidings.services.iceberg.format import Change, Names
 from tidings.services.iceberg.worker import manifests
-from tidings.services.iceberg.worker.data_files import read_rows, write_rows
+from tidings.services.iceberg.worker.data_files import read_labelled, write_rows
 from tidings.services.iceberg.worker.metadata import Metadata
+from tidings.services.iceberg.worker.readings import Readings
 from tidings.services.iceberg.worker.snapshots import SnapshotBuilder, change_of, data_files
 from tidings.services.iceberg.worker.table_io import Store
 
@@ -34,8 +35,9 @@ class Merger:
         schema = metadata.schema
         if self._old and schema is not None:
             files = (store.read(name_in(address)) for address in self._old)
-            rows = (batch for file in files for batch in read_rows(file, schema))
-            self._new = write_rows(rows, schema, io)
+            readings = Readings()
+            rows = (batch for file in files for batch in read_labelled(file, schema, readings))
+            self._new = write_rows(rows, schema, io, readings)
         self.files: Mapping[str, bytes] = io.written
         """The new file as {name: contents}, or empty if there were too few files to merge."""
 
