@@ -46,6 +46,9 @@ fuzz: setup  ## Fuzz the broker's connection and its record batch parser.
 	$(BIN)/python -m tests.programs.fuzz.batches -runs=$(FUZZ_INPUTS)
 	$(BIN)/python -m tests.programs.fuzz.produce -runs=$(FUZZ_INPUTS)
 
+sanitizers: setup  ## Run the property tests of the C modules under ASan and UBSan (needs GCC on Linux).
+	$(BIN)/python -m tests.programs.sanitizers $(TESTS)
+
 matrix: setup  ## Run every correct Maelstrom design under every latency and fault (half an hour).
 	$(BIN)/python benchmarks/matrix.py $(OPTIONS)
 
