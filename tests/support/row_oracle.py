@@ -13,6 +13,8 @@ def same(sent, cell) -> bool:
             return cell is None
         case str():
             return cell == sent and isinstance(cell, str)
+        case Decimal() if isinstance(cell, str):
+            return Decimal(cell) == sent
         case _ if isinstance(cell, str):
             # A field of mixed type is a string column, in which non-strings are stored as JSON.
             try:

@@ -34,7 +34,7 @@ SECTION = """\
 ## Frameworks and tools
 
 `make software` runs each of these on one task. `make test` also kills Kafka Connect and Kafka
-Streams during exactly-once processing. The [schema registry](../guides/schema-registry.md) lists
+Streams during exactly-once processing. The [schema registry](schema-registry.md#clients) lists
 its own clients.
 
 | software | version | task |
