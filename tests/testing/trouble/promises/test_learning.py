@@ -252,6 +252,37 @@ def test_input_that_leads_only_to_dead_letters_is_a_doubt() -> None:
     assert not lesson_of("orders-dlt", ORDERS, ORDERS, rules=Rules(topics=("orders-dlt",))).doubts
 
 
+def test_time_as_an_array_is_one_generated_value() -> None:
+    first, second, third = (invoices(at=[2026, 1, 2, 3, *t]) for t in ([4], [4, 5], [4, 6, 789]))
+    assert not violations(lesson_of("invoices", first, second), {"invoices": third})
+
+
+def test_offset_in_a_few_rows_does_not_follow_the_input() -> None:
+    rows = [{"order_id": 4, "offset": 4}]
+    lesson = lesson_of(TABLE, rows, rows, half=[{"order_id": 4, "offset": 1}])
+    assert violations(lesson, {TABLE: [{"order_id": 4, "offset": 9}]}) == [
+        "--ignore invoices.offset"
+    ]
+
+
+def test_status_that_depends_on_earlier_records_is_no_running_total() -> None:
+    events = [{"order_id": n, "status": "reserved" if n < 4 else "sold out"} for n in IDS]
+    half = [{**event, "status": "reserved"} for event in events[3:]]
+    lesson = lesson_of("answers", events, events, half=half)
+    assert violations(lesson, {"answers": [*events, {"order_id": 0, "status": "sold out"}]})
+
+
+def test_baselines_that_disagree_about_the_latest_record_of_a_key_do_not_pass() -> None:
+    updates = [{"parcel": parcel, "status": status} for parcel in "abc" for status in "xy"]
+    histories = [History(), History()]
+    for history, written in zip(histories, (updates[::-1], updates), strict=True):
+        for update in updates:
+            history.write_input(update, key=update["parcel"])
+        history.fetch(0, 5).write_output(*written).commit(6)
+    lesson = learn(SHORT_FORM, [history.events for history in histories], Rules())
+    assert list(lesson.doubts) == [("--any-order",)]
+
+
 def test_group_that_never_commits_is_a_doubt() -> None:
     history = [Event(at=0, what=What.JOINED, group="billing"), *run({TABLE: invoices()})[:-1]]
     assert list(learn(SHORT_FORM, [history] * 2, Rules()).doubts) == [("--any-offsets",)]
@@ -393,9 +424,10 @@ def test_table_of_migrations_is_compared_only_if_it_changes_after_the_start() ->
 
 
 def test_difference_in_a_topic_that_the_application_consumes_is_a_doubt() -> None:
-    commit = Event(at=9, what=What.COMMITTED, group="next", topic="between", first=6)
-    lesson = learn(SHORT_FORM, [[*run({"between": ORDERS, TABLE: ORDERS}), commit]] * 2, Rules())
-    assert violations(lesson, {"between": ORDERS[1:], TABLE: ORDERS}) == ["--ignore between"]
+    commit = Event(at=9, what=What.COMMITTED, group="next", topic="invoices", first=6)
+    lesson = learn(SHORT_FORM, [[*run({"invoices": ORDERS, TABLE: ORDERS}), commit]] * 2, Rules())
+    assert violations(lesson, {"invoices": ORDERS[1:], TABLE: ORDERS}) == ["--ignore invoices"]
+    assert "lost" in violations(lesson, {"invoices": ORDERS, TABLE: ORDERS[1:]})[0]
 
 
 def requests(*batches: Sequence[int], key: bytes = b"") -> list[Event]:

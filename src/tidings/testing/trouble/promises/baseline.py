@@ -12,9 +12,9 @@ Column = tuple[str, str]
 """The name of an output, and one of its columns."""
 
 
-def subject_of(output: str, column: str = "") -> str:
-    """Return the name of an output or a column, as `--ignore` takes it."""
-    return output.removeprefix(TABLE_PREFIX) + f".{column}" * bool(column)
+def subject_of(output: str, column: str) -> str:
+    """Return the name of an output, or of one of its columns."""
+    return output + f".{column}" * bool(column)
 
 
 class Rules(msgspec.Struct, frozen=True, kw_only=True):
@@ -33,7 +33,7 @@ class Rules(msgspec.Struct, frozen=True, kw_only=True):
 
     def ignores(self, output: str, column: str = "") -> bool:
         """Whether the user has excluded an output, or one of its columns."""
-        name = subject_of(output, column)
+        name = subject_of(output, column).removeprefix(TABLE_PREFIX)
         return any(name == pattern or fnmatchcase(name, pattern) for pattern in self.ignored)
 
 
@@ -102,10 +102,12 @@ class Baseline(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     rules: Rules = Rules()
     outputs: tuple[Output, ...] = ()
+    names: tuple[str, ...] = ()
+    """Those of all outputs, including the ones that `only` has left out."""
     uncertain: dict[str, str] = {}
     """The subjects in which a difference is only a doubt, each with the reason."""
-    unawaited: tuple[str, ...] = ()
-    """The subjects that are known to differ, so that a run does not wait for them to match."""
+    unawaited: tuple[tuple[str, ...], ...] = ()
+    """The options that would ignore what is known to differ. No run waits for that to match."""
     once: bool = False
     """Whether a repeated effect is a violation, rather than a warning."""
     key: str = ""

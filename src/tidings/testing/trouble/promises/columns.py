@@ -1,8 +1,9 @@
 """Learns what the columns of one output depend on: the input, earlier records, or the batches."""
 
+import re
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
-from itertools import chain, pairwise
+from itertools import chain, groupby, pairwise
 
 from msgspec.structs import replace
 
@@ -17,13 +18,14 @@ from tidings.testing.trouble.promises.rows import leaf_of, number_of
 EVENT_SHARE_MIN = 0.75
 """A stream with this many distinct rows for each input, totals apart, has events, not updates."""
 
+_WORD = re.compile(r"[01]|[^\d\x00]*")
 
-def find_link(
-    output: Output, samples: Sequence[Results], preferred: Collection[str]
-) -> Link | None:
-    """Return the copy of a `preferred` input field, or else one that tells most rows apart."""
+
+def find_link(output: Output, samples: Sequence[Results], keys: Collection[str]) -> Link | None:
+    """Return the copy of a field in `keys`, or else of the field that tells most rows apart."""
     ranked, sample = [], max(samples, key=lambda sample: len(sample.rows[output.name]))
-    record_count = len({record.content for record in sample.inputs})
+    is_uniform = sample.flow.promise.source != SENT_REQUESTS  # Requests differ in their fields.
+    count_min = len({record.content for record in sample.inputs}) * is_uniform
     for column in (column for column in output.columns if column not in output.generated):
         values = set(sample.values(output.name, column))
         for field in copied_fields(samples, output.name, column):
@@ -31,12 +33,8 @@ def find_link(
             is_named, is_complete = leaf_of(column) == leaf_of(field), len(values) == len(records)
             # Small numbers of different meaning often coincide.
             if is_named or (len(records) > 1 and (is_complete or None in map(number_of, values))):
-                is_unique = len(records) == sum(map(len, records.values()))
-                # Requests of several kinds have different fields.
-                is_unique &= (
-                    len(records) == record_count or sample.flow.promise.source == SENT_REQUESTS
-                )
-                rank = field in preferred, len(values), is_complete, is_named
+                is_unique = len(records) == sum(map(len, records.values())) >= count_min
+                rank = field in keys, len(values), is_complete, is_named
                 ranked.append((rank, Link(column, field, is_unique)))
     return max(ranked, key=lambda entry: entry[0])[1] if ranked else None
 
@@ -46,9 +44,7 @@ def find_positions(name: str, sample: Results) -> dict[str, int]:
     given = set(map(leaf_of, sample.fields))
     columns = [c for c in dict.fromkeys(chain(*sample.rows[name])) if leaf_of(c) not in given]
     numbers = {column: Counter(map(last_number, sample.values(name, column))) for column in columns}
-    return {
-        c: sample.positions.index(numbers[c]) for c in columns if numbers[c] in sample.positions
-    }
+    return {c: sample.positions.index(n) for c, n in numbers.items() if n in sample.positions}
 
 
 def follows_input(output: Output, column: str, full: Results, partial: Results | None) -> bool:
@@ -65,9 +61,7 @@ def follows_input(output: Output, column: str, full: Results, partial: Results |
     # An offset, or a count of records as in a row's version, would change with any fewer records.
     total = sum(number_of(value) or 0 for value in values)
     is_count = len(full.inputs) in (total, total + len(values))
-    is_offset = any(
-        max(p, key=int) in values and set(values) <= set(p) for p in full.positions[1:3]
-    )
+    is_offset = names.is_position(column) and total <= len(values) * len(full.inputs)
     return set(others) != set(first) and not (is_count or is_offset)
 
 
@@ -79,6 +73,9 @@ def with_running_totals(output: Output, full: Results, partial: Results) -> Outp
     running += [c for c in output.columns if _counts_up(output, full, c, [*running, c])]
     group_count = len(_keys(output, full, running))
     has_events = output.is_per_record or group_count > EVENT_SHARE_MIN * len(full.inputs)
+    # A status or a flag may depend on earlier records too, but then each of its values counts.
+    totals = [c for c in running if not all(map(_WORD.fullmatch, full.values(output.name, c)))]
+    running = totals if has_events or not totals else running
     return replace(output, running=running, has_updates=bool(running) and not has_events)
 
 
@@ -112,9 +109,7 @@ def with_batching(output: Output, samples: Sequence[Results]) -> Output:
         link = None if output.link and output.link.column in varying else output.link
         return replace(plain, link=link, summed=summed, unstable=_without(varying, summed))
     # A batch may merge its updates of a row, but then has no more than one of them.
-    is_merged = all(
-        max(_keys(output, s, varying).values(), default=0) <= _batches(s) for s in samples
-    )
+    is_merged = all(max([0, *_keys(output, s, varying).values()]) <= _batches(s) for s in samples)
     merged = replace(output, running=varying, has_updates=True)
     is_stream = medium_of(output.name).is_stream
     if varying and is_stream and is_merged and not output.is_per_record and agree(merged, samples):
@@ -133,9 +128,8 @@ def agree(output: Output, samples: Sequence[Results]) -> bool:
 def _spoilers(output: Output, samples: Sequence[Results], holds: Callable[..., bool]) -> list[str]:
     """Return the columns without which the samples' sets of rows meet a condition."""
     spoilers, link = list(output.columns), output.link and output.link.column
-    for column in sorted(
-        spoilers, key=lambda c: (c != link, not copied_fields(samples, output.name, c))
-    ):
+    copies = [column for column in spoilers if copied_fields(samples, output.name, column)]
+    for column in sorted(spoilers, key=lambda column: (column != link, column not in copies)):
         rest = _without(spoilers, [column])
         if holds(*(_keys(output, sample, rest).keys() for sample in samples)):
             spoilers = rest
@@ -152,9 +146,8 @@ def _without(columns: Sequence[str], omitted: Sequence[str]) -> list[str]:
 
 def _is_size(values: Sequence[str]) -> bool:
     """Whether each value may be the number of rows in its batch."""
-    return all(
-        (n := number_of(value)) and not count % n for value, count in Counter(values).items()
-    )
+    runs = [(number_of(value) or 0, len(list(run))) for value, run in groupby(values)]
+    return all(size >= 1 and not count % size for size, count in runs)
 
 
 def _batches(sample: Results) -> int:

@@ -25,6 +25,8 @@ _NO_INPUT = "but its record never reached the source topic"
 _NO_LETTER = "that may be a dead letter, or a wrong result"
 _NOT_PROMISED = "the stated promise does not cover that"
 
+_CAUSES = (What.TROUBLE, What.RESTARTED, What.JOINED)
+
 
 class Difference(NamedTuple):
     """A row in which an output differs from the baseline."""
@@ -61,17 +63,17 @@ class Differences:
         }
         self.unhandled = {entry.input.content for entry in self.letters} - handled
         """The dead letters to which no result can be traced."""
-        digest = baseline.input_digest
-        self.has_other_input = bool(digest) and digest != digest_of(
-            results.inputs, baseline.generated_fields
-        )
+        digest = baseline.input_digest and digest_of(results.inputs, baseline.generated_fields)
+        self.has_other_input = digest != baseline.input_digest
         is_skipped = not baseline.outputs or (self.has_other_input and bool(flow.promise.sinks))
         self.all = [] if is_skipped else list(self._find())
 
     def _in_layout(self, output: Output) -> Output:
         """Leave out the columns that have this run's partitions and offsets, not the baseline's."""
-        moved = []
-        for column, kind in output.positions.items() if self.results.inputs else ():
+        moved, inputs = [], self.results.inputs
+        # In a partition without gaps, a count of records cannot be told from an offset.
+        is_spread = self.letters or any(r.offset != index for index, r in enumerate(inputs))
+        for column, kind in output.positions.items() if is_spread else ():
             numbers = Counter(map(last_number, self.results.values(output.name, column)))
             positions = self.results.positions[kind]
             is_moved = set(numbers) != {last_number(row.get(column, "")) for row in output.rows}
@@ -101,15 +103,11 @@ class Differences:
             if self.has_other_input and output.is_per_record:
                 yield from self._rows_without_input(output)
         # A topic that the application consumes, such as one for retries, is judged by its results.
-        known = {*self._outputs, *self.results.read, *self._flow.promise.sinks}
-        for name in (
-            ()
-            if self._flow.has_bad_records or self._flow.promise.parallel_sinks
-            else list(self.results.rows)
-        ):
+        known = {*self._baseline.names, *self.results.read, *self._flow.promise.sinks}
+        for name in () if self._flow.has_bad_records else list(self.results.rows):
             for row in self._actual(name)[:1] if name not in known else ():
                 sentence = f"{name} has {describe(Output(name=name), row)}"
-                yield Difference(Breach.DIFFERENT, sentence, [subject_of(name)], _ONLY_WITH_TROUBLE)
+                yield Difference(Breach.DIFFERENT, sentence, [name], _ONLY_WITH_TROUBLE)
 
     def _wrong_references(self, output: Output) -> Iterator[Mismatch]:
         outputs = self._outputs
@@ -119,13 +117,11 @@ class Differences:
             for target in (target for target in reference.targets if target[0] in outputs):
                 expected, actual = (follow(outputs, rows, source, target) for rows in sides)
                 # A row that differs by itself is reported by itself.
-                old, new = (
-                    {key_of(outputs[target[0]], r) for r in rows[target[0]]} for rows in sides
-                )
+                name = target[0]
+                old, new = ({key_of(outputs[name], row) for row in rows[name]} for rows in sides)
                 relevant = {None, *(old & new if reference.is_exact else ())}
-                wrong.append(
-                    {k for k in actual if k in expected and (actual[k] ^ expected[k]) & relevant}
-                )
+                shared = actual.keys() & expected.keys()
+                wrong.append({key for key in shared if (actual[key] ^ expected[key]) & relevant})
             keys = min(wrong, key=len, default=set())
             for key, row in {key_of(output, r): r for r in self.results.rows[output.name]}.items():
                 if key in keys:
@@ -155,56 +151,37 @@ class Differences:
             if key_of(output, row) in complete and not self._inputs_of(output, row):
                 sentence = f"{output.name} has {describe(output, row)}, {_NO_INPUT}"
                 record = self.results.records[id(row)]
-                yield Difference(Breach.LOST, sentence, [subject_of(output.name)], record=record)
+                yield Difference(Breach.LOST, sentence, [output.name], record=record)
 
     def _classified(self, output: Output, mismatch: Mismatch) -> Difference:
-        whole, columns = subject_of(output.name), mismatch.columns or [""]
-        doubts = [self._doubt(output, column, mismatch) for column in columns]
-        return Difference(
-            mismatch.kind,
-            mismatch.sentence,
-            [whole]
-            if whole in self._baseline.uncertain
-            else [subject_of(output.name, c) for c in columns],
-            doubts[0] if all(doubts) else "",
-            self._inputs_of(output, mismatch.row),
-            self.results.records.get(id(mismatch.row)),
-        )
+        is_whole = output.name in self._baseline.uncertain or not mismatch.columns
+        columns = [""] if is_whole else mismatch.columns
+        subjects = [subject_of(output.name, column) for column in columns]
+        doubt = min(self._doubt(output, column, mismatch) for column in columns)
+        inputs = self._inputs_of(output, mismatch.row)
+        record = self.results.records.get(id(mismatch.row))
+        return Difference(mismatch.kind, mismatch.sentence, subjects, doubt, inputs, record)
 
     def _doubt(self, output: Output, column: str, mismatch: Mismatch) -> str:
         """Return why a difference in a column, or without one in a whole row, may be harmless."""
-        name, uncertain, is_additional = (
-            output.name,
-            self._baseline.uncertain,
-            mismatch.is_additional,
-        )
-        if reason := uncertain.get(subject_of(name)) or uncertain.get(subject_of(name, column)):
+        if reason := self._baseline.uncertain.get(subject_of(output.name, column)):
             return reason
         is_traced = output.is_per_record and mismatch.kind is not Breach.DIFFERENT
         lacks_input = self.has_other_input or (self.unhandled and not self._rules.has_fixed_input)
-        follows = column in output.following if column else output.following or output.link
-        is_other = not follows and mismatch.kind is not Breach.REPEATED
-        is_further = is_additional and column and medium_of(name).is_stream
+        if lacks_input and not is_traced:
+            return "that run had other input than any baseline"
+        if mismatch.kind is Breach.REPEATED:
+            return ""
+        if mismatch.kind is Breach.DIFFERENT and names.is_for_dead_letters(output.name):
+            return "its name suggests a log of errors"
+        if column in output.following if column else output.following or output.link:
+            return _NOT_PROMISED * (mismatch.is_additional and self._rules.only_sinks)
+        is_further = mismatch.is_additional and column and medium_of(output.name).is_stream
         reasons = (
-            (lacks_input and not is_traced, "that run had other input than any baseline"),
-            (
-                is_additional and names.is_for_dead_letters(name),
-                "its name suggests a log of errors",
-            ),
-            (
-                is_additional and self._rules.only_sinks and mismatch.kind is not Breach.REPEATED,
-                _NOT_PROMISED,
-            ),
-            (
-                is_other and column and column not in output.columns,
-                "without trouble, that is always null",
-            ),
-            (
-                is_other and names.describes_delivery(column),
-                "its name suggests that it describes the delivery",
-            ),
-            (is_other and is_further and not self._baseline.once, "that may only mark a repeat"),
-            (is_other and not self._rules.fails_any_column, _NOT_PROMISED),
+            (column and column not in output.columns, "without trouble, that is always null"),
+            (names.describes_delivery(column), "its name suggests that it describes the delivery"),
+            (is_further and not self._baseline.once, "that may only mark a repeat"),
+            (not self._rules.fails_any_column, _NOT_PROMISED),
         )
         return next((reason for applies, reason in reasons if applies), "")
 
@@ -214,11 +191,7 @@ class Differences:
         if self._rules.ignores(name) or name in (*self._flow.promise.sinks, FAILED_REQUESTS):
             return False
         # With all of its results, only a fault since its last delivery explains it.
-        causes = [
-            event.what
-            for event in self._flow.events[: entry.letter.event]
-            if event.what in (What.TROUBLE, What.RESTARTED, What.JOINED)
-        ]
+        causes = [e.what for e in self._flow.events[: entry.letter.event] if e.what in _CAUSES]
         is_explained = entry.input.content in self.unhandled or causes[-1:] == [What.TROUBLE]
         return not (entry.is_evident and is_explained)
 
@@ -237,26 +210,23 @@ def judge_results(flow: Flow, verdict: Verdict) -> None:
     for kind, sentence, subjects, doubt, inputs, record in differences.all:
         causes, is_repeat = {cause.location for cause in inputs}, kind is Breach.REPEATED
         is_judged = is_repeat and record and record.topic in promise.sinks
-        if (is_judged and (promise.once or not promise.baseline.once)) or (
-            promise.sinks and (causes & missing if inputs else missing)
-        ):
+        is_missing = promise.sinks and (causes & missing if inputs else missing)
+        if is_missing or (is_judged and (promise.once or not promise.baseline.once)):
             continue
         if is_repeat and not promise.baseline.once:
             warning = f"Trouble caused repeats, which --once would make a failure: {sentence}."
             verdict.warnings.setdefault("repeats", warning)
         elif doubt:
-            verdict.doubts = (
-                dict.fromkeys(map(ignoring, subjects), f"{sentence}; {doubt}") | verdict.doubts
-            )
+            for subject in subjects:
+                verdict.doubts.setdefault(ignoring(subject), f"{sentence}; {doubt}")
         else:
             is_pending = not is_repeat and bool(causes & pending if inputs else pending)
             shown = [*inputs[-1:], *filter(None, [record])]
+            is_pending &= kind is Breach.LOST or bool(missing)
+            origin = f" (input: {location_of(inputs[0])})" if len(inputs) == 1 else ""
             violation = Violation(
-                kind=Breach.UNPROCESSED
-                if is_pending and (kind is Breach.LOST or missing)
-                else kind,
-                sentence=sentence
-                + (f" (input: {location_of(inputs[0])})" if len(inputs) == 1 else ""),
+                kind=Breach.UNPROCESSED if is_pending else kind,
+                sentence=sentence + origin,
                 locations=tuple(entry.location for entry in shown),
                 events=tuple([entry.event for entry in shown] or troubles[-1:] or [0]),
             )
@@ -265,8 +235,6 @@ def judge_results(flow: Flow, verdict: Verdict) -> None:
         name = entry.letter.topic
         if differences.is_doubtful(entry):
             sentence = f"{name} got the valid record at {location_of(entry.input)}; {_NO_LETTER}"
-            verdict.doubts.setdefault(ignoring(subject_of(name)), sentence)
+            verdict.doubts.setdefault(ignoring(name), sentence)
         elif name != FAILED_REQUESTS:
-            verdict.warnings["dead letters"] = (
-                f"Trouble sent valid records to {name}. They count as handled."
-            )
+            verdict.warnings["dead letters"] = f"Trouble sent valid records to {name}."

@@ -11,7 +11,7 @@ from tidings.testing.trouble.history.outputs import Medium, medium_of
 from tidings.testing.trouble.promises.baseline import Column, Output, Reference
 from tidings.testing.trouble.promises.comparison import RowKey, key_of
 from tidings.testing.trouble.promises.results import Results, copied_fields, last_number
-from tidings.testing.trouble.promises.rows import Row, number_of
+from tidings.testing.trouble.promises.rows import Row
 
 _TIME = re.compile(
     r"\d{4}-\d\d-\d\d([T ][\d:.,]+ ?(Z|UTC|[+-][\d:]+)?)?|\d\d?:\d\d[\d:.]*"
@@ -91,7 +91,7 @@ def add_references(outputs: Mapping[str, Output], samples: Sequence[Results]) ->
 
 
 def _is_measurement(values: Collection[str]) -> bool:
-    return is_time(values) or any("." in value and number_of(value) for value in values)
+    return is_time(values) or any(re.search(r"^-?\d*\.\d|\d:\d\d:\d\d", v) for v in values)
 
 
 def _is_primary_key(column: Column, sample: Results) -> bool:

@@ -11,7 +11,7 @@ from tidings.testing.trouble.history.events import Event, What
 from tidings.testing.trouble.history.keys import RECORD_KEY, key_of
 from tidings.testing.trouble.history.outputs import SENT_REQUESTS, Medium, medium_of
 from tidings.testing.trouble.promises import comparison
-from tidings.testing.trouble.promises.baseline import Baseline, Output, subject_of
+from tidings.testing.trouble.promises.baseline import Baseline, Output
 from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.promises.judge import verdict_of
 from tidings.testing.trouble.promises.losses import name_of
@@ -55,13 +55,11 @@ def learn_habits(lesson: Lesson, histories: Sequence[Sequence[Event]]) -> None:
         # A record may have several outputs by design, if they are not copies of each other.
         is_distinct = all(o.counts_repeats and _most_equal(o)[0] == 1 for o in baseline.outputs)
         verdicts = (verdict_of(Flow(part, histories[0])) for part in promise.parts)
-        is_plural = (
-            len(flows) > 1 and is_distinct and any(Breach.REPEATED in v.counts for v in verdicts)
-        )
-        once = promise.once and (is_plural or not baseline.rules.only_sinks)
-        lesson.promise = replace(promise, once=promise.once and not is_plural).with_baseline(
-            once=once
-        )
+        is_plural = len(flows) > 1 and any(Breach.REPEATED in v.counts for v in verdicts)
+        if is_plural and is_distinct:
+            lesson.promise = replace(promise, once=False)
+        elif baseline.rules.only_sinks:
+            lesson.promise = promise.with_baseline(once=False)
         return
     stopped = [Flow(promise, _before_stop(history)) for history in histories]
     ends_at_stop = any(_differ(baseline, *pair) for pair in zip(flows, stopped, strict=True))
@@ -83,7 +81,7 @@ def _before_stop(history: Sequence[Event]) -> list[Event]:
 
 def _differ(baseline: Baseline, flow: Flow, earlier: Flow) -> bool:
     rows, earlier_rows = (Results(entry, baseline.rules).rows for entry in (flow, earlier))
-    certain = [o for o in baseline.outputs if subject_of(o.name) not in baseline.uncertain]
+    certain = [o for o in baseline.outputs if o.name not in baseline.uncertain]
     return any(comparison.compare(o, rows[o.name], earlier_rows[o.name]) for o in certain)
 
 
@@ -106,9 +104,8 @@ def _has_stages(flow: Flow, baseline: Baseline) -> bool:
 def _learn_commits(lesson: Lesson, baseline: Baseline, flows: Sequence[Flow]) -> None:
     """Require the order of outputs and commits that all baselines keep."""
     passed = [flow.has_passed(r) for flow in flows for r in flow.inputs if not r.is_withdrawn]
-    promise = lesson.promise = replace(
-        lesson.promise, commits=Commits.AWAITED if all(passed) else Commits.OPTIONAL
-    )
+    commits = Commits.AWAITED if all(passed) else Commits.OPTIONAL
+    promise = lesson.promise = replace(lesson.promise, commits=commits)
     groups = [event.group for event in flows[0].events if event.what is What.JOINED]
     if groups and promise.offsets and not any(passed):
         lesson.doubts[("--any-offsets",)] = f"the group {groups[0]} never committed an offset"

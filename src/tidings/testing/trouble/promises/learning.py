@@ -49,7 +49,7 @@ def learn(stated: Promise, rules: Rules, evidence: Evidence) -> Lesson:
         output.generated = generated.find_generated(output, samples)
         output.precedes_input = _had_no_input(full, name)
         if reason := _uncertainty(output, full, rules, evidence.restless):
-            uncertain[subject_of(name)] = reason
+            uncertain[name] = reason
     if partial is not None:
         generated.add_row_numbers(outputs, evidence.unshifted, full, partial)
     outputs = {name: _learn_output(output, samples, partial) for name, output in outputs.items()}
@@ -57,10 +57,11 @@ def learn(stated: Promise, rules: Rules, evidence: Evidence) -> Lesson:
         if name in evidence.restless and not output.link:  # Heartbeats come in any number.
             output.is_counted = output.counts_repeats = False
         if not output.precedes_input:
-            is_certain = rules.fails_any_column and subject_of(name) not in uncertain
+            is_certain = rules.fails_any_column and name not in uncertain
+            _note_disorder(output, samples, lesson)
             _note_disagreement(output, samples, lesson, is_certain=is_certain)
-        if ignoring(subject_of(name)) in lesson.doubts:
-            uncertain[subject_of(name)] = "runs without trouble disagree about it too"
+        if ignoring(name) in lesson.doubts:
+            uncertain[name] = "runs without trouble disagree about it too"
     generated.add_references(outputs, samples)
     for name, output in outputs.items():
         for reference in output.references:
@@ -93,7 +94,7 @@ def expecting(promise: Promise, history: Sequence[Event]) -> Promise:
         )
         for name in dict.fromkeys((*known, *results.rows))
     ]
-    return promise.with_baseline(outputs=tuple(outputs))
+    return promise.with_baseline(outputs=tuple(outputs), names=tuple(o.name for o in outputs))
 
 
 def _generated_fields(samples: Sequence[Results]) -> tuple[str, ...] | None:
@@ -103,17 +104,13 @@ def _generated_fields(samples: Sequence[Results]) -> tuple[str, ...] | None:
     still tell each record from the others.
     """
     first = samples[0].fields
-    fields = tuple(
-        f for f in first if any(first[f].keys() != s.fields.get(f, {}).keys() for s in samples)
-    )
+    others = [sample.fields for sample in samples[1:]]
+    fields = tuple(f for f in first if any(set(first[f]) != set(o.get(f, ())) for o in others))
     identities = {record.content: digest_of([record], fields) for record in samples[0].inputs}
     is_identified = len(fields) < len(first) and len(set(identities.values())) == len(identities)
     is_same = len({digest_of(sample.inputs, fields) for sample in samples}) == 1
-    return (
-        fields
-        if is_same and (not fields or (is_identified and not samples[0].flow.promise.sinks))
-        else None
-    )
+    may_differ = is_identified and not samples[0].flow.promise.sinks
+    return fields if is_same and (may_differ or not fields) else None
 
 
 def _had_no_input(sample: Results, name: str) -> bool:
@@ -125,20 +122,15 @@ def _had_no_input(sample: Results, name: str) -> bool:
 
 
 def _uncertainty(output: Output, sample: Results, rules: Rules, restless: Collection[str]) -> str:
-    name = output.name
+    name, flow = output.name, sample.flow
+    is_stage = name in flow.transit.topics and flow.promise.source != SENT_REQUESTS
     reasons = (
-        (name in (*sample.flow.promise.sinks, *rules.topics), ""),
+        (name in (*flow.promise.sinks, *rules.topics), ""),
         (name in restless, "it changes even without input"),
         (output.precedes_input, "the application writes it while it starts"),
         (names.is_internal(name), "its name suggests the state of a stream processor"),
-        (
-            name in sample.flow.transit.topics and sample.flow.promise.source != SENT_REQUESTS,
-            "the application consumes it itself",
-        ),
-        (
-            name in sample.read and name in sample.flow.topics.compacted,
-            "the application reads it back",
-        ),
+        (is_stage, "the application consumes it itself"),
+        (name in sample.read & flow.topics.compacted, "the application reads it back"),
     )
     return next((reason for applies, reason in reasons if applies), "")
 
@@ -154,19 +146,24 @@ def _learn_output(output: Output, samples: Sequence[Results], partial: Results |
     if partial is not None and is_stream:
         output = columns.with_running_totals(output, full, partial)
     output = columns.with_batching(output, samples)
-    if is_stream and output.link and promise.ordered:
-        latest = replace(
-            output, keeps_latest=not (output.is_per_record or output.summed or output.running)
-        )
-        output = (
-            output
-            if any(compare(latest, full.rows[name], s.rows[name]) for s in samples)
-            else latest
-        )
+    is_plain = not (output.is_per_record or output.summed or output.running)
+    output.keeps_latest = bool(is_stream and output.link and promise.ordered and is_plain)
     has_effects = output.link or 2 * len(full.rows[name]) >= len(full.inputs)
     has_one_size = output.is_per_record or len({len(sample.rows[name]) for sample in samples}) == 1
     is_idempotent = name.startswith(("PUT ", "DELETE ")) or name in full.flow.transit.topics
     return replace(output, counts_repeats=bool(has_effects) and has_one_size and not is_idempotent)
+
+
+def _note_disorder(output: Output, samples: Sequence[Results], lesson: Lesson) -> None:
+    """Add a doubt if the baselines disagree about the latest record of a key."""
+    if not (output.keeps_latest and output.link and columns.agree(output, samples)):
+        return
+    groups, rows = samples[0].fields[output.link.field].values(), samples[-1].rows[output.name]
+    is_key = all(r.content.key == (group[0].content.key or "") for group in groups for r in group)
+    for mismatch in chain(*(compare(output, rows, s.rows[output.name]) for s in samples)):
+        output.keeps_latest = False
+        if is_key:
+            lesson.doubts[("--any-order",)] = f"even without trouble, {mismatch.sentence}"
 
 
 def _note_disagreement(
@@ -175,38 +172,25 @@ def _note_disagreement(
     """Add a conflict for a missing row or a wrong sum of the input, and otherwise a doubt."""
     name, exact = output.name, replace(output, unstable=[], counts_repeats=False)
     records = [row for record in samples[0].inputs for row in rows_of(record)]
-    totals = {
-        str(len(samples[0].inputs)),
-        *(total_of(records, field) for field in samples[0].fields),
-    }
+    totals = {total_of(records, field) for field in samples[0].fields} - {"0"}
+    totals.add(str(len(samples[0].inputs)))
     right = max(reversed(samples), key=lambda sample: len(sample.rows[name]))
     has_rows = columns.agree(output, samples)
     for index, sample in enumerate(samples):
         mismatches = compare(exact, right.rows[name], sample.rows[name])
         lost = [mismatch for mismatch in mismatches if mismatch.kind is Breach.LOST]
-        is_loss = (
-            lost
-            and not has_rows
-            and (output.link or len(lost) == len(mismatches) <= len(sample.rows[name]))
-        )
-        wrong_sums = [
-            column
+        is_subset = len(lost) == len(mismatches) <= len(sample.rows[name])
+        is_loss = lost and not has_rows and (output.link or is_subset)
+        ours, theirs = (reduced(exact, entry.rows[name]) for entry in (sample, right))
+        has_wrong_sum = not output.is_per_record and any(
+            (total_of(ours, column) in totals) != (total_of(theirs, column) in totals)
             for column in {column for mismatch in mismatches for column in mismatch.columns}
-            if not (output.is_per_record or names.describes_delivery(column))
-            and len(
-                {
-                    total_of(reduced(exact, s.rows[name]), column) in totals - {"0"}
-                    for s in (right, sample)
-                }
-            )
-            > 1
-        ]
-        for mismatch in lost[:1] if is_loss else mismatches[:1]:
-            sentence = mismatch.sentence + f", and {len(mismatches) - 1} more" * (
-                len(mismatches) > 1
-            )
+            if not names.describes_delivery(column)
+        )
+        more = f", and {len(mismatches) - 1} more" * (len(mismatches) > 1)
+        for sentence in (entry.sentence + more for entry in (lost if is_loss else mismatches)[:1]):
             lesson.disputed.append(name)
-            if is_certain and (is_loss or wrong_sums):
+            if is_certain and (is_loss or has_wrong_sum):
                 lesson.conflicts.append(Conflict(index, sentence, name))
             for column in output.unstable if has_rows else [""]:
                 doubt = f"runs without trouble disagree: in one, {sentence}"
@@ -221,12 +205,7 @@ def _note_dead_letters(lesson: Lesson, history: Sequence[Event]) -> None:
     letters = list(find_dead_letters(Results(Flow(promise, history), baseline.rules), baseline))
     lesson.promise = promise.with_baseline(dead_letters=tuple(entry.identity for entry in letters))
     results = [output.name for output in baseline.outputs if not output.precedes_input]
-    if (
-        results
-        and all(map(names.is_for_dead_letters, results))
-        and not (promise.sinks or baseline.rules.topics)
-    ):
+    is_stated = promise.sinks or baseline.rules.topics
+    if results and all(map(names.is_for_dead_letters, results)) and not is_stated:
         option = ("--sink", results[0]) if medium_of(results[0]) is Medium.TOPIC else ()
-        lesson.doubts[option] = (
-            f"the input led to no result but {results[0]}, whose name suggests dead letters"
-        )
+        lesson.doubts[option] = f"the input led only to {results[0]}, which may have dead letters"

@@ -7,9 +7,11 @@ import re
 
 from tidings.testing.trouble.promises.rows import leaf_of
 
+_POSITION = re.compile(r"(^|_)(partition|offset)s?($|_)")
+
 _DELIVERY = re.compile(
     r"(^|_)(attempts?|retry|retries|tries|deliveries|redeliver\w*|errors?|exception|stacktrace"
-    r"|locked|claimed|lease|instance|worker|hostname|pid|epoch|generation|partitions?|offsets?"
+    r"|locked|claimed|lease|instance|worker|hostname|pid|epoch|generation"
     r"|duration|elapsed|latency|took|processing_ms|processing_time)($|_)"
     r"|^(delivery_count|version|revision|lock_version|row_version)$"
 )
@@ -22,9 +24,14 @@ _DEAD_LETTERS = re.compile(
 _INTERNAL = re.compile(r"^_|-(changelog|repartition)$|^(changelog|repartition)__")
 
 
+def is_position(column: str) -> bool:
+    """Whether a column seems to hold a partition or an offset."""
+    return bool(_POSITION.search(leaf_of(column)))
+
+
 def describes_delivery(column: str) -> bool:
     """Whether a column seems to tell how a record was processed, rather than the result."""
-    return bool(_DELIVERY.search(leaf_of(column)))
+    return is_position(column) or bool(_DELIVERY.search(leaf_of(column)))
 
 
 def is_for_dead_letters(output: str) -> bool:

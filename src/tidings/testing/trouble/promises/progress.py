@@ -11,7 +11,7 @@ from tidings.testing.trouble.promises.differences import Differences
 from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.promises.judge import verdict_of
 from tidings.testing.trouble.promises.promise import Commits, Promise
-from tidings.testing.trouble.promises.verdict import Breach
+from tidings.testing.trouble.promises.verdict import Breach, ignoring
 
 
 class Progress(IntEnum):
@@ -102,12 +102,8 @@ def _progress_of_results(flow: Flow, *, is_running: bool) -> Progress | None:
     if baseline is None or baseline.ends_at_stop:
         return None
     differences = Differences(flow)
-    awaited = [
-        difference
-        for difference in differences.all
-        if difference.kind is not Breach.REPEATED
-        and not set(difference.subjects) <= set(baseline.unawaited)
-    ]
+    awaited = [entry for entry in differences.all if entry.kind is not Breach.REPEATED]
+    awaited = [d for d in awaited if set(map(ignoring, d.subjects)) - set(baseline.unawaited)]
     if not awaited:
         return None
     if is_running and verdict_of(flow).counts.keys() & {Breach.EARLY, Breach.DISORDERED}:
@@ -116,9 +112,7 @@ def _progress_of_results(flow: Flow, *, is_running: bool) -> Progress | None:
     is_held = len({difference.kind for difference in awaited}) > 1
     may_follow = (baseline.has_stages or is_held) and not all(entry.doubt for entry in awaited)
     # A baseline without the dead letters may explain the difference, once this run has ended.
-    inputs = {
-        record.content for entry in awaited if len(entry.inputs) == 1 for record in entry.inputs
-    }
+    inputs = {entry.inputs[0].content for entry in awaited if len(entry.inputs) == 1}
     may_follow &= not differences.unhandled or not inputs <= differences.unhandled
     is_settled = all(map(flow.is_settled, flow.inputs))
     return Progress.SETTLING if is_settled and not may_follow else Progress.WORKING

@@ -4,6 +4,7 @@ Nested fields get dotted names, also within strings that hold JSON. A list gives
 element, so that a batch of three items equals three batches of one.
 """
 
+import re
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
@@ -35,6 +36,9 @@ SIGNIFICANT_DIGITS = 12
 COLUMNS_SHOWN_MAX = 12
 
 NAMES_CACHED_MAX = 4096
+
+_TIME_ARRAY = re.compile(r"\[20\d\d(, \d\d?){4,5}(, \d{1,9})?\]")
+"""How Jackson writes a `LocalDateTime` by default."""
 
 
 def rows_of(record: LoggedRecord) -> list[Row]:
@@ -104,6 +108,8 @@ def _flatten(name: str, value: object, depth: int) -> list[Row]:
         return [{name or VALUE: f"{value:.{SIGNIFICANT_DIGITS}g}"}]
     if depth > DEPTH_MAX or not isinstance(value, dict | list):
         return [{name or VALUE: text_of(value) or ""}]
+    if isinstance(value, list) and _TIME_ARRAY.fullmatch(str(value[:8])):
+        return [{name or VALUE: "{}-{:02}-{:02}T{:02}:{:02}:{:02}.{:09}".format(*value, 0, 0)}]
     if isinstance(value, list):
         prefix = f"{name}[]" if name else ""
         return [row for item in value for row in _flatten(prefix, item, depth + 1)] or [{}]

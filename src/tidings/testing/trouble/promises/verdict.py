@@ -4,6 +4,7 @@ from enum import Enum
 
 import msgspec
 
+from tidings.testing.trouble.history.outputs import TABLE_PREFIX
 from tidings.testing.trouble.promises.records import Location
 
 VIOLATIONS_MAX = 32
@@ -18,7 +19,7 @@ Doubts = dict[tuple[str, ...], str]
 
 def ignoring(subject: str) -> tuple[str, ...]:
     """Return the option that accepts any difference in an output or a column."""
-    return "--ignore", subject
+    return "--ignore", subject.removeprefix(TABLE_PREFIX)
 
 
 class Breach(Enum):

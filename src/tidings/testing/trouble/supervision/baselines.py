@@ -12,7 +12,7 @@ from tidings.testing.trouble.history import Event, What
 from tidings.testing.trouble.history.outputs import medium_of
 from tidings.testing.trouble.planning.plan import BASELINE, Plan
 from tidings.testing.trouble.promises import Promise
-from tidings.testing.trouble.promises.baseline import Baseline, Output, subject_of
+from tidings.testing.trouble.promises.baseline import Baseline, Output
 from tidings.testing.trouble.promises.differences import Differences
 from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.promises.generated import is_time
@@ -258,7 +258,7 @@ class Baselines:
         return lesson
 
     def _depends_on_order(self, output: str) -> bool:
-        return any(f"{name}.".startswith(f"{subject_of(output)}.") for name in self.order_dependent)
+        return any(f"{name}.".startswith(f"{output}.") for name in self.order_dependent)
 
     def _add(self, *, repeats: int, needs_partial: bool) -> None:
         assert self.task.rules is not None

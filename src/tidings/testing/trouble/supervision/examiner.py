@@ -76,12 +76,11 @@ class Examiner:
     def _execute(self, task: Task, plan: Plan, execute: Execute) -> Run[Result]:
         baselines, settles = self.baselines, False
         if task.promise is not None and (baseline := task.promise.baseline) is not None:
-            unawaited = [
-                *(option[-1] for option in self.doubts if option),
-                *baselines.order_dependent,
-            ]
+            unawaited = [*self.doubts, *map(ignoring, baselines.order_dependent)]
             if len(baselines.samples) == 1:  # Other values are most likely times or generated ids.
-                unawaited += [subject_of(o.name, c) for o in baseline.outputs for c in o.columns]
+                unawaited += [
+                    ignoring(subject_of(o.name, c)) for o in baseline.outputs for c in o.columns
+                ]
             task = task._replace(promise=task.promise.with_baseline(unawaited=tuple(unawaited)))
             settles = baseline.ends_at_stop or (
                 baseline.has_stages and bool(baselines.order_dependent)

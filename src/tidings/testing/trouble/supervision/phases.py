@@ -260,7 +260,10 @@ class Phases:
         is_baseline = self._thread.trouble.setup.plan == BASELINE
         # If every output precedes its commit, nothing can be repeated after the last commit.
         is_prompt = all(
-            p.baseline and p.baseline.key and p.forbids_early_commits and not p.baseline.has_stages
+            p.baseline
+            and p.baseline.key
+            and p.forbids_early_commits
+            and not (p.baseline.has_stages or p.once)
             for p in self._work.promises
         )
         has_no_zombies = application.instance_count == 1
