@@ -16,7 +16,12 @@ from tidings.testing.trouble.compose.model import Model, write_document
 from tidings.testing.trouble.compose.replaced import describe_replaced
 from tidings.testing.trouble.compose.roles import Role, declared_roles, dispensable, seems_client
 from tidings.testing.trouble.compose.startup import needs_of
-from tidings.testing.trouble.compose.survey import Behavior, generators, observed_roles
+from tidings.testing.trouble.compose.survey import (
+    Behavior,
+    generators,
+    observed_roles,
+    request_handlers,
+)
 
 KAFKA = {"image": "apache/kafka:4.1.0"}
 
@@ -168,7 +173,7 @@ def test_nothing_of_the_users_is_named_or_writable(tmp_path):
         {LABEL: "ours"},
         ["host.docker.internal:127.0.0.1", "host.containers.internal:127.0.0.1"],
     )
-    assert app["networks"] == {"ours-net-0": {"aliases": ["app", "theirs"]}}
+    assert app["networks"] == {"ours-net-0": {"aliases": ["app", "theirs", "ours-0.invalid"]}}
     assert app.keys().isdisjoint({"ports", "restart"})
     sources = [mount["source"] for spec in specs.values() for mount in spec["volumes"]]
     assert [source.removeprefix(f"{tmp_path}/") for source in sources] == [
@@ -294,3 +299,15 @@ def test_only_services_that_nothing_needs_are_turned_off_instead_of_refused():
 )
 def test_login_follows_from_variables_and_command(protocol, variables, command, login):
     assert login_of(protocol, lambda name: variables.get(name, ""), command) == login
+
+
+def test_own_server_with_a_database_handles_requests_without_kafka():
+    services = {
+        "db": {"build": {}},
+        "api": {"build": {}, "environment": {"URL": "mysql://db/shop"}},
+        "login": {"image": "keycloak", "depends_on": {"db": {}}},
+        "payment-mock": {"build": {}},
+    }
+    behaviors = dict.fromkeys(services, Behavior([80])) | {"db": Behavior([3306])}
+    roles = dict.fromkeys(services, Role.DEPENDENCY)
+    assert request_handlers(model_of(**services), roles, behaviors) == ["api"]

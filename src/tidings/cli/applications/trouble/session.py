@@ -43,7 +43,7 @@ _TIMEOUTS = (End.IDLE, End.STALLED, End.NOT_RESTARTED)
 
 _NO_CLIENT = (
     f"No client has connected to the broker. Its address is in {BROKER_VARIABLES[0]} and other "
-    "variables: add one with --variable, or use --port for a fixed address."
+    "variables: add one with --variable{}."
 )
 _NO_TROUBLE = (
     "Nothing was tested. No trouble could happen: no non-exempt client produced, consumed or "
@@ -232,7 +232,8 @@ class Session:
         if note.startswith("order") and not all(s.has_keys for s in self._task.application.inputs):
             return "Add --input-key or --any-order."
         if note == SHARED_ROWS:
-            return "Print each row as a JSON object, or use --database, to compare its values."
+            other_way = "" if self._task.application.stack else ", or use --database,"
+            return f"Print each row as a JSON object{other_way} to compare its values."
         if note == NEVER_COMMITTED:
             return "If it commits rarely, raise --idle-timeout."
         if note.startswith("outputs") and not self._task.check:
@@ -325,7 +326,8 @@ class Session:
             if verdict.source in self._task.listings and not verdict.inputs:
                 return f"Nothing was listed by {verdict.source}: create the inputs with --setup."
         if not result.had_clients:
-            return _NO_CLIENT
+            has_port = not self._task.application.services
+            return _NO_CLIENT.format(", or use --port for a fixed address" * has_port)
         for verdict in result.verdicts:
             if not verdict.inputs:
                 topics = ", ".join(topics_with(What.PRODUCED, result.history))

@@ -152,6 +152,10 @@ class Isolation:
         self.copies = {root: self.copies_folder / str(index) for index, root in enumerate(roots)}
         """The place of the copy for each file or folder that a service may write to."""
 
+    def private_host(self, service: str) -> str:
+        """Return a host name that no outside DNS resolves while the service is down."""
+        return f"{self._project}-{list(self._model.services).index(service)}.invalid"
+
     def is_internal(self, network: str) -> bool:
         """Whether the file cuts a network off from the outside."""
         return bool((self._model.document.get("networks", {}).get(network) or {}).get("internal"))
@@ -194,7 +198,7 @@ class Isolation:
         if "network_mode" in spec:
             result["network_mode"] = spec["network_mode"]
         else:
-            aliases = {"aliases": definition.host_names}
+            aliases = {"aliases": [*definition.host_names, self.private_host(definition.name)]}
             result["networks"] = {self.networks[name]: aliases for name in definition.networks}
         if limits := ((spec.get("deploy") or {}).get("resources") or {}).get("limits"):
             result["deploy"] = {"resources": {"limits": limits}}

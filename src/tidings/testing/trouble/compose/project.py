@@ -132,7 +132,8 @@ class Project:
     def local_port(self, service: str, port: int) -> int:
         """Return a port of this machine's loopback that leads to a service, without a relay."""
         if (service, port) not in self._local_ports:
-            self._local_ports[service, port] = self.gateway.publish(self.front, service, port)
+            host = self.isolation.private_host(service)
+            self._local_ports[service, port] = self.gateway.publish(self.front, host, port)
         return self._local_ports[service, port]
 
     def _stand_in_for_machine(self) -> None:

@@ -100,9 +100,14 @@ def take_survey(
             startup.advice = "If a migration has to run first, add it with --setup. "
         behaviors = _observe(project, startup, thread, stores, cache(set_up))
         roles = observed_roles(project.model, declared, behaviors)
+        if task.application.requests:
+            writers = request_handlers(project.model, roles, behaviors)
+            roles |= {name: Role.SERVICE for name in writers if declared[name] is None}
         notes: list[str] = []
         if task.promise is not None and not task.application.command:
-            has_commands = bool(task.application.input_command or task.setup)
+            has_commands = bool(
+                task.application.input_command or task.application.requests or task.setup
+            )
             names = generators(project.model, roles, behaviors, has_commands=has_commands)
             roles |= {name: Role.OFF for name in names if declared[name] is None}
             notes += _unprompted_records(roles, behaviors, partial(_growing_inputs, thread, task))
@@ -176,6 +181,19 @@ def observed_roles(model: Model, declared: Roles, behaviors: Mapping[str, Behavi
         return Role.DEPENDENCY
 
     return {name: role or role_of(name) for name, role in declared.items()}
+
+
+def request_handlers(model: Model, roles: Roles, behaviors: Mapping[str, Behavior]) -> list[str]:
+    """Return the team's own servers that use a database but not Kafka, as with an outbox."""
+    servers = with_role(model, roles, Role.DEPENDENCY)
+    stores = [entry for entry in servers if is_store(entry, servers, behaviors[entry.name].ports)]
+    return [
+        server.name
+        for server in servers
+        if "build" in server.spec
+        and server not in stores
+        and any(server.names(store) or store.name in server.needs for store in stores)
+    ]
 
 
 def generators(

@@ -243,7 +243,8 @@ def _forwardings(project: Project, survey: Survey) -> Iterator[tuple[Endpoint, F
         name = definition.name
         for port in {*definition.published, *survey.behaviors[name].ports}:
             forwarding = Forwarding(
-                project.local_port(name, port), partial(project.front.reaches, name, port)
+                project.local_port(name, port),
+                partial(project.front.reaches, project.isolation.private_host(name), port),
             )
             yield from (((host.lower(), port), forwarding) for host in definition.host_names)
             if outer_port := definition.published.get(port):
