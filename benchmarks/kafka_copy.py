@@ -28,6 +28,9 @@ from tests.support.servers import brokers
 
 TOPIC = "history"
 
+FASTER = "\nback.producer.compression.type = none\noffset.lag.max = 100\n"
+"""MirrorMaker's defaults, where the guide's file would slow it down."""
+
 
 def fill(address: str, count: int, options: argparse.Namespace) -> None:
     """Append incompressible records to all partitions in turn."""
@@ -46,7 +49,7 @@ def measure_mirror_maker(old: str, count: int, options: argparse.Namespace) -> s
     with (
         tempfile.TemporaryDirectory() as folder,
         brokers.tidings("--data", folder, *NO_SERVICES) as new,
-        mirror_maker(recipe(old, new.address).replace("zstd", "none"), is_measured=True) as process,
+        mirror_maker(recipe(old, new.address) + FASTER, is_measured=True) as process,
         consumer(new.address, "benchmark") as client,
     ):
         ends = [TopicPartition(TOPIC, number, -1) for number in range(options.partitions)]

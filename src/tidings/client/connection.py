@@ -128,7 +128,7 @@ class Connection:
             except TimeoutError:
                 self.close()  # The next request would get this one's response.
                 raise Unavailable(
-                    f"{self.address} did not respond within {TIMEOUT_S:g} s"
+                    f"{self.address} did not respond within {TIMEOUT_S:g} s to {module}"
                 ) from None
             except (OSError, EOFError) as error:
                 raise Unavailable(

@@ -20,7 +20,8 @@ async def users(cluster: Cluster) -> Mapping[str, Sequence[Scram]]:
         BrokerRefused: The client may not see them.
         Unavailable: A broker did not respond.
     """
-    response = await cluster.first.ask("describe_user_scram_credentials", users=None)
+    # Null means all users too, but Kafka 4.2 then never responds to a client that it refuses.
+    response = await cluster.first.ask("describe_user_scram_credentials", users=[])
     check("the users", response.error_code, response.error_message)
     return {
         user_result.user: [

@@ -59,6 +59,8 @@ class KafkaSource:
         self.selection = selection
         self._report = report
         self._warnings: set[str] = set()
+        # These APIs are not tried in each round, because Kafka logs every refusal as an error.
+        self._refused: set[str] = set()
 
     def warn(self, text: str) -> None:
         """Tell the user, unless an earlier round has."""
@@ -116,6 +118,8 @@ class KafkaSource:
 
     async def optional(self, api: str, subject: str, read: Callable[[], Awaitable[T]]) -> T | None:
         """Return None if the source lacks a feature, or hides it from this user with a warning."""
+        if api in self._refused:
+            return None
         try:
             if self.cluster.first.serves(api):
                 return await read()
@@ -124,10 +128,11 @@ class KafkaSource:
             if refused.code is ErrorCode.cluster_authorization_failed:
                 self.warn(
                     f"Not copied: {subject}, which this user may not see. Allow it Describe and "
-                    "DescribeConfigs on the cluster."
+                    "DescribeConfigs on the cluster, and restart the copy."
                 )
             elif refused.code is not ErrorCode.security_disabled:
                 raise
+            self._refused.add(api)
         return None
 
     async def _summaries(self) -> list[TopicSummary]:
