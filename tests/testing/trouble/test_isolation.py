@@ -19,6 +19,7 @@ from tests.support.trouble.own_databases import PASSWORD, OwnServer, own_server,
 from tidings.cli import main
 from tidings.system import fence
 from tidings.testing.trouble.databases.mysql import gate as mysql_gate
+from tidings.testing.trouble.databases.mysql import server as mysql_server_module
 
 pytestmark = [pytest.mark.real, pytest.mark.skipif(sys.platform != "linux", reason="needs a fence")]
 
@@ -305,3 +306,39 @@ def test_service_drops_root_without_the_capability_to_trace(server, service, mes
         [*words, "sh", "-c", service], capture_output=True, text=True, check=False
     )
     assert message in process.stdout + process.stderr
+
+
+@BOTH
+def test_command_may_read_the_original(server: OwnServer) -> None:
+    read = piped("select id from t", server.client(has_tls=True), "shop")
+    dump = (
+        "pg_dump"
+        if server.engine == "postgres"
+        else "mysqldump --no-defaults -h127.0.0.1 -utidings"
+    )
+    assert not succeeds(server.url(), setup=f"{read} | grep 1\n{dump} shop > dump")
+    assert "CREATE TABLE" in Path("dump").read_text()
+
+
+@pytest.mark.parametrize(
+    ("server", "script"),
+    [
+        ("postgres", "\\connect shop\nreset all; drop table t"),
+        ("postgres", "\\connect shop\nbegin read write; delete from t; commit"),
+        ("postgres", "\\connect shop\nset default_transaction_read_only to 0; delete from t"),
+        ("postgres", "\\connect shop\nselect lo_create(0)"),
+        ("mysql", "use shop\ndrop table t"),
+        ("mysql", "use shop\ntruncate t"),
+        ("mysql", "connect shop\ndelete from t"),
+        ("mysql", "use shop\nalter database character set ascii"),
+        ("mysql", "begin;\nuse shop\ndelete from t; commit"),
+        ("mysql", "use shop\nstart transaction read write; delete from t; commit"),
+        ("mysql", "use shop\nset @@session.tx_read_only = 0; delete from t"),
+    ],
+    indirect=["server"],
+)
+def test_command_on_the_original_stays_read_only(server: OwnServer, script, monkeypatch) -> None:
+    monkeypatch.setattr(mysql_server_module, "create_login", lambda *_: None)
+    Path("setup").write_text(piped(script, server.client("variables")))
+    options = "--input=orders=orders", f"--database=URL={server.url()}"
+    assert "That was denied" in trouble(*options, "--setup=sh setup $URL", "true")

@@ -4,6 +4,7 @@ Each engine has its own subclasses. A gate passes on only whole messages that it
 the way in which a client splits its writes makes no difference.
 """
 
+import re
 import ssl
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection
@@ -16,6 +17,12 @@ MESSAGE_BYTES_MAX = 1024 * 1024 * 1024
 """The limit of the servers themselves."""
 
 TLS_HANDSHAKE = b"\x16\x03"
+
+_ENDS_READ_ONLY = re.compile(
+    rb"(?i)\bwrite\b|(?<!show )(?<!@@)(?<!@@session\.)\b\w*_read_only"
+    rb"|_read_only\W*=|\blo_(?!get)\w+\W*\("
+)
+"""Before version 16, PostgreSQL lets a read-only transaction change large objects."""
 
 
 class Gate:
@@ -31,6 +38,8 @@ class Gate:
         self.originals = originals
         self.passes_tls = False
         """Whether connections with TLS are forwarded unread."""
+        self.allows_reading = False
+        """Whether a login to an SQL original becomes a read-only session, instead of failing."""
         self.restricts_login = True
         """Whether sessions continue under the search's own login, if it has one."""
         self.refused = ""
@@ -53,6 +62,8 @@ class Session(ABC):
         self._gate = gate
         self._client = client
         self._server = server
+        # The original for whose sake the session is read-only.
+        self._visited = ""
 
     @abstractmethod
     async def log_in(self, *, passes_tls: bool) -> bool:
@@ -95,6 +106,16 @@ class Session(ABC):
         except ssl.SSLError as error:
             self._gate.database_error = str(error)
             raise
+
+    def _visit(self, original: str) -> None:
+        """Refuse an original, unless the caller may make the session read-only instead."""
+        if not self._gate.allows_reading:
+            self._refuse(original)
+        self._visited = original
+
+    def _keep_read_only(self, statement: bytes) -> None:
+        if self._visited and _ENDS_READ_ONLY.search(statement):
+            self._refuse(self._visited)
 
     def _refuse(self, original: str) -> NoReturn:
         self._gate.refused = original

@@ -93,6 +93,7 @@ class _FencedShell(Shell):
         # The first database has the last word on the variables of its command-line client.
         for database in reversed(databases):
             if database.dependency and (gate := self._protection.gate_of(database, _CLIENT)):
+                gate.allows_reading = True
                 relay = self._relays[database] = Forwarder(database.dependency, gate)
                 stack.callback(thread.call, relay.close)
                 self._variables |= database.relayed_variables(self._listen(relay), gate)

@@ -20,13 +20,19 @@ ERROR_BYTES_MAX = 1024
 _WITH_DATABASE, _COMPRESS, _TLS, _PLUGINS, _ATTRIBUTES, _ZSTD = (
     1 << bit for bit in (3, 5, 11, 19, 20, 26)
 )
-_USE, _CHANGE_USER = 0x02, 0x11
+_QUERY_ATTRIBUTES, _IN_TRANSACTION = 1 << 27, 1
+_USE, _CHANGE_USER, _RESET = 0x02, 0x11, 0x1F
 _OK, _SWITCH, _FAILED = b"\0", b"\xfe", b"\xff"
 _IS_CACHED, _IS_UNCACHED, _ASK_FOR_KEY, _TWO_BYTES = b"\1\3", b"\1\4", b"\2", b"\xfc"
 _CHARSET_OFFSET, _USER_OFFSET, _NONCE_BYTES = 12, 36, 20
 _FULL_PACKET = b"\xff\xff\xff"
 
+_USE_QUERY = re.compile(rb"(?i)\x03(?:\0\x01)?use `?([\w$]+)`?")
+
 _ERROR = re.compile(rb"(..)\0.\xff(..)#[0-9A-Z]{5}", re.DOTALL)
+
+_IS_WRITE = (1142, 1792)
+"""The errors for a write under the restricted login, and in a read-only session."""
 
 _NEEDS_SERVER_RIGHT = (1044, 1045, 1095, 1227, 1410, 1419)
 """The errors of CREATE DATABASE, GRANT, KILL, SET GLOBAL and the like. None is about a table."""
@@ -41,7 +47,7 @@ class MysqlSession(Session):
         super().__init__(gate, client, server)
         self._login = login if gate.restricts_login else None
         self._is_restricted = False
-        self._flags = self._charset = 0
+        self._flags = self._server_flags = self._charset = 0
         self._nonce = b""
         # While a user changes, responses belong to that exchange rather than to the client.
         self._diverted: asyncio.StreamReader | None = None
@@ -69,6 +75,7 @@ class MysqlSession(Session):
         if greeting[4:5] == _FAILED or len(greeting) < start + 39:
             return greeting
         self._nonce = greeting[start : start + 8] + greeting[start + 27 : start + 39]
+        self._server_flags = greeting[start + 15] << 24  # Only the highest are needed.
         changed = bytearray(greeting)
         changed[start + 9] &= ~_COMPRESS
         changed[start + 15] &= ~(_ZSTD >> 24)
@@ -93,6 +100,8 @@ class MysqlSession(Session):
         login = self._login
         if response[4:5] == _OK and login and user == login.replaced_user.encode():
             await self._change_user(login, database)
+        if response[4:5] == _OK and self._visited:
+            await self._make_read_only()
         self._client.write(response)
 
     def _note_switch(self, payload: bytes) -> bytes:
@@ -134,7 +143,16 @@ class MysqlSession(Session):
     def _check_name(self, database: bytes) -> None:
         for original in self._gate.originals:
             if database.decode(errors="replace").lower() == original.lower():
-                self._refuse(original)
+                self._visit(original)
+
+    async def _make_read_only(self) -> None:
+        attributes = b"\0\1" * bool(self._flags & self._server_flags & _QUERY_ATTRIBUTES)
+        query = b"%c%sset session transaction read only" % (MYSQL_QUERY, attributes)
+        self._server.write(mysql_packet(0, query))
+        response = await self._read_response()
+        # A transaction that is open could still write.
+        if response[4:5] != _OK or response[7] & _IN_TRANSACTION:
+            self._refuse(self._visited)
 
     async def _read_checked(self) -> bytes:
         packets = [await _read_packet(self._client)]
@@ -143,14 +161,23 @@ class MysqlSession(Session):
             packets.append(await _read_packet(self._client))
         payload = b"".join(packet[4:] for packet in packets)
         command = payload[0] if payload and not packets[0][3] else None
-        if command == _USE:
-            self._check_name(payload[1:])
+        use = _USE_QUERY.fullmatch(payload) if command == MYSQL_QUERY else None
+        if use or command == _USE:
+            was_read_only = bool(self._visited)
+            self._check_name(use[1] if use else payload[1:])
+            if self._visited and not was_read_only:
+                self._diverted = asyncio.StreamReader()
+                await self._make_read_only()
+                self._diverted = None
+        elif command == _RESET and self._visited:
+            self._refuse(self._visited)
         elif command == _CHANGE_USER:
             self._diverted = asyncio.StreamReader()
             await self._authenticate(packets[0], *_user_and_database(payload[1:]))
             self._diverted = None
             return b""
         elif command in (MYSQL_QUERY, MYSQL_PREPARE):
+            self._keep_read_only(payload)
             for original in self._gate.originals:
                 if reaches(payload[1:].decode(errors="replace"), original):
                     self._refuse(original)
@@ -171,7 +198,9 @@ class MysqlSession(Session):
             return
         gate, code = self._gate, int.from_bytes(error[2], "little")
         message = gate.database_error = data[error.end() :].decode(errors="replace")
-        if self._is_restricted and code in _NEEDS_SERVER_RIGHT:
+        if self._visited and code in _IS_WRITE:
+            gate.refused = self._visited
+        elif self._is_restricted and code in _NEEDS_SERVER_RIGHT:
             named = [name for name in gate.originals if f"'{name.lower()}'" in message.lower()]
             if named:
                 gate.refused = named[0]

@@ -57,7 +57,7 @@ def create_login(server: Dependency, search: str, originals: Collection[str]) ->
         optional = [
             *(
                 f"{right} on *.*"
-                for right in ("select, show view", "process", "replication client")
+                for right in ("select, show view", "lock tables", "process", "replication client")
             ),
             *(f"all on {quoted(_literal_pattern(name))}.*" for name in others),
         ]

@@ -87,7 +87,10 @@ class PostgresSession(Session):
         database = parameters.get(b"database") or parameters.get(b"user", b"")
         for original in self._gate.originals:
             if database[:NAME_BYTES_MAX] == original.encode()[:NAME_BYTES_MAX]:
-                self._refuse(original)
+                self._visit(original)
+                # The last setting wins, and RESET returns to it.
+                body = startup[4:-1] + b"default_transaction_read_only\0on\0\0"
+                startup = postgres_message(b"", body)
         self._server.write(startup)
         if startup[4:8] != _CANCEL:
             await self._authenticate()
@@ -154,8 +157,11 @@ class PostgresSession(Session):
 
     async def _read_checked(self) -> bytes:
         message = await _read_message(self._client)
+        if self._visited and message.startswith(b"F"):  # It calls a function by its number.
+            self._refuse(self._visited)
         if message[:1] in b"QP" and self._gate.originals:
             statement = (message[5:] + b"\0").split(b"\0", 2)[message.startswith(b"P")]
+            self._keep_read_only(statement)
             lowered = statement.lower()
             if any(keyword in lowered for keyword in _KEYWORDS):
                 for original in self._originals:
@@ -168,6 +174,8 @@ class PostgresSession(Session):
         # After the first error, a transaction only repeats that it is aborted.
         if (error := _ERROR.search(data)) and b"\0C25P02\0" not in error[0]:
             self._gate.database_error = error[1].decode(errors="replace")
+            if self._visited and b"\0C25006\0" in error[0]:  # It has tried to write.
+                self._gate.refused = self._visited
         return data
 
 
