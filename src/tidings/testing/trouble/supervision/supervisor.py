@@ -209,9 +209,10 @@ class Supervisor:
         return End.TIME_LIMIT
 
     def _is_overdue(self) -> bool:
-        """Whether the time limit has passed. Completed restarts do not count."""
+        """Whether the time limit has passed. Restarts and waits for a CPU do not count."""
         restarts_s = self._work.readiness.restarts_s if self._work.readiness else 0.0
-        return time.perf_counter() - self._started_s - restarts_s >= self._application.time_limit_s
+        elapsed_s = self._wiring.deployment.now_s() - self._started_s
+        return elapsed_s - restarts_s >= self._application.time_limit_s
 
     def _idle_steps(self) -> Iterator[End | None]:
         """Keep a command without promises running until it exits, or its role is fulfilled."""
