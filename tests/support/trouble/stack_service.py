@@ -1,15 +1,28 @@
-"""A service for compose files. It stores each order in Redis or PostgreSQL, or logs an error."""
+"""A service for compose files. It stores each order in Redis or PostgreSQL, or logs an error.
+
+With PORT, it also accepts orders by HTTP.
+"""
 
 import asyncio
 import os
 import signal
 import sys
 import threading
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import asyncpg
 import redis
-from confluent_kafka import Consumer
+from confluent_kafka import Consumer, Producer
+
+
+class Orders(BaseHTTPRequestHandler):
+    def do_POST(self) -> None:
+        producer = Producer({"bootstrap.servers": os.environ["KAFKA_BROKERS"]})
+        producer.produce("orders", self.rfile.read(int(self.headers["Content-Length"])))
+        producer.flush()
+        self.send_response(204)
+        self.end_headers()
 
 
 async def store(url: str, order: str) -> None:
@@ -29,6 +42,9 @@ def main() -> None:
     if state := os.environ.get("STATE"):
         sys.stderr.write(f"files in the volume: {len(list(Path(state).iterdir()))}\n")
         Path(state, os.urandom(4).hex()).touch()
+    if port := os.environ.get("PORT"):
+        server = HTTPServer((os.environ.get("HOST", "127.0.0.1"), int(port)), Orders)
+        threading.Thread(target=server.serve_forever, daemon=True).start()
     settings = {"group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.commit": False}
     consumer = Consumer({"bootstrap.servers": os.environ["KAFKA_BROKERS"], **settings})
     consumer.subscribe(["orders"])

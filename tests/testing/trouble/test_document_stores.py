@@ -15,7 +15,9 @@ from pymongo import MongoClient
 from pymongo.errors import DuplicateKeyError
 from redis import Redis
 
+from tests import ROOT
 from tests.support.servers import document_stores
+from tests.support.servers.ports import free_port
 from tests.support.servers.skipping import start_or_skip
 from tidings.cli import main
 from tidings.errors import InvalidRequest
@@ -166,3 +168,18 @@ def test_service_reaches_only_its_copy_of_mongodb(mongodb_url, statement, is_den
     start = "import pymongo; client = pymongo.MongoClient(url, compressors='zlib')"
     output = search(mongodb_url, f"{start}; own = client.get_database(); {statement}", tmp_path)
     assert ("That was denied" if is_denied else "exit status 7") in output
+
+
+def test_written_store_that_is_not_read_is_inconclusive_until_ignored(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PORT", port := str(free_port()))
+    requests = (f"POST http://localhost:{port}/\n\norder-{n}\n" for n in range(2))
+    Path("orders.http").write_text("###\n".join(requests))
+    service = sys.executable, str(ROOT / "tests/support/trouble/stack_service.py")
+    with start_or_skip(document_stores.redis) as server:
+        line = ["trouble", "--input=orders.http", f"--relay=STORE=redis://{server.address}"]
+        line += ["--runs=1", "--strict", "--output=runs"]
+        result = CliRunner().invoke(main, [*line, *service])
+        assert (result.exit_code, "--ignore STORE" in result.output) == (3, True), result.output
+        result = CliRunner().invoke(main, [*line, "--ignore", "STORE", *service])
+        assert result.exit_code == 0, result.output

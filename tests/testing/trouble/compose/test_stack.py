@@ -77,27 +77,33 @@ def search(tmp_path, monkeypatch):
         kafka = {"image": "apache/kafka", "ports": [f"{KAFKA_PORT}:9092"]}
         document = {"services": {"kafka": kafka, **services}, "volumes": {"state": {}}}
         Path("compose.json").write_text(json.dumps(document).replace("$", "$$"))
-        options = "--compose=compose.json", "--input=orders=orders", "--output=runs", "--no-shrink"
+        options = "--compose=compose.json", "--output=runs", "--no-shrink"
         return CliRunner().invoke(main, ["trouble", *options, *words])
 
     return search
 
 
-def test_each_run_has_new_volumes_and_compares_its_redis(search) -> None:
-    port = free_port()
+def test_requests_reach_a_container_with_new_volumes_whose_redis_is_compared(search) -> None:
+    port, http_port = free_port(), free_port()
+    requests = (f"POST http://localhost:{http_port}/\n\norder-{n}\n" for n in range(3))
+    Path("orders.http").write_text("###\n".join(requests))
     shared = {
         "KAFKA_BROKERS": f"host.docker.internal:{KAFKA_PORT}",
         "STORE": f"redis://:secret@host.docker.internal:{port}",
         "STATE": "/state",
+        "HOST": "",
+        "PORT": "80",
     }
     with skip_if_missing():
         redis = str(redis_program()), "--requirepass", "secret"
     services = {
         "cache": container(*redis, environment=shared, ports=[f"{port}:6379"]),
-        "billing": container(*SERVICE, environment=shared, volumes=["state:/state"]),
+        "billing": container(
+            *SERVICE, environment=shared, volumes=["state:/state"], ports=[f"{http_port}:80"]
+        ),
         "watcher": {"image": "watcher", "privileged": True},
     }
-    result = search(services, "--runs=2", "--only=cut-dependency")
+    result = search(services, "--input=orders.http", "--runs=2", "--only=cut-dependency")
     assert "2 runs passed" in result.output, result.output
     assert "watcher is not started" in result.output
     assert "orders:set" in result.output
@@ -118,11 +124,11 @@ def test_service_on_the_host_is_told_of_its_migration_and_gets_faults(search, mo
     health = {"test": ["CMD", f"{programs}/pg_isready", "-h", "127.0.0.1"]}
     services = {"db": container("sh", "-c", script, healthcheck=health, **settings)}
     monkeypatch.setenv("STORE", f"postgres://postgres@127.0.0.1:{port}/postgres")
-    output = search(services, "--runs=1", *SERVICE).output
+    output = search(services, "--input=orders=orders", "--runs=1", *SERVICE).output
     assert re.search(r'relation "orders" does not exist.*--setup', output), output
     assert not re.search("--database|--relay|passed", output), output
     setup = "--setup=psql -X $STORE -c 'create table orders (name text primary key)'"
-    result = search(services, setup, "--only=dependency-outage", *SERVICE)
+    result = search(services, "--input=orders=orders", setup, "--only=dependency-outage", *SERVICE)
     assert (result.exit_code, "to DB_5432" in result.output) == (1, True), result.output
 
 

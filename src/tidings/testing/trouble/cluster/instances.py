@@ -32,6 +32,7 @@ class Instances:
         """The instances whose current process has received or written records."""
         # The instances whose current process has fetched a partition, for all that were fetched.
         self._readers: dict[TopicPartition, set[int]] = {}
+        self._read_by_others: set[str] = set()
         self._owners: dict[str, int] = {}
         self._joining: set[int] = set()
         self._all_joining = asyncio.Event()
@@ -46,6 +47,15 @@ class Instances:
         for name in ("member_id", "transactional_id"):
             if (id_ := field(request.body, name, "")) and len(self._owners) < OWNERS_MAX:
                 self._owners[id_] = instance
+
+    def note_outside_request(self, request: ClientRequest, state: State) -> None:
+        """Note the topics that a client reads which is not part of the application."""
+        self._read_by_others.update(name.topic for name in fetches.partitions_read(state, request))
+
+    def is_stage_ready(self, topic: str) -> bool:
+        """Whether the application reads a topic, or else a dependency such as Kafka Connect."""
+        is_own = any(name.topic == topic for name in self._readers.copy())
+        return self.is_reading(topic) if is_own else topic in self._read_by_others
 
     def note_exit(self, instance: int) -> None:
         """Forget the requests of an instance's process."""

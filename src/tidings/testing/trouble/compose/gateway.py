@@ -71,13 +71,13 @@ class Gateway:
             self._loop, main = asyncio.get_running_loop(), asyncio.current_task()
             assert main is not None
             self._main = main
-            try:
-                async with asyncio.TaskGroup() as self._tasks:
-                    started.set_result(None)
+            async with asyncio.TaskGroup() as self._tasks:
+                started.set_result(None)
+                try:
                     await self._loop.create_future()
-            finally:
-                for server in self._servers:
-                    server.close()
+                finally:
+                    for server in self._servers:
+                        server.close()
 
         with suppress(asyncio.CancelledError):
             asyncio.run(serve())
@@ -145,7 +145,11 @@ class Gateway:
         self.call(start())
 
     def _serve(self, forward: _Forward, port: int) -> int:
-        self._servers.append(self.call(asyncio.start_server(partial(_handle, forward), HOST, port)))
+        def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            # The server's own task would be collected as garbage once its client is half-closed.
+            self._tasks.create_task(_handle(forward, reader, writer))
+
+        self._servers.append(self.call(asyncio.start_server(accept, HOST, port)))
         return int(self._servers[-1].sockets[0].getsockname()[1])
 
     def mute(self, container: str) -> None:

@@ -1,7 +1,7 @@
 """What each service of a compose file is for, as far as the file shows it."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from enum import StrEnum
 
 from tidings.errors import InvalidRequest
@@ -64,6 +64,7 @@ _STARTS_BROKER = re.compile(
     r"|(?:^|tidings\s+)serve\b"
 )
 _STARTS_CLIENT = re.compile(r"connect-(?:distributed|standalone|mirror)|kafka-mirror-maker")
+_CONNECT_TOPIC = re.compile("(?:CONNECT_)?(?:CONFIG|OFFSET|STATUS)_STORAGE_TOPIC")
 _RUNS_SCRIPT = re.compile(r"^(?:\S*/)?(?:ba|a)?sh\s|^\S+\.sh\b")
 _RUNS_APPLICATION = re.compile(r"kafka-run-class|\bjava\s")
 USES_TOOL = re.compile(r"kafka-(?:topics|configs|acls|console|consumer)|\brpk\s+(?:-|topic)")
@@ -169,3 +170,9 @@ def dispensable(model: Model, roles: Roles) -> dict[str, str]:
         for service in with_role(model, roles, None)
         if (problem := why_not_isolated(service, model)) and not is_needed(service)
     }
+
+
+def connect_topics(services: Sequence[Definition]) -> list[str]:
+    """Return the topics in which workers of Kafka Connect keep their state."""
+    variables = (variable for service in services for variable in service.environment.items())
+    return sorted({value for name, value in variables if _CONNECT_TOPIC.fullmatch(name)})

@@ -8,6 +8,8 @@ from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from msgspec.structs import replace
+
 from tidings.errors import InvalidRequest
 from tidings.services.registry.web_part import NAME as REGISTRY_PART
 from tidings.system.local_ports import is_taken
@@ -24,6 +26,7 @@ from tidings.testing.trouble.compose.replaced import describe_replaced
 from tidings.testing.trouble.compose.roles import (
     STARTED,
     Role,
+    connect_topics,
     declared_roles,
     dispensable,
     with_role,
@@ -203,7 +206,9 @@ class ComposeSystem:
         databases = list(_databases(survey))
         for note in filter(None, (database.note for database in databases)):
             self._say(note)
-
+        if task.rules is not None and (topics := connect_topics(project.started)):
+            self._say(f"Kafka Connect's own topics are not compared: {', '.join(topics)}.")
+            task = task._replace(rules=replace(task.rules, ignored=(*task.rules.ignored, *topics)))
         return task._replace(
             application=application._replace(
                 services=services,

@@ -203,6 +203,8 @@ class _Run:
                 await self._create_topics(request)
             if request.module == "offset_fetch":
                 await self._position(request)
+        else:
+            cluster.instances.note_outside_request(request, cluster.broker.log.state)
         if request.module == "share_fetch":
             return await exchange.execute()
         if request.module == "fetch":

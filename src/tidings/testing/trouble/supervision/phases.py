@@ -118,7 +118,9 @@ class Phases:
         """Whether input may flow. A later consumer that starts at the end would miss it before."""
         now_s, instances = self._now_s(), self._cluster.instances
         if not self._deployment.is_starting:
-            wait_s = READER_WAIT_S * (not all(map(instances.is_reading, self._application.stages)))
+            wait_s = READER_WAIT_S * (
+                not all(map(instances.is_stage_ready, self._application.stages))
+            )
             self._stage_deadline_s = min(self._stage_deadline_s, now_s + wait_s)
         return now_s >= self._stage_deadline_s
 

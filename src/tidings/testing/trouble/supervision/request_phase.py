@@ -39,7 +39,7 @@ class RequestPhase:
     def is_serving(self) -> bool:
         """Whether all servers listen, and all consumers that an earlier run has shown read."""
         stack, instances = self._application.stack, self._thread.trouble.cluster.instances
-        are_reading = all(map(instances.is_reading, self._application.stages))
+        are_reading = all(map(instances.is_stage_ready, self._application.stages))
         return (
             are_reading and (not stack or stack.is_ready()) and not self.sender.missing_listeners()
         )

@@ -101,7 +101,11 @@ class Wiring:
     def unread_stores(self) -> dict[str, str]:
         """Return why the writes to a dependency are not in the history, by its `--ignore` name."""
         compared = {database.relay_variable for database in self.databases}
-        return {
+        used = {relay.dependency.variable for relay in self.relays if relay.connection_count}
+        # A service on the host may have failed to reach its database, or have used another one.
+        is_on_host = self._application.stack and self._application.command
+        unused = sorted(compared) if is_on_host and compared.isdisjoint(used) else []
+        return dict.fromkeys(unused, "the application never connected to it") | {
             relay.dependency.variable: relay.unread_requests or "Tidings does not read its data"
             for relay in self.relays
             if relay.unread_requests
