@@ -11,6 +11,7 @@ from tidings.errors import InvalidRequest
 from tidings.testing.trouble.history import Content, Event, What
 from tidings.testing.trouble.history.events import BAD_RECORD_HEADER
 from tidings.testing.trouble.history.http_requests import request_events
+from tidings.testing.trouble.history.outputs import SENT_REQUESTS
 from tidings.testing.trouble.promises import (
     Promise,
     Verdict,
@@ -281,6 +282,16 @@ def test_baselines_that_disagree_about_the_latest_record_of_a_key_do_not_pass() 
         history.fetch(0, 5).write_output(*written).commit(6)
     lesson = learn(SHORT_FORM, [history.events for history in histories], Rules())
     assert list(lesson.doubts) == [("--any-order",)]
+
+
+@pytest.mark.parametrize("is_published", [True, False])
+def test_requests_that_never_reach_kafka_are_a_doubt(is_published: bool) -> None:
+    history = run({SENT_REQUESTS: ORDERS, TABLE: invoices()}, orders=[])
+    history += [Event(at=9, what=What.PRODUCED, client="api", topic="sent")] * is_published
+    lesson = learn(
+        msgspec.structs.replace(SHORT_FORM, source=SENT_REQUESTS), [history] * 2, Rules()
+    )
+    assert bool(lesson.doubts) != is_published
 
 
 def test_group_that_never_commits_is_a_doubt() -> None:

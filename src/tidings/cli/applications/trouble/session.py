@@ -321,7 +321,8 @@ class Session:
     def _hint(self, result: Result) -> str:
         """Return advice for fixing a command line that tests nothing, or an empty string."""
         if self._task.application.requests and not all(v.inputs for v in result.verdicts):
-            return "No request was sent: check the ports in the file, or raise --idle-timeout."
+            advice = "No request was sent: check the ports in the file, or raise --idle-timeout."
+            return "" if result.status else advice
         for verdict in result.verdicts:
             if verdict.source in self._task.listings and not verdict.inputs:
                 return f"Nothing was listed by {verdict.source}: create the inputs with --setup."

@@ -4,6 +4,7 @@ import time
 from pathlib import Path
 
 from tidings.cli.output import say, say_text, show_progress
+from tidings.inputs.escaping import visible
 
 SILENCE_MAX_S = 60.0
 """Some CI systems end a job that prints nothing for a few minutes."""
@@ -43,4 +44,4 @@ class Transcript:
     def save(self, text: str) -> None:
         """Add details to the file."""
         with self.path.open("a", encoding="utf-8", errors="replace") as file:
-            file.write(f"{text}\n")
+            file.write(visible(text, keep="\n") + "\n")

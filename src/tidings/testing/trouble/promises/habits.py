@@ -66,6 +66,8 @@ def learn_habits(lesson: Lesson, histories: Sequence[Sequence[Event]]) -> None:
     lesson.promise = promise.with_baseline(ends_at_stop=ends_at_stop)
     if promise.source == SENT_REQUESTS:  # Any result may follow the response.
         lesson.promise = lesson.promise.with_baseline(has_stages=True)
+        if not any(event.what is What.PRODUCED and event.client for event in histories[0]):
+            lesson.doubts[()] = "no request led to a record in Kafka: see the application's log"
     elif promise.commits is not Commits.REQUIRED:
         _learn_commits(lesson, baseline, flows)
         lesson.conflicts += _unfinished_work(Flow(lesson.promise, stopped[0].events))

@@ -14,6 +14,7 @@ from tidings.testing.trouble.history.keys import (
     wrapped_keys,
 )
 from tidings.testing.trouble.history.listings import PREEXISTING
+from tidings.testing.trouble.history.outputs import SENT_REQUESTS
 from tidings.testing.trouble.promises.baseline import Baseline
 from tidings.testing.trouble.promises.commits import (
     judge_commits,
@@ -50,7 +51,7 @@ def judge(promise: Promise, events: Sequence[Event]) -> Verdict:
     verdict = verdict_of(flow)
     if verdict.has_missing_outputs:
         _remark_on_start(flow, verdict)
-        if not flow.outputs:
+        if not (flow.outputs or promise.source == SENT_REQUESTS):
             _remark_on_topics(promise, events, verdict)
     return verdict
 
