@@ -115,6 +115,7 @@ _ARCHITECTURES = {
 
 # From linux/fcntl.h, linux/filter.h, linux/seccomp.h and linux/prctl.h.
 _SET_LOCK, _WRITE_LOCK, _LOCK = 6, 1, struct.Struct("=h6xq")
+_NONBLOCKING, _CLOSE_ON_EXEC = 0o4000, 0o2000000
 _LOAD, _IF_EQUAL, _IF_ANY_BIT, _RETURN = 0x20, 0x15, 0x45, 0x06
 _NUMBER_OFFSET, _ARCHITECTURE_OFFSET, _ARGUMENTS_OFFSET = 0, 4, 16
 _ALLOW, _NOTIFY = (_RETURN, 0, 0, 0x7FFF0000), (_RETURN, 0, 0, 0x7FC00000)
@@ -236,14 +237,15 @@ def _intercept(
     listener: int, id_: int, pid: int, descriptor: int, target: Path | Server
 ) -> tuple[socket.socket, socket.socket]:
     """Replace a process's socket with one that leads to us; see `Interceptor` for the result."""
-    assert sys.platform == "linux"
     flags = int(_inspected(pid, lambda: _fields(pid, f"fdinfo/{descriptor}", "flags"))[0], 8)
     theirs, ours = socket_pair(_inspected(pid, lambda: _protocol(pid, descriptor)))
     with theirs, ExitStack() as unused:
         unused.enter_context(ours)
         server = unused.enter_context(connect_as(int(_fields(pid, "status", "Uid")[1]), target))
-        theirs.setblocking(not flags & os.O_NONBLOCK)
-        file = _NEW_FILE.pack(id_, _REPLACE_FILE, theirs.fileno(), descriptor, flags & os.O_CLOEXEC)
+        theirs.setblocking(not flags & _NONBLOCKING)
+        file = _NEW_FILE.pack(
+            id_, _REPLACE_FILE, theirs.fileno(), descriptor, flags & _CLOSE_ON_EXEC
+        )
         _call("ioctl", listener, _ADD_FILE, file)
         unused.pop_all()
     return ours, server
@@ -265,8 +267,10 @@ def _fields(pid: int, file: str, name: str) -> list[str]:
 
 
 def _protocol(pid: int, descriptor: int) -> str:
-    assert sys.platform == "linux"
-    return os.getxattr(f"/proc/{pid}/fd/{descriptor}", "system.sockprotoname").decode().strip("\0")
+    name = b""
+    if sys.platform == "linux":
+        name = os.getxattr(f"/proc/{pid}/fd/{descriptor}", "system.sockprotoname")
+    return name.decode().strip("\0")
 
 
 def _targets(pid: int, call: _Call, arguments: Sequence[int]) -> Iterator[Target]:

@@ -1,5 +1,6 @@
 """The sockets with which the `fence` puts Tidings between a process and a server."""
 
+import errno
 import os
 import socket
 import subprocess
@@ -19,19 +20,21 @@ def connect_as(user_id: int, address: Path | tuple[str, int]) -> socket.socket:
     """Connect to a server, which may ask a Unix socket for its user. Raises OSError."""
     if not isinstance(address, Path):
         return socket.create_connection(address, CONNECT_TIMEOUT_S)
-    assert sys.platform == "linux"
-    server = socket.socket(socket.AF_UNIX)
-    if not address.is_absolute():
-        code = server.connect_ex(f"\0{str(address)[1:]}")
-    elif user_id == os.geteuid():
-        code = server.connect_ex(str(address))
-    else:
-        command = [sys.executable, "-ISc", _CONNECT_AS, str(user_id), str(address)]
-        code = subprocess.call(command, stdin=server.fileno())  # noqa: S603 -- our own program
-    if code:
-        server.close()
-        raise OSError(code, os.strerror(code))
-    return server
+    if sys.platform != "linux":
+        raise OSError(errno.ENOSYS, "only Linux has a fence")
+    else:  # noqa: RET506 -- so that both branches are type-checked
+        server = socket.socket(socket.AF_UNIX)
+        if not address.is_absolute():
+            code = server.connect_ex(f"\0{str(address)[1:]}")
+        elif user_id == os.geteuid():
+            code = server.connect_ex(str(address))
+        else:
+            command = [sys.executable, "-ISc", _CONNECT_AS, str(user_id), str(address)]
+            code = subprocess.call(command, stdin=server.fileno())  # noqa: S603 -- our own program
+        if code:
+            server.close()
+            raise OSError(code, os.strerror(code))
+        return server
 
 
 def socket_pair(protocol: str) -> tuple[socket.socket, socket.socket]:

@@ -67,7 +67,7 @@ def postgres_url() -> Iterator[str]:
 
 @pytest.fixture(scope="module")
 def mysql_url() -> Iterator[str]:
-    with start_or_skip(mysql) as server:
+    with start_or_skip(lambda: mysql("--log-bin=log")) as server:
         yield f"mysql://root@{server.address}/mysql"
 
 
@@ -381,3 +381,12 @@ def test_postgres_needs_no_driver_for_mysql(monkeypatch) -> None:
     Database("URL", "postgres://db/shop")
     with pytest.raises(InvalidRequest, match="MySQL requires the 'databases' extra"):
         Database("URL", "mysql://db/shop")
+
+
+@pytest.mark.parametrize("shop", ["mysql"], indirect=True)
+def test_shift_of_ids_stays_out_of_the_binary_log(shop: str, tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        copy = copy_of(shop, stack, tmp_path)
+        before = sql(shop, "show binary logs")
+        assert copy.advance_sequences(1000) == []
+        assert sql(shop, "show binary logs") == before

@@ -23,6 +23,8 @@ class MongoSession(Session):
 
     protocol = MONGODB
 
+    _is_monitoring = False
+
     async def log_in(self, *, passes_tls: bool) -> bool:
         """See `Session`. The login itself consists of ordinary commands."""
         start = await self._client.peek(3)
@@ -38,6 +40,7 @@ class MongoSession(Session):
         if message[12:16] == _COMPRESSED:
             raise ConnectionAbortedError
         command = mongodb_command(message)[0].lower()
+        self._is_monitoring = command in ("hello", "ismaster")
         if command in MONGODB_GREETINGS:  # A user may be defined in the original.
             # The server ignores compressors that it does not know.
             return _COMPRESSORS.sub(lambda name: b"x" * len(name[0]), message)
@@ -53,6 +56,6 @@ class MongoSession(Session):
 
     def note_response(self, data: bytes) -> bytes:
         """See `Session`."""
-        if error := _ERROR.search(data):
+        if not self._is_monitoring and (error := _ERROR.search(data)):
             self._gate.database_error = error[1].decode(errors="replace")
         return data

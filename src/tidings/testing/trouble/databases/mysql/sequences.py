@@ -30,6 +30,8 @@ where table_schema = database() and column_default like '%nextval(`%'
 def advance_sequences(session: Session, database: str, step: int) -> list[Column]:
     """See `Engine`."""
     session.fetch("set lock_wait_timeout = 1")
+    with suppress(InvalidRequest):  # Debezium would publish these statements as schema changes.
+        session.fetch("set sql_log_bin = 0")
     counters, sequences = session.fetch(_COUNTERS), session.sequences()
     count, defaults = len(counters) + len(sequences), session.fetch(_SEQUENCE_COLUMNS)
     unshifted = [
