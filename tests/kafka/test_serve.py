@@ -19,7 +19,9 @@ import pytest
 from kio.schema.errors import ErrorCode
 
 import tidings
+from tests.support.batch_builders import batch_of
 from tests.support.kafka.broker_in_memory import read_response, request_frame
+from tests.support.kafka.produce_requests import produce_frame
 from tidings.core.levels import FIRST_LEVEL, NEWEST_LEVEL
 from tidings.deployment.standalone import new_memory
 from tidings.engine.settings import Settings
@@ -81,6 +83,20 @@ def test_serve_exits_cleanly_with_closed_standard_streams(closed_streams: str) -
 def test_command_runs_without_standard_streams() -> None:
     shell = ["sh", "-c", 'exec "$@" <&- >&- 2>&-', "sh", sys.executable, "-m", "tidings"]
     assert subprocess.run([*shell, "--version"], check=False).returncode == 0
+
+
+def test_sigterm_stores_lingering_records(tmp_path: Path) -> None:
+    options = "--data", str(tmp_path), "--topic-defaults", "blob.linger.ms=5000"
+    with running_broker(*options) as (process, port), connect(port) as client:
+        send_request(client, "metadata", 1, topics=[{"name": "logs"}])
+        frame = produce_frame(9, [("logs", [(0, batch_of())])], acks=0)
+        client.sendall(len(frame).to_bytes(4, "big") + frame)
+        process.send_signal(signal.SIGTERM)
+        assert process.wait(WAIT_TIMEOUT_S) == 0
+    with running_broker(*options) as (_, port), connect(port) as client:
+        topics = [{"name": "logs", "partitions": [{"partition_index": 0, "timestamp": -1}]}]
+        response = send_request(client, "list_offsets", 1, replica_id=-1, topics=topics)
+        assert response.topics[0].partitions[0].offset == 1
 
 
 def test_sigterm_exits_cleanly_and_closes_client_connections() -> None:

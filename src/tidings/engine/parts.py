@@ -109,12 +109,14 @@ class Parts:
             journal,
             lanes,
             new_upload_lane=lambda number: lane(f".{len(lanes) + 2 + number}"),
+            peers=peers,
             writer=blob_writer,
             reserve=reserve,
             refused_batches=self.refused_batches,
             topic_defaults=topic_defaults,
             settings=settings,
         )
+        self.gossip.on_handover = submitter.handovers.handle
 
         # Upkeep.
         delay = self.delete_delay = DeleteDelay(journal, reserve)

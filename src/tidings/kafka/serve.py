@@ -367,6 +367,7 @@ async def serving(
             # When uvloop closes, it waits for open listeners.
             server.stop_listening()
             raise
+        await server.store_lingering()
         await membership.leave()
         await server.stop()
 

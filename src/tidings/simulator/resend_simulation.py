@@ -13,7 +13,7 @@ from random import Random
 from typing import Final
 
 from tidings.kafka.cluster.settings import PresenceSettings
-from tidings.simulator.brokers.cluster_world import TOPIC, ClusterWorld
+from tidings.simulator.brokers.cluster_world import ClusterWorld
 from tidings.simulator.clients.aborting_producer import AbortingProducer
 from tidings.simulator.clients.cluster_clients import create_topic
 from tidings.simulator.clients.linger_churn import draw_blob_linger_ms
@@ -81,7 +81,6 @@ async def run_resends(plan: ClusterPlan, outcome: Outcome) -> None:
         judge, transactions_judge = DeliveryJudge(outcome.trace), DeliveryJudge(outcome.trace)
         world.start_all()
         await tasks.create_task(create_topic(world), context=world.context("operator"))
-        await _await_topic(world)
         hosts = world.client_hosts[: plan.client_count]
         serial_hosts = hosts[:SERIAL_PRODUCERS]
         producing = [
@@ -108,14 +107,6 @@ async def run_resends(plan: ClusterPlan, outcome: Outcome) -> None:
         consuming.cancel()
         await converge(world)
         world.end()
-
-
-async def _await_topic(world: ClusterWorld) -> None:
-    """Wait until every broker has the topic. One that lacks it refuses `acks=0` records too."""
-    async with within(RECOVERY_S, "all brokers learn of the topic"):
-        for broker in world.nodes:
-            while broker.log is None or TOPIC not in broker.log.state.topics:  # noqa: ASYNC110
-                await asyncio.sleep(world.plan.latency_s)
 
 
 async def _transact(world: ClusterWorld, judge: DeliveryJudge, host: str) -> None:

@@ -172,3 +172,14 @@ async def test_resend_takes_over_a_lingering_upload():
         first.cancel()
         assert await node.send(RECORD, CHEAP, stamp=ProducerStamp(7, 0, 0)) == [Placed(0)]
         assert len(node.blobs.put_sizes) == 1
+
+
+@on_virtual_time
+async def test_stalled_producers_do_not_exceed_the_rate_of_puts():
+    async with lingering_node() as node:
+        for producer_id in range(200):
+            batch, sender = NewBatch(CHEAP, RECORD, 1, ProducerStamp(producer_id, 0, 0)), Sender()
+            node.log.append_soon([batch], senders=[sender])
+            node.log.submitter.note_stall(sender)
+            await asyncio.sleep(0.005)
+        assert 20 <= len(node.blobs.put_sizes) <= 41

@@ -18,7 +18,7 @@ from tests.kafka.server.test_produce_rounds import (
 )
 from tests.support.batch_builders import SampleRecord, batch_of
 from tests.support.engine.distant_blobs import DistantBlobs
-from tests.support.engine.single_node import read_all
+from tests.support.engine.single_node import make_log, read_all, running
 from tests.support.kafka.produce_requests import produce_frame
 from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
@@ -196,3 +196,44 @@ async def test_b7_wide_request_with_acks_0_outlives_its_timeout_and_its_connecti
         sent.abort()
         await asyncio.sleep(2 * PUT_S)
         assert await stored(clients, 0) == [LARGE]
+
+
+@pytest.mark.parametrize(
+    ("count", "gap_s", "is_idempotent", "stored_count"),
+    [(5, 0, True, 5), (4, 0, True, 0), (5, 0.02, True, 0), (5, 0, False, 0)],
+    ids=["full", "not full", "no backlog", "not idempotent"],
+)
+@on_virtual_time
+async def test_linger_ends_if_a_producer_can_send_no_more(
+    count, gap_s, is_idempotent, stored_count
+):
+    async with connected_clients() as clients:
+        await clients.broker.log.create_topic("wide", 5, configs={"blob.linger.ms": "250"})
+        batch = batch_of(producer=(0, 0, 0)) if is_idempotent else OLD
+        transport = clients.send(request({0: batch}))
+        for partition in range(1, count):
+            await asyncio.sleep(gap_s)
+            frame = request({partition: batch})
+            transport._protocol.data_received(len(frame).to_bytes(4) + frame)
+        await asyncio.sleep(0.1)
+        assert results(transport) == [0] * stored_count
+
+
+@pytest.mark.parametrize("is_new_topic", [True, False], ids=["topic", "partition"])
+@on_virtual_time
+async def test_broker_catches_up_before_it_refuses_an_unknown_partition(is_new_topic):
+    order, blobs = MemoryOrderStore(), DistantBlobs(0)
+    async with connected_clients(single_broker(order=order, blobs=blobs)) as clients:
+        log, clients.broker.known = clients.broker.log, clients.broker.brokers
+        other = make_log(order, blobs, page_format=log.state.page_format, life=2)
+        async with running(other):
+            if is_new_topic:
+                await other.create_topic("wide", 2)
+            else:
+                await log.create_topic("wide")
+                await other.barrier()
+                await other.create_partitions("wide", 2)
+            assert not log.state.has_partition(TopicPartition("wide", 1))
+            clients.send(request({1: OLD}, acks=0), request({1: NEW}, acks=0))
+            await asyncio.sleep(0.1)
+            assert await stored(clients, 1) == [OLD, NEW]

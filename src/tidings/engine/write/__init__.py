@@ -8,7 +8,8 @@ there. `publisher` fills a slot.
 
 - `blob_gossip` passes new blobs to the other nodes, within a zone or to all.
 - `early_entries` buffers entries that arrive out of order.
-- `linger` lets the batches of some topics wait for a shared blob.
+- `linger` lets the batches of some topics wait for a shared blob, and `handovers` keeps their
+  order when a producer moves to another node.
 - `lost_blobs` decides what to publish when a replica lacks a submission's blobs.
 - `refused_batches` keeps a producer's later batch from overtaking a rejected one.
 - `reachability` tracks whether the order store is reachable, and `backoff` paces retries.

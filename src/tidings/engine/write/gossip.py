@@ -9,6 +9,7 @@ all nodes at once, because they bind the producer's next batches to the one that
 
 import asyncio
 import logging
+from collections.abc import Callable
 from itertools import chain
 from operator import attrgetter
 
@@ -31,7 +32,7 @@ from tidings.engine.write.preference import Preference
 from tidings.engine.write.publisher import Publisher
 from tidings.errors import Corrupt
 from tidings.ports import Anchor, Peers
-from tidings.types import Slot
+from tidings.types import Slot, TopicPartition
 
 logger = logging.getLogger(__name__)
 
@@ -72,7 +73,22 @@ class Pong(msgspec.Struct, frozen=True, array_like=True, tag=3):
     """The first slot that the sender has not folded."""
 
 
-GossipMessage = Forward | Entries | Ping | Pong | BlobMessage
+class HandoverRequest(msgspec.Struct, frozen=True, array_like=True, tag=7):
+    """Asks for a reply once the batches with these keys that linger now have an outcome."""
+
+    number: int
+    keys: list[tuple[TopicPartition, int | None]]
+
+
+class HandoverReply(msgspec.Struct, frozen=True, array_like=True, tag=8):
+    """The reply to the `HandoverRequest` with this number."""
+
+    number: int
+
+
+HandoverMessage = HandoverRequest | HandoverReply
+
+GossipMessage = Forward | Entries | Ping | Pong | BlobMessage | HandoverMessage
 
 _operations_of = attrgetter("operations")
 _encoder = msgspec.msgpack.Encoder()
@@ -108,6 +124,7 @@ class Gossip:
         self._blobs = blobs
         self._preference = preference
         self._settings = settings
+        self.on_handover: Callable[[str, HandoverMessage], None] = lambda _source, _message: None
         # The first slot that each peer is not known to have. It never decreases.
         self._known: dict[str, Slot] = {}
         # The slot after the latest one that this node filled. Only entries below it are sent.
@@ -175,6 +192,8 @@ class Gossip:
                 case Entries(start, entries):
                     self._note_known(source, Slot(start + len(entries)))
                     self._journal.learn(start, entries)
+                case HandoverRequest() | HandoverReply():
+                    self.on_handover(source, message)
                 case Ping() if self._journal.reachability.is_cut_off:
                     # This node cannot publish, so others should not wait for it.
                     pass

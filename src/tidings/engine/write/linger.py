@@ -3,10 +3,10 @@
     B8  a lingering batch is stored in a blob, or not at all. That blob holds only lingering
         requests, so no other topic waits for it.
 
-An upload takes all lingering requests of a node, once the first is due or they fill a blob.
+An upload takes all lingering requests of a node, once the first is due or they fill a blob. It
+begins earlier if a producer can send no more, or if the node stops.
 """
 
-import math
 from collections.abc import Hashable, Sequence
 
 from tidings.core.entry import Append, Operation
@@ -50,8 +50,6 @@ class Lingering:
     def __init__(self, request: Request) -> None:
         self.requests: list[Request] = []
         self.order_keys: set[Hashable] = set()
-        self.due_s = math.inf
-        """The loop time at which the first of them is due."""
         self.add(request)
 
     def add(self, request: Request) -> None:
@@ -59,4 +57,3 @@ class Lingering:
         assert request.due_s is not None
         self.requests.append(request)
         self.order_keys.update(request.order_keys)
-        self.due_s = min(self.due_s, request.due_s)

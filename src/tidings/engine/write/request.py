@@ -24,11 +24,13 @@ inside the fold, so it must be fast.
 class Sender:
     """A client's connection."""
 
-    __slots__ = ("has_left",)
+    __slots__ = ("handed_over", "has_left")
 
     def __init__(self) -> None:
         self.has_left = False
         """Whether the connection is closed, and its client may resend to another node."""
+        self.handed_over: dict[Hashable, Sequence[str]] = {}
+        """For the order key of each lingering batch, the nodes that were asked for it (B9)."""
 
 
 class _Whole:

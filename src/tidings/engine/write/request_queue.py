@@ -33,7 +33,7 @@ order store little, and wait for the blob store.
 
 
 class Places:
-    """Holds the places of batches that have arrived, but are not yet validated."""
+    """Holds the places of batches that have arrived, but are not yet validated or handed over."""
 
     def __init__(self) -> None:
         self.order_keys: dict[Hashable, int] = {}
@@ -79,6 +79,8 @@ class RequestQueue:
         self._lingering_count = 0
         self.lingering_due_s = math.inf
         """The loop time at which the first lingering request outside of an upload is due."""
+        # Whether that time leaves out requests that wait behind places.
+        self._has_deferred = False
         self.may_spill = True
         """Whether small batches may go into a blob, if the settings allow that."""
         self.is_accumulating = False
@@ -132,8 +134,16 @@ class RequestQueue:
         if request.due_s is None and places is None:
             self._tail.append(request)
         else:
-            self._insert(request, len(self._tail) if places is None else self._tail.index(places))
+            self._insert(request, self._position_of(places))
+            self._note_due(request)
         self._count(request, 1, is_in_tail=True)
+
+    def _position_of(self, places: Places | None) -> int:
+        return len(self._tail) if places is None else self._tail.index(places)
+
+    def _note_due(self, request: Request) -> None:
+        if request.due_s is not None:
+            self.lingering_due_s = min(self.lingering_due_s, request.due_s)
 
     def _insert(self, request: Request, position: int) -> None:
         """Put a request into the tail. A lingering one joins earlier ones, if B6 allows that."""
@@ -141,7 +151,6 @@ class RequestQueue:
         if request.due_s is None:
             tail.insert(position, request)
             return
-        self.lingering_due_s = min(self.lingering_due_s, request.due_s)
         keys = set(request.order_keys)
         for item in islice(reversed(tail), len(tail) - position, None):
             if isinstance(item, Lingering):
@@ -161,7 +170,6 @@ class RequestQueue:
                 for member in (item.requests if isinstance(item, Lingering) else (item,))
             )
         yield
-        self.lingering_due_s = math.inf
         if self._lingering_count:
             items, self._tail = self._tail, deque()
             for item in items:
@@ -169,14 +177,37 @@ class RequestQueue:
                     self._insert(item, len(self._tail))
                 else:
                     self._tail.append(item)
+        self._update_due()
 
-    def add_places(self, places: Places) -> None:
-        """Append places, which later requests with their keys do not pass."""
-        self._tail.append(places)
+    def _update_due(self) -> None:
+        """Requests behind places are not due, or they would cut short the linger of all others."""
+        self.lingering_due_s, self._has_deferred = math.inf, False
+        held: set[Hashable] = set()
+        for item in self._tail if self._lingering_count else ():
+            if isinstance(item, Places):
+                held.update(item.order_keys)
+            elif isinstance(item, Lingering):
+                for request in item.requests:
+                    if held.issuperset(request.order_keys):
+                        self._has_deferred = True
+                    else:
+                        self._note_due(request)
+
+    def add_places(self, places: Places, before: Places | None = None) -> None:
+        """Append or insert places, which later requests with their keys do not pass."""
+        self._tail.insert(self._position_of(before), places)
+
+    def release_places(self, places: Places, keys: Iterable[Hashable]) -> None:
+        """Let the requests with these keys pass."""
+        places.release(keys)
+        if self._has_deferred:
+            self._update_due()
 
     def remove_places(self, places: Places) -> None:
         """Undo `add_places`."""
         self._tail.remove(places)
+        if self._has_deferred:
+            self._update_due()
 
     # Submissions --------------------------------------------------------------------------------
 

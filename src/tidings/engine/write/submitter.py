@@ -26,6 +26,7 @@ from tidings.engine.journal import Journal
 from tidings.engine.settings import Settings
 from tidings.engine.wakeup import Wakeup
 from tidings.engine.write.blob_writer import BlobWriter
+from tidings.engine.write.handovers import UPLOAD_WAIT_S, Handovers
 from tidings.engine.write.lane import Abandoned, BlobDoomed, Lane
 from tidings.engine.write.linger import TIMEOUT_SHARE, LingerTimes
 from tidings.engine.write.link import UPLOAD_S
@@ -35,9 +36,10 @@ from tidings.engine.write.request_queue import Places, RequestQueue, Waiting
 from tidings.engine.write.reserve import Reserve
 from tidings.engine.write.sizes import ENVELOPE_BYTES, InlineLimits, sizes_of
 from tidings.engine.write.upload import Fate, Upload
-from tidings.engine.write.uploader import Uploader
+from tidings.engine.write.uploader import LINGER_RETRY_S, Uploader
 from tidings.errors import Indeterminate, InvalidRequest, TidingsError, Unavailable
 from tidings.inputs.topic_configs import TopicDefaults
+from tidings.ports import Peers
 
 UPLOAD_MARGIN_S = 4 * UPLOAD_S
 """A request is not uploaded in this last part of its timeout, or in the last half if that is
@@ -54,6 +56,7 @@ class Submitter:
         lanes: Sequence[Lane],
         *,
         new_upload_lane: Callable[[int], Lane],
+        peers: Peers,
         writer: BlobWriter,
         reserve: Reserve,
         refused_batches: RefusedBatches,
@@ -74,6 +77,7 @@ class Submitter:
             settings, min(settings.submission_bytes_max, self._entry_bytes_max)
         )
         self._wakeup = Wakeup()
+        self._is_stopping = False
         self._uploader = Uploader(
             journal,
             self._queue,
@@ -84,6 +88,7 @@ class Submitter:
             wake_submitter=self._wakeup.set,
             settings=settings,
         )
+        self.handovers = Handovers(peers, self._queue, self._uploader.notify)
 
     async def submit(self, operations: Sequence[Operation]) -> list[Result]:
         """Apply operations atomically and in order, and return the result of each.
@@ -142,12 +147,34 @@ class Submitter:
 
     def release_places(self, places: Places, keys: Sequence[Hashable]) -> None:
         """Give up the places of batches that have been submitted or rejected."""
-        places.release(keys)
+        self._queue.release_places(places, keys)
         self._uploader.notify()
 
     def note_departure(self) -> None:
         """Drop the waiting batches of senders that have left (B7)."""
         self._uploader.drop_abandoned_soon()
+
+    def note_stall(self, sender: Sender) -> None:
+        """End the linger if it holds up an idempotent producer whose connection is full."""
+        if any(
+            own is sender and type(batch) is Append and batch.producer is not None
+            for request in self.handovers.pending
+            if sender in request.senders
+            for own, batch in zip(request.senders, request.operations, strict=True)
+        ):
+            self._uploader.end_linger()
+
+    @property
+    def may_linger(self) -> bool:
+        """Whether requests linger now, or new ones could."""
+        return bool(self.handovers.pending) or self._linger_times.is_configured()
+
+    async def stop_lingering(self) -> None:
+        """Let no request linger from now on, and wait until all that did have an outcome."""
+        self._is_stopping = True
+        while self.handovers.pending:
+            self._uploader.end_linger()
+            await asyncio.sleep(LINGER_RETRY_S)
 
     def has_room_to_linger(self) -> bool:
         """Whether some topics linger, and at least half of the queue is free."""
@@ -193,9 +220,12 @@ class Submitter:
         )
         assert lingering is not None
         now_s = self._loop.time()
-        lingering.due_s = now_s + min(TIMEOUT_SHARE * timeout_s, *filter(None, times_s))
+        linger_s = min(TIMEOUT_SHARE * timeout_s, *filter(None, times_s))
+        lingering.due_s = now_s if self._is_stopping else now_s + linger_s
         lingering.deadline_s = _deadline_s(now_s, timeout_s)
         lingering.needs_blob = lingering.has_waited = True
+        wait_s = min(2 * TIMEOUT_SHARE * timeout_s, max(times_s) + UPLOAD_WAIT_S)
+        self.handovers.admit(lingering, wait_s, places)
         self._queue.add(lingering, places)
         self._uploader.note_lingering()
         return prompt

@@ -97,6 +97,9 @@ class Uploader:
         # The loop time until which the task for lingering requests sleeps, and its alarm.
         self._lingers_until_s = math.inf
         self._lingering_wakeup = asyncio.Event()
+        self._lingering_begun_s = -math.inf
+        # The loop time at which lingering requests are uploaded even if they are not due.
+        self._early_s = math.inf
         self._unused: asyncio.Queue[str] = asyncio.Queue(DELETIONS_MAX)
 
     def wake(self) -> None:
@@ -115,6 +118,12 @@ class Uploader:
         """Check whether the upload of lingering requests must begin earlier than planned."""
         if self._queue.lingering_due_s < self._lingers_until_s or self._queue.is_lingering_full:
             self._lingering_wakeup.set()
+
+    def end_linger(self) -> None:
+        """Upload the lingering requests as soon as the bound on the rate of puts allows."""
+        interval_s = upload_interval_s(self._settings, self._writer.link.typical_s)
+        self._early_s = max(self._loop.time(), self._lingering_begun_s + interval_s)
+        self._lingering_wakeup.set()
 
     def drop_abandoned_soon(self) -> None:
         """Drop the batches that nobody waits for (B7), so that they delay no others."""
@@ -157,17 +166,19 @@ class Uploader:
         queue = self._queue
         await self._lingering_wakeup.wait()
         while True:
-            self._lingers_until_s = due_s = queue.lingering_due_s
+            self._lingers_until_s = due_s = min(queue.lingering_due_s, self._early_s)
             self._lingering_wakeup.clear()
             if not queue.is_lingering_full:
                 with suppress(TimeoutError):
                     async with asyncio.timeout_at(None if due_s == math.inf else due_s):
                         await self._lingering_wakeup.wait()
                         continue
+            self._early_s = math.inf
             self._watch(queue.take_over_uploads(lingers=True))
             upload = self._next_upload(lingers=True)
             self.notify()
             if upload is not None:
+                self._lingering_begun_s = self._loop.time()
                 self._begin(upload, tasks)
             is_blocked = queue.lingering_due_s <= self._loop.time() or (
                 upload is None and queue.lingering_bytes

@@ -175,13 +175,15 @@ def begin(
 
     Raises:
         TooSlowForLoop: Nothing was appended; use `produce` instead. The request is large, or this
-            broker must first learn of its transaction.
+            broker must first learn of its topic or transaction.
 
     Retrieving the response raises:
         InvalidRequest: A batch was not appended and acks=0, so closing the connection is the only
             way to notify the producer.
     """
     _check_size(request)
+    if _may_lack_partition(broker, _sent_batches(broker, request)):
+        raise TooSlowForLoop
     budget = DecompressionBudget(BYTES_ON_LOOP_MAX, is_on_loop=True)
     requested = _wanted(broker, context, request)
     checked = _accept_all(requested, context.api_version, broker.clock.now_ms(), budget)
@@ -223,16 +225,20 @@ async def _append_parts(
     bind = _binder(broker, request)
     keys: list[Hashable] = []
     sent_bytes = 0
+    may_be_behind = False
     async for chunk in slices(_sent_batches(broker, request)):
         chunk_keys = [batch_key(name, _producer_id_of(data)) for name, data in chunk]
         places.hold(chunk_keys)
         keys += chunk_keys
         sent_bytes += sum([len(data) for _, data in chunk])
+        may_be_behind |= _may_lack_partition(broker, chunk)
+    if may_be_behind:
+        await broker.catch_up()
     budget = DecompressionBudget(max(DECOMPRESSED_BYTES_MAX, DECOMPRESSED_RATIO_MAX * sent_bytes))
     remaining = _wanted(broker, context, request)
     part_size = min(BATCHES_PER_PART, _batches_per_entry(request))
     unfinished: deque[_Part] = deque()
-    has_caught_up = False
+    has_caught_up = may_be_behind
     for start in range(0, len(keys), part_size):
         wanted = list(islice(remaining, part_size))
         check = partial(_accept_all, wanted, context.api_version, broker.clock.now_ms(), budget)
@@ -285,6 +291,12 @@ def _binder(broker: Broker, request: Entity) -> Bind:
     name = request.transactional_id
     on_arrival = None if name is None else broker.log.state.transactions.by_id.get(name)
     return lambda claim: broker.transactions.bind_late(claim, on_arrival)
+
+
+def _may_lack_partition(broker: Broker, batches: Iterable[tuple[TopicPartition, bytes]]) -> bool:
+    """Whether another broker may have created a batch's partition without this one knowing."""
+    state = broker.log.state
+    return broker.known is not None and not all(state.has_partition(name) for name, _ in batches)
 
 
 def _must_catch_up(

@@ -64,6 +64,14 @@ LINGER_PIPELINE_FACTOR = 16
 of a second, and librdkafka sends one for each batch.
 """
 
+IDEMPOTENT_REQUESTS_MAX = 5
+"""The number of requests that Kafka's protocol lets an idempotent producer have in flight."""
+
+BURST_S = 0.01
+"""A producer that sends that many within this time has more batches waiting. One that takes longer
+has none, and ending the linger for it would only cost puts.
+"""
+
 UNKNOWN_HOST = "unknown"
 """The placeholder address for a client that disconnected before its address could be read."""
 
@@ -147,6 +155,7 @@ class Connection(asyncio.Protocol):
         # The timer that ends a throttle time.
         self._silence: asyncio.TimerHandle | None = None
         self._silent_until_s = 0.0
+        self._is_in_burst = False
         # The loop time at which the client last sent or read data, or was last unblocked.
         self._last_s = self._loop.time()
         self._peer: Peer
@@ -433,6 +442,8 @@ class Connection(asyncio.Protocol):
     def _may_follow(self, api: Api) -> bool:
         """Whether a request may begin while others are in progress."""
         count, count_max = len(self._slots), self._settings.pipelined_requests_max
+        if count == 1 and not self._is_in_burst and api is _PRODUCE:
+            self._begin_burst()
         if count >= count_max and self._broker.log.has_room_to_linger():
             count_max *= LINGER_PIPELINE_FACTOR
         return (
@@ -441,6 +452,16 @@ class Connection(asyncio.Protocol):
             and api.key == self._slots[0].api.key
             and count < count_max
         )
+
+    def _begin_burst(self) -> None:
+        if self._broker.log.has_room_to_linger():
+            self._is_in_burst = True
+            self._loop.call_later(BURST_S, self._end_burst)
+
+    def _end_burst(self) -> None:
+        self._is_in_burst = False
+        if len(self._slots) == IDEMPOTENT_REQUESTS_MAX:
+            self._broker.log.submitter.note_stall(self._turn)
 
     def _begin(self, slot: PendingResponse, pending: Pending) -> None:
         """Start handling a request: inline if possible, otherwise in an asyncio task."""

@@ -320,14 +320,18 @@ class Connections:
         """Return the APIs of all requests in progress."""
         return [api for connection in self._all() for api in connection.active_requests()]
 
+    def stop_reading(self) -> None:
+        """Take no further requests. Each connection closes once it has sent its responses."""
+        self.is_ending = True
+        for connection in self._all():
+            connection.stop()
+
     async def drain(self, patience_s: float) -> list[str]:
         """Finish received requests and close all connections; cancel requests after the timeout.
 
         Return the APIs of the cancelled requests.
         """
-        self.is_ending = True
-        for connection in self._all():
-            connection.stop()
+        self.stop_reading()
         try:
             async with asyncio.timeout(patience_s):
                 await self._nobody.wait()

@@ -31,6 +31,9 @@ The kernel may hold connections and requests that arrived before the stop signal
 one client per iteration, and reads from it in a later one.
 """
 
+LINGERING_PATIENCE_S = 5.0
+"""How long a stopping broker waits for the upload of lingering records."""
+
 
 class Server:
     """The listeners and their connections."""
@@ -153,6 +156,26 @@ class Server:
             listener.close()
         if self._entrance is not None:
             self._entrance.close()
+
+    async def store_lingering(self) -> None:
+        """If topics linger, stop taking requests and store their records.
+
+        Call this before leaving the cluster, after which clients send newer records elsewhere.
+        """
+        submitter = self._broker.log.submitter
+        if not submitter.may_linger:
+            return
+        await self._accept_pending(self._broker.settings.shutdown_patience_s)
+        self.stop_listening()
+        self.connections.stop_reading()
+        try:
+            async with asyncio.timeout(LINGERING_PATIENCE_S):
+                await submitter.stop_lingering()
+        except TimeoutError:
+            logger.warning(
+                "lingering records were not stored within %g s; those with acks=0 may be lost",
+                LINGERING_PATIENCE_S,
+            )
 
     async def stop(self) -> None:
         """Stop accepting clients and requests, and wait until in-flight requests have ended."""
