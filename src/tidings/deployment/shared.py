@@ -42,6 +42,7 @@ ENGINE = Settings(
     uploads_max=32,
     hedges_uploads=True,
     read_ahead_share=0.75,
+    has_remote_blobs=True,
 )
 """Engine settings for remote stores.
 

@@ -23,7 +23,7 @@ ENGINE = Settings(
     linger_s=0,
     index_entries_max=50_000,
     submission_blob_bytes_max=8 * 1024 * 1024,
-    read_bytes_min=512 * 1024,
+    read_ahead_share=0.75,
 )
 """Engine settings for local stores. There is no linger, because operations accumulate while the
 previous publish syncs the disk. The largest blob takes tens of milliseconds to write.

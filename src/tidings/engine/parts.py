@@ -91,7 +91,9 @@ class Parts:
         # Peers are notified of a folded entry first, then waiting readers.
         self.watchers = Watchers()
         self.background_reads = BackgroundReads(
-            reader, self.watchers.stir, settings.read_ahead_bytes
+            reader,
+            self.watchers.stir,
+            settings.read_ahead_bytes if settings.has_remote_blobs else 0,
         )
         journal.observers += [self.gossip.observe, self.watchers.observe]
         journal.jump_observers.append(self.watchers.wake_all)

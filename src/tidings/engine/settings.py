@@ -125,14 +125,10 @@ class Settings:
     page_cache_bytes: int = 16 * MIB
     blob_cache_bytes: int = 64 * MIB
     read_ahead_share: float = 0.0
-    """The share of the blob cache that holds the batches which sequential readers need next.
-
-    With any share, slow reads also continue in the background, and their results briefly take up to
-    as much again. Both help only if the store is remote.
-    """
-    read_bytes_min: int = 0
-    """A smaller fetch reads this much, and a quarter of the blob cache keeps the surplus for the
-    following fetches. This is for local stores.
+    """The share of the blob cache that holds the batches which sequential readers need next."""
+    has_remote_blobs: bool = False
+    """Whether each read of a blob is slow and costs money. Partitions then share blocks, and slow
+    reads continue in the background, where their results briefly take the read-ahead memory again.
     """
     fresh_blob_bytes: int = 16 * MIB
     """The cache size for blobs that this node recently stored or received."""
@@ -144,7 +140,7 @@ class Settings:
     fetch_batches_max: int = 1000
     """The maximum number of record batches per fetch. 16 KiB of joined batches count as one."""
     concurrent_reads_max: int = 64
-    """The maximum number of concurrent reads from each store."""
+    """The maximum number of concurrent reads of each kind: entries, pages, new and old records."""
 
     # Upkeep
     checkpoint_pages: int = 4
@@ -206,11 +202,6 @@ class Settings:
     def read_ahead_bytes(self) -> int:
         """The part of the blob cache that `read_ahead_share` describes."""
         return int(self.read_ahead_share * self.blob_cache_bytes)
-
-    @property
-    def surplus_bytes(self) -> int:
-        """The part of the blob cache that `read_bytes_min` describes."""
-        return self.blob_cache_bytes // 4 if self.read_bytes_min else 0
 
     def __post_init__(self) -> None:
         """Validate settings whose invalid values would otherwise go unnoticed.

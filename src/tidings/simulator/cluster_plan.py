@@ -216,6 +216,7 @@ def _draw_settings(rng: Random) -> Settings:
         gossip_waiting_s=rng.choice((0.0, 1.0)),
         uploads_max=rng.choice((1, 3, 32, 32)),
         upload_interval_s=rng.choice((0.0, 0.0, 0.025)),
-        read_ahead_share=0.75 * (rng.random() < 0.7),
+        read_ahead_share=0.75,
+        has_remote_blobs=rng.random() < 0.7,
         hedges_uploads=rng.random() < 0.7,
     )

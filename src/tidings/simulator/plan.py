@@ -345,4 +345,5 @@ def draw_settings(rng: Random) -> Settings:
     }
     share = rng.choice((0.0, 0.2, 0.6))
     changed = {name: rng.choice(values) for name, values in drawn.items() if rng.random() < share}
+    changed["has_remote_blobs"] = "read_ahead_share" in changed
     return Settings(**changed)  # type: ignore[arg-type]  # the values above have the fields' types

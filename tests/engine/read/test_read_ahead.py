@@ -37,6 +37,7 @@ async def backlog(blobs, partition_count=1, cache_bytes=4 * MIB) -> AsyncIterato
     """Run a broker whose records are only in the blob store."""
     settings = Settings(
         read_ahead_share=0.75,
+        has_remote_blobs=True,
         blob_cache_bytes=cache_bytes,
         fresh_blob_bytes=0,
         submission_blob_bytes_max=100 * KIB,
@@ -73,7 +74,7 @@ async def test_read_ahead_hides_latency_from_sequential_reader(cache_bytes):
         fetch_count = BATCH_COUNT // 2
         assert now_s() - start_s < fetch_count * 0.01 / 0.8
         assert blobs.get_count < fetch_count / 2
-        assert broker.log._reader.read_ahead._size_bytes <= cache_bytes
+        assert broker.log._reader._bytes.size_bytes <= cache_bytes
 
 
 @on_virtual_time

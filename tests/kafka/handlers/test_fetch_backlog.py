@@ -1,7 +1,8 @@
-"""Fetches of stored small batches, which reads join and of which they keep a surplus."""
+"""Fetches of stored small batches, which are joined and read ahead."""
 
 import asyncio
 from contextlib import asynccontextmanager
+from unittest.mock import Mock
 
 import pytest
 from kio.schema.errors import ErrorCode
@@ -12,7 +13,7 @@ from tests.support.engine.single_node import A, running
 from tests.support.kafka.broker_in_memory import CLUSTER_ID, call
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.pages import PageFormat
-from tidings.engine.read import surplus
+from tidings.engine.read import read_ahead
 from tidings.engine.read.joining import IS_COMPILED, JOINED_BYTES_MAX
 from tidings.kafka.broker import Broker
 from tidings.kafka.settings import BrokerSettings
@@ -21,7 +22,6 @@ from tidings.protocol.batches.record_batch import stamped
 from tidings.testing.clock import SimClock
 
 COUNT = 250
-SURPLUS_BYTES = 20_000
 
 
 @pytest.fixture(autouse=True)
@@ -34,7 +34,7 @@ def _pages_of_many_batches(monkeypatch):
 async def broker_with_backlog(configs=None, **settings):
     """Yield a broker with batches of one to three records, most of them in segments."""
     stores = Stores()
-    defaults = {"read_bytes_min": SURPLUS_BYTES, "index_entries_max": 0, "fresh_blob_bytes": 0}
+    defaults = {"read_ahead_share": 0.75, "index_entries_max": 0, "fresh_blob_bytes": 0}
     log = stores.log(**{**defaults, **settings})
     async with running(log):
         await log.create_topic("a", configs=configs)
@@ -63,11 +63,12 @@ async def consume(broker, offset, limit, **fields):
     while (result := await fetch(broker, offset, limit, **fields)).records:
         assert len(result.records) <= limit or len(list(batches_of(result.records))) == 1
         records, offset = records + result.records, end_of(result.records)
+        await asyncio.sleep(0.001)
     return records, result.error_code
 
 
 async def one_by_one(log, offset, end=None):
-    """Return what `consume` should, from reads that neither join nor use a surplus."""
+    """Return what `consume` should, from reads that neither join nor use a stream."""
     records = b""
     while offset < (end or log.state.end_offset(A)):
         (batch,) = await log.fetch(A, offset, 0)
@@ -162,33 +163,26 @@ async def test_batches_around_a_damaged_one_are_still_read():
 
 
 @on_virtual_time
-async def test_small_fetches_share_a_read(monkeypatch):
-    async with broker_with_backlog() as (broker, _):
-        reads, load = [], broker.log._reader.load
-        monkeypatch.setattr(
-            broker.log._reader, "load", lambda index: reads.append(1) or load(index)
-        )
-        records, _ = await consume(broker, 0, 500)
-        assert len(reads) <= 2 + len(records) // (SURPLUS_BYTES // 2)
-
-
-@on_virtual_time
-async def test_successive_consumers_do_not_fill_the_surplus_with_used_reads():
-    async with broker_with_backlog() as (broker, _):
+async def test_small_fetches_share_a_search_and_a_read(monkeypatch):
+    async with broker_with_backlog() as (broker, stores):
         await fill(broker.log, bytes(200))
-        sizes = set()
-        for _ in range(3):
-            await consume(broker, 0, 2000)
-            sizes.add(broker.log._reader._surplus.size_bytes)
-        assert len(sizes) == 1
+        reads, searches = (Mock(wraps=stores.blobs.get_range), Mock(wraps=broker.log._reader.find))
+        monkeypatch.setattr(stores.blobs, "get_range", reads)
+        monkeypatch.setattr(broker.log._reader, "find", searches)
+        records, _ = await consume(broker, 0, 500)
+        assert len(records) > 200 * 500
+        assert 0 < reads.call_count <= 15
+        assert 0 < searches.call_count <= 40
 
 
 @pytest.mark.parametrize("change", ["recreate", "delete records", "compact"])
 @on_virtual_time
-async def test_surplus_is_not_served_after_its_records_are_gone(change):
+async def test_stream_is_not_served_after_its_records_are_gone(change):
     async with broker_with_backlog() as (broker, _):
         log = broker.log
         offset = end_of((await fetch(broker, 0, 500)).records)
+        offset = end_of((await fetch(broker, offset, 500)).records)
+        await asyncio.sleep(0.01)
         assert log.held(A, offset, 500, joins=True)
         if change == "recreate":
             await log.delete_topic("a")
@@ -205,12 +199,12 @@ async def test_surplus_is_not_served_after_its_records_are_gone(change):
 
 
 @on_virtual_time
-async def test_surplus_stays_within_its_memory_and_gives_way_when_it_is_old():
-    async with broker_with_backlog(blob_cache_bytes=4 * 150_000) as (broker, _):
-        kept = broker.log._reader._surplus
+async def test_streams_stay_within_their_memory_and_expire():
+    async with broker_with_backlog(blob_cache_bytes=40 * 1024) as (broker, _):
+        streams = broker.log._reader.read_ahead
         for offset in range(300, 0, -20):
             await fetch(broker, offset, 500)
-            assert 0 < kept.size_bytes <= 150_000
-        await asyncio.sleep(surplus.KEPT_S + 1)
-        kept.has_use(500)
-        assert kept.size_bytes == 0
+            assert 0 < streams.entry_count <= 40
+        assert streams.find(A, 20, joins=True)
+        await asyncio.sleep(read_ahead.IDLE_S + 1)
+        assert not streams.find(A, 20, joins=True)

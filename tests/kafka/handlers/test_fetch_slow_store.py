@@ -32,7 +32,12 @@ def now_s():
 async def cold_broker(latency_s, cache_bytes=4096 * KIB):
     """Run a broker with one batch in the blob store for each partition but the last."""
     blobs = DistantBlobs(0)
-    settings = Settings(read_ahead_share=0.75, blob_cache_bytes=cache_bytes, fresh_blob_bytes=0)
+    settings = Settings(
+        read_ahead_share=0.75,
+        has_remote_blobs=True,
+        blob_cache_bytes=cache_bytes,
+        fresh_blob_bytes=0,
+    )
     order = MemoryOrderStore(inline_bytes_max=200)
     async with single_broker(order=order, blobs=blobs, log_settings=settings) as broker:
         await broker.log.create_topic("t", PARTITION_COUNT)

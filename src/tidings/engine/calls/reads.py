@@ -40,6 +40,8 @@ class ReadCalls(Calls):
         """Return the result of `fetch` if it is available immediately, otherwise None."""
         if not self.has_recovered:
             return None
+        if joins and (batches := self._parts.background_reads.held(name, offset, size_bytes_max)):
+            return batches
         return self._reader.held(name, offset, size_bytes_max, joins=joins)
 
     def backlog_bytes(self, name: TopicPartition, offset: Offset, *, is_committed: bool) -> float:
@@ -48,7 +50,7 @@ class ReadCalls(Calls):
 
     def expect_fetch(self, name: TopicPartition, offset: Offset, size_bytes_max: int) -> None:
         """Announce a `fetch`, so that a remote store is read while the caller waits for another."""
-        self._reader.read_ahead.expect(name, offset, size_bytes_max)
+        self._reader.expect(name, offset, size_bytes_max)
 
     @property
     def background_reads(self) -> BackgroundReads:

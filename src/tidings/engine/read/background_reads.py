@@ -3,9 +3,9 @@
 A request polls each of its partitions, and never waits for one of them. A read that ends wakes the
 partition's watchers, as a new record would. Its result is kept for that request or the next.
 
-Nothing is queued. While memory is taken, only a request that has nothing else begins a read, so
-every consumer makes progress. A read that is overdue no longer counts, or reads that hang would
-keep out all others.
+Nothing is queued. A read asks for memory once it has found its batches. While that is taken, it
+goes on only if its request has nothing else, so every consumer makes progress. A read that is
+overdue no longer counts, or reads that hang would keep out all others.
 """
 
 import asyncio
@@ -18,6 +18,11 @@ from tidings.types import Offset, TopicPartition
 
 READS_MAX: Final = 1024
 """The maximum number of reads in progress, including those that are overdue."""
+
+HEADROOM: Final = 1.25
+"""Reads of new records may exceed the memory by this factor, and urgent ones the number of reads.
+So a replay cannot keep them out.
+"""
 
 OVERDUE_S: Final = 1.0
 
@@ -59,7 +64,7 @@ class BackgroundReads:
         self._results: dict[_Key, _Result] = {}
         self._has_results = asyncio.Event()
         self._result_bytes = 0
-        # The size limits of reads that are not overdue, and the results that were not polled.
+        # The sizes of reads that are not overdue, and the results that were not polled.
         self._promised_bytes = 0
 
     @property
@@ -92,15 +97,24 @@ class BackgroundReads:
 
         Only an urgent read may exceed the memory limit.
         """
-        has_room = is_urgent or self._promised_bytes + size_bytes_max <= self._size_bytes_max
-        is_full = not has_room or len(self._running) >= READS_MAX
+        is_full = len(self._running) >= READS_MAX * (HEADROOM if is_urgent else 1)
         if self._tasks is None or is_full or self.has_read(name, offset):
             return False
         self._running[name, offset] = None
-        promised_bytes = min(size_bytes_max, self._size_bytes_max)
-        self._promised_bytes += promised_bytes
-        self._tasks.create_task(self._read(name, offset, size_bytes_max, promised_bytes))
+        self._tasks.create_task(self._read(name, offset, size_bytes_max, is_urgent=is_urgent))
         return True
+
+    def held(
+        self, name: TopicPartition, offset: Offset, size_bytes_max: int
+    ) -> list[RecordBatch] | None:
+        """Like `poll`, but leave an error in place.
+
+        A fetch must try this before the caches, or the result would keep its memory for long.
+        """
+        result = self._results.get((name, offset)) if self._results else None
+        if result is None or isinstance(result.outcome, TidingsError):
+            return None
+        return self.poll(name, offset, size_bytes_max)
 
     def poll(
         self, name: TopicPartition, offset: Offset, size_bytes_max: int
@@ -123,24 +137,39 @@ class BackgroundReads:
         return result.outcome
 
     async def _read(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int, promised_bytes: int
+        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, is_urgent: bool
     ) -> None:
+        promised_bytes, is_admitted = 0, True
+        overdue: asyncio.TimerHandle | None = None
+
+        def admit(size_bytes: int, *, is_live: bool) -> bool:
+            nonlocal promised_bytes, is_admitted, overdue
+            bytes_max = self._size_bytes_max * (HEADROOM if is_live else 1)
+            is_admitted = is_urgent or self._promised_bytes + size_bytes <= bytes_max
+            if is_admitted:
+                promised_bytes = size_bytes
+                self._promised_bytes += size_bytes
+                overdue = asyncio.get_running_loop().call_later(OVERDUE_S, withdraw)
+            return is_admitted
+
         def withdraw() -> None:
             nonlocal promised_bytes
             self._promised_bytes -= promised_bytes
             promised_bytes = 0
 
-        overdue = asyncio.get_running_loop().call_later(OVERDUE_S, withdraw)
         outcome: list[RecordBatch] | TidingsError = []
         try:
-            outcome = await self._reader.fetch(name, offset, size_bytes_max)
+            outcome = await self._reader.fetch(
+                name, offset, size_bytes_max, joins=True, admit=admit
+            )
         except (Unavailable, Corrupt) as error:
             outcome = error
         except TidingsError:
             # The offset or the topic was deleted, which the next request sees for itself.
             pass
         finally:
-            overdue.cancel()
+            if overdue is not None:
+                overdue.cancel()
             withdraw()
             del self._running[name, offset]
         if outcome:
@@ -149,6 +178,10 @@ class BackgroundReads:
             is_current = self._reader.watch_validity(name, offset)
             self._add((name, offset), _Result(outcome, size_bytes, is_current, _in(KEPT_S)))
             self._evict()
+        if is_admitted:
+            await self._wake_soon(name)
+
+    async def _wake_soon(self, name: TopicPartition) -> None:
         self._ended[name] = None
         if self._running:
             await asyncio.sleep(GATHER_S)
@@ -172,12 +205,12 @@ class BackgroundReads:
 
     def _evict(self) -> None:
         """Drop results beyond the memory limit, the polled ones first. The newest stays."""
-        if self._result_bytes <= self._size_bytes_max:
+        if self._result_bytes <= HEADROOM * self._size_bytes_max:
             return
         older = list(self._results.items())[:-1]
         for key, _ in sorted(older, key=lambda item: not item[1].is_polled):
             self._remove(key)
-            if self._result_bytes <= self._size_bytes_max:
+            if self._result_bytes <= HEADROOM * self._size_bytes_max:
                 return
 
     def _expire(self) -> None:

@@ -7,6 +7,9 @@ from tidings.core.entry import Entry
 HELD_BYTES = 300
 """The memory overhead of a cached value: its key, its cache entry and the bytes object."""
 
+RANGE_BYTES = 1200
+"""The memory overhead of a cached range of a blob, with its lock and the lock's queue."""
+
 OPERATION_BYTES = 300
 """The memory used by an operation and its nested objects, excluding record bytes."""
 
@@ -20,11 +23,6 @@ UNDECODED_ENTRY_BYTES = 160
 def section_footprint(data: Sized, entries: Sized) -> int:
     """Estimate the memory used by a section whose index entries are decoded on access."""
     return 3 * HELD_BYTES + len(data) + UNDECODED_ENTRY_BYTES * len(entries)
-
-
-def bytes_footprint(data: bytes) -> int:
-    """Estimate the memory used by a cached byte range of a blob."""
-    return HELD_BYTES + len(data)
 
 
 def entry_footprint(data: bytes, entry: Entry) -> int:

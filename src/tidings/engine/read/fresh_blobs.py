@@ -25,7 +25,7 @@ ANNOUNCED_MAX: Final = 1024
 
 ANNOUNCED_CACHES: Final = 4
 """Announced blobs are remembered up to this many times the size of the cache. The readers of older
-ones lag, so they read only their own batches.
+ones lag, so they read through the blob cache.
 """
 
 ZONE_WAIT_S: Final = 0.5
@@ -63,6 +63,10 @@ class FreshBlobs:
         if self._store is not None and 0 < size_bytes <= self._bytes_max:
             weight = max(size_bytes, ANNOUNCED_CACHES * self._bytes_max // ANNOUNCED_MAX)
             self._announced.put(name, _Announcement(size_bytes, checksum), weight)
+
+    def knows(self, name: str) -> bool:
+        """Whether a blob is cached or announced."""
+        return self._blobs.get(name) is not None or self._announced.get(name) is not None
 
     def part(self, where: InBlob) -> bytes | None:
         """Return a byte range of a blob, or None if the blob is not cached."""

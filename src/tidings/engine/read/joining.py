@@ -41,12 +41,14 @@ def join_section(stored: msgspec.Raw) -> msgspec.Raw:
     return stored.copy() if joined is None else msgspec.Raw(joined)
 
 
-def join_entries(entries: list[IndexEntry]) -> list[IndexEntry]:
+def join_entries(
+    entries: list[IndexEntry], size_bytes_max: int = CHOSEN_BYTES_MAX
+) -> list[IndexEntry]:
     """Join the consecutive entries that a fetch has chosen."""
     # If the oldest is still in the journal, so are the others.
     if not IS_COMPILED or len(entries) < ENTRIES_MIN or isinstance(entries[0].where, InEntry):
         return entries
-    joined = _join(_encode(Section(entries, None, None)), CHOSEN_BYTES_MAX)
+    joined = _join(_encode(Section(entries, None, None)), size_bytes_max)
     return entries if joined is None else _decode(joined)[0]
 
 

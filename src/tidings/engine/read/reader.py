@@ -11,7 +11,7 @@ import math
 from bisect import bisect_left
 from collections.abc import Awaitable, Callable, Sequence
 from operator import attrgetter
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
 import msgspec
 
@@ -34,11 +34,15 @@ from tidings.engine.journal import Journal, Missing
 from tidings.engine.read.cache import Cache
 from tidings.engine.read.fresh_blobs import FreshBlobs
 from tidings.engine.read.index_pages import IndexPages
-from tidings.engine.read.joining import JOINED_BYTES_MAX, join_entries, unjoined_count
-from tidings.engine.read.read_ahead import ReadAhead
+from tidings.engine.read.joining import (
+    CHOSEN_BYTES_MAX,
+    JOINED_BYTES_MAX,
+    join_entries,
+    unjoined_count,
+)
+from tidings.engine.read.read_ahead import ReadAhead, Stream
 from tidings.engine.read.record_bytes import IsIntact, RecordBytes
 from tidings.engine.read.sections import SectionFinder
-from tidings.engine.read.surplus import Surplus
 from tidings.engine.settings import Settings
 from tidings.errors import Corrupt, OffsetOutOfRange, Unavailable, UnknownTopicOrPartition
 from tidings.pacing import pause_after, with_pauses
@@ -57,10 +61,20 @@ page.
 JOINED_FROM_COUNT = 256
 """The number of batches in blobs beyond which a fetch that may join them does so."""
 
+LIVE_MS = 2000
+"""A read is *live* if it begins at most this far behind the newest batch of its partition."""
+
 LOGGED_LOSSES_MAX = 1000
 """The number of losses that are remembered, so that each is logged once although clients retry."""
 
 _timestamp = attrgetter("max_timestamp_ms")
+
+
+class Admit(Protocol):
+    """Decides whether a read may take memory, once its size is known."""
+
+    def __call__(self, size_bytes: int, *, is_live: bool) -> bool:
+        """Return False to end the read without batches."""
 
 
 class RecordBatch(msgspec.Struct, frozen=True, gc=False):
@@ -91,24 +105,24 @@ class Reader:
         self._settings = settings
         self._logged: Cache[str, bool] = Cache(LOGGED_LOSSES_MAX)
         self._index_pages = IndexPages(blobs)
-        self._surplus: Surplus[RecordBatch] = Surplus(
-            settings.surplus_bytes, settings.read_bytes_min
-        )
-        # Reading ahead finds batches by their own locations.
-        self._may_join = not settings.read_ahead_bytes
+        self._fresh = fresh
         self.failure_counts = {"unavailable": 0, "lost": 0}
         """The number of reads that failed, by reason."""
-        self._reads = asyncio.Semaphore(settings.concurrent_reads_max)
+        page_reads = asyncio.Semaphore(settings.concurrent_reads_max)
         self.sections = SectionFinder(
-            journal, self._index_pages, self._reads, settings.page_cache_bytes
+            journal, self._index_pages, page_reads, settings.page_cache_bytes
         )
-        self._bytes = RecordBytes(
-            journal, blobs, fresh, settings=settings, reads=self._reads, is_intact=is_intact
-        )
-        self.read_ahead = ReadAhead(self._bytes, self._locate, settings.read_ahead_bytes)
+        self._bytes = RecordBytes(journal, blobs, fresh, settings=settings, is_intact=is_intact)
+        self.read_ahead = ReadAhead(self._bytes, self._locate, settings)
 
     async def fetch(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool = False
+        self,
+        name: TopicPartition,
+        offset: Offset,
+        size_bytes_max: int,
+        *,
+        joins: bool = False,
+        admit: Admit | None = None,
     ) -> list[RecordBatch]:
         """Return consecutive batches, starting with the one that contains `offset`.
 
@@ -117,7 +131,7 @@ class Reader:
 
         With `joins`, an item may hold several batches, even ones that precede `offset` or that the
         previous item has, and the result may end before the limit. That is much faster for small
-        batches and small limits.
+        batches and small limits, and lets many partitions share their reads.
 
         Raises:
             UnknownTopicOrPartition: This node does not know the partition.
@@ -128,54 +142,95 @@ class Reader:
         in_memory = self.held(name, offset, size_bytes_max, ENTRIES_PER_STEP, joins=joins)
         if in_memory is not None:
             return in_memory
-        joins = joins and self._may_join
         attempts = 0
 
         async def read() -> list[RecordBatch]:
             nonlocal attempts
             attempts += 1
-            if attempts > 1:
-                # Of many batches, another may move during each attempt, or be the damaged one.
-                _, batches = await self._read_from(name, offset, 0, joins=False)
-            elif joins and self._surplus.has_use(size_bytes_max):
-                batches = await self._read_with_surplus(name, offset, size_bytes_max)
+            is_current = self.watch_validity(name, offset)
+            if attempts == 1:
+                batches = await self._read_from(name, offset, size_bytes_max, admit, joins=joins)
             else:
-                _, batches = await self._read_from(name, offset, size_bytes_max, joins=joins)
+                # Of many batches, another may move during each attempt, or be the damaged one.
+                index = await self._locate(name, offset, 0)
+                batches = _batches(index, await self.load(index))
+            if not is_current():
+                raise Missing(
+                    f"offset {offset} of {name} was compacted or deleted while it was read, before "
+                    f"slot {self._journal.state.next_slot}"
+                )
             return batches
 
         return await self._with_retries(name, read)
 
     async def _read_from(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool
-    ) -> tuple[list[IndexEntry], list[RecordBatch]]:
-        is_current = self.watch_validity(name, offset)
-        index = await self._locate(name, offset, size_bytes_max, joins=joins)
-        batches = await self._read_all(index)
-        if not is_current():
-            raise Missing(
-                f"offset {offset} of {name} was compacted or deleted while it was read, before "
-                f"slot {self._journal.state.next_slot}"
-            )
-        if index:
-            end = Offset(index[-1].last_offset + 1)
-            self.read_ahead.note_fetch(name, offset, end, size_of(index))
-        return index, batches
-
-    async def _read_with_surplus(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int
+        self,
+        name: TopicPartition,
+        offset: Offset,
+        size_bytes_max: int,
+        admit: Admit | None,
+        *,
+        joins: bool,
     ) -> list[RecordBatch]:
-        is_current = self._watch_surplus(name, offset)
-        read_bytes = self._settings.read_bytes_min
-        index, batches = await self._read_from(name, offset, read_bytes, joins=True)
-        if not index or size_of(index) <= size_bytes_max:
-            return batches
-        self._surplus.add(name, offset, index, batches, is_current)
-        return batches[: end_within(index, 0, size_bytes_max)]
+        if offset == self._readable(name, offset).end_offset:
+            return []
+        live = self._live_entry(name, offset)
+        is_fresh = live and isinstance(live.where, InBlob) and self._fresh.knows(live.where.name)
+        if not is_fresh:
+            self._bytes.note_reader(name)
+        if admit and not live:
+            await self._bytes.take_turn()
+        stream = self.read_ahead.find(name, offset, joins=joins)
+        index = self._entries_in(stream, offset, size_bytes_max)
+        stream = stream or self._new_stream(name, offset, joins=joins)
+        if not index:
+            index = await self._locate(name, offset, size_bytes_max, joins=joins)
+            if not is_fresh:
+                self.read_ahead.follow(stream, offset, index)
+        sharer = name if joins and not is_fresh else None
+        if sharer:
+            index = self._bytes.window(index)
+        if not index or (admit and not admit(size_of(index), is_live=bool(live))):
+            return []
+        await pause_after(len(index))
+        data = await self._bytes.load(index, sharer, is_live=bool(live))
+        await pause_after(len(index))
+        self._advance(stream, offset, index)
+        return _batches(index, data)
 
-    def _watch_surplus(self, name: TopicPartition, offset: Offset) -> Callable[[], bool]:
-        """Like `watch_validity`, but a checkpoint that replaces the state also ends it."""
+    def _live_entry(self, name: TopicPartition, offset: Offset) -> IndexEntry | None:
+        """Return the first entry of a read, if the read is live."""
+        partition = self._partition(name)
+        if offset < max(partition.start_offset, partition.compacted_offset):
+            return None
+        entries = partition.entries
+        entry = entries[bisect_left(entries, offset, key=last_offset_of)]
+        return entry if entries[-1].appended_ms - entry.appended_ms <= LIVE_MS else None
+
+    def _new_stream(self, name: TopicPartition, offset: Offset, *, joins: bool) -> Stream:
         state, is_valid = self._journal.state, self.watch_validity(name, offset)
-        return lambda: self._journal.state is state and is_valid()
+        return Stream(
+            name, offset, lambda: self._journal.state is state and is_valid(), joins=joins
+        )
+
+    def _entries_in(
+        self, stream: Stream | None, offset: Offset, size_bytes_max: int
+    ) -> list[IndexEntry]:
+        """Return a stream's entries for a fetch. Only a fetch that joins may end early."""
+        if stream is None or not stream.joins:
+            return []
+        count_max = self._settings.fetch_batches_max
+        size_bytes_max = min(size_bytes_max, count_max * JOINED_BYTES_MAX)
+        return stream.entries_from(offset, size_bytes_max)[:count_max]
+
+    def _advance(self, stream: Stream, offset: Offset, returned: list[IndexEntry]) -> None:
+        if returned[-1].last_offset + 1 < self._journal.state.end_offset(stream.name):
+            self.read_ahead.advance(stream, offset, returned)
+
+    def expect(self, name: TopicPartition, offset: Offset, size_bytes_max: int) -> None:
+        """Begin to read from a remote store what a fetch that joins is about to ask for."""
+        if self._settings.has_remote_blobs and not self.read_ahead.find(name, offset, joins=True):
+            self.read_ahead.expect(self._new_stream(name, offset, joins=True), size_bytes_max)
 
     def watch_validity(self, name: TopicPartition, offset: Offset) -> Callable[[], bool]:
         """Return a function that tells whether batches that are read now may still be returned."""
@@ -243,23 +298,39 @@ class Reader:
         if is_in_memory and entries[-1].base_offset <= offset:
             # The common case for consumers, which avoids a search.
             chosen = entries[-1:]
-        elif joins and (surplus := self._surplus.get(name, offset, size_bytes_max)):
-            return surplus
-        elif not is_in_memory:
-            return None
+            data = self._bytes.held(chosen, 1)
+            return None if data is None else _batches(chosen, data)
+        stream = self.read_ahead.find(name, offset, joins=joins)
+        if stream and (chosen := self._entries_in(stream, offset, size_bytes_max)):
+            count_min = 1
+        elif is_in_memory:
+            chosen = self._entries_among(entries, offset, size_bytes_max, count_max, joins=joins)
+            count_min = len(chosen)
         else:
-            first = bisect_left(entries, offset, key=last_offset_of)
-            count = end_within(entries, first, size_bytes_max) - first
-            if joins and self._may_join and isinstance(entries[first].where, InBlob):
-                # Joining more than these is faster, even if their bytes have to be read again.
-                count_max = min(count_max, JOINED_FROM_COUNT)
-            else:
-                count = min(count, self._settings.fetch_batches_max)
-            if count > count_max:
-                return None
-            chosen = entries[first : first + min(count, self._settings.fetch_batches_max)]
-        data = self._bytes.held(chosen)
-        return None if data is None else _batches(chosen, data)
+            return None
+        if not (data := self._bytes.held(chosen, count_min)):
+            return None
+        del chosen[len(data) :]
+        if stream:
+            self._advance(stream, offset, chosen)
+        return _batches(chosen, data)
+
+    def _entries_among(
+        self,
+        entries: list[IndexEntry],
+        offset: Offset,
+        size_bytes_max: int,
+        count_max: float,
+        *,
+        joins: bool,
+    ) -> list[IndexEntry]:
+        """Choose a fetch's entries from those in memory; none if they are too many."""
+        first = bisect_left(entries, offset, key=last_offset_of)
+        count = end_within(entries, first, size_bytes_max) - first
+        if joins and count > JOINED_FROM_COUNT and isinstance(entries[first].where, InBlob):
+            return []
+        count = min(count, self._settings.fetch_batches_max)
+        return entries[first : first + count] if count <= count_max else []
 
     async def _with_retries(self, name: TopicPartition, read: Callable[[], Awaitable[T]]) -> T:
         """Return the result of `read`, retrying if the records moved meanwhile.
@@ -282,6 +353,7 @@ class Reader:
                 failures[str(error)] = None
             await self._journal.barrier()
             self._journal.state.forget_places(name)
+            self.read_ahead.forget(name)
         raise Unavailable(
             f"the records of {name} were moved {MOVES_MAX} times during the read: try again"
         )
@@ -317,7 +389,7 @@ class Reader:
             # The running maximum may belong to a deleted batch.
             lambda entry: entry.max_timestamp_ms >= timestamp_ms,
         )
-        return (await self._read_all([entry]))[0] if entry else None
+        return await self._read_one(entry) if entry else None
 
     async def newest_batch_by_time(
         self, name: TopicPartition, start: int = 0
@@ -342,7 +414,7 @@ class Reader:
         while index := await self.find(name, covers(offset), self._settings.fetch_batches_max):
             newest = max([newest, *index] if newest else index, key=_timestamp)
             offset = Offset(index[-1].last_offset + 1)
-        return (await self._read_all([newest]))[0] if newest else None
+        return await self._read_one(newest) if newest else None
 
     # Locating ------------------------------------------------------------------------------------
 
@@ -364,7 +436,13 @@ class Reader:
         return partition
 
     async def _locate(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool = False
+        self,
+        name: TopicPartition,
+        offset: Offset,
+        size_bytes_max: int,
+        *,
+        joins: bool = False,
+        joined_bytes_max: int = CHOSEN_BYTES_MAX,
     ) -> list[IndexEntry]:
         """Return the index entries of the batches that a fetch returns."""
         chosen: list[IndexEntry] = []
@@ -385,7 +463,7 @@ class Reader:
             if chosen and entries[0].where.size_bytes > size_bytes_max:
                 break
             fitting = entries[: end_within(entries, 0, size_bytes_max)]
-            joined = join_entries(fitting) if joins else fitting
+            joined = join_entries(fitting, joined_bytes_max) if joins else fitting
             chosen += joined
             if len(fitting) < len(entries):
                 break
@@ -503,20 +581,15 @@ class Reader:
         return await self._index_pages.page(document, with_sections=with_sections)
 
     async def load(self, index: list[IndexEntry]) -> list[bytes]:
-        """Return the record bytes of batches, in order.
+        """Return the record bytes of batches, in order. This bypasses the blob cache.
 
         Raises:
             Missing, Unavailable, Corrupt: See `fetch`.
         """
-        return await self.read_ahead.load(index)
+        return await self._bytes.load_uncached(index)
 
-    # Loading -------------------------------------------------------------------------------------
-
-    async def _read_all(self, index: list[IndexEntry]) -> list[RecordBatch]:
-        await pause_after(len(index))
-        data = await self.load(index)
-        await pause_after(len(index))
-        return _batches(index, data)
+    async def _read_one(self, entry: IndexEntry) -> RecordBatch:
+        return _batches([entry], await self._bytes.load([entry], None, is_live=False))[0]
 
 
 def _batches(index: Sequence[IndexEntry], read: Sequence[bytes]) -> list[RecordBatch]:

@@ -1,33 +1,60 @@
 """Reads the bytes of record batches, from memory or from the stores.
 
-Batches that are adjacent in a blob are read in a single call. Each is verified before it is cached
-or returned, because a store may check only whole blobs, or hold other bytes under the same name.
+Batches that are adjacent in a blob form a *piece*, which is read in a single call. Each is verified
+before it is returned, because a store may check only whole blobs, or hold other bytes under the
+same name.
+
+Partitions share a block only if they want it while it is cached. So none may read beyond its
+*window*, which keeps those of a replay abreast: one that falls behind finds its batches in memory.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections import OrderedDict
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Final
 
 from tidings.core.entry import NO_CHECKSUM, Append, EndTransaction, Entry, InBlob, Inline
 from tidings.core.pages import IndexEntry, InEntry
 from tidings.crc import crc32c
-from tidings.engine.journal import Journal, Missing
-from tidings.engine.read.cache import LoadingCache
-from tidings.engine.read.footprint import bytes_footprint
+from tidings.engine.journal import Journal
+from tidings.engine.read.blob_cache import BlobCache, BlobRange
 from tidings.engine.read.fresh_blobs import FreshBlobs
-from tidings.engine.settings import Settings
+from tidings.engine.settings import MIB, Settings
 from tidings.errors import Corrupt, TidingsError
-from tidings.pacing import pause_after
+from tidings.pacing import slices
 from tidings.ports import BlobStore
+from tidings.types import TopicPartition
 
-Piece = tuple[InEntry | InBlob, Sequence[InBlob]]
-"""A byte range that is read in one call, and its batches if it is in a blob."""
+ACTIVE_S: Final = 2.0
+"""How long a partition counts as being read after a fetch of old records."""
+
+MANY_PARTITIONS: Final = 16
+USED_SHARE_MIN: Final = 0.25
+"""Fewer partitions share blocks only if they would use this much of each."""
+
+BLOCK_WINDOWS: Final = 3
+"""The read-ahead memory holds this many windows of blocks: behind, at and ahead of the readers."""
+
+WINDOW_BLOCKS_MAX: Final = 32
+WINDOW_PIECES_MAX: Final = 128
+"""The limits of a window in a remote store, however small its blocks and pieces are."""
+
+PIECE_BYTES_MAX: Final = 8 * MIB
+LOCAL_PIECE_BYTES_MAX: Final = MIB
+"""The limits for a piece of several batches."""
+
+READS_PER_TURN: Final = 8
+"""The number of reads of old records that may begin in one iteration of the event loop."""
 
 IsIntact = Callable[[bytes | memoryview], bool]
 """Verifies a batch by the checksum inside it."""
 
+_Source = bytes | BlobRange
+"""A batch, or a range that contains it."""
+
 
 class RecordBytes:
-    """Reads and caches the bytes of batches."""
+    """Reads the bytes of batches."""
 
     def __init__(
         self,
@@ -36,116 +63,234 @@ class RecordBytes:
         fresh: FreshBlobs,
         *,
         settings: Settings,
-        reads: asyncio.Semaphore,
         is_intact: IsIntact | None = None,
     ) -> None:
         self._journal = journal
-        self._blobs = blobs
         self._fresh = fresh
-        self._reads = reads
-        # Separate, so that a blob store that hangs does not stop reads from the order store.
+        self._cache = BlobCache(blobs, fresh, settings)
+        self._settings = settings
         self._entry_reads = asyncio.Semaphore(settings.concurrent_reads_max)
+        self._turns = asyncio.Semaphore(READS_PER_TURN)
         self._is_intact = is_intact
-        # Cached byte ranges of blobs, keyed by the range that was read.
-        self._parts: LoadingCache[InBlob, bytes] = LoadingCache(
-            self._load_part,
-            int((1 - settings.read_ahead_share) * settings.blob_cache_bytes)
-            - settings.surplus_bytes,
-        )
+        # The loop time of each partition's latest fetch of old records, oldest first.
+        self._active: OrderedDict[TopicPartition, float] = OrderedDict()
 
     @property
     def size_bytes(self) -> int:
         """The current size of the cache."""
-        return self._parts.size
+        return self._cache.size_bytes
 
-    async def load(self, index: Sequence[IndexEntry]) -> list[bytes]:
+    # Windows ------------------------------------------------------------------------------------
+
+    def note_reader(self, name: TopicPartition) -> None:
+        """Count a partition among those that divide the memory, and may share blocks."""
+        active, now_s = self._active, asyncio.get_running_loop().time()
+        while active and next(iter(active.values())) < now_s - ACTIVE_S:
+            active.popitem(last=False)
+        if not active:
+            self._cache.recent_block_bytes = None
+        active[name] = now_s
+        active.move_to_end(name)
+
+    async def take_turn(self) -> None:
+        """Spread the work of many reads that begin at once, so that other requests can run."""
+        async with self._turns:
+            await asyncio.sleep(0)
+
+    @property
+    def share_bytes(self) -> int:
+        """The read-ahead memory of each partition."""
+        return self._settings.read_ahead_bytes // max(1, len(self._active))
+
+    def window(self, index: list[IndexEntry], *, is_ahead: bool = False) -> list[IndexEntry]:
+        """Return the leading entries that may be read now. A fetch gets at least one."""
+        if not (is_ahead or self._settings.has_remote_blobs):
+            return index
+        cache, memory_bytes = self._cache, self._settings.read_ahead_bytes
+        block_bytes = max(
+            BLOCK_WINDOWS * cache.expected_block_bytes, memory_bytes // WINDOW_BLOCKS_MAX
+        )
+        if is_ahead:
+            index = self._affordable(index)
+        room_bytes = memory_bytes
+        for piece, positions in self._pieces(index, range(len(index))):
+            if self._is_shared(piece):
+                room_bytes -= max(block_bytes, BLOCK_WINDOWS * piece.size_bytes * len(self._active))
+            else:
+                room_bytes -= memory_bytes // WINDOW_PIECES_MAX
+            if room_bytes < 0 and (positions[0] or is_ahead):
+                return index[: max(positions[0], 0 if is_ahead else len(self._in_memory(index)))]
+        return index
+
+    def _affordable(self, index: list[IndexEntry]) -> list[IndexEntry]:
+        """Return the leading entries for which both the link and the cache have room."""
+        room_bytes = min(self._cache.spare_link_bytes, self.share_bytes)
+        for count, entry in enumerate(index):
+            if isinstance(entry.where, InBlob) and self._cache.find(entry.where) is None:
+                room_bytes -= entry.where.size_bytes
+                if room_bytes < 0:
+                    return index[:count]
+        return index
+
+    def _is_shared(self, piece: InBlob) -> bool:
+        """Whether a piece should be read with its block, if another partition wants that too."""
+        cache, count = self._cache, len(self._active)
+        if count <= 1 or not 0 < piece.size_bytes <= cache.shared_bytes_max:
+            return False
+        used_bytes_min = USED_SHARE_MIN * (cache.recent_block_bytes or 0)
+        return count >= MANY_PARTITIONS or count * piece.size_bytes >= used_bytes_min
+
+    # Reading ------------------------------------------------------------------------------------
+
+    def held(self, index: Sequence[IndexEntry], count_min: int) -> list[bytes] | None:
+        """Return the leading batches that are in memory; None if fewer than `count_min` are."""
+        if len(index) == 1 and type(source := self._source_of(index[0].where)) is bytes:
+            # The common case for consumers that keep up.
+            return [source]
+        sources = self._in_memory(index)
+        try:
+            return None if len(sources) < count_min else list(map(self._cut, index, sources))
+        except Corrupt:
+            return None
+
+    async def load(
+        self, index: Sequence[IndexEntry], sharer: TopicPartition | None, *, is_live: bool
+    ) -> list[bytes]:
         """Return the bytes of batches, in order.
+
+        Args:
+            index: The batches.
+            sharer: Their partition, if they are within its window. They may then share blocks.
+            is_live: Whether they are new, and must not wait behind old ones.
 
         Raises:
             Missing: A batch is not at its indexed location.
             Unavailable: A store did not respond.
             Corrupt: Stored data is damaged.
         """
-        pieces = _pieces(index)
-        read = self._all_held(pieces) or await self._load_all(pieces)
-        await pause_after(len(index))
-        return _cut(pieces, read)
+        return await self._load_from(index, self._sources_of(index, sharer), is_live=is_live)
 
-    def held(self, index: Sequence[IndexEntry]) -> list[bytes] | None:
-        """Like `load`, but return None unless all batches are in memory."""
-        if len(index) == 1:
-            data = self._held(index[0].where)
-            return None if data is None else [data]
-        pieces = _pieces(index)
-        held = self._all_held(pieces)
-        return None if held is None else _cut(pieces, held)
+    async def load_uncached(self, index: Sequence[IndexEntry]) -> list[bytes]:
+        """Like `load`, but read exactly these batches, and neither use nor fill the cache."""
+        sources: list[_Source | None] = [None] * len(index)
+        in_blobs = sorted(
+            (entry.where.name, entry.where.position, position)
+            for position, entry in enumerate(index)
+            if isinstance(entry.where, InBlob)
+        )
+        for piece, positions in self._pieces(index, [position for _, _, position in in_blobs]):
+            source = BlobRange(piece)
+            for position in positions:
+                sources[position] = source
+        return await self._load_from(index, sources, is_live=False)
 
-    def _all_held(self, pieces: Sequence[Piece]) -> list[bytes] | None:
-        held: list[bytes] = []
-        for where, _ in pieces:
-            data = self._held(where)
-            if data is None:
-                return None
-            held.append(data)
-        return held
+    async def preload(self, name: TopicPartition, index: Sequence[IndexEntry]) -> None:
+        """Read the batches of a window into the cache, and ignore errors."""
+        ranges = _ranges_among(self._sources_of(index, name))
+        await self._cache.read([wanted for wanted in ranges if not wanted.lock.locked()])
 
-    def uncached_runs(self, index: Sequence[IndexEntry]) -> list[Sequence[InBlob]]:
-        """Return the groups of adjacent batches in blobs that are not in memory."""
-        return [run for where, run in _pieces(index) if run and self._held(where) is None]
-
-    async def read_run(self, batches: Sequence[InBlob]) -> list[bytes]:
-        """Read adjacent batches in one call, without caching them. For errors, see `load`."""
-        part = _joined(batches)
-        data, _ = await self._load_part(part, batches)
-        return _cut([(part, batches)], [data])
-
-    def _held(self, where: InEntry | InBlob) -> bytes | None:
-        """Return the bytes of a `Piece` if they are in memory."""
+    def _source_of(self, where: InEntry | InBlob) -> _Source | None:
         if isinstance(where, InBlob):
-            return self._fresh.part(where) or self._parts.get(where)
+            return self._fresh.part(where) or self._cache.find(where)
         cached = self._journal.entries.get(where.slot)
         return inline_data(cached[1], where) if cached else None
 
-    async def _load_all(self, pieces: list[Piece]) -> list[bytes]:
-        """Return the bytes of each `Piece`, loading uncached pieces concurrently."""
-        loaded = [b""] * len(pieces)
+    def _in_memory(self, index: Sequence[IndexEntry]) -> list[_Source]:
+        """Return the sources of the leading batches that need no store."""
+        sources: list[_Source] = []
+        for entry in index:
+            source = self._source_of(entry.where)
+            if source is None or (type(source) is BlobRange and source.data is None):
+                break
+            sources.append(source)
+        return sources
+
+    def _sources_of(
+        self, index: Sequence[IndexEntry], sharer: TopicPartition | None
+    ) -> list[_Source | None]:
+        """Add the missing ranges to the cache. None stands for a batch in an uncached entry."""
+        sources = [self._source_of(entry.where) for entry in index]
+        missing = [position for position, source in enumerate(sources) if source is None]
+        for piece, positions in self._pieces(index, missing):
+            source = self._cache.add(piece, sharer if self._is_shared(piece) else None)
+            for position in positions:
+                sources[position] = source
+        return sources
+
+    def _pieces(
+        self, index: Sequence[IndexEntry], positions: Iterable[int]
+    ) -> Iterator[tuple[InBlob, list[int]]]:
+        """Yield the pieces of the entries at some positions, each with its own positions."""
+        bytes_max = PIECE_BYTES_MAX if self._settings.has_remote_blobs else LOCAL_PIECE_BYTES_MAX
+        name, start, end, members = "", 0, 0, list[int]()
+        for position in positions:
+            where = index[position].where
+            if not isinstance(where, InBlob):
+                continue
+            is_adjacent = where.position == end and where.name == name
+            if not is_adjacent or end + where.size_bytes - start > bytes_max:
+                if members:
+                    yield InBlob(name, start, end - start), members
+                name, start, members = where.name, where.position, []
+            end = where.position + where.size_bytes
+            members.append(position)
+        if members:
+            yield InBlob(name, start, end - start), members
+
+    async def _load_from(
+        self, index: Sequence[IndexEntry], sources: list[_Source | None], *, is_live: bool
+    ) -> list[bytes]:
+        await self._cache.read(_ranges_among(sources), is_live=is_live)
+        if None in sources:
+            await self._load_inline(index, sources)
+        batches: list[bytes] = []
+        async for chunk in slices(zip(index, sources, strict=True)):
+            batches += [self._cut(entry, source) for entry, source in chunk]
+        return batches
+
+    async def _load_inline(
+        self, index: Sequence[IndexEntry], sources: list[_Source | None]
+    ) -> None:
+        """Fill in the batches whose entries must be read from the order store."""
         failures: list[TidingsError] = []
 
-        async def load(position: int) -> None:
-            where, batches = pieces[position]
+        async def load(position: int, where: InEntry) -> None:
             try:
-                async with self._reads if isinstance(where, InBlob) else self._entry_reads:
-                    loaded[position] = await self._fetch(where, batches)
+                async with self._entry_reads:
+                    _, entry = await self._journal.entries.fetch(where.slot)
+                sources[position] = inline_data(entry, where)
             except TidingsError as error:
                 failures.append(error)
 
-        if len(pieces) == 1:
-            await load(0)
-        else:
-            async with asyncio.TaskGroup() as tasks:
-                for position in range(len(pieces)):
-                    tasks.create_task(load(position))
+        async with asyncio.TaskGroup() as tasks:
+            for position, source in enumerate(sources):
+                if source is None and isinstance(where := index[position].where, InEntry):
+                    tasks.create_task(load(position, where))
         if failures:
             raise failures[0]
-        return loaded
 
-    async def _fetch(self, where: InEntry | InBlob, batches: Sequence[InBlob]) -> bytes:
-        if isinstance(where, InBlob):
-            return await self._parts.fetch(where, batches)
-        _, entry = await self._journal.entries.fetch(where.slot)
-        return inline_data(entry, where)
+    def _cut(self, entry: IndexEntry, source: _Source | None) -> bytes:
+        """Return a verified batch from a source that has been read."""
+        assert source is not None
+        if not isinstance(source, BlobRange):
+            return source
+        if source.error is not None:
+            raise source.error
+        where = entry.where
+        assert isinstance(where, InBlob)
+        assert source.data is not None
+        start = where.position - source.start
+        data = source.data[start : start + where.size_bytes]
+        try:
+            verify_batches(data, (where,), self._is_intact)
+        except Corrupt:
+            self._cache.drop(source)
+            raise
+        return data
 
-    async def _load_part(self, part: InBlob, batches: Sequence[InBlob]) -> tuple[bytes, int]:
-        if (blob := await self._fresh.load(part.name)) is not None:
-            data: bytes | None = blob[part.position : part.position + part.size_bytes]
-        else:
-            data = await self._blobs.get_range(part.name, part.position, part.size_bytes)
-        if data is None:
-            raise Missing(
-                f"the journal refers to blob {part.name}, which is missing from the blob store"
-            )
-        verify_batches(data, batches, self._is_intact)
-        return data, bytes_footprint(data)
+
+def _ranges_among(sources: Iterable[_Source | None]) -> list[BlobRange]:
+    return list({source: None for source in sources if isinstance(source, BlobRange)})
 
 
 def verify_batches(data: bytes, batches: Sequence[InBlob], is_intact: IsIntact | None) -> None:
@@ -169,48 +314,6 @@ def verify_batches(data: bytes, batches: Sequence[InBlob], is_intact: IsIntact |
                 f"{batch.position + batch.size_bytes} fail their checksum"
             )
         start = end
-
-
-def _cut(pieces: Sequence[Piece], read: Sequence[bytes]) -> list[bytes]:
-    """Split the loaded pieces into batches."""
-    cut: list[bytes] = []
-    for (_, batches), data in zip(pieces, read, strict=True):
-        if len(batches) <= 1:
-            cut.append(data)
-        else:
-            base = batches[0].position
-            cut += [
-                data[(start := batch.position - base) : start + batch.size_bytes]
-                for batch in batches
-            ]
-    return cut
-
-
-def _pieces(index: Sequence[IndexEntry]) -> list[Piece]:
-    """Merge batches that are adjacent in a blob into a single byte range."""
-    runs: list[InEntry | list[InBlob]] = []
-    run: list[InBlob] = []
-    end = 0
-    for entry in index:
-        where = entry.where
-        if isinstance(where, InEntry):
-            runs.append(where)
-            run = []
-            continue
-        if run and where.position == end and where.name == run[0].name:
-            run.append(where)
-        else:
-            run = [where]
-            runs.append(run)
-        end = where.position + where.size_bytes
-    return [(run, ()) if isinstance(run, InEntry) else (_joined(run), run) for run in runs]
-
-
-def _joined(batches: Sequence[InBlob]) -> InBlob:
-    first, last = batches[0], batches[-1]
-    if first is last:
-        return first
-    return InBlob(first.name, first.position, last.position + last.size_bytes - first.position)
 
 
 def inline_data(entry: Entry, location: InEntry) -> bytes:

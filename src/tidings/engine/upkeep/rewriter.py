@@ -7,7 +7,6 @@ new blob is an orphan, or the state still knows which blobs to delete.
     V5  a page's old blobs are deleted only after the journal has recorded the rewrite.
 """
 
-import asyncio
 import logging
 
 from tidings.core.entry import ForgetFormerBlobs, InBlob, Inline, Operation, RewritePage
@@ -30,9 +29,6 @@ from tidings.pacing import with_pauses
 from tidings.ports import BlobStore
 
 logger = logging.getLogger(__name__)
-
-BATCHES_PER_READ = 512
-"""The number of batches to copy at once. Verifying more would hold the event loop too long."""
 
 
 class Rewriter:
@@ -108,15 +104,12 @@ class Rewriter:
         return rewriting
 
     async def _rewrite(self, number: int, document: InBlob | None, rewriting: Rewriting) -> None:
-        batches: list[bytes] = []
-        for start in range(0, len(rewriting.moved), BATCHES_PER_READ):
-            await asyncio.sleep(0)
-            batches += await self._reader.load(rewriting.moved[start : start + BATCHES_PER_READ])
-        copied = b"".join(batches)
+        batches = await self._reader.load(rewriting.moved)
         page = await with_pauses(encode_page_in_steps(rewriting.page))
-        blob = Inline(copied + page)
+        blob = Inline(b"".join([*batches, page]))
+        del batches
         operation = RewritePage(
-            number, document, blob, len(copied), rewriting.stored_bytes, crc32c(page)
+            number, document, blob, len(blob.data) - len(page), rewriting.stored_bytes, crc32c(page)
         )
         (result,) = await self._lane.submit([operation], ALL_IN_BLOB)
         if not isinstance(result, Done):

@@ -67,6 +67,9 @@ _READ_COMMITTED = 1
 ANNOUNCED_MAX = 64
 """The maximum number of partitions that are read while a request waits for an earlier one."""
 
+BYTES_PER_TURN = 4 * 1024 * 1024
+"""The size of the records that a request verifies and copies before it lets others run."""
+
 READ_WAIT_S = 0.5
 """How long a request may wait for a remote store even if `max_wait_ms` is less. This is the default
 of Kafka's `remote.fetch.max.wait.ms`.
@@ -352,7 +355,7 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
     Reading starts at `turn.first` and wraps around. The call never suspends if there are few
     partitions and nothing to read.
     """
-    left_bytes = turn.size_bytes_max
+    left_bytes = paused_at_bytes = turn.size_bytes_max
     fetched: dict[int, FetchedPartition] = {}
     has_batch = False
     first = bisect_left(places, turn.first)
@@ -391,9 +394,9 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
             # The topic may have been deleted meanwhile.
             topic = None
         fetched[place] = partition
-        if not len(fetched) % PARTITIONS_PER_TURN:
+        if not len(fetched) % PARTITIONS_PER_TURN or paused_at_bytes - left_bytes > BYTES_PER_TURN:
             await asyncio.sleep(0)
-            topic = None
+            topic, paused_at_bytes = None, left_bytes
     return fetched
 
 

@@ -27,6 +27,9 @@ WINDOW_S = 2.0
 SMALL_BYTES_MAX = 16 * 1024
 """Reads up to this size do not wait for the window."""
 
+OPEN_BYTES_MIN = 256 * 1024
+"""A read of this size may be of a block, which often reaches far beyond the end of its blob."""
+
 CHUNK_BYTES_MIN = 32 * 1024
 """A download times out unless it receives a chunk in time. Chunks are larger on fast links."""
 
@@ -60,6 +63,8 @@ class Downloads:
         self._bytes_per_s = 0.0
         self._measured_s = 0.0
         self._hedge_s = HEDGE_S_MIN
+        # The requested and the received size of the latest read that may have been of a block.
+        self._open_sizes = 0, 0
 
     async def get(self, send: Send, size_bytes: int = 0) -> "tuple[GetResult, bytes]":
         """Send a request once the window allows it, and return the response and its body.
@@ -77,6 +82,11 @@ class Downloads:
                 await share.is_granted.wait()
             async with asyncio.timeout(self._timeout_s):
                 response = await self._first_response(send, share)
+            start, end = response.range
+            if size_bytes >= OPEN_BYTES_MIN and (
+                end - start < size_bytes or size_bytes == self._open_sizes[0]
+            ):
+                self._open_sizes = size_bytes, end - start
             return response, await self._body(response)
         finally:
             self._release(share)
@@ -138,10 +148,14 @@ class Downloads:
     def _grant(self) -> None:
         window_bytes = max(WINDOW_BYTES_MIN, WINDOW_S * self._measure(0))
         waiting = self._waiting
-        while waiting and (
-            not self._flying_bytes or self._flying_bytes + waiting[0].size_bytes <= window_bytes
-        ):
-            self._flying_bytes += waiting[0].size_bytes
+        requested_bytes, received_bytes = self._open_sizes
+        while waiting:
+            share = waiting[0]
+            size_bytes = received_bytes if share.size_bytes == requested_bytes else share.size_bytes
+            if self._flying_bytes and self._flying_bytes + size_bytes > window_bytes:
+                break
+            share.size_bytes = size_bytes
+            self._flying_bytes += size_bytes
             waiting.popleft().is_granted.set()
 
     def _release(self, share: _Share) -> None:
