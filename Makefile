@@ -63,7 +63,7 @@ bench: setup  ## Benchmark the engine, checker, workbench, designs, simulator an
 bench-broker: setup  ## Compare the broker with Apache Kafka, kfake and Tansu; OPTIONS=--quick takes minutes.
 	$(BIN)/python benchmarks/broker $(OPTIONS)
 
-RELEASED := d14e2d2c
+RELEASED := b0504b2f
 
 regressions: setup  ## Fail if a request takes 3 % more instructions than in RELEASED (needs idle cores).
 	tests/support/servers/install_from_debian valgrind:valgrind

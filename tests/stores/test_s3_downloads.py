@@ -22,6 +22,7 @@ class Server:
         self.link = asyncio.Lock()
         self.downloads = Downloads(TIMEOUT_S)
         self.request_count = 0
+        self.asked_bytes = MB
 
     async def send(self, *, hangs):
         self.request_count += 1
@@ -30,7 +31,7 @@ class Server:
 
     async def get(self, *, hangs=False):
         """Download 1 MB, and return the time of completion."""
-        _, data = await self.downloads.get(lambda: self.send(hangs=hangs), MB)
+        _, data = await self.downloads.get(lambda: self.send(hangs=hangs), self.asked_bytes)
         assert len(data) == MB
         return asyncio.get_running_loop().time()
 
@@ -99,3 +100,10 @@ async def test_hung_downloads_time_out_and_let_others_pass():
 async def test_download_times_out_if_its_body_stalls():
     with pytest.raises(TimeoutError):
         await Server(PACKET_BYTES / (TIMEOUT_S + 1)).get()
+
+
+@on_virtual_time
+async def test_ranges_far_beyond_the_ends_of_their_blobs_do_not_close_the_window():
+    server = Server(1000 * MB)
+    server.asked_bytes = 100 * MB
+    assert max(await server.get_many(40)) < 1

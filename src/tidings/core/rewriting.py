@@ -6,13 +6,16 @@ other blobs are copied into the document's blob, ahead of the document. So a pag
 about twice the size of its sections, and copied bytes are not copied again before half of them are
 dead.
 
+A *merge* copies chosen blobs instead, however much of them is live, and sorts the sections. Then
+each partition's batches are adjacent, and so are the partitions of a topic.
+
 Sections keep their place in the trees: a section is reached only through newer sections of its
 partition, which are released after it.
 
     T2  a rewritten page keeps exactly the sections that are not released, with the same batches.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
 from typing import NamedTuple
 
@@ -23,6 +26,9 @@ from tidings.core.pages import ENTRY_BYTES, OWN_BLOB, IndexEntry, Page, PageSect
 from tidings.core.state import State
 from tidings.core.steps import ENTRIES_PER_STEP, Steps
 from tidings.types import Offset, TopicPartition
+
+MERGED = ".merged"
+"""The origin suffix of a blob that a merge wrote."""
 
 
 class Rewriting(NamedTuple):
@@ -70,6 +76,31 @@ def _released_end(state: State, name: TopicPartition, page: int) -> Offset | Non
     return None
 
 
+def is_merged(blob: str) -> bool:
+    """Whether a merge wrote a blob."""
+    return blob.rpartition("/")[0].endswith(MERGED)
+
+
+def mergeable_blobs(
+    page: Page, ages_ms: Mapping[str, int], blob_bytes_max: int
+) -> Steps[tuple[Collection[str], int]]:
+    """Return a page's small blobs that have batches of some topics, and when all are old enough.
+
+    `ages_ms` has those topics, each with the age from which its batches may be merged.
+    """
+    sections = [part for part in page.sections if part.partition.topic in ages_ms]
+    held = yield from _held_bytes(page)
+    blobs = {
+        name: None
+        for name in (yield from _bytes_by_blob(sections))
+        if held[name] <= blob_bytes_max and name.startswith("data/") and not is_merged(name)
+    }
+    times_ms = (
+        part.section.entries[-1].appended_ms + ages_ms[part.partition.topic] for part in sections
+    )
+    return blobs, max(times_ms, default=0)
+
+
 def rewrite(
     page: Page,
     kept: list[PageSection],
@@ -77,6 +108,7 @@ def rewrite(
     *,
     live_share: float,
     copied_bytes_max: int,
+    merged: Collection[str] = (),
 ) -> Steps[Rewriting]:
     """Return the new version of a page.
 
@@ -86,17 +118,23 @@ def rewrite(
         document_blob: The name of the blob that holds the page's current document.
         live_share: Copy from blobs whose live fraction is at most this value.
         copied_bytes_max: The limit on copied bytes. The first blob to be copied may exceed it.
+        merged: The blobs to copy, if this is a merge.
     """
     held = yield from _held_bytes(page)
     needed = yield from _bytes_by_blob(kept)
     copied: dict[str, None] = {}
     copied_bytes = 0
-    for name, size in needed.items():
+    # The page lists its blobs by age. A merge that cannot copy them all takes consecutive ones.
+    for name in filter(needed.__contains__, held) if merged else needed:
+        size = needed[name]
         is_room = not copied or copied_bytes + size <= copied_bytes_max
-        if size <= live_share * held[name] and size < held[name] and is_room:
+        is_sparse = size <= live_share * held[name] and size < held[name]
+        if (name in merged if merged else is_sparse) and is_room:
             copied[name] = None
             copied_bytes += size
     left = {name: size for name, size in held.items() if name in needed and name not in copied}
+    if merged:
+        kept = sorted(kept, key=lambda part: part.partition)
     moved: list[IndexEntry] = []
     sections = yield from _move(kept, copied, moved)
     stored_bytes = sum(left.values()) + copied_bytes

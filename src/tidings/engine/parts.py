@@ -7,6 +7,7 @@ from functools import partial
 
 from tidings.core.extents import GATHERED
 from tidings.core.pages import PageFormat
+from tidings.core.rewriting import MERGED
 from tidings.engine.journal import Journal, Jumped
 from tidings.engine.read.background_reads import BackgroundReads
 from tidings.engine.read.fresh_blobs import FreshBlobs
@@ -19,6 +20,7 @@ from tidings.engine.upkeep.compaction import BatchFormat
 from tidings.engine.upkeep.compactor import Compactor
 from tidings.engine.upkeep.delete_delay import DeleteDelay
 from tidings.engine.upkeep.gatherer import Gatherer
+from tidings.engine.upkeep.merger import Merger
 from tidings.engine.upkeep.orphans import Orphans
 from tidings.engine.upkeep.padding import Padding
 from tidings.engine.upkeep.producer_expiry import ProducerExpiry
@@ -163,6 +165,15 @@ class Parts:
             preference=preference,
             settings=settings,
         )
+        self.merger = Merger(
+            journal,
+            reader,
+            Rewriter(journal, reader, blobs, lane(MERGED), settings, delay=delay),
+            clock,
+            topic_defaults,
+            preference=preference,
+            settings=settings,
+        )
         self.collector = Collector(
             journal,
             reader,
@@ -199,6 +210,7 @@ class Parts:
             "collector": partial(self._restart_at_jumps, self.collector.run),
             "compactor": partial(self._restart_at_jumps, self.compactor.run),
             "gatherer": partial(self._restart_at_jumps, self.gatherer.run),
+            "merger": partial(self._restart_at_jumps, self.merger.run),
         }
 
     async def _restart_at_jumps(self, run: Callable[[], Coroutine[None, None, None]]) -> None:

@@ -21,6 +21,7 @@ UNLIMITED = -1
 """The value of a time or size limit that means no limit."""
 
 BLOB_LINGER = "blob.linger.ms"
+BLOB_MERGE_AGE = "blob.merge.age.ms"
 TABLE_ENABLE = "table.enable"
 TABLE_REBUILD = "table.rebuild"
 
@@ -388,6 +389,18 @@ _OWN_ROWS = (
         maximum=5000,
     ),
     Config(
+        name=BLOB_MERGE_AGE,
+        type=ConfigType.LONG,
+        default="-1",
+        treatment=Treatment.OBEYED,
+        broker_name="log.blob.merge.age.ms",
+        meaning=(
+            "The age at which small blobs are merged into large ones, or -1 for never. An older"
+            " backup of only the order store then needs the deleted blobs."
+        ),
+        minimum=-1,
+    ),
+    Config(
         name=TABLE_ENABLE,
         type=ConfigType.BOOLEAN,
         default="false",
@@ -478,6 +491,7 @@ class TopicConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The names of the configs that are set for the topic or for all topics."""
 
     blob_linger_ms: int
+    blob_merge_age_ms: int
     cleanup_policy: tuple[str, ...]
     compression_gzip_level: int
     compression_lz4_level: int

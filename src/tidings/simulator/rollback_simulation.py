@@ -5,7 +5,7 @@ gets its deleted blobs back. Or one store holds slots and blobs, so the blobs go
 same moment, or to the moment when the newest entry was written.
 
 In a *failover*, a replica lacks any number of slots, but lags by less than the delete delay. The
-blob store stays as it is. Compaction, retention and the collector work all the time, so nodes are
+blob store stays as it is. Compaction, retention, merging and collection never stop, so nodes are
 in the middle of work that they derived from the lost slots. Those nodes come back at different
 times, with slow reads, and are told how long the new journal is, as PostgreSQL and etcd do.
 
@@ -56,7 +56,7 @@ TOPICS: Final = {
         "segment.ms": "1",
     },
     "retained": {"retention.bytes": "600"},
-    "kept": {},
+    "kept": {"blob.merge.age.ms": "0"},
 }
 
 DELETE_DELAY_S: Final = 2.0

@@ -1,7 +1,8 @@
 """Plans runs of `delivery_simulation` in three zones, of which one at a time dies and returns.
 
 The topic has `blob.linger.ms`, so other zones read its records from the blob store. Clients choose
-their brokers at random, which includes every choice that zones could make for them.
+their brokers at random, which includes every choice that zones could make for them. Its
+blobs are merged after half a second.
 """
 
 from dataclasses import replace
@@ -17,6 +18,7 @@ ZONES: Final = "zones"
 
 ZONES_EXPECTED: Final = (
     "batch sent again",
+    "blobs merged",
     "consumer judged",
     "transaction aborted",
     "transaction committed",

@@ -5,10 +5,15 @@ from collections.abc import Callable
 
 import pytest
 
+from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import Append, Entry, InBlob, Inline, Submission, decode_entry, encode_entry
 from tidings.core.pages import IndexEntry, Page, PageSection, Section, encode_page, split_page
+from tidings.engine.read.blob_cache import BlobCache
 from tidings.engine.read.cache import Cache
-from tidings.engine.read.footprint import bytes_footprint, entry_footprint, page_footprint
+from tidings.engine.read.footprint import entry_footprint, page_footprint
+from tidings.engine.read.fresh_blobs import FreshBlobs
+from tidings.engine.settings import Settings
+from tidings.stores.memory import MemoryBlobStore
 from tidings.types import Offset, Slot, TopicPartition
 
 RATIO_MIN, RATIO_MAX = 0.6, 1.25
@@ -48,17 +53,12 @@ def cache_page(cache: Cache[object, object], key: int, data: bytes) -> None:
     cache.put(key, sections, page_footprint(data, sections))
 
 
-def cache_bytes(cache: Cache[object, object], key: int, data: bytes) -> None:
-    cache.put(InBlob(f"segment/{key}", key, len(data)), data, bytes_footprint(data))
-
-
 @pytest.mark.parametrize(
     ("put", "data"),
     [
         *((cache_entry, entry_of_size(*sizes)) for sizes in ((1, 20), (10, 100), (1000, 100))),
         (cache_entry, entry_of_size(1, 10_000)),
         *((cache_page, page_of_size(*sizes)) for sizes in ((1, 100), (100, 1), (1000, 8))),
-        *((cache_bytes, bytes(size)) for size in (1, 100, 10_000)),
     ],
 )
 def test_estimated_size_matches_memory_use(
@@ -71,3 +71,18 @@ def test_estimated_size_matches_memory_use(
     allocated_bytes, _ = tracemalloc.get_traced_memory()
     tracemalloc.stop()
     assert RATIO_MIN * cache.size < allocated_bytes < RATIO_MAX * cache.size
+
+
+@pytest.mark.parametrize("size_bytes", [1, 100, 10_000])
+@on_virtual_time
+async def test_estimated_size_of_blob_ranges_matches_memory_use(size_bytes: int) -> None:
+    store, names = MemoryBlobStore(), [f"segment/{number}" for number in range(500)]
+    for name in names:
+        await store.put(name, bytes(1000 + size_bytes))
+    cache = BlobCache(store, FreshBlobs(Settings()), Settings())
+    tracemalloc.start()
+    for name in names:
+        await cache.read([cache.add(InBlob(name, 1000, size_bytes), None)])
+    allocated_bytes, _ = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+    assert RATIO_MIN * cache.size_bytes < allocated_bytes < RATIO_MAX * cache.size_bytes

@@ -11,6 +11,7 @@ from tidings.core.pages import IndexEntry, covers
 from tidings.core.steps import ENTRIES_PER_STEP
 from tidings.engine.journal import Missing
 from tidings.engine.read.reader import Reader
+from tidings.engine.read.record_bytes import RecordBytes
 from tidings.engine.read.sections import ENTRIES_PER_TURN
 from tidings.engine.settings import Settings
 from tidings.errors import Corrupt, OffsetOutOfRange, Unavailable, UnknownTopicOrPartition
@@ -156,7 +157,7 @@ async def test_fetch_of_many_batches_yields_before_and_after_it_loads_them(
     async with running(log):
         await fill_pages(log, 3)
         monkeypatch.setattr(Reader, "_locate", noted(Reader._locate))
-        monkeypatch.setattr(Reader, "load", noted(Reader.load))
+        monkeypatch.setattr(RecordBytes, "load", noted(RecordBytes.load))
         batches = await log.fetch(A, Offset(0), 10**9)
         assert events == ["_locate", "another task", "load", "another task"]
         assert len(batches) == log.state.end_offset(A) > ENTRIES_PER_STEP
@@ -261,19 +262,21 @@ async def test_fetch_of_unindexed_batch_raises_corrupt(
 async def test_fetch_makes_progress_while_batches_keep_moving(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    load = Reader.load
+    load = RecordBytes._load_from
 
-    async def load_single_batch_only(reader: Reader, index: list[IndexEntry]) -> list[bytes]:
+    async def load_single_batch_only(
+        record_bytes, index: list[IndexEntry], *more, **options
+    ) -> list[bytes]:
         if len(index) > 1:
             raise Missing("a batch has moved")
-        return await load(reader, index)
+        return await load(record_bytes, index, *more, **options)
 
     order = WatchedOrder()
     log = make_log(order, WatchedBlobs(order))
     async with running(log):
         await log.append(A, b"old", create_topic=True)
         await log.append(A, b"new")
-        monkeypatch.setattr(Reader, "load", load_single_batch_only)
+        monkeypatch.setattr(RecordBytes, "_load_from", load_single_batch_only)
         monkeypatch.setattr(Reader, "held", lambda *_, **__: None)
         assert [batch.data for batch in await log.fetch(A, Offset(0), 100)] == [b"old"]
 

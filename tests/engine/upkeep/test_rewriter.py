@@ -21,8 +21,8 @@ from tidings.core.steps import ENTRIES_PER_STEP
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.read.sections import UnreadableSection
 from tidings.engine.settings import Settings
-from tidings.engine.upkeep.rewriter import BATCHES_PER_READ
 from tidings.errors import Corrupt
+from tidings.pacing import ITEMS_PER_SLICE
 from tidings.types import Offset, TopicPartition
 
 FORMAT = PageFormat(10, 1000, 10**6, has_segments=True)
@@ -320,7 +320,7 @@ async def test_large_page_is_rewritten_twice_in_steps_and_stays_readable(
     stores = Stores(replace(SETTINGS, index_entries_max=0, fetch_batches_max=100))
     log = stores.new_log(PageFormat(10, 10**5, 10**8, has_segments=True))
     other = TopicPartition("other", 0)
-    values = [b"%d" % number for number in range(3 * BATCHES_PER_READ + 1)]
+    values = [b"%d" % number for number in range(3 * ITEMS_PER_SLICE + 1)]
     async with running(log):
         for topic in ("a", "busy", "other"):
             await log.create_topic(topic)

@@ -104,8 +104,7 @@ async def test_reads_that_outlast_a_fetch_serve_a_later_one(has_session, cache_b
             while len(served) < FRESH.partition:
                 served += (await consumer.fetch())[0]
         assert sorted(served) == list(range(FRESH.partition))
-        # Results that exceed the memory limit are dropped, and read again.
-        assert (blobs.get_count == FRESH.partition) is (cache_bytes > FRESH.partition * len(OLD))
+        assert blobs.get_count == FRESH.partition
 
 
 @pytest.mark.parametrize("has_session", [False, True])

@@ -156,6 +156,13 @@ UPKEEP_MUTANTS = [
         "test_small_record_does_not_wait_for_a_slow_blob_put",
     ),
     Mutant(
+        "merged blobs are merged again",
+        REWRITING,
+        " and not is_merged(name)",
+        "",
+        test="tests/engine/upkeep/test_merger.py::test_merged_blob_is_not_merged_again",
+    ),
+    Mutant(
         "a page is rewritten without a live section",
         REWRITING,
         "part.section.entries[-1].last_offset >= ends[part.partition]",

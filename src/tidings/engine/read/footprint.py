@@ -7,8 +7,8 @@ from tidings.core.entry import Entry
 HELD_BYTES = 300
 """The memory overhead of a cached value: its key, its cache entry and the bytes object."""
 
-RANGE_BYTES = 1200
-"""The memory overhead of a cached range of a blob, with its lock and the lock's queue."""
+RANGE_BYTES = 500
+"""The memory overhead of a cached range of a blob, with its lock."""
 
 OPERATION_BYTES = 300
 """The memory used by an operation and its nested objects, excluding record bytes."""

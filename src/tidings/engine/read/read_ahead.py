@@ -209,10 +209,11 @@ class ReadAhead:
             await self._extend(stream, size_bytes, fetch_bytes)
         stream.is_locating = False
         index = stream.entries_from(stream.next_offset, size_bytes)
+        stream.refill_offset = Offset(stream.next_offset + 1)
         if index := self._bytes.window(index, is_ahead=True):
             # Wait until a good part is used up, so that reads are large.
             parts = 4 if self._settings.has_remote_blobs else 2
-            stream.refill_offset = index[len(index) // parts].base_offset
+            stream.refill_offset = Offset(index[len(index) // parts].base_offset + 1)
             await self._bytes.preload(stream.name, index)
 
     async def _extend(self, stream: Stream, size_bytes: int, fetch_bytes: int) -> None:

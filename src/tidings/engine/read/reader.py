@@ -178,6 +178,8 @@ class Reader:
         is_fresh = live and isinstance(live.where, InBlob) and self._fresh.knows(live.where.name)
         if not is_fresh:
             self._bytes.note_reader(name)
+        if not live:
+            self._prefer_rewritten_pages(name, offset)
         if admit and not live:
             await self._bytes.take_turn()
         stream = self.read_ahead.find(name, offset, joins=joins)
@@ -197,6 +199,13 @@ class Reader:
         await pause_after(len(index))
         self._advance(stream, offset, index)
         return _batches(index, data)
+
+    def _prefer_rewritten_pages(self, name: TopicPartition, offset: Offset) -> None:
+        """Entries in memory name the blobs from before a merge, and each would cost a request."""
+        state = self._journal.state
+        may_be_merged = self._settings.has_remote_blobs and state.collection.rewritten
+        if may_be_merged and offset < self._partition(name).durable_offset:
+            state.forget_places(name)
 
     def _live_entry(self, name: TopicPartition, offset: Offset) -> IndexEntry | None:
         """Return the first entry of a read, if the read is live."""

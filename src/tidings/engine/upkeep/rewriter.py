@@ -8,6 +8,7 @@ new blob is an orphan, or the state still knows which blobs to delete.
 """
 
 import logging
+from collections.abc import Collection
 
 from tidings.core.entry import ForgetFormerBlobs, InBlob, Inline, Operation, RewritePage
 from tidings.core.pages import encode_page_in_steps, release_page
@@ -58,11 +59,12 @@ class Rewriter:
     async def rewrite(self) -> None:
         """Rewrite a batch of pages that are mostly garbage."""
         pages_max = self._settings.rewrite_pages_max
-        await self._rewriting.do(self._worthwhile(), self._rewrite_page, pages_max)
+        await self._rewriting.do(self._worthwhile(), self.rewrite_page, pages_max)
 
-    async def _rewrite_page(self, number: int) -> None:
+    async def rewrite_page(self, number: int, merged: Collection[str] = ()) -> None:
+        """Rewrite a durable page. With `merged`, copy those blobs instead of the sparse ones."""
         document = self._journal.state.collection.rewritten.get(number)
-        rewriting = await self._plan(number, document)
+        rewriting = await self._plan(number, document, merged)
         if rewriting is not None:
             await self._rewrite(number, document, rewriting)
             await with_pauses(release(rewriting.moved))
@@ -81,7 +83,9 @@ class Rewriter:
         unswept = dict.fromkeys(state.collection.unswept)
         return [number for number in worthwhile if number not in unswept]
 
-    async def _plan(self, number: int, document: InBlob | None) -> Rewriting | None:
+    async def _plan(
+        self, number: int, document: InBlob | None, merged: Collection[str]
+    ) -> Rewriting | None:
         """Return the new version of a page; None if it was deleted or rewritten meanwhile."""
         page = await self._reader.page(number)
         collection = self._journal.state.collection
@@ -98,6 +102,7 @@ class Rewriter:
             blob_of(collection.document_of(number)),
             live_share=self._settings.rewrite_live_share,
             copied_bytes_max=self._settings.rewrite_copied_bytes_max,
+            merged=merged,
         )
         rewriting = await with_pauses(steps)
         await with_pauses(release_page(page))

@@ -135,7 +135,7 @@ class Handovers:
 
         def reply_if_done(_results: object = None) -> None:
             while earlier and earlier[-1].done():
-                earlier.pop()
+                del earlier[-1]
             if earlier:
                 earlier[-1].add_done_callback(reply_if_done)
             else:

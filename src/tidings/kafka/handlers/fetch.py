@@ -67,7 +67,7 @@ _READ_COMMITTED = 1
 ANNOUNCED_MAX = 64
 """The maximum number of partitions that are read while a request waits for an earlier one."""
 
-BYTES_PER_TURN = 4 * 1024 * 1024
+BYTES_PER_TURN = 2 * 1024 * 1024
 """The size of the records that a request verifies and copies before it lets others run."""
 
 READ_WAIT_S = 0.5

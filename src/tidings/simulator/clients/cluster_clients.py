@@ -5,7 +5,7 @@ from random import Random
 
 from tidings.challenge.workbench.operations import WorkloadOperation
 from tidings.challenge.workbench.settings import CLIENT_TIMEOUT_S
-from tidings.inputs.topic_configs import BLOB_LINGER
+from tidings.inputs.topic_configs import BLOB_LINGER, BLOB_MERGE_AGE
 from tidings.simulator.brokers.cluster_world import TOPIC, ClusterWorld, SimBroker
 from tidings.simulator.clients.clients import RETRY_S, Clients
 from tidings.simulator.clients.kafka_caller import KafkaCaller, NoResponse
@@ -17,12 +17,13 @@ async def create_topic(world: ClusterWorld) -> None:
     """Create the topic before any faults begin."""
     calls = KafkaCaller(CLIENT_TIMEOUT_S)
     linger_ms = world.plan.zone_linger_ms
+    configs = {BLOB_LINGER: str(linger_ms), BLOB_MERGE_AGE: "500"} if linger_ms else {}
     topic = {
         "name": TOPIC,
         "num_partitions": world.plan.partition_count,
         "replication_factor": 1,
         "assignments": [],
-        "configs": [{"name": BLOB_LINGER, "value": str(linger_ms)}] if linger_ms else [],
+        "configs": [{"name": name, "value": value} for name, value in configs.items()],
     }
     while True:
         try:

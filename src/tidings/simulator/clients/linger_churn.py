@@ -1,4 +1,4 @@
-"""Switches `blob.linger.ms` on and off for random topics, while their batches are pending."""
+"""Switches lingering and merging on and off for random topics, while their batches are pending."""
 
 import asyncio
 from contextlib import suppress
@@ -6,7 +6,7 @@ from random import Random
 from typing import Final
 
 from tidings.errors import TidingsError
-from tidings.inputs.topic_configs import BLOB_LINGER
+from tidings.inputs.topic_configs import BLOB_LINGER, BLOB_MERGE_AGE
 from tidings.simulator.world import N, World
 
 LINGER_SHARE: Final = 0.25
@@ -32,7 +32,8 @@ async def switch_lingering(world: World[N]) -> None:
         if log is None or not log.state.topics:
             continue
         value = str(world.plan.blob_linger_ms) if rng.random() < 0.7 else None
+        configs = {BLOB_LINGER: value, BLOB_MERGE_AGE: rng.choice((None, "0", "0", "500"))}
         with suppress(TidingsError, TimeoutError):
             async with asyncio.timeout(CALL_TIMEOUT_S):
-                await log.alter_topic(rng.choice(sorted(log.state.topics)), {BLOB_LINGER: value})
+                await log.alter_topic(rng.choice(sorted(log.state.topics)), configs)
             world.trace.count("linger changed")

@@ -48,7 +48,7 @@ from tidings.core.results import (
     Result,
     TransactionEnded,
 )
-from tidings.core.rewriting import call_own_blob_in_page, unreleased_sections
+from tidings.core.rewriting import call_own_blob_in_page, is_merged, unreleased_sections
 from tidings.core.segments import inline_places, move_to_segment
 from tidings.core.state import State
 from tidings.core.steps import run_steps
@@ -196,7 +196,7 @@ class Reference:
         document = self.state.collection.rewritten[page.number]
         for name in (document.name, *page.blobs):
             assert self._storage.blob(name) is not None, f"A5: {name} of {page.number} is missing"
-        self._trace.count("page rewritten")
+        self._trace.count("blobs merged" if is_merged(document.name) else "page rewritten")
 
     def _check_blobs(self) -> None:
         for name, page in self._named.items():

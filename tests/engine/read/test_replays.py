@@ -1,0 +1,97 @@
+"""Partitions that are replayed together share their reads. Times are virtual.
+
+The history is several times the size of the cache. `benchmarks/replays.py` has the real sizes.
+"""
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+
+from tests.support.engine.replay import (
+    GET_S,
+    SETTINGS,
+    TOPIC,
+    History,
+    consume,
+    live_delay_s,
+    replay,
+)
+from tests.support.virtual_time import on_virtual_time
+from tidings.core.entry import InBlob
+from tidings.core.pages import PageFormat, covers
+from tidings.engine.read.blob_cache import BlobCache
+from tidings.engine.read.fresh_blobs import FreshBlobs
+from tidings.engine.settings import MIB
+from tidings.errors import Corrupt
+from tidings.types import TopicPartition
+
+PARTITIONS, BLOBS = 40, 100
+SMALL = replace(SETTINGS, blob_cache_bytes=4 * MIB)
+
+
+@pytest.fixture(autouse=True)
+def _small_pages(monkeypatch):
+    page_format = PageFormat(4096, 10 * PARTITIONS, MIB, has_segments=True)
+    monkeypatch.setattr("tidings.engine.log.IN_SEGMENTS", page_format)
+
+
+async def written(blob_count=BLOBS, *, density=1.0, merges=False, settings=SMALL):
+    history = History(PARTITIONS, blob_count, 3000, density, settings)
+    await history.write(merges=merges)
+    return history
+
+
+@pytest.mark.parametrize(
+    ("member_count", "density", "merges", "gets_max"),
+    [(1, 1.0, False, 2 * BLOBS), (4, 0.5, False, 2 * BLOBS), (1, 1.0, True, BLOBS)],
+)
+@on_virtual_time
+async def test_requests_do_not_grow_with_the_partitions(member_count, density, merges, gets_max):
+    history = await written(density=density, merges=merges)
+    async with history.broker() as broker:
+        assert await replay(broker, PARTITIONS, member_count) == history.size_bytes
+        assert history.blobs.counts["gets"] <= gets_max
+        assert broker.log._reader._bytes.size_bytes <= SMALL.blob_cache_bytes < history.size_bytes
+
+
+@on_virtual_time
+async def test_lone_partition_reads_exact_ranges():
+    history = await written(20)
+    async with history.broker() as broker:
+        assert await consume(broker, [7]) == history.blobs.counts["range_bytes"]
+
+
+@on_virtual_time
+async def test_new_record_does_not_wait_behind_a_replay():
+    history = await written(40, settings=replace(SMALL, concurrent_reads_max=1))
+    async with history.broker() as broker, asyncio.TaskGroup() as tasks:
+        replaying = tasks.create_task(replay(broker, PARTITIONS))
+        assert max([await live_delay_s(broker) for _ in range(6)]) < 1.2 * GET_S
+        assert not replaying.done()
+
+
+@on_virtual_time
+async def test_damage_in_a_shared_block_costs_only_its_batch():
+    history, name = await written(20), TopicPartition(TOPIC, 0)
+    async with history.broker() as broker:
+        ((entry,), blobs) = await broker.log._reader.find(name, covers(10)), history.blobs._blobs
+        blobs[entry.where.name] = b"!" + blobs[entry.where.name][1:]
+        await consume(broker, range(1, PARTITIONS))
+        with pytest.raises(Corrupt, match="fail their checksum"):
+            await broker.log.fetch(name, 10, MIB, joins=True)
+        assert len(await broker.log.fetch(name, 9, MIB, joins=True)) == 1
+        await consume(broker, [0], start=11)
+
+
+@on_virtual_time
+async def test_reader_takes_over_a_shared_read_that_is_cancelled():
+    store = History(0, 0, 0).blobs
+    await store.put("blob", b"0123456789")
+    cache = BlobCache(store, FreshBlobs(SMALL), SMALL)
+    ranges = [cache.add(InBlob("blob", n, 1), TopicPartition(TOPIC, n)) for n in (2, 5)]
+    async with asyncio.TaskGroup() as tasks:
+        first, _ = [tasks.create_task(cache.read([wanted])) for wanted in ranges]
+        await asyncio.sleep(GET_S / 2)
+        first.cancel()
+    assert ranges[1].data == b"0123456789"
