@@ -105,3 +105,12 @@ def test_clients_add_two_thirds_of_the_produced_bytes_unless_they_are_steered() 
     for system, megabytes in ("Tidings", 2), ("Kafka", 2), ("blob.linger.ms", 0):
         clients = column[f"{system} with clients, USD"] - column[f"{system} total, USD"]
         assert clients == pytest.approx(megabytes * MONTH_S / 1000)
+
+
+def test_replay_of_small_batches_costs_two_gets_for_each_blob_and_broker() -> None:
+    (column,) = cost_json(
+        "--rate", "4", "--batch-bytes", "5000", "--price", "million_gets=1"
+    ).values()
+    unmerged = column["extra: a replay, unmerged, USD"]
+    assert unmerged == pytest.approx(2 * 12 * 3 * MONTH_S / 1e6, rel=0.05)
+    assert column["extra: a replay, merged, USD"] < unmerged / 10

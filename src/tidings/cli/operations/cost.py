@@ -21,6 +21,7 @@ from tidings.kafka.cluster.prices import (
     Prices,
     clients_price,
     etcd_bill,
+    history_bill,
     kafka_bill,
     postgres_bill,
 )
@@ -123,7 +124,8 @@ def _dollars(value: str | float) -> float:
     type=Size(1),
     default=Traffic(1).batch_bytes,
     show_default=True,
-    help="Size of a record batch, as producers send it.",
+    help="Size of a record batch, as producers send it. Keyed producers often send far less "
+    "than the default.",
 )
 @click.option(
     "--behind",
@@ -225,6 +227,8 @@ def cost(
         for system, items in bills.items():
             clients = clients_price(lingering if system == _LINGERING else traffic, brokers, prices)
             column[f"{system} with clients, USD"] = sum(items.values()) + clients
+        for name, dollars in history_bill(lingering, limits, prices).items():
+            column[f"extra: {name}, USD"] = dollars
     _say(columns, as_json=as_json)
     if not as_json:
         say_text(f"\nPrices: {price_list.about}. Use --prices FILE to change them.")

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 from tidings.core.pages import IN_SEGMENTS
 from tidings.deployment.shared import engine_on
+from tidings.engine.read.blob_cache import BLOCK_BYTES_MAX
 from tidings.engine.settings import KIB, MIB, Settings
 from tidings.engine.write.uploader import upload_interval_s
 from tidings.kafka.cluster.settings import PresenceSettings
@@ -20,6 +21,12 @@ INLINE_BYTES_MAX_ON_POSTGRES = 64 * KIB
 """Duplicated from the stores' settings, because the store drivers may not be installed."""
 
 ZONES = 3
+
+GETS_PER_BLOCK = 2
+"""In a replay, one partition may read its own batches before the next reads the whole block."""
+
+PAGE_READS_PER_MERGE = 4
+"""A page is read to learn its age, to choose its blobs, to rewrite it, and to delete them."""
 
 PART_BYTES = 8 * MIB
 """The multipart upload part size. An upload takes one request per part, plus two."""
@@ -101,12 +108,7 @@ def calls(traffic: Traffic, limits: Limits) -> CallRates:
     # Brokers that write blobs take turns to publish.
     publishes = min(blobs, 1 / limits.publish_s) or _repeats(batches, limits.publish_s)
     inline_bytes = 0.0 if blobs else traffic.bytes_per_s
-    pages = max(
-        inline_bytes / IN_SEGMENTS.inline_bytes_max,
-        batches / IN_SEGMENTS.batches_max,
-        publishes / IN_SEGMENTS.slots_max,
-        traffic.bytes_per_s / IN_SEGMENTS.stored_bytes_max,
-    )
+    pages = max(inline_bytes / IN_SEGMENTS.inline_bytes_max, _pages(traffic, publishes))
     segments = pages if inline_bytes else 0.0
     checkpoints = pages / limits.engine.checkpoint_pages
     beats = limits.brokers / PresenceSettings().beat_interval_s
@@ -120,6 +122,40 @@ def calls(traffic: Traffic, limits: Limits) -> CallRates:
         gets=batches * traffic.behind + _zone_reads(traffic, limits, blobs),
         sent_blob_bytes=traffic.bytes_per_s if _is_sent(traffic, limits, blobs) else 0.0,
         publishes=publishes,
+    )
+
+
+def merge_calls(traffic: Traffic, limits: Limits) -> tuple[float, float]:
+    """Return the puts and gets per second that merging adds to a lingering topic."""
+    blobs = _blobs(traffic, limits, traffic.bytes_per_s / traffic.batch_bytes)
+    merges = _merges(traffic, limits)
+    return merges * _requests(traffic.bytes_per_s / merges), blobs + PAGE_READS_PER_MERGE * merges
+
+
+def replay_gets(traffic: Traffic, limits: Limits, *, is_merged: bool) -> float:
+    """Return the gets per second of a group that reads all of a lingering topic from the store.
+
+    Its members use all brokers, and each broker reads every block and page.
+    """
+    blobs = _blobs(traffic, limits, traffic.bytes_per_s / traffic.batch_bytes)
+    objects = _merges(traffic, limits) if is_merged else blobs
+    blocks = objects * math.ceil(traffic.bytes_per_s / objects / BLOCK_BYTES_MAX)
+    return limits.brokers * (
+        GETS_PER_BLOCK * blocks + _pages(traffic, calls(traffic, limits).publishes)
+    )
+
+
+def _merges(traffic: Traffic, limits: Limits) -> float:
+    pages = _pages(traffic, calls(traffic, limits).publishes)
+    return pages * math.ceil(traffic.bytes_per_s / pages / limits.engine.rewrite_copied_bytes_max)
+
+
+def _pages(traffic: Traffic, publishes: float) -> float:
+    """Return the index pages per second, if all records are in blobs."""
+    return max(
+        traffic.bytes_per_s / traffic.batch_bytes / IN_SEGMENTS.batches_max,
+        publishes / IN_SEGMENTS.slots_max,
+        traffic.bytes_per_s / IN_SEGMENTS.stored_bytes_max,
     )
 
 

@@ -6,7 +6,15 @@ add traffic between zones. That is not part of the bills; see `clients_price`.
 
 from dataclasses import dataclass
 
-from tidings.kafka.cluster.cost import ZONES, CallRates, Limits, Traffic, calls
+from tidings.kafka.cluster.cost import (
+    ZONES,
+    CallRates,
+    Limits,
+    Traffic,
+    calls,
+    merge_calls,
+    replay_gets,
+)
 
 MONTH_S = 30 * 24 * 3600
 
@@ -147,18 +155,28 @@ def clients_price(traffic: Traffic, brokers: int, prices: Prices) -> float:
     return _zone_price(producer_crossing(traffic, brokers) + consumers, prices)
 
 
+def history_bill(traffic: Traffic, limits: Limits, prices: Prices) -> Bill:
+    """Return the monthly prices of merging a lingering topic, and of reading all of it again."""
+    return {
+        "merging": _requests(*merge_calls(traffic, limits), prices),
+        "a replay, unmerged": _requests(0, replay_gets(traffic, limits, is_merged=False), prices),
+        "a replay, merged": _requests(0, replay_gets(traffic, limits, is_merged=True), prices),
+    }
+
+
 def _zone_price(bytes_per_s: float, prices: Prices) -> float:
     return bytes_per_s * MONTH_S / _GB * prices.zone_gb
 
 
 def _s3_bill(traffic: Traffic, limits: Limits, prices: Prices, retention_s: float) -> Bill:
+    rates = calls(traffic, limits)
     return {
-        "requests": _requests(calls(traffic, limits), prices),
+        "requests": _requests(rates.puts, rates.gets, prices),
         "stored records": traffic.bytes_per_s * retention_s / _GB * prices.object_gb_month,
     }
 
 
-def _requests(rates: CallRates, prices: Prices) -> float:
+def _requests(puts: float, gets: float, prices: Prices) -> float:
     """Return the price of requests to S3; deletions are free."""
     millions = MONTH_S / 1e6
-    return millions * (rates.puts * prices.million_puts + rates.gets * prices.million_gets)
+    return millions * (puts * prices.million_puts + gets * prices.million_gets)
