@@ -56,7 +56,7 @@ TOPICS: Final = {
         "segment.ms": "1",
     },
     "retained": {"retention.bytes": "600"},
-    "kept": {"blob.merge.age.ms": "0"},
+    "kept": {},
 }
 
 DELETE_DELAY_S: Final = 2.0

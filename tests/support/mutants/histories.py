@@ -58,7 +58,7 @@ HISTORY_MUTANTS = [
     ),
     Mutant(
         "a large request holds no places while it is validated",
-        "engine/write/submitter.py",
+        "engine/write/request_queue.py",
         "        places.release(keys)\n",
         "        places.order_keys.clear()\n",
         RESENDS,

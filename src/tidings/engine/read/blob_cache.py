@@ -24,6 +24,7 @@ from tidings.engine.read.footprint import RANGE_BYTES
 from tidings.engine.read.fresh_blobs import FreshBlobs
 from tidings.engine.settings import MIB, Settings
 from tidings.errors import TidingsError
+from tidings.pacing import slices
 from tidings.ports import BlobStore
 from tidings.types import TopicPartition
 
@@ -177,8 +178,9 @@ class BlobCache:
         try:
             if unclaimed and len(unread) > 1:
                 async with asyncio.TaskGroup() as tasks:
-                    for wanted in unclaimed:
-                        tasks.create_task(self._read_once(wanted, is_live=is_live))
+                    async for chunk in slices(unclaimed):
+                        for wanted in chunk:
+                            tasks.create_task(self._read_once(wanted, is_live=is_live))
             for wanted in unread:
                 if wanted.data is None:
                     await self._read_once(wanted, is_live=is_live)

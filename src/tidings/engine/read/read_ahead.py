@@ -109,7 +109,7 @@ class ReadAhead:
 
     async def run(self) -> None:
         """Read ahead until cancelled."""
-        if self._settings.read_ahead_bytes:
+        if self._settings.read_ahead_share:
             async with asyncio.TaskGroup() as tasks:
                 self._tasks = tasks
                 try:

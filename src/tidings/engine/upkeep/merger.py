@@ -87,14 +87,15 @@ class Merger:
     async def _due(self) -> list[int]:
         """Return the pages that may have blobs to merge, newest first, and forget dead ones."""
         state, now_ms = self._journal.state, self._clock.now_ms()
-        collection, unswept = state.collection, set(state.collection.unswept)
+        durable_pages, unswept = state.durable_pages, set(state.collection.unswept)
+        pages = list(state.collection.sizes) if self._ages_ms else []
         known, self._due_ms = self._due_ms, {}
         due: list[int] = []
-        async for chunk in slices(list(collection.sizes) if self._ages_ms else ()):
+        async for chunk in slices(pages):
             for page in chunk:
                 if page in known:
                     self._due_ms[page] = known[page]
-                is_ready = page < state.durable_pages and page not in unswept
+                is_ready = page < durable_pages and page not in unswept
                 if is_ready and known.get(page, now_ms) <= now_ms and not self._is_complete(page):
                     due.append(page)
         # After a restart, reading the old pages again must not hold up the new ones.

@@ -11,6 +11,7 @@ from tidings.core.state import Applied
 from tidings.engine.log import Log
 from tidings.engine.upkeep.compaction import BatchFormat
 from tidings.errors import Corrupt
+from tidings.inputs.topic_configs import BLOB_MERGE_AGE
 from tidings.ports import Appended, AppendOutcome, BlobsLost, BlobStore, Trimmed, append_after
 from tidings.simulator.faults.fault_model import FaultModel
 from tidings.simulator.nodes.faulty_stores import FaultyOrderStore
@@ -152,6 +153,7 @@ class RestartingNode:
             )
             self.life, life.is_cut_off = life, world.is_away
             self.log.set_delete_delay(world.delete_delay_s)
+            self.log.set_topic_defaults({BLOB_MERGE_AGE: "0"})
             self.folded.clear()
             self.slots_stall_until_s = self.blobs_stall_until_s = 0.0
             self.log.journal.observers.insert(0, self.observe)
