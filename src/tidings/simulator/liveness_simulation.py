@@ -227,8 +227,10 @@ class _Run:
                 continue
             self._trace.count("store connection vanished")
             life.is_cut_off = True
-            await asyncio.sleep(self._plan.call_timeout_s)
-            life.reach_stores()
+            try:
+                await asyncio.sleep(self._plan.call_timeout_s)
+            finally:
+                life.reach_stores()
 
     # Garbage ------------------------------------------------------------------------------------
 
