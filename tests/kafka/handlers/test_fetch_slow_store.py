@@ -104,7 +104,8 @@ async def test_reads_that_outlast_a_fetch_serve_a_later_one(has_session, cache_b
             while len(served) < FRESH.partition:
                 served += (await consumer.fetch())[0]
         assert sorted(served) == list(range(FRESH.partition))
-        assert blobs.get_count == FRESH.partition
+        # Results that exceed the memory limit are dropped, and read again.
+        assert (blobs.get_count == FRESH.partition) is (cache_bytes > len(OLD))
 
 
 @pytest.mark.parametrize("has_session", [False, True])
@@ -165,3 +166,14 @@ async def test_own_client_gets_no_empty_response_while_records_exist():
         frame = request_frame("fetch", 11, {"topics": topics}, fetch.OWN_CLIENT_ID)
         response = read_response("fetch", 11, await response_bytes(broker, frame))
         assert response.responses[0].partitions[0].records
+
+
+@on_virtual_time
+async def test_read_without_memory_goes_on_once_a_request_depends_on_it():
+    async with cold_broker(0.1, cache_bytes=4) as (broker, _):
+        reads, names = broker.log.background_reads, [TopicPartition("t", n) for n in range(2)]
+        for name in names:
+            reads.begin(name, Offset(0), KIB, is_urgent=False)
+        assert reads.begin(names[1], Offset(0), KIB, is_urgent=True)
+        await asyncio.sleep(1)
+        assert [reads.has_read(name, Offset(0)) for name in names] == [False, True]

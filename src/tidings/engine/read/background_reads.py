@@ -57,7 +57,8 @@ class BackgroundReads:
         self._wake = wake
         self._size_bytes_max = size_bytes_max
         self._tasks: asyncio.TaskGroup | None = None
-        self._running: dict[_Key, None] = {}
+        # For each read in progress, whether it is sure to get its memory.
+        self._running: dict[_Key, bool] = {}
         # The partitions whose watchers are not woken yet.
         self._ended: dict[TopicPartition, None] = {}
         # The least recently used come first.
@@ -95,13 +96,17 @@ class BackgroundReads:
     ) -> bool:
         """Begin a read unless there is one already; return whether it began.
 
-        Only an urgent read may exceed the memory limit.
+        Only an urgent read may exceed the memory limit. A read that has yet to ask for memory
+        becomes urgent and counts as begun, or it might end without waking the request.
         """
+        if is_urgent and self._running.get((name, offset)) is False:
+            self._running[name, offset] = True
+            return True
         is_full = len(self._running) >= READS_MAX * (HEADROOM if is_urgent else 1)
         if self._tasks is None or is_full or self.has_read(name, offset):
             return False
-        self._running[name, offset] = None
-        self._tasks.create_task(self._read(name, offset, size_bytes_max, is_urgent=is_urgent))
+        self._running[name, offset] = is_urgent
+        self._tasks.create_task(self._read(name, offset, size_bytes_max))
         return True
 
     def held(
@@ -136,16 +141,15 @@ class BackgroundReads:
                 return result.outcome[:count]
         return result.outcome
 
-    async def _read(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, is_urgent: bool
-    ) -> None:
+    async def _read(self, name: TopicPartition, offset: Offset, size_bytes_max: int) -> None:
         promised_bytes, is_admitted = 0, True
         overdue: asyncio.TimerHandle | None = None
 
         def admit(size_bytes: int, *, is_live: bool) -> bool:
             nonlocal promised_bytes, is_admitted, overdue
             bytes_max = self._size_bytes_max * (HEADROOM if is_live else 1)
-            is_admitted = is_urgent or self._promised_bytes + size_bytes <= bytes_max
+            self._running[name, offset] |= self._promised_bytes + size_bytes <= bytes_max
+            is_admitted = self._running[name, offset]
             if is_admitted:
                 promised_bytes = size_bytes
                 self._promised_bytes += size_bytes
