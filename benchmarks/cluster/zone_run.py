@@ -18,8 +18,9 @@ import processes
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from cluster import zone_load
+from cluster.zone_applications import Applications
 from cluster.zone_load import LIBRARIES, TOPIC, VALUE_BYTES, Client
-from cluster.zones import LINGER_MS, S3_LATENCY_S, VARIANTS, Counts, Variant
+from cluster.zones import APPLICATIONS, LINGER_MS, S3_LATENCY_S, VARIANTS, Counts, Variant
 from tests.programs.chaos.broker import START_TIMEOUT_S, BrokerProcess
 from tests.programs.chaos.cluster_servers import BROKER_PORT, METRICS_PORT, etcd_url
 from tests.support.servers import brokers, databases
@@ -52,6 +53,11 @@ def main(store: str, variant_name: str, bytes_per_s: str, seconds: str) -> None:
         else:
             stack.enter_context(_tidings(network, zones, store, variant, conditions))
         _create_topic(servers, variant)
+        if variant_name == APPLICATIONS:
+            run = Applications(servers, ZONES, LINGER_MS, lambda: _requests(conditions))
+            figures = run.replay(float(seconds)) | run.transactions()
+            print(json.dumps(figures | run.streams(float(seconds), folder)))
+            return
         clients = stack.enter_context(
             zone_load.running(
                 zones,
@@ -132,12 +138,16 @@ def _create_topic(servers: str, variant: Variant) -> None:
     admin.create_topics([topic])[TOPIC].result(START_TIMEOUT_S)
 
 
+def _requests(conditions: Path) -> Counter[str]:
+    return Counter(method for _, method, _ in requests_of(conditions))
+
+
 def _counters(network: Network, zones: Zones, variant: Variant, conditions: Path) -> Counter[str]:
     counters = Counter(ms=time.time_ns() // 1_000_000)
     counters["idle ms"] = int(1000 * processes.idle_s())
     counters["crossing"] = sum(map(network.sent_bytes, zones.values()))
     if not variant.is_kafka:
-        counters.update(method for _, method, _ in requests_of(conditions))
+        counters.update(_requests(conditions))
         for host in zones.values():
             page = read_page(f"http://{host.address}:{METRICS_PORT}/metrics")
             for name in ("tidings_publish_batches_sum", "tidings_appended_bytes_total"):

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from clients import MeasurementError
 
-from cluster import zone_load
+from cluster import zone_applications, zone_load
 from tests import ROOT
 from tests.support.servers import dependencies
 from tests.support.servers.hosts import in_namespaces
@@ -32,10 +32,14 @@ class Variant(NamedTuple):
 
 KAFKA = "Kafka"
 
+APPLICATIONS = "applications"
+"""The variant that runs `zone_applications` instead of the steady load."""
+
 VARIANTS = {
     "default topic": Variant(),
     "blob.linger.ms": Variant(is_cheap=True),
     "blob.linger.ms, tuned producers": Variant(is_cheap=True, is_tuned=True),
+    APPLICATIONS: Variant(is_cheap=True),
     KAFKA: Variant(is_kafka=True),
 }
 
@@ -55,7 +59,10 @@ class Counts(NamedTuple):
 def measure(store: str, name: str, bytes_per_s: float, seconds: float) -> dict[str, float]:
     """Run one of the `VARIANTS` on etcd or PostgreSQL, and return its figures."""
     # The namespace reaches no package registry.
-    zone_load.commands()
+    if name == APPLICATIONS:
+        zone_applications.streams_command()
+    else:
+        zone_load.commands()
     dependencies.versitygw()
     # Otherwise the kernel writes back the previous variant's files, and delays this one's syncs.
     os.sync()
@@ -70,6 +77,8 @@ def measure(store: str, name: str, bytes_per_s: float, seconds: float) -> dict[s
     if result.returncode:
         print(result.stderr, file=sys.stderr)
         raise MeasurementError(result.stderr.strip().rpartition("\n")[2])
+    if name == APPLICATIONS:
+        return dict(json.loads(result.stdout))
     counts = Counts(**json.loads(result.stdout))
     total = sum(counts.bytes_per_s.values())
     figures = {

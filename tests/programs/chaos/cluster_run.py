@@ -12,7 +12,7 @@ violation the exit status is 1, and the folder with the history and logs is kept
 
 With --never-heal, the faults are instead small and permanent (`lasting_faults`). With
 --slow-uploads, they are only those that keep batches waiting, so that applications often abort.
-With --zones, topics have `blob.linger.ms`, and each broker dies together with a member of etcd.
+With --zones, topics linger and merge, and each broker dies together with a member of etcd.
 With --upgrade-from, the brokers start as that commit, and one is upgraded before each third of the
 faults.
 """
@@ -58,6 +58,7 @@ from tests.programs.chaos.cluster_servers import (
     ETCD,
     STORES,
     Cluster,
+    Member,
     clock_skew_environment,
     cluster,
 )
@@ -166,6 +167,7 @@ class ClusterChaos:
         for member in servers.members:
             if self._settings.old_package:
                 member.broker.environment["PYTHONPATH"] = str(self._settings.old_package)
+            self._set_topic_defaults(member, is_old=bool(self._settings.old_package))
             member.broker.start()
         nemesis.await_all()
         create_topics(servers.address, [*TOPICS, COPIES, ORDERS], PARTITIONS)
@@ -209,12 +211,19 @@ class ClusterChaos:
         if self._settings.never_heals:
             lasting.finish([*TOPICS, COPIES, ORDERS])
 
+    def _set_topic_defaults(self, member: Member, *, is_old: bool) -> None:
+        """Configure a broker's next start. Version 0.2.0 can only read what others have merged."""
+        if self._settings.has_zones:
+            configs = "blob.linger.ms=100" + ("" if is_old else ";blob.merge.age.ms=1000")
+            member.broker.environment["TIDINGS_SERVE_TOPIC_DEFAULTS"] = configs
+
     def _run_plan(self, nemesis: Nemesis, servers: Cluster, rng: Random) -> None:
         settings = self._settings
         if settings.old_package is None:
             nemesis.run(plan(rng, settings.seconds, BROKERS, settings.kinds))
             return
         for member in servers.members:
+            self._set_topic_defaults(member, is_old=False)
             nemesis.upgrade(member)
             nemesis.run(plan(rng, settings.seconds / BROKERS, BROKERS, settings.kinds))
 
@@ -267,8 +276,8 @@ def _parse_arguments() -> argparse.Namespace:
         arguments.never_heal or arguments.slow_uploads or arguments.zones
     ) and arguments.store != ETCD:
         parser.error("these faults need an S3 server: use --store etcd")
-    if arguments.upgrade_from and (arguments.never_heal or arguments.zones):
-        parser.error("--upgrade-from cannot be combined with --never-heal or --zones")
+    if arguments.upgrade_from and arguments.never_heal:
+        parser.error("--upgrade-from cannot be combined with --never-heal")
     return arguments
 
 

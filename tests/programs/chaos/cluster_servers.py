@@ -94,7 +94,6 @@ def cluster(
             order = [blobs]
             options = ["--store", databases.postgres_url(blobs.address)]
         if has_zones:
-            options += ["--topic-defaults", "blob.linger.ms=100"]
             options += ["--client-zones", f"b1={network.here.address}"]
         members = [
             _member(folder, network, name, [*options, "--rack", name] if has_zones else options)
