@@ -92,12 +92,12 @@ class CallRates:
 
 def etcd_limits(brokers: int, *, append_s: float = 0.004, put_s: float = 0.03) -> Limits:
     """Return the limits and latencies of a cluster on etcd and S3."""
-    return Limits(engine_on("etcd:"), INLINE_BYTES_MAX_ON_ETCD, append_s, put_s, brokers)
+    return Limits(engine_on("etcd://"), INLINE_BYTES_MAX_ON_ETCD, append_s, put_s, brokers)
 
 
 def postgres_limits(brokers: int, *, append_s: float = 0.002, put_s: float = 0.01) -> Limits:
     """Return the limits and latencies of a cluster on PostgreSQL."""
-    engine = engine_on("postgres:")
+    engine = engine_on("postgres://")
     return Limits(engine, INLINE_BYTES_MAX_ON_POSTGRES, append_s, put_s, brokers)
 
 
