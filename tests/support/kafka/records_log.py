@@ -117,6 +117,9 @@ class RecordsLog(ConfiguredLog):
     def expect_fetch(self, *_fetch: object) -> None:
         """Do nothing: this log has no read-ahead."""
 
+    def has_room_to_linger(self) -> bool:
+        return False
+
     def note_refused(self, *_batch: object) -> None:
         """Do nothing: this log has no producer state."""
 
