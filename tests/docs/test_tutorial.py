@@ -80,12 +80,12 @@ def follow_page(page, folder, address, programs):
 
     for language, text in code_blocks(page):
         match language:
-            # `make recipes` runs the line with npm. The reader has no `./billing` yet; the tests of
-            # the trouble guide run that form of the command.
-            case "sh" if not re.search(r"^make run|npm test|\./billing", text):
+            # `make recipes` runs the line with npm.
+            case "sh" if not re.search(r"^make run|npm test", text):
                 run(text)
             case "text":
-                assert results[-1].stdout == text, results[-1].stderr
+                pattern = re.escape(text).replace(re.escape("..."), ".*")
+                assert re.fullmatch(pattern, results[-1].stdout, re.DOTALL), results[-1]
             case "python":
                 program = folder / next(names)
                 program.write_text(text)
@@ -103,11 +103,20 @@ def test_readme_and_tutorial_work_in_order(tmp_path):
         readme = follow_page("README.md", folder, address, ["test_orders.py", "news.py"])
         steps = follow_page("docs/guides/tutorial.md", folder, address, ["billing.py"])
     *tutorial, buggy, fixed, transactional = steps
-    for step in (*readme, *tutorial, fixed, transactional):
+    query, search, pytest_example, library_example, challenge = readme
+    for step in (
+        query,
+        pytest_example,
+        library_example,
+        challenge,
+        *tutorial,
+        fixed,
+        transactional,
+    ):
         assert step.returncode == 0, (step.args, step.stdout, step.stderr)
-    _, pytest_example, library_example, challenge = readme
     assert "1 passed" in pytest_example.stdout
     assert library_example.stdout == "[b'hello']\n"
     assert challenge.stdout.endswith("\nVALID\n")
-    assert buggy.returncode == 1
-    assert "committed" in buggy.stdout, buggy.stdout
+    assert (search.returncode, buggy.returncode) == (1, 1)
+    assert re.search(r"lost: invoices(?s:.*)\[failed delivery\]", buggy.stdout), buggy.stdout
+    assert all("3 runs passed" in step.stdout for step in (fixed, transactional))
