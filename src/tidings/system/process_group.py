@@ -11,7 +11,7 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from pathlib import Path
 
@@ -101,10 +101,12 @@ class ProcessGroup:
                 watchdog.kill()
 
 
-def members_of(process_groups: Collection[int]) -> Iterator[Path]:
-    """Yield the folder in /proc of each process in some groups. Only Linux has any."""
+def members_of(process_groups: Collection[int]) -> list[Path]:
+    """Return the folder in /proc of each process in some groups. Only Linux has any."""
+    members: list[Path] = []
     if sys.platform == "linux" and process_groups:
         for name in filter(str.isdecimal, os.listdir("/proc")):  # noqa: PTH208 -- this is polled
             with suppress(OSError):  # It has ended.
                 if os.getpgid(int(name)) in process_groups:
-                    yield Path("/proc", name)
+                    members.append(Path("/proc", name))
+    return members
