@@ -74,11 +74,12 @@ def table_row(document: str, first_cell: str) -> list[str]:
 
 
 def check_make(arguments: list[str]) -> None:
-    targets = re.findall(r"^([a-z-]+):", read_text("Makefile"), re.MULTILINE)
+    rules = read_text("Makefile") + read_text("checks.mk")
+    targets = re.findall(r"^([a-z-]+):", rules, re.MULTILINE)
     for argument in arguments:
         variable, is_assignment, value = argument.partition("=")
         if is_assignment:
-            assert f"$({variable})" in read_text("Makefile")
+            assert f"$({variable})" in rules
             if variable == "OPTIONS":
                 command = "serve" if "run" in arguments else "challenge"
                 check_arguments([command, *shlex.split(value)])

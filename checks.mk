@@ -1,0 +1,146 @@
+# The checks and benchmarks that take too long for `make test`. The Makefile includes this file.
+
+## Simulation and fuzzing
+
+SIM_DESIGNS := journal gossip offset-list naive
+SIM_SEEDS := 2000
+SIM_CLUSTER_SEEDS := 500
+# Each run tries fresh seeds. To repeat one, set the first seed that it printed.
+SIM_FROM := $(shell date +%s)0000
+
+sim: setup  ## Simulate every correct design and clusters, with thousands of fresh seeds.
+	for design in $(SIM_DESIGNS); do \
+	  $(BIN)/tidings sim --design $$design --from $(SIM_FROM) --seeds $(SIM_SEEDS) || exit 1; \
+	done
+	for kind in cluster delivery zones liveness publishing upkeep groups transactions compaction restored failover resends mistakes clones; do \
+	  $(BIN)/tidings sim --design $$kind --from $(SIM_FROM) --seeds $(SIM_CLUSTER_SEEDS) || exit 1; \
+	done
+
+sim-mutants: setup  ## Check that every planted bug is caught.
+	$(BIN)/python benchmarks/planted_bugs.py $(OPTIONS)
+
+batch-orders: setup  ## Model-check producer ordering after rejected batches (a few minutes).
+	$(BIN)/python -m tests.programs.batch_orders $(OPTIONS)
+
+matrix: setup  ## Run every correct Maelstrom design under every latency and fault (half an hour).
+	$(BIN)/python benchmarks/matrix.py $(OPTIONS)
+
+FUZZ_INPUTS := 200000
+
+fuzz: setup  ## Fuzz the broker's connection and its record batch parser.
+	$(BIN)/python -m pip install --quiet "atheris>=2.3"
+	$(BIN)/python -m tests.programs.fuzz.connection -runs=$(FUZZ_INPUTS)
+	$(BIN)/python -m tests.programs.fuzz.batches -runs=$(FUZZ_INPUTS)
+	$(BIN)/python -m tests.programs.fuzz.produce -runs=$(FUZZ_INPUTS)
+
+sanitizers: setup  ## Run the property tests of the C modules under ASan and UBSan (needs GCC on Linux).
+	$(BIN)/python -m tests.programs.sanitizers $(TESTS)
+
+## Faults on real stores
+
+chaos: setup  ## Kill a broker repeatedly under real clients (a few minutes).
+	$(BIN)/python -m tests.programs.chaos.run $(OPTIONS)
+
+MINUTES := 60
+
+chaos-cluster: setup  ## Inject faults into three brokers and their stores under real clients (an hour).
+	tests/support/servers/install_from_debian
+	$(BIN)/python -m tests.programs.chaos.cluster_run --minutes $(MINUTES) $(OPTIONS)
+
+starts: setup  ## Start brokers on real stores, and cut the connection at each request in turn.
+	tests/support/servers/install_from_debian
+	$(BIN)/python -m tests.programs.starts
+
+restores: setup  ## Test the documented backups, restores, failover and upgrades on real stores.
+	tests/support/servers/install_from_debian etcdctl:etcd-client
+	$(BIN)/python -m tests.programs.restores $(OPTIONS)
+
+lakehouse: setup  ## Read a table with Spark and Trino after broker kills; OPTIONS="--records 200000 --kills 8" takes minutes.
+	$(BIN)/python -m tests.programs.lakehouse.run $(OPTIONS)
+
+## Compatibility
+
+clients: setup  ## Test all client releases, compare with Apache Kafka, and update docs/reference/clients.md.
+	$(BIN)/python -m tests.programs.comparisons.rights
+	$(BIN)/python -m tests.programs.comparisons.groups
+	$(BIN)/python -m tests.programs.comparisons.configs
+	$(BIN)/python -m tests.programs.comparisons.admin.run
+	$(BIN)/python -m tests.programs.comparisons.trouble
+	$(BIN)/python -m tests.programs.comparisons.transactions
+	$(BIN)/python -m tests.programs.comparisons.timing
+	$(BIN)/python -m tests.programs.comparisons.tools
+	$(BIN)/python -m tests.programs.clients.run_matrix $(OPTIONS)
+
+kafka-tests: setup  ## Run Apache Kafka's integration tests against Tidings; OPTIONS=--resume continues a run.
+	tests/support/servers/install_from_debian
+	$(BIN)/python -m tests.programs.kafka_suite.run $(OPTIONS)
+
+software: setup  ## Test Kafka frameworks against Tidings, and update docs/reference/clients.md.
+	$(BIN)/python -m tests.programs.clients.run_software
+
+recipes: setup  ## Run the recipes for Spring, Go, Node.js and CI; OPTIONS=node selects one.
+	$(BIN)/python -m tests.programs.recipes $(OPTIONS)
+
+scans: setup  ## Compare sql, export and consume with kafka-console-consumer on three Kafka brokers under faults.
+	tests/support/servers/install_from_debian
+	$(BIN)/python -m tests.programs.comparisons.scans $(OPTIONS)
+
+migration: setup  ## Copy from Apache Kafka under load and faults, and go back with MirrorMaker.
+	tests/support/servers/install_from_debian
+	$(BIN)/python -m tests.programs.kafka_copy.run
+	$(BIN)/python -m tests.programs.kafka_copy.secured
+	$(BIN)/python -m tests.programs.comparisons.migration
+
+cdc: setup  ## Compare what Debezium captures with its PostgreSQL tables, in queries and Iceberg tables.
+	tests/support/servers/install_from_debian
+	$(BIN)/python -m tests.programs.cdc.run $(OPTIONS)
+
+## Trouble
+
+trouble: setup  ## Run `tidings trouble` on known bugs, and update tests/programs/trouble/README.md.
+	$(BIN)/python -m tests.programs.trouble.first_verdicts.run_first_verdicts $(OPTIONS)
+	$(BIN)/python -m tests.programs.trouble.services.run_services $(OPTIONS)
+	$(BIN)/python -m tests.programs.trouble.applications.run_collection $(OPTIONS)
+	$(BIN)/python -m tests.programs.trouble.bugs.run_bugs $(OPTIONS)
+	$(BIN)/python -m tests.programs.trouble.frameworks.run_frameworks $(OPTIONS)
+	$(BIN)/python -m tests.programs.trouble.short_form.run_short_form $(OPTIONS)
+	$(BIN)/python -m tests.programs.trouble.run_spring_example
+
+DATABASES := $(CURDIR)/build/databases
+FROM_CONDA := micromamba create --yes --quiet --channel conda-forge --prefix
+
+isolation: setup  ## Test that trouble spares the user's database on MySQL 8.4 and PostgreSQL 18 (needs micromamba).
+	test -d $(DATABASES)/mysql || $(FROM_CONDA) $(DATABASES)/mysql mysql-server=8.4 mysql-client=8.4
+	test -d $(DATABASES)/postgres || $(FROM_CONDA) $(DATABASES)/postgres postgresql=18
+	PATH="$(DATABASES)/mysql/bin:$(DATABASES)/postgres/bin:$$PATH" POSTGRES_BIN=$(DATABASES)/postgres/bin $(BIN)/pytest -q $(OPTIONS) \
+	  tests/testing/trouble/test_isolation.py tests/testing/trouble/test_databases.py
+
+## Benchmarks
+
+bench: setup  ## Benchmark the engine, checker, workbench, designs, simulator and broker.
+	$(BIN)/python benchmarks/engine.py
+	$(BIN)/python benchmarks/checker.py
+	$(BIN)/python benchmarks/workbench.py
+	$(BIN)/python benchmarks/designs.py
+	$(BIN)/python benchmarks/simulator.py
+	$(BIN)/python benchmarks/broker $(OPTIONS)
+
+bench-broker: setup  ## Compare the broker with Apache Kafka, kfake and Tansu; OPTIONS=--quick takes minutes.
+	$(BIN)/python benchmarks/broker $(OPTIONS)
+
+bench-cluster: setup  ## Benchmark clusters on etcd and S3, and on PostgreSQL; OPTIONS=--quick takes minutes.
+	tests/support/servers/install_from_debian
+	$(BIN)/python benchmarks/cluster $(OPTIONS)
+
+RELEASED := b0504b2f
+
+regressions: setup  ## Fail if a request takes 3 % more instructions than in RELEASED (needs idle cores).
+	tests/support/servers/install_from_debian valgrind:valgrind
+	$(BIN)/python benchmarks/broker --peers Tidings --commits $(RELEASED) --scenarios instructions \
+	  --growth-max 3 $(if $(wildcard /dev/shm),--folder /dev/shm) $(OPTIONS)
+
+growth: setup  ## Measure growth over a million batches; OPTIONS="--batches 10000000" models months of use.
+	$(BIN)/python benchmarks/growth.py --batches 1000000 $(OPTIONS)
+
+scale: setup  ## Compare with Apache Kafka at ten times the usual size; OPTIONS=--quick is shorter.
+	$(BIN)/python benchmarks/scale $(OPTIONS)
