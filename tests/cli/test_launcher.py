@@ -136,12 +136,23 @@ def test_advice_names_the_variable_and_the_ports_in_the_project(monkeypatch):
         "|| 'localhost:29092'; new SchemaRegistry({ host: 'http://localhost:8085' })"
     )
     arguments = (["--", "npm", "test"], ["KAFKA_BROKERS"], 1)
-    assert describe_missing_client(*arguments, has_failed=False) == ""
+    [notice] = describe_missing_client(*arguments, has_failed=False).splitlines()
+    assert notice.startswith("No client connected")
+    assert "29092" in describe_missing_client(*arguments, has_failed=True, had_http_clients=True)
     lines = describe_missing_client(*arguments, has_failed=True).splitlines()
     assert [line for line in lines if line.startswith(" ")] == [
         "  tidings run --variable MY_KAFKA_URL --schema-registry-port 8085 -- npm test",
         "  tidings run --port 29092 --schema-registry-port 8085 -- npm test",
     ]
+
+
+@pytest.mark.real
+def test_failing_suite_of_the_registry_gets_no_advice_on_addresses():
+    request = "urllib.request.urlopen(os.environ['SCHEMA_REGISTRY_URL'] + '/subjects').close()"
+    result = run(sys.executable, "-c", f"import os, urllib.request; {request}; exit(7)")
+    assert result.returncode == 7
+    # The developer's own broker may be running.
+    assert result.stderr == "" or "Another program listens" in result.stderr
 
 
 def test_passing_command_without_client_is_reported_if_another_broker_listens(monkeypatch):

@@ -46,7 +46,12 @@ _REGISTRY_PORT = re.compile(
 
 
 def describe_missing_client(
-    arguments: Sequence[str], variables: Collection[str], port: int, *, has_failed: bool
+    arguments: Sequence[str],
+    variables: Collection[str],
+    port: int,
+    *,
+    has_failed: bool,
+    had_http_clients: bool = False,
 ) -> str:
     """Return advice for a command without a client, or an empty string if none is needed.
 
@@ -55,13 +60,18 @@ def describe_missing_client(
         variables: The variables that the command was given.
         port: The port of our broker.
         has_failed: Whether the command has failed.
+        had_http_clients: Whether it has used an HTTP service, which may be all that it needs.
     """
     has_other = port != KAFKA_PORT and is_taken(KAFKA_PORT)
+    notice = f"No client connected to the broker, whose address was in {BROKER_VARIABLES[0]}."
     if not (has_failed or has_other):
-        return ""
+        remedy = "If tests were skipped, see --variable and --port."
+        return "" if had_http_clients else f"{notice} {remedy}"
     names, ports, registry_ports = _search(Path())
     fixed = int(ports[0]) if ports else KAFKA_PORT
     name = next((name for name in names if name not in variables), "NAME")
+    if had_http_clients and name == "NAME" and not (ports or has_other):
+        return ""
     registry = []
     if registry_ports and not any(word.startswith("--schema-registry-port") for word in arguments):
         registry = ["--schema-registry-port", registry_ports[0]]
@@ -69,7 +79,7 @@ def describe_missing_client(
     def line(*options: str) -> str:
         return "  " + shlex.join(["tidings", "run", *options, *registry, *arguments])
 
-    lines = [f"No client connected to the broker, whose address was in {BROKER_VARIABLES[0]}."]
+    lines = [notice]
     if has_other:
         lines.append(
             f"Another program listens on port {KAFKA_PORT}. The command may have used that broker, "

@@ -116,7 +116,7 @@ class _Suite:
 
     def __init__(self, command: Sequence[str], variable_names: Sequence[str]) -> None:
         self.variable_names = variable_names
-        self.had_clients = False
+        self.had_clients = self.had_http_clients = False
         self.command = command
         self.launch: Launch = operator.call
         self._job: Job | None = None
@@ -152,7 +152,11 @@ class _Suite:
             )
         if not self.had_clients and (
             advice := describe_missing_client(
-                arguments, self._variables, self._port, has_failed=self.has_failed
+                arguments,
+                self._variables,
+                self._port,
+                has_failed=self.has_failed,
+                had_http_clients=self.had_http_clients,
             )
         ):
             say_text(advice, err=True)
@@ -176,6 +180,7 @@ def _with_temporary_broker(
                     finally:
                         suite.stop()
                 suite.had_clients = thread.has_had_clients()
+                suite.had_http_clients = broker.has_had_requests
     except KeyboardInterrupt:
         return
     except InvalidRequest as error:

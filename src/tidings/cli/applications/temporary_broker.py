@@ -4,8 +4,9 @@ import copy
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
-from typing import cast
+from typing import TYPE_CHECKING, cast
 
 import click
 from click.core import ParameterSource
@@ -20,6 +21,7 @@ from tidings.inputs.addresses import write_address
 from tidings.inputs.file_permissions import warn_of_readable
 from tidings.inputs.paths import MEMORY_URL
 from tidings.inputs.setting_keys import ResolvedValue
+from tidings.kafka.broker import Broker
 from tidings.kafka.serve import Ready
 from tidings.kafka.server.listeners import Listening
 from tidings.kafka.settings import DeclaredTopic
@@ -31,6 +33,10 @@ from tidings.system import extras
 from tidings.testing.broker_thread import BrokerThread, Hosting
 from tidings.testing.environment import BROKER_VARIABLES, REGISTRY_VARIABLES, reachable_host
 from tidings.testing.schema_registry import RegistryAddress
+from tidings.web.lazy_server import MakeApplication
+
+if TYPE_CHECKING:
+    from starlette.types import ASGIApp, Receive, Scope, Send
 
 DEFAULTS = {
     "port": 0,
@@ -48,7 +54,7 @@ DEFAULTS = {
 
 STORAGE = ("data", "store", "order", "blobs")
 
-_SHOWN = ("config", "partitions", "log_level")
+_SHOWN = ("config", "port", "schema_registry_port", "partitions", "log_level")
 """The settings that the help lists."""
 
 
@@ -125,6 +131,8 @@ class TemporaryBroker:
         self.settings = validated_settings(context, values, None)
         self.host_names: Sequence[str] = ()
         """Further names under which clients reach the HTTP services."""
+        self.has_had_requests = False
+        """Whether a client has used an HTTP service, such as the schema registry."""
 
     def fall_back_to(self, defaults: Mapping[str, ResolvedValue]) -> None:
         """Use values for the broker's settings that the user has not given, by key.
@@ -187,7 +195,24 @@ class TemporaryBroker:
     def _parts(self) -> list[WebPart]:
         parts = web_parts(self.context, self.values, self.settings)
         parts += registry_stand_ins(self.values)
-        return [part._replace(names=(*part.names, *self.host_names)) for part in parts]
+        return [
+            part._replace(
+                names=(*part.names, *self.host_names), application=partial(self._observed, part)
+            )
+            for part in parts
+        ]
+
+    def _observed(
+        self, part: WebPart, broker: Broker, listeners: Sequence[Listening]
+    ) -> MakeApplication:
+        make_application = part.application(broker, listeners)
+        return lambda: partial(self._serve, make_application())
+
+    async def _serve(
+        self, application: "ASGIApp", scope: "Scope", receive: "Receive", send: "Send"
+    ) -> None:
+        self.has_had_requests |= scope["type"] == "http"
+        await application(scope, receive, send)
 
 
 def _is_registry(part: WebPart) -> bool:
