@@ -13,7 +13,7 @@ from click.testing import CliRunner
 import tidings
 from tests import ROOT
 from tests.support.cli.commands import all_commands, check_arguments
-from tidings.cli import command_list, main, outline
+from tidings.cli import command_list, main, option_list, outline
 from tidings.cli.completion import LiveArgument
 from tidings.cli.examples import EXAMPLES
 from tidings.core.levels import NEWEST_LEVEL
@@ -44,6 +44,18 @@ def test_outline_help_matches_real_help(outlined_main):
             CliRunner().invoke(group, arguments) for group in (main, outlined_main)
         )
         assert (from_outline.exit_code, from_outline.output) == (0, real.output)
+
+
+@pytest.mark.parametrize("name", option_list.SECTIONS)
+def test_short_help_fits_a_screen_and_long_help_groups_every_option(outlined_main, name):
+    short, full = (CliRunner().invoke(main, [name, word]).output for word in ("-h", "--help"))
+    assert short == CliRunner().invoke(outlined_main, [name, "-h"]).output
+    assert len(short.splitlines()) <= 30
+    assert "Other options:" not in full, "add the new option to SECTIONS"
+    listed = [line.split()[0] for line in full.splitlines() if line.startswith("  --")]
+    for option in COMMANDS[name].params:
+        if isinstance(option, click.Option) and not option.hidden:
+            assert option.opts[0] in listed
 
 
 def completions(group, arguments, prefix):

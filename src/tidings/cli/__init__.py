@@ -8,10 +8,10 @@ A command is imported only when it is used, so that a challenge node starts quic
 - Clients share `client_options` (`--broker` and error handling), `security_options` (TLS and
   logins), `positions`, `confirmation` and `completion`. Commands that judge runs share `options`
   and `promise_options`.
-- `command_list` groups the commands by task. `spellings` translates the options of other Kafka
-  tools, and `examples` has the examples in the help. `outline` shows help and completions without
-  importing a command, from a file that `make generated` writes.
-- `output` prints, and `startup` prepares the process.
+- `command_list` and `option_list` group commands and options by task. `spellings` translates the
+  options of other Kafka tools, and `examples` has the examples in the help. `outline` shows help
+  and completions without importing a command, from a file that `make generated` writes.
+- `output` prints, and `startup` prepares the process. `image` is an alias of `tidings.image`.
 """
 
 import errno

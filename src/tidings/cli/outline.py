@@ -13,6 +13,7 @@ import click
 from click.shell_completion import CompletionItem
 
 from tidings.cli.command_list import GroupBySection
+from tidings.cli.option_list import CommandBySection
 
 FILE = os.path.join(os.path.dirname(__file__), "outline.json")  # noqa: PTH118, PTH120 -- pathlib is slow to import
 
@@ -39,7 +40,7 @@ def names_command(group: click.Group, words: list[str]) -> bool:
     return command is not None
 
 
-class _Command(click.Command):
+class _Command(CommandBySection):
     def __init__(self, entry: _Entry, **attributes: Any) -> None:  # noqa: ANN401
         self._usage: list[str] | None = entry.get("usage")
         params = [_parameter(parameter) for parameter in entry["params"]]

@@ -23,6 +23,7 @@ from tidings.cli.applications.temporary_broker import (
     lasting_option,
 )
 from tidings.cli.applications.wrappers import advice_on
+from tidings.cli.option_list import CommandBySection
 from tidings.cli.output import say
 from tidings.cli.settings.listener_overrides import Serving
 from tidings.cli.settings.resolution import PREFIX
@@ -42,7 +43,7 @@ _BROKER_WORDS = f"{__name__}.broker_words"
 _SETTINGS = Serving("trouble", params=list(broker_options(DEFAULTS | TEST_SETTINGS)))
 
 
-class TakesBrokerSettings(click.Command):
+class TakesBrokerSettings(CommandBySection):
     """A command that accepts the options of `serve` besides its own."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:

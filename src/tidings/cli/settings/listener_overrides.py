@@ -16,6 +16,7 @@ from typing import Any
 
 import click
 
+from tidings.cli.option_list import CommandBySection
 from tidings.cli.settings.resolution import Setting, check_kind, defaults_of, unknown, variable_of
 from tidings.inputs.paths import without_quotes
 from tidings.inputs.setting_keys import LISTENER_PREFIX, ResolvedValue, key_of
@@ -29,7 +30,7 @@ Values = dict[str, Any]
 """Values by setting key."""
 
 
-class Serving(click.Command):
+class Serving(CommandBySection):
     """A command with options that depend on the names of listeners."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
