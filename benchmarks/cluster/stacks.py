@@ -26,7 +26,7 @@ _S3_OPERATION = re.compile(r" s3_(\w+) ")
 _ETCD_METHODS = ("Txn", "Range", "Put", "DeleteRange")
 
 ETCD_COMPACTION_OPTIONS = ("--auto-compaction-mode=periodic", "--auto-compaction-retention=1m")
-"""The etcd options that docs/guides/cluster.md recommends."""
+"""The etcd options that docs/reference/stores.md recommends."""
 
 
 @dataclass(frozen=True, slots=True)
