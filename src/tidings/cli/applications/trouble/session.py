@@ -203,7 +203,7 @@ class Session:
         for line in self._coverage(run) if run.plan == BASELINE else ():
             (self._out.say if line.startswith("Covered") else self._out.save)(line)
         kinds = Counter(event.kind for event in self._events)
-        self._out.save(f"Trouble that occurred: {describe_kinds(kinds)}.")
+        self._out.say(f"Trouble that occurred: {describe_kinds(kinds)}.")
         runs, doubts = counted(len(self._cases), "run"), self._describe_doubts()
         outcome = (
             f"{doubts}\nThe search is inconclusive after {runs}" if doubts else f"{runs} passed"
