@@ -20,8 +20,11 @@ async def users(cluster: Cluster) -> Mapping[str, Sequence[Scram]]:
         BrokerRefused: The client may not see them.
         Unavailable: A broker did not respond.
     """
-    # Null means all users too, but Kafka 4.2 then never responds to a client that it refuses.
+    # Null and the empty list both mean all users. Kafka 4.2 never responds to null from a client
+    # that it refuses, and kfake finds no users for the empty list.
     response = await cluster.first.ask("describe_user_scram_credentials", users=[])
+    if not (response.error_code or response.results):
+        response = await cluster.first.ask("describe_user_scram_credentials", users=None)
     check("the users", response.error_code, response.error_message)
     return {
         user_result.user: [
