@@ -17,6 +17,7 @@ from tidings.client import admin, group_details, transactions
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
 from tidings.client.group_reader import GroupReader
+from tidings.deployment.registrations import Registration
 from tidings.deployment.standalone import Stores
 from tidings.kafka.cluster.membership import StandaloneMembership
 from tidings.kafka.known_brokers import KnownBroker, Listener, OneBroker
@@ -49,9 +50,11 @@ class TwoBrokers(OneBroker):
 
     node_ids = (1, 2)
 
-    def __init__(self, ports: dict[int, int]) -> None:
+    def __init__(self, node_id: int, ports: dict[int, int]) -> None:
         super().__init__(2)
         self._ports = ports
+        self.own = Registration(node_id, str(node_id), LOCAL_HOST, ports[node_id], "", 0, None, 0)
+        self.observers = []
 
     def live(self, listener: Listener) -> Sequence[KnownBroker]:
         del listener
@@ -92,10 +95,9 @@ async def two_brokers() -> AsyncIterator[ConsoleBroker]:
     """Run two brokers on which Ann has all operations on topics, groups and transactional ids."""
     order, blobs = MemoryOrderStore(), MemoryBlobStore()
     ports: dict[int, int] = {}
-    brokers = TwoBrokers(ports)
     async with AsyncExitStack() as stack:
         servers = []
-        for node_id in brokers.node_ids:
+        for node_id in TwoBrokers.node_ids:
             listener = ListenerSettings(
                 "in", LOCAL_HOST, 0, protocol=SecurityProtocol.SASL_PLAINTEXT
             )
@@ -109,7 +111,7 @@ async def two_brokers() -> AsyncIterator[ConsoleBroker]:
             ports[node_id] = listening[0].advertised.port
 
             async def membership(settings: BrokerSettings, _: Sequence[Listener]) -> Member:
-                return Member(settings, brokers)
+                return Member(settings, TwoBrokers(settings.node_id, ports))
 
             storage = Stores(order, blobs, "cluster")
             servers.append(

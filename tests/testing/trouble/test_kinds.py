@@ -315,7 +315,7 @@ def test_staged_input_keeps_key_order_with_added_partitions(kafka) -> None:
         start_run(kafka)
         feeder = Feeder(kafka.thread, [Input("orders", keyed(records), may_add_partitions=True)])
     counts = [len(kafka.records("orders"))]
-    for write in (feeder.pace, feeder.finish):
+    for write in (lambda: feeder.pace(0, lambda: True, is_cautious=False), feeder.finish):
         write()
         counts.append(len(kafka.records("orders")))
     assert counts == [10, 11, 20]
