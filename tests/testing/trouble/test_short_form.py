@@ -250,7 +250,8 @@ def test_dead_letter_is_judged_by_a_baseline_without_it(does_baseline_fail: bool
         DATABASE, "--seed=1:", "--partitions=1", "--strict", step=step, source="orders="
     )
     assert result.exit_code == does_baseline_fail, result.output
-    assert does_baseline_fail or "Trouble sent valid records to orders.dlq" in result.output
+    finding = "instead of" if does_baseline_fail else "Trouble sent valid records to orders.dlq"
+    assert finding in result.output
 
 
 def test_stated_promise_fails_when_a_record_has_fewer_outputs_than_in_the_baseline() -> None:
