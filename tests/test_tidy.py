@@ -231,12 +231,12 @@ def test_no_file_has_unfinished_work_markers() -> None:
     assert [path for path in paths if UNFINISHED.search(path.read_text())] == []
 
 
-def test_helpers_and_programs_are_separate_from_tests() -> None:
+def test_helpers_are_separate_from_tests() -> None:
     misplaced = [
         path
         for path in (ROOT / "tests").rglob("*.py")
         if path.name not in ("__init__.py", "conftest.py")
-        and path.name.startswith("test_")
-        == (path.relative_to(ROOT).parts[1] in ("support", "programs"))
+        and (folder := path.relative_to(ROOT).parts[1]) != "programs"
+        and path.name.startswith("test_") == (folder == "support")
     ]
     assert misplaced == []

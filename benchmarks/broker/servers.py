@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import clients
-import relay
 
 from tests.support.servers import brokers, databases, old_versions
 from tidings.clock import SystemClock
@@ -49,10 +48,10 @@ def tidings_on_postgres(_folder: Path) -> Iterator[brokers.Broker]:
     """Start Tidings with metrics, on a new PostgreSQL with a round trip of `ROUND_TRIP_S`."""
     with (
         databases.postgres() as postgres,
-        relay.delayed(postgres.address, ROUND_TRIP_S) as address,
+        databases.delayed(postgres, ROUND_TRIP_S) as relay,
     ):
         metrics = "--metrics-port", str(brokers.free_port())
-        with brokers.tidings("--store", databases.postgres_url(address), *metrics) as broker:
+        with brokers.tidings("--store", databases.postgres_url(relay.address), *metrics) as broker:
             yield broker
 
 

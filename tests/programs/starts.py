@@ -8,7 +8,7 @@ import asyncio
 import logging
 import os
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import AsyncExitStack
 from functools import partial
 from itertools import count
 
@@ -16,6 +16,7 @@ import click
 
 from tests.support.cluster.operator import postgres_tool
 from tests.support.servers import databases
+from tests.support.servers.relay import Connection, Relay
 from tests.support.stores.small_s3 import small_s3
 from tidings.deployment.location import ClusterLocation
 from tidings.deployment.shared import open_shared
@@ -35,41 +36,33 @@ Urls = Callable[[str], tuple[str, str]]
 """Given the address of the relay, returns the URLs of new, empty stores."""
 
 
-class Relay:
+class CuttingRelay(Relay):
     """Forwards connections, and closes the one that carries a client's Nth write."""
 
     def __init__(self, target: str, number: int, *, delivers: bool) -> None:
-        self._target = target
+        super().__init__(target)
         self._number = number
         self._delivers = delivers
         self._writes = count()
         self.has_cut = False
 
-    async def handle(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        far_reader, far_writer = await asyncio.open_connection(*self._target.split(":"))
-
-        async def carry(source: asyncio.StreamReader, target: asyncio.StreamWriter) -> None:
-            with suppress(OSError):
-                while data := await source.read(65536):
-                    is_cut = source is reader and next(self._writes) == self._number
-                    if self._delivers or not is_cut:
-                        target.write(data)
-                    if is_cut:
-                        self.has_cut = True
-                        break
-            writer.close()
-            far_writer.close()
-
-        async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(carry(reader, far_writer))
-            tasks.create_task(carry(far_reader, writer))
+    async def carry_requests(self, connection: Connection) -> None:
+        while data := await connection.requests.read(65536):
+            is_cut = next(self._writes) == self._number
+            if self._delivers or not is_cut:
+                connection.server.write(data)
+            if is_cut:
+                self.has_cut = True
+                connection.client.close()  # at once, so that no response gets through
+                break
+        raise EOFError
 
 
-async def start(relay: Relay, urls: Urls) -> bool:
+async def start(relay: CuttingRelay, urls: Urls) -> bool:
     """Start a broker and store a record. Return whether the cut came during the start."""
-    server = await asyncio.start_server(relay.handle, "127.0.0.1", 0)
-    order, blobs = urls(f"127.0.0.1:{server.sockets[0].getsockname()[1]}")
-    async with asyncio.timeout(START_TIMEOUT_S), open_shared(order, blobs) as storage:
+    async with relay.listening(), asyncio.timeout(START_TIMEOUT_S), AsyncExitStack() as stack:
+        order, blobs = urls(relay.address)
+        storage = await stack.enter_async_context(open_shared(order, blobs))
         joining = partial(join, storage, ClusterLocation(order=order, blobs=blobs))
         async with serving(
             storage, SETTINGS, open_listeners(SETTINGS), join_cluster=joining
@@ -77,7 +70,6 @@ async def start(relay: Relay, urls: Urls) -> bool:
             has_cut = relay.has_cut
             if has_cut:
                 assert await running.broker.log.append(TopicPartition("news", 0), BATCH) == 0
-    server.close()
     return has_cut
 
 
@@ -87,7 +79,7 @@ def check(name: str, target: str, urls: Urls) -> int:
     for lost, delivers in (("request", False), ("response", True)):
         for number in count():
             try:
-                if not asyncio.run(start(Relay(target, number, delivers=delivers), urls)):
+                if not asyncio.run(start(CuttingRelay(target, number, delivers=delivers), urls)):
                     break
             except Exception as error:  # noqa: BLE001 -- it is reported
                 failures += 1

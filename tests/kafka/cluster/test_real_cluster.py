@@ -1,7 +1,7 @@
 """Three broker processes on real stores, under kills, restarts, pauses and store outages.
 
-Each test runs on one kind of store. `tests/stores` kills and pauses each store, and `tests/chaos`
-runs clusters on both under all faults.
+Each test runs on one kind of store. `tests/stores` kills and pauses each store, and
+`tests/programs/chaos` runs clusters on both under all faults.
 """
 
 import asyncio

@@ -194,14 +194,10 @@ async def kafka_cluster() -> AsyncIterator[KafkaCluster]:
         ) as first,
         _second_node(Path(folder), addresses[1]) as second,
     ):
-        proxies = [
-            Proxy(node_id, port, node.address, stage)
-            for node_id, port, node in zip((1, 2), ports, (first, second), strict=True)
-        ]
+        proxies = [Proxy(1, first.address, stage), Proxy(2, second.address, stage)]
         async with AsyncExitStack() as stack:
             for port, proxy in zip(ports, proxies, strict=True):
-                server = await asyncio.start_server(proxy.serve, "127.0.0.1", port)
-                await stack.enter_async_context(server)
+                await stack.enter_async_context(proxy.listening(f"127.0.0.1:{port}"))
             yield KafkaCluster(proxies, stage)
 
 

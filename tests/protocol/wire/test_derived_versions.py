@@ -1,4 +1,4 @@
-"""API versions that kio does not define. tests/clients compares their layouts with Kafka's."""
+"""API versions that kio does not define. tests/programs/clients compares them with Kafka's."""
 
 import uuid
 from typing import Any

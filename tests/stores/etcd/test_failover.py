@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from tests.support.servers import databases
-from tests.support.servers.gateway import gateway
+from tests.support.servers.relay import Relay
 from tests.support.servers.skipping import start_or_skip
 from tests.support.stores.real_loop import run_real
 from tests.support.stores.remote_stores import (
@@ -221,7 +221,7 @@ def test_silently_lost_connection_to_the_only_address_is_replaced(
 
     async def main() -> None:
         async with (
-            gateway(cluster[0].address) as balancer,
+            Relay(cluster[0].address).listening() as balancer,
             etcd_stores(f"etcd://{balancer.address}", 1, timeout_s=2.0) as (store,),
         ):
             await fill_first(store)

@@ -14,7 +14,7 @@ import asyncpg
 import pytest
 
 from tests.support.servers import databases
-from tests.support.servers.gateway import gateway
+from tests.support.servers.relay import Relay
 from tests.support.servers.skipping import start_or_skip
 from tests.support.stores.real_loop import run_real
 from tests.support.stores.remote_stores import (
@@ -258,7 +258,7 @@ def test_commits_that_wait_for_a_replica_are_counted_and_never_cancelled(setup: 
 def test_waiting_commits_count_after_a_proxy_has_closed_their_connections(setup: Setup) -> None:
     async def main() -> None:
         async with (
-            gateway(setup.address) as proxy,
+            Relay(setup.address).listening() as proxy,
             setup.open(proxy.address) as stores,
             setup.administrator() as administrator,
         ):
@@ -333,7 +333,10 @@ def test_connection_that_is_closed_at_any_step_of_a_call_fails_only_the_call(set
 
 def test_writes_continue_after_every_connection_is_lost(setup: Setup) -> None:
     async def main() -> None:
-        async with gateway(setup.address) as firewall, setup.open(firewall.address) as stores:
+        async with (
+            Relay(setup.address).listening() as firewall,
+            setup.open(firewall.address) as stores,
+        ):
             for _ in range(2):
                 await put_on_all_connections(stores)
                 firewall.lose_connections()
@@ -349,7 +352,7 @@ def test_server_ends_the_processes_of_lost_connections(setup: Setup, monkeypatch
 
     async def main() -> None:
         async with (
-            gateway(setup.address) as firewall,
+            Relay(setup.address).listening() as firewall,
             setup.open(firewall.address) as stores,
             setup.administrator() as administrator,
         ):
@@ -366,7 +369,10 @@ def test_server_ends_the_processes_of_lost_connections(setup: Setup, monkeypatch
 @only("direct", "switched role", "no activity view")
 def test_lock_of_a_half_sent_append_is_released(setup: Setup) -> None:
     async def main() -> None:
-        async with gateway(setup.address) as firewall, setup.open(firewall.address, 1.0) as stores:
+        async with (
+            Relay(setup.address).listening() as firewall,
+            setup.open(firewall.address, 1.0) as stores,
+        ):
             await append_with_retries(stores.order, 0)
             firewall.lose_connections_at(SYNC)
             assert isinstance(await stores.order.append(Slot(1), b"lost"), Unsettled)

@@ -2,11 +2,13 @@
 
 import asyncio
 from asyncio import StreamReader, StreamWriter
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from random import SystemRandom
 
 from tests.support.cluster.tcp_nodes import CLUSTER, SECRET
+from tests.support.servers.relay import Relay
+from tidings.inputs.addresses import read_address
 from tidings.kafka.cluster.peers import PeerAddress
 from tidings.kafka.cluster.peers.channel import Channel
 from tidings.kafka.cluster.peers.handshake import NodeIdentity, dial
@@ -48,54 +50,8 @@ async def read_until_closed(channel: Channel) -> None:
 
 @asynccontextmanager
 async def relay(
-    address: PeerAddress, alter: Callable[[bytes], bytes]
+    address: PeerAddress, alter: Callable[[bytes], bytes] = bytes, kind: type[Relay] = Relay
 ) -> AsyncIterator[PeerAddress]:
     """Relay a node's traffic, passing its input through `alter` and its output unchanged."""
-    async with asyncio.TaskGroup() as tasks:
-
-        async def pump(
-            reader: StreamReader, writer: StreamWriter, change: Callable[[bytes], bytes]
-        ) -> None:
-            while data := await reader.read(65536):
-                writer.write(change(data))
-            writer.transport.abort()
-
-        async def serve(reader: StreamReader, writer: StreamWriter) -> None:
-            async with (
-                connected_to(address) as (node_reader, node_writer),
-                asyncio.TaskGroup() as pumps,
-            ):
-                pumps.create_task(pump(reader, node_writer, alter))
-                pumps.create_task(pump(node_reader, writer, bytes))
-
-        async with listening(serve, tasks) as relay_address:
-            yield relay_address
-
-
-@asynccontextmanager
-async def listening(
-    serve: Callable[[StreamReader, StreamWriter], Awaitable[None]], tasks: asyncio.TaskGroup
-) -> AsyncIterator[PeerAddress]:
-    """Serve connections with a handler until the block ends."""
-    handlers: list[asyncio.Task[None]] = []
-    writers: list[StreamWriter] = []
-
-    async def serve_until_closed(reader: StreamReader, writer: StreamWriter) -> None:
-        try:
-            await serve(reader, writer)
-        except* (OSError, EOFError):
-            pass
-
-    def on_accept(reader: StreamReader, writer: StreamWriter) -> None:
-        writers.append(writer)
-        handlers.append(tasks.create_task(serve_until_closed(reader, writer)))
-
-    server = await asyncio.start_server(on_accept, "127.0.0.1", 0)
-    try:
-        yield PeerAddress(*server.sockets[0].getsockname()[:2])
-    finally:
-        server.close()
-        for task in handlers:
-            task.cancel()
-        for writer in writers:
-            writer.transport.abort()
+    async with kind("{}:{}".format(*address), alter=alter).listening() as running:
+        yield PeerAddress(*read_address(running.address))

@@ -21,7 +21,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import IO
 
-from tests.support.servers import dependencies, distant_s3
+from tests import ROOT
+from tests.support.servers import dependencies, distant_s3, relay
 from tests.support.servers.dependencies import Missing
 from tests.support.servers.hosts import LOOPBACK, Host
 from tests.support.servers.ports import free_port
@@ -207,6 +208,24 @@ def _running(server: Server) -> Iterator[Server]:
         yield server
     finally:
         server.kill()
+
+
+@contextlib.contextmanager
+def _relay_process(module: str, target: Server, argument: str) -> Iterator[Server]:
+    address = f"{target.host.address}:{free_port()}"
+    command = [sys.executable, "-m", module, address, target.address, argument]
+    path = {"PYTHONPATH": str(ROOT)}
+    with tempfile.TemporaryFile() as output:
+        server = Server(
+            command, address, ready=relay.READY, output=output, on=target.host, environment=path
+        )
+        with _running(server):
+            yield server
+
+
+def delayed(target: Server, round_trip_s: float) -> contextlib.AbstractContextManager[Server]:
+    """Run a relay that delays the responses of a server, as a network does."""
+    return _relay_process(relay.__name__, target, str(round_trip_s))
 
 
 # PostgreSQL ---------------------------------------------------------------------------------------
@@ -434,14 +453,8 @@ def s3(*options: str, on: Host = LOOPBACK) -> Iterator[Server]:
 def s3_relay(target: Server, conditions: Path) -> Iterator[Server]:
     """Run `distant_s3` on the host of an S3 server, initially without any delay."""
     distant_s3.set_conditions(conditions)
-    on = target.host
-    address = f"{on.address}:{free_port()}"
-    command = [sys.executable, "-I", distant_s3.__file__, address, target.address, str(conditions)]
-    with (
-        tempfile.TemporaryFile() as output,
-        _running(Server(command, address, ready=distant_s3.READY, output=output, on=on)) as relay,
-    ):
-        yield relay
+    with _relay_process(distant_s3.__name__, target, str(conditions)) as server:
+        yield server
 
 
 def s3_url(address: str, scheme: str = "http") -> str:

@@ -1,6 +1,6 @@
 """A relay that makes a local S3 server behave like a remote one, with latency and failures.
 
-    python distant_s3.py HOST:PORT TARGET_HOST:TARGET_PORT CONDITIONS_FILE
+    python -m tests.support.servers.distant_s3 HOST:PORT TARGET_HOST:TARGET_PORT CONDITIONS_FILE
 
 It needs only the standard library, so that it starts quickly.
 """
@@ -9,14 +9,12 @@ import asyncio
 import json
 import re
 import sys
-from contextlib import suppress
 from pathlib import Path
 from random import Random
 
-READY = "relaying"
+from tests.support.servers.relay import CHUNK_BYTES, Connection, Relay
 
 _CONTENT_LENGTH = re.compile(rb"\r\ncontent-length: *(\d+)", re.IGNORECASE)
-_CHUNK_BYTES = 1024 * 1024
 
 _SLOW_DOWN = b"<Error><Code>SlowDown</Code></Error>"
 _REFUSAL = b"HTTP/1.1 503 Slow Down\r\nContent-Length: %d\r\n\r\n" % len(_SLOW_DOWN)
@@ -50,27 +48,18 @@ def requests_of(path: Path) -> list[list[str]]:
     return [line.split() for line in path.with_suffix(".log").read_text().splitlines()]
 
 
-class Relay:
+class DistantS3(Relay):
     """Forwards HTTP/1.1 requests unchanged, so that their signatures stay valid."""
 
     def __init__(self, target: str, conditions: Path) -> None:
-        self._target = target.rsplit(":", 1)
+        super().__init__(target)
         self._conditions = conditions
         self._rng = Random(0)
         self._log = conditions.with_suffix(".log").open("ab", buffering=0)
 
-    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Relay one connection until either side closes it."""
-        with suppress(OSError, EOFError, ExceptionGroup):
-            responses, requests = await asyncio.open_connection(*self._target, limit=_CHUNK_BYTES)
-            try:
-                async with asyncio.TaskGroup() as tasks:
-                    tasks.create_task(_copy(responses, writer, sys.maxsize))
-                    while True:
-                        await self._forward(reader, requests, writer)
-            finally:
-                requests.close()
-        writer.close()
+    async def carry_requests(self, connection: Connection) -> None:
+        while True:
+            await self._forward(connection.requests, connection.server, connection.client)
 
     async def _forward(
         self,
@@ -101,19 +90,12 @@ class Relay:
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, size: int) -> None:
     while size:
-        if not (data := await reader.read(min(size, _CHUNK_BYTES))):
+        if not (data := await reader.read(min(size, CHUNK_BYTES))):
             raise EOFError
         size -= len(data)
         writer.write(data)
         await writer.drain()
 
 
-async def _main(address: str, target: str, conditions: str) -> None:
-    relay = Relay(target, Path(conditions))
-    server = await asyncio.start_server(relay.serve, *address.rsplit(":", 1), limit=_CHUNK_BYTES)
-    print(READY, flush=True)  # noqa: T201 -- its parent waits for this line
-    await server.serve_forever()
-
-
 if __name__ == "__main__":
-    asyncio.run(_main(*sys.argv[1:]))
+    asyncio.run(DistantS3(sys.argv[2], Path(sys.argv[3])).serve_forever(sys.argv[1]))

@@ -7,12 +7,12 @@ is in flight.
 import asyncio
 import struct
 from collections.abc import Callable
-from contextlib import suppress
 
 import aiokafka
 from kio.schema.errors import ErrorCode
 
 from tests.support.kafka.broker_in_memory import read_response, request_frame
+from tests.support.servers.relay import Connection, Relay
 from tests.support.trouble.copy_application import ORDERS
 from tests.support.trouble.raw_client import batch_of
 from tidings.kafka.apis import API_OF_KEY
@@ -64,7 +64,7 @@ class Restarts(Cause):
     """Closes all client connections to the node after it has written the records."""
 
     async def after(self, node: "Proxy") -> None:
-        node.cut_all()
+        node.close_connections()
 
 
 class AbortsBefore(Cause):
@@ -216,60 +216,44 @@ class Stage:
         return self._cause
 
 
-class Proxy:
+class Proxy(Relay):
     """Relays requests and responses for one of the two Kafka nodes."""
 
-    def __init__(self, node_id: int, port: int, server: str, stage: Stage) -> None:
-        """Clients connect to `port`; `server` is the address of the Kafka node."""
-        self.address = f"127.0.0.1:{port}"
+    def __init__(self, node_id: int, target: str, stage: Stage) -> None:
+        super().__init__(target)
         self.other_id = 3 - node_id
-        self.server = server
-        host, _, server_port = server.partition(":")
-        self._server = host, int(server_port)
         self.stage = stage
         stage.nodes[node_id] = self
-        self._clients: dict[asyncio.StreamWriter, None] = {}
 
     async def request(self, module: str, version: int, values: dict[str, object]) -> Entity:
         """Send a request directly to the node, and return the response."""
-        reader, writer = await asyncio.open_connection(*self._server)
+        reader, writer = await self.connect()
         frame = request_frame(module, version, values)
         writer.write(_sized(frame))
         response = await _read(reader)
         writer.close()
         return read_response(module, version, _sized(response))
 
-    def cut_all(self) -> None:
-        """Close all client connections."""
-        for writer in self._clients:
-            writer.close()
-
-    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def carry(self, connection: Connection) -> None:
         """Relay a client's requests until it disconnects or is cut off."""
-        server_reader, server_writer = await asyncio.open_connection(*self._server)
-        self._clients[writer] = None
-        with suppress(EOFError, OSError, asyncio.CancelledError):
-            while True:
-                frame = await _read(reader)
-                if "-fetcher-" in read_client_id(frame):
-                    await self.stage.may_replicate.wait()
-                cause = self.stage.cause_for(frame)
-                if cause is not None:
-                    await cause.before(frame, self)
-                    if cause.cuts:
-                        break
-                server_writer.write(_sized(frame))
-                if _has_no_response(frame):
-                    continue
-                response = await _read(server_reader)
-                if cause is not None:
-                    await cause.after(self)
-                    if cause.loses:
-                        break
-                writer.write(_sized(response))
-        del self._clients[writer]
-        writer.close()
-        server_writer.close()
+        while True:
+            frame = await _read(connection.requests)
+            if "-fetcher-" in read_client_id(frame):
+                await self.stage.may_replicate.wait()
+            cause = self.stage.cause_for(frame)
+            if cause is not None:
+                await cause.before(frame, self)
+                if cause.cuts:
+                    break
+            connection.server.write(_sized(frame))
+            if _has_no_response(frame):
+                continue
+            response = await _read(connection.responses)
+            if cause is not None:
+                await cause.after(self)
+                if cause.loses:
+                    break
+            connection.client.write(_sized(response))
 
 
 def _has_no_response(frame: bytes) -> bool:

@@ -215,10 +215,10 @@ async def while_loading(cluster: KafkaCluster, retry: Callable[[str], object]) -
     node = await cluster.proxies[0].request("find_coordinator", 2, {"key": "loading"})
     old, new = sorted(cluster.proxies, key=lambda proxy: proxy.other_id == node.node_id)
     for number in range(FILLER_COMMITS):
-        await in_thread(_commit, old.server, f"filler-{number}", "x" * 4000)
+        await in_thread(_commit, old.target, f"filler-{number}", "x" * 4000)
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(MovesLeader("offset_commit", "__consumer_offsets").before(b"", old))
-        return await in_thread(retry, new.server)
+        return await in_thread(retry, new.target)
 
 
 # Second member: the simulated member causes the same rebalance callbacks as a real one.
@@ -303,7 +303,7 @@ async def _eviction_with_kafka(cluster: KafkaCluster) -> object:
     def evict(member_id: str) -> None:
         leave = {"group_id": "amid", "member_id": member_id, "member_epoch": -1}
         for proxy in cluster.proxies:  # One of them is the coordinator.
-            call(proxy.server, "consumer_group_heartbeat", 1, **leave)
+            call(proxy.target, "consumer_group_heartbeat", 1, **leave)
 
     return await in_thread(_consume_until_redelivery, cluster.address, evict)
 

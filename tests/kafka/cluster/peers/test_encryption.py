@@ -1,16 +1,15 @@
 """TLS between nodes, including detection of a man in the middle."""
 
-import asyncio
 import logging
 import ssl
-from asyncio import StreamReader, StreamWriter
 from collections.abc import Callable
 
 import pytest
 import trustme
 
-from tests.support.cluster.rogue_peers import connected_to, listening, relay
+from tests.support.cluster.rogue_peers import relay
 from tests.support.cluster.tcp_nodes import Node, introduce, run_real, running, wait_until
+from tests.support.servers.relay import Connection, Relay
 from tidings.kafka.cluster.peers import Encryption
 
 PLAINTEXT = b"only for the cluster " * 1000
@@ -87,20 +86,20 @@ def test_node_detects_a_man_in_the_middle(
         first, second = (Node(name, encryption=new_encryption()) for name in ("n0", "n1"))
         proxy_encryption = new_encryption()
 
-        async def serve(reader: StreamReader, writer: StreamWriter) -> None:
-            async with connected_to(second.address) as (upstream_reader, upstream_writer):
+        class Intermediary(Relay):
+            async def carry(self, connection: Connection) -> None:
                 for source, destination in (
-                    (reader, upstream_writer),
-                    (upstream_reader, writer),
+                    (connection.requests, connection.server),
+                    (connection.responses, connection.client),
                 ) * 2:
                     size = await source.readexactly(4)
                     destination.write(size + await source.readexactly(int.from_bytes(size, "big")))
-                await writer.start_tls(proxy_encryption.context)
+                await connection.client.start_tls(proxy_encryption.context)
+                await connection.requests.read()
 
         async with (
-            asyncio.TaskGroup() as tasks,
             running(first, second),
-            listening(serve, tasks) as proxy_address,
+            relay(second.address, kind=Intermediary) as proxy_address,
         ):
             first.peers.tell({"n1": proxy_address})
             second.peers.tell({"n0": first.address})

@@ -1,4 +1,4 @@
-"""The gateway of the stores' tests. A connection that it leaked would fail an unrelated test."""
+"""The relay of the tests. A connection that it leaked would fail an unrelated test."""
 
 import asyncio
 import gc
@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from tests.support.servers.gateway import gateway
+from tests.support.servers.relay import Relay
 from tests.support.stores.real_loop import run_real
 from tidings.inputs.addresses import read_address
 
@@ -14,7 +14,7 @@ from tidings.inputs.addresses import read_address
 @pytest.mark.parametrize("iteration_count", range(1, 4))
 def test_connection_that_arrives_during_shutdown_is_closed(iteration_count, recwarn) -> None:
     async def main() -> None:
-        async with gateway(f"127.0.0.1:{server.getsockname()[1]}") as firewall:
+        async with Relay(f"127.0.0.1:{server.getsockname()[1]}").listening() as firewall:
             client.connect(read_address(firewall.address))
             for _ in range(iteration_count):
                 await asyncio.sleep(0)
@@ -27,14 +27,14 @@ def test_connection_that_arrives_during_shutdown_is_closed(iteration_count, recw
 
 def test_lost_connection_is_closed_after_both_ends_have_left(recwarn) -> None:
     async def main() -> None:
-        async with gateway(f"127.0.0.1:{server.getsockname()[1]}") as firewall:
+        async with Relay(f"127.0.0.1:{server.getsockname()[1]}").listening() as firewall:
             tasks = asyncio.all_tasks()
             with socket.create_connection(read_address(firewall.address)):
                 accepted, _ = await asyncio.get_running_loop().run_in_executor(None, server.accept)
                 firewall.lose_connections()
                 accepted.close()
-            for task in asyncio.all_tasks() - tasks:
-                await task
+            while handlers := asyncio.all_tasks() - tasks:
+                await asyncio.wait(handlers)
 
     with socket.create_server(("127.0.0.1", 0)) as server:
         run_real(main())
