@@ -8,9 +8,11 @@ import json
 import lzma
 import pkgutil
 import re
+import runpy
 import subprocess
 import sys
 import tomllib
+from importlib.util import find_spec
 from pathlib import Path
 
 import click
@@ -74,7 +76,7 @@ def exists(name, kind):
 
 
 @pytest.mark.parametrize(
-    "commit", ["a67d776", "ad41976", "3045ee27", "c6c2f1be", "157d3119", "d14e2d2c"]
+    "commit", ["a67d776", "ad41976", "3045ee27", "c6c2f1be", "157d3119", "d14e2d2c", "b0504b2f"]
 )
 def test_released_names_still_exist(commit):
     names = json.loads(lzma.decompress((HERE / f"surface_{commit}.json.xz").read_bytes()))[
@@ -109,6 +111,13 @@ def test_maelstrom_node_runs_under_documented_module_name():
         node.stdin.write(json.dumps(message).encode() + b"\n")
         node.stdin.flush()
         assert json.loads(node.stdout.readline())["body"]["type"] == "init_ok"
+
+
+def test_image_installer_runs_under_the_name_in_released_dockerfiles(monkeypatch):
+    calls = []
+    monkeypatch.setattr("tidings.image.entry_point.main", lambda: calls.append("main"))
+    runpy.run_path(find_spec("tidings.cli.image").origin, run_name="__main__")
+    assert calls == ["main"]
 
 
 def public_names():

@@ -13,6 +13,7 @@ from tests.engine.write.test_uploader import now_s
 from tests.support.engine.single_node import read_all, running
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import ProducerStamp
+from tidings.engine.calls.base import submitter_of
 from tidings.engine.log import NewBatch
 from tidings.engine.settings import Settings
 from tidings.engine.write.handovers import UPLOAD_WAIT_S
@@ -69,7 +70,7 @@ async def test_connection_waits_again_only_after_the_nodes_have_changed(has_chan
         send(cluster.logs["a1"], b"slow")
         await asyncio.sleep(0.1)
         if has_changed:
-            log.submitter.handovers._peers.node_ids.remove("c1")
+            submitter_of(log).handovers._peers.node_ids.remove("c1")
         await send(log, b"last", sender)
         assert (b"slow" in await read_all(log, NAME)) is has_changed
 

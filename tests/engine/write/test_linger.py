@@ -21,6 +21,7 @@ from tests.support.engine.single_node import read_all
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import ProducerStamp
 from tidings.core.results import Placed
+from tidings.engine.calls.base import submitter_of
 from tidings.engine.log import NewBatch
 from tidings.engine.settings import MIB
 from tidings.engine.write.request import Sender
@@ -180,6 +181,6 @@ async def test_stalled_producers_do_not_exceed_the_rate_of_puts():
         for producer_id in range(200):
             batch, sender = NewBatch(CHEAP, RECORD, 1, ProducerStamp(producer_id, 0, 0)), Sender()
             node.log.append_soon([batch], senders=[sender])
-            node.log.submitter.note_stall(sender)
+            submitter_of(node.log).note_stall(sender)
             await asyncio.sleep(0.005)
         assert 20 <= len(node.blobs.put_sizes) <= 41

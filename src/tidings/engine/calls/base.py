@@ -10,6 +10,7 @@ from tidings.core.results import ProducerIdAllocated
 from tidings.core.state import State
 from tidings.engine.calls.outcomes import T, taken
 from tidings.engine.parts import Parts
+from tidings.engine.write.submitter import Submitter
 from tidings.errors import Unavailable
 from tidings.types import TopicPartition
 
@@ -80,3 +81,8 @@ class Calls:
     async def _do(self, operation: Operation, kind: type[T]) -> T:
         (result,) = await self._submitter.submit([operation])
         return taken(result, kind)
+
+
+def submitter_of(log: Calls) -> Submitter:
+    """Return a log's write queue, for front ends. A member of `Log` would be public forever."""
+    return log._submitter  # noqa: SLF001 -- of this module's class

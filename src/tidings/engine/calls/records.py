@@ -29,7 +29,6 @@ from tidings.engine.calls.outcomes import outcome, taken
 from tidings.engine.write.refused_batches import TopicKey
 from tidings.engine.write.request import OnProgress, Outcome, Sender
 from tidings.engine.write.request_queue import Places
-from tidings.engine.write.submitter import Submitter
 from tidings.errors import TidingsError, UnknownTopicOrPartition
 from tidings.types import Offset, TopicPartition
 
@@ -165,11 +164,6 @@ class RecordCalls(Calls):
     def note_departure(self) -> None:
         """Call this after setting `Sender.has_left`, so that its batches delay no others."""
         self._submitter.note_departure()
-
-    @property
-    def submitter(self) -> Submitter:
-        """The write queue, for front ends that must end a linger early."""
-        return self._submitter
 
     def has_room_to_linger(self) -> bool:
         """See `Submitter.has_room_to_linger`."""

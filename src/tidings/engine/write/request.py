@@ -79,7 +79,7 @@ class Request(msgspec.Struct, eq=False):
         If the request may be split, each operation has one.
         """
         if self._order_keys is None:
-            keys = map(_order_key_of, self.operations)
+            keys = map(order_key_of, self.operations)
             self._order_keys = [key for key in keys if key is not None]
         return self._order_keys
 
@@ -92,7 +92,8 @@ class Request(msgspec.Struct, eq=False):
             return [True] * len(self.operations)
         if not (self.has_waited or is_late):
             return ()
-        has_left = [sender is not None and sender.has_left for sender in self.senders]
+        # A caller of `Log.append_soon` may identify its connections by any other value.
+        has_left = [isinstance(sender, Sender) and sender.has_left for sender in self.senders]
         return has_left if any(has_left) else ()
 
     def split(self, is_chosen: Sequence[bool]) -> tuple["Request | None", "Request | None"]:
@@ -157,7 +158,7 @@ def batch_key(partition: TopicPartition, producer_id: int | None) -> Hashable:
     return partition, producer_id
 
 
-def _order_key_of(operation: Operation) -> Hashable | None:
+def order_key_of(operation: Operation) -> Hashable | None:
     """Return the key of an operation that can be pending together with one that depends on it.
 
     Producers pipeline their batches and resend them on new connections, and consumers pipeline

@@ -127,6 +127,15 @@ class RequestQueue:
             blocked.update(item.order_keys)
         return False
 
+    def upload_keys(self) -> set[Hashable]:
+        """Return the order keys of the requests that need a blob, or must follow one that does."""
+        keys: set[Hashable] = set()
+        for item in chain(self._head, self._tail):
+            is_small = isinstance(item, Request) and not item.needs_blob
+            if not (isinstance(item, Places) or (is_small and keys.isdisjoint(item.order_keys))):
+                keys.update(item.order_keys)
+        return keys
+
     # Arrivals -----------------------------------------------------------------------------------
 
     def add(self, request: Request, places: Places | None = None) -> None:

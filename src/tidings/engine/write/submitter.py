@@ -76,6 +76,7 @@ class Submitter:
         self._queue = RequestQueue(
             settings, min(settings.submission_bytes_max, self._entry_bytes_max)
         )
+        self.upload_keys = self._queue.upload_keys
         self._wakeup = Wakeup()
         self._is_stopping = False
         self._uploader = Uploader(
