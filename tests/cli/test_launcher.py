@@ -114,6 +114,7 @@ def test_broker_with_stored_data_offers_no_reset_and_notices_a_missing_client():
         ("--retention-ms soon true", "--retention-ms"),
         ("--idle-timeout 5 true", "--idle-timeout needs"),
         ("--setup --data --runs 0 true", "--runs"),
+        ("--no-schema-registry --registry-variable A true", "needs the registry"),
         ("--runs 2", "Missing COMMAND"),
         ("--procfile stored.toml", "--procfile needs --input"),
         ("--role a=job true", "need --compose"),
@@ -147,12 +148,55 @@ def test_advice_names_the_variable_and_the_ports_in_the_project(monkeypatch):
 
 
 @pytest.mark.real
-def test_failing_suite_of_the_registry_gets_no_advice_on_addresses():
-    request = "urllib.request.urlopen(os.environ['SCHEMA_REGISTRY_URL'] + '/subjects').close()"
-    result = run(sys.executable, "-c", f"import os, urllib.request; {request}; exit(7)")
+@pytest.mark.parametrize("storage", ["--memory", "--data=data"])
+def test_failing_suite_of_the_registry_gets_no_advice_on_addresses(storage):
+    request = "urllib.request.urlopen(os.environ['SCHEMAS'] + '/subjects').close()"
+    suite = f"import os, urllib.request; {request}; exit(7)"
+    result = run(storage, "--registry-variable=SCHEMAS", sys.executable, "-c", suite)
     assert result.returncode == 7
     # The developer's own broker may be running.
     assert result.stderr == "" or "Another program listens" in result.stderr
+
+
+def test_advice_names_the_variable_of_a_suite_of_the_registry(monkeypatch):
+    monkeypatch.setattr(missing_client, "KAFKA_PORT", free_port())
+    Path("test.py").write_text("Client(os.environ['TEST_SCHEMA_REGISTRY_URL'])")
+    advice = describe_missing_client(["pytest"], (), 1, has_failed=True).splitlines()
+    assert advice[2] == "  tidings run --registry-variable TEST_SCHEMA_REGISTRY_URL pytest"
+
+
+REPLICATED_SUITE = """
+import os, urllib.request
+from confluent_kafka import Producer
+from confluent_kafka.admin import AdminClient, NewTopic
+
+assert os.environ["SCHEMAS"] == os.environ["SCHEMA_REGISTRY_URL"]
+assert os.environ["SPRING_KAFKA_CONSUMER_BOOTSTRAPSERVERS"] == "${spring.kafka.bootstrap-servers}"
+common = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"], "log_level": 0}
+for _ in range(2):
+    try:
+        admin = AdminClient(common)
+        admin.create_topics([NewTopic("orders", 6, 3)])["orders"].result()
+        producer, errors = Producer(common), []
+        for partition in range(6):
+            producer.produce("orders", partition=partition, callback=lambda e, _: errors.append(e))
+        producer.flush()
+        assert errors == [None] * 6
+    finally:
+        urllib.request.urlopen(os.environ["TIDINGS_RESET_URL"], b"", timeout=120)
+"""
+
+
+@pytest.mark.real
+def test_suite_with_three_replicas_gets_a_line_that_works_with_run_and_trouble():
+    Path("suite.py").write_text(REPLICATED_SUITE)
+    refused = run("--registry-variable=SCHEMAS", "--", sys.executable, "suite.py")
+    assert refused.returncode == 1
+    _, _, *line = shlex.split(refused.stderr.splitlines()[-1])
+    result = run(*line)
+    assert (result.returncode, result.stderr) == (0, "")
+    search = trouble("--runs=1", *line)
+    assert search.exit_code == 0, search.output
 
 
 def test_passing_command_without_client_is_reported_if_another_broker_listens(monkeypatch):

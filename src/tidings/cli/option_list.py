@@ -27,7 +27,7 @@ SECTIONS = {
         "Requirements": "once check no-restart",
         "A stated promise": "source* *sink* key group any-* duplicate-inputs listed-in-order",
         "Faults": "only exclude exempt-* all-faults bad-records known-bugs failed-* outage",
-        "The broker": "topic partitions port variable",
+        "The broker": "topic partitions port *variable",
         "The search": "jobs time-limit keep-going no-shrink junit output",
     },
 }

@@ -101,6 +101,9 @@ class Broker:
     more_metrics: list[Callable[[], Iterable["Family"]]] = field(default_factory=list)
     """Callbacks that return the metrics of the hosted services."""
 
+    refused_replicas: int = 0
+    """The latest replication factor that was refused for lack of brokers."""
+
     fetch_turn: int = 0
     """Counts Fetch requests, to rotate the partition that each reads first."""
 

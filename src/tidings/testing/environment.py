@@ -19,6 +19,18 @@ BROKER_VARIABLES = (
 Spring the next two. Five more are common in examples. Spring's properties for one kind of client
 override its general one, and suites that were written for an embedded broker refer to the last."""
 
+SPRING_REFERENCES = dict.fromkeys(
+    (
+        "SPRING_KAFKA_CONSUMER_BOOTSTRAPSERVERS",
+        "SPRING_KAFKA_PRODUCER_BOOTSTRAPSERVERS",
+        "SPRING_KAFKA_STREAMS_BOOTSTRAPSERVERS",
+        "SPRING_KAFKA_ADMIN_PROPERTIES_BOOTSTRAP_SERVERS",
+    ),
+    "${spring.kafka.bootstrap-servers}",
+)
+"""Variables that make every client of a test suite follow Spring's general property, which a test
+may set to a broker of its own. Spring prefers these spellings to those in `BROKER_VARIABLES`."""
+
 REGISTRY_VARIABLES = (
     "SCHEMA_REGISTRY_URL",
     "KAFKA_SCHEMA_REGISTRY_URL",

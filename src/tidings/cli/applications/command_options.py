@@ -1,6 +1,7 @@
 """The options that `run` and `trouble` share, so that one command line works with both."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from functools import partial
 
 import click
 
@@ -67,3 +68,28 @@ variable_option = click.option(
     allow_from_autoenv=False,
     help="Also put the broker's address in this environment variable. Can be repeated.",
 )
+
+registry_variable_option = click.option(
+    "--registry-variable",
+    "registry_variables",
+    multiple=True,
+    metavar="NAME",
+    callback=_read_variables,
+    allow_from_autoenv=False,
+    help="Also put the schema registry's URL in this environment variable. Can be repeated.",
+)
+
+three_nodes_option = partial(
+    click.option,
+    "--three-nodes",
+    is_flag=True,
+    allow_from_autoenv=False,
+    help="Present the broker as three nodes, as trouble always does, so that a topic can have "
+    "three replicas.",
+)
+
+
+def check_registry_variables(names: Sequence[str], settings: Mapping[str, object]) -> None:
+    """Raise UsageError if there are variables for a registry that the settings turn off."""
+    if names and not settings["schema_registry"]:
+        raise click.UsageError("--registry-variable needs the registry: omit --no-schema-registry.")

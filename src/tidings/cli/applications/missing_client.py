@@ -32,8 +32,9 @@ _SKIPPED_FOLDERS = ("node_modules", "target", "build", "dist", "vendor", "venv",
 
 _VARIABLE = re.compile(
     r"""(?:(?i:env)\w{0,24}(?:::var|\.get|\.fetch)?[.(\[]\s?["']?|\$\{\??)"""
-    r"([A-Z0-9_]{0,40}(?:KAFKA|BROKER|BOOTSTRAP|SEEDS)[A-Z0-9_]{0,40})\b"
+    r"([A-Z0-9_]{0,40}(?:KAFKA|BROKER|BOOTSTRAP|SEEDS|SCHEMA)[A-Z0-9_]{0,40})\b"
 )
+_HOLDS_URL = re.compile(r"SCHEMA_?REGISTRY(?:_(?:UR[IL]|ADDR(?:ESS)?|ENDPOINT))?$")
 _HOLDS_ADDRESS = re.compile(
     r"(?:^|_)(?:KAFKA|BROKERS?|SEEDS|"
     r"(?:KAFKA|BROKERS?|BOOTSTRAP)_(?:SERVERS?|ADDR(?:ESS)?|HOSTS?|UR[IL]|LIST))$"
@@ -68,12 +69,17 @@ def describe_missing_client(
         remedy = "If tests were skipped, see --variable and --port."
         return "" if had_http_clients else f"{notice} {remedy}"
     names, ports, registry_ports = _search(Path())
+    names = [name for name in names if name not in variables]
     fixed = int(ports[0]) if ports else KAFKA_PORT
-    name = next((name for name in names if name not in variables), "NAME")
+    name = next(filter(_HOLDS_ADDRESS.search, names), "NAME")
     if had_http_clients and name == "NAME" and not (ports or has_other):
         return ""
     registry = []
-    if registry_ports and not any(word.startswith("--schema-registry-port") for word in arguments):
+    if url_name := next(filter(_HOLDS_URL.search, names), None):
+        registry = ["--registry-variable", url_name]
+    elif registry_ports and not any(
+        word.startswith("--schema-registry-port") for word in arguments
+    ):
         registry = ["--schema-registry-port", registry_ports[0]]
 
     def line(*options: str) -> str:
@@ -85,6 +91,8 @@ def describe_missing_client(
             f"Another program listens on port {KAFKA_PORT}. The command may have used that broker, "
             "and changed its data. Stop it before you use its port."
         )
+    if registry and name == "NAME" and not (ports or had_http_clients):
+        lines += ["If the command needs only the schema registry:", line()]
     by_port = ["If the command has a fixed address, use its port:", line("--port", str(fixed))]
     by_name = ["If the command reads another variable, name it:", line("--variable", name)]
     if port == fixed or any(word.partition("=")[0] == "--port" for word in arguments):
@@ -93,7 +101,7 @@ def describe_missing_client(
 
 
 def _search(project: Path) -> list[list[str]]:
-    """Return a project's broker variables, broker ports and registry ports, the likeliest first."""
+    """Return a project's variables, broker ports and registry ports, the likeliest first."""
     names, ports, registry_ports = Counter[str](), Counter[str](), Counter[str]()
     for path in islice(_source_files(project), FILES_MAX):
         try:
@@ -103,7 +111,7 @@ def _search(project: Path) -> list[list[str]]:
             continue
         # One test outweighs all other files.
         weight = FILES_MAX if _TEST_PATH.search(str(path)) else 1
-        names.update(dict.fromkeys(filter(_HOLDS_ADDRESS.search, _VARIABLE.findall(text)), weight))
+        names.update(dict.fromkeys(_VARIABLE.findall(text), weight))
         ports.update(dict.fromkeys(_BROKER_PORT.findall(text), weight))
         registry_ports.update(dict.fromkeys(_REGISTRY_PORT.findall(text), weight))
     return [_ranked(counts) for counts in (names, ports, registry_ports)]

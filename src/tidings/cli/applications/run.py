@@ -2,6 +2,7 @@
 
 import asyncio
 import operator
+import shlex
 import signal
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -11,7 +12,14 @@ from typing import NoReturn
 
 import click
 
-from tidings.cli.applications.command_options import TopicCounts, topic_option, variable_option
+from tidings.cli.applications.command_options import (
+    TopicCounts,
+    check_registry_variables,
+    registry_variable_option,
+    three_nodes_option,
+    topic_option,
+    variable_option,
+)
 from tidings.cli.applications.launcher import (
     System,
     broker_logs,
@@ -29,21 +37,20 @@ from tidings.cli.applications.temporary_broker import (
     registry_stand_ins,
     variables_for,
 )
+from tidings.cli.applications.usage import ClientCounter, HttpUsage
 from tidings.cli.broker.serve import run_broker
 from tidings.cli.output import say_text
 from tidings.cli.settings.listener_overrides import Serving
 from tidings.cli.settings.resolution import PREFIX
 from tidings.errors import InvalidRequest, TidingsError
-from tidings.kafka.broker import Broker
-from tidings.kafka.serve import Interceptor, Ready, tune_process
-from tidings.kafka.server.connections import Connections
-from tidings.kafka.server.listeners import Listening
-from tidings.kafka.server.request_handler import RequestHandler
+from tidings.kafka.serve import Ready, tune_process
 from tidings.kafka.settings import DeclaredTopic
+from tidings.kafka.web.parts import WebPart
 from tidings.system.foreground import Job, Launch
 from tidings.system.process import CannotStart
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.environment import RESET_VARIABLE
+from tidings.testing.trouble.cluster.nodes import NODES
 
 _ARGUMENTS = f"{__name__}.arguments"
 
@@ -73,6 +80,8 @@ class _Run(Serving):
 )
 @topic_option
 @variable_option
+@registry_variable_option
+@three_nodes_option()
 @system_options
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
 @click.pass_context
@@ -82,6 +91,8 @@ def run(
     *,
     topics: TopicCounts,
     variables: Sequence[str],
+    registry_variables: Sequence[str],
+    three_nodes: bool,
     command: Sequence[str],
     **values: object,
 ) -> None:
@@ -101,11 +112,12 @@ def run(
             "use `tidings serve`."
         )
     default_to_memory(context, values)
-    suite = _Suite(command, variables)
+    check_registry_variables(registry_variables, values)
+    suite = _Suite(command, variables, registry_variables)
     if not (lasting := lasting_option(context, values)):
-        _with_temporary_broker(context, values, topics, suite)
-    elif system := chosen_system(context).option:
-        raise click.UsageError(f"{system} needs a temporary broker: omit {lasting}.")
+        _with_temporary_broker(context, values, topics, suite, has_three_nodes=three_nodes)
+    elif option := chosen_system(context).option or "--three-nodes" * three_nodes:
+        raise click.UsageError(f"{option} needs a temporary broker: omit {lasting}.")
     else:
         _with_lasting_broker(context, values, topics, suite)
     suite.exit(context.meta[_ARGUMENTS])
@@ -114,8 +126,11 @@ def run(
 class _Suite:
     """The command, from its start to its exit status."""
 
-    def __init__(self, command: Sequence[str], variable_names: Sequence[str]) -> None:
-        self.variable_names = variable_names
+    def __init__(
+        self, command: Sequence[str], broker_names: Sequence[str], registry_names: Sequence[str]
+    ) -> None:
+        self.variable_names = broker_names, registry_names
+        self.refused_replicas = 0
         self.had_clients = self.had_http_clients = False
         self.command = command
         self.launch: Launch = operator.call
@@ -160,19 +175,31 @@ class _Suite:
             )
         ):
             say_text(advice, err=True)
+        if self.has_failed and 0 < self.refused_replicas <= NODES:
+            say_text(
+                f"A topic with {self.refused_replicas} replicas was refused, since there is one "
+                f"broker. For three, use:\n  tidings run --three-nodes {shlex.join(arguments)}",
+                err=True,
+            )
         self._job.exit()
 
 
 def _with_temporary_broker(
-    context: click.Context, values: dict[str, object], topics: TopicCounts, suite: _Suite
+    context: click.Context,
+    values: dict[str, object],
+    topics: TopicCounts,
+    suite: _Suite,
+    *,
+    has_three_nodes: bool,
 ) -> None:
     try:
         with broker_logs(values):
             broker = TemporaryBroker(context, values)
             broker.declare(topics)
+            broker.has_three_nodes = has_three_nodes
             tune_process(broker.settings)
             with launched(broker, chosen_system(context)) as ((thread,), system):
-                variables = variables_for(thread.listening, thread.parts, suite.variable_names)
+                variables = variables_for(thread.listening, thread.parts, *suite.variable_names)
                 variables[RESET_VARIABLE] = thread.reset_url()
                 with _services(system, thread, variables, suite) as more_variables:
                     try:
@@ -180,7 +207,8 @@ def _with_temporary_broker(
                     finally:
                         suite.stop()
                 suite.had_clients = thread.has_had_clients()
-                suite.had_http_clients = broker.has_had_requests
+                suite.had_http_clients = broker.http_usage.has_had_requests
+                suite.refused_replicas = thread.refused_replicas()
     except KeyboardInterrupt:
         return
     except InvalidRequest as error:
@@ -221,46 +249,29 @@ async def _until_exit(suite: _Suite, thread: BrokerThread, variables: Mapping[st
     await is_over.wait()
 
 
-class _ClientCounter:
-    """An `Interceptor` that only notes a broker's connections."""
-
-    connections: Connections | None = None
-    _inner: Interceptor | None = None
-
-    def wrap(self, inner: Interceptor | None) -> Interceptor:
-        self._inner = inner
-        return self
-
-    def surround(self, handler: RequestHandler) -> RequestHandler:
-        return self._inner.surround(handler) if self._inner else handler
-
-    def begin(
-        self, broker: Broker, connections: Connections, listening: Sequence[Listening]
-    ) -> Sequence[Listening]:
-        self.connections = connections
-        return self._inner.begin(broker, connections, listening) if self._inner else listening
-
-
 def _with_lasting_broker(
     context: click.Context, values: dict[str, object], topics: TopicCounts, suite: _Suite
 ) -> None:
     """Run the broker as `serve` does, on stored data or with metrics. It cannot be reset."""
 
     def start(ready: Ready) -> None:
-        variables = variables_for(ready.listening, ready.parts, suite.variable_names)
+        variables = variables_for(ready.listening, ready.parts, *suite.variable_names)
         # The variable of an enclosing `tidings run` would reset the wrong broker.
         variables[RESET_VARIABLE] = ""
         suite.start(variables, ready.listening[0].address.port, ready.stop)
 
     declared = [DeclaredTopic(name, count, 1, ()) for name, count in topics.items()]
-    counter = _ClientCounter()
+    counter, http_usage = ClientCounter(), HttpUsage()
+
+    def adapt_parts(parts: list[WebPart]) -> list[WebPart]:
+        return http_usage.observe(parts + registry_stand_ins(values))
+
     try:
-        run_broker(
-            context, values, start, declared, registry_stand_ins(values), intercept=counter.wrap
-        )
+        run_broker(context, values, start, declared, adapt_parts, intercept=counter.wrap)
     finally:
         suite.stop()
     suite.had_clients = bool(counter.connections and counter.connections.arrivals)
+    suite.had_http_clients = http_usage.has_had_requests
 
 
 run.params += broker_options(DEFAULTS)

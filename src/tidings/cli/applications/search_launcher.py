@@ -14,6 +14,7 @@ from typing import IO
 
 import click
 
+from tidings.cli.applications.command_options import check_registry_variables
 from tidings.cli.applications.launcher import System, broker_logs, chosen_system, launched
 from tidings.cli.applications.temporary_broker import (
     DEFAULTS,
@@ -30,7 +31,7 @@ from tidings.cli.settings.resolution import PREFIX
 from tidings.inputs.setting_keys import key_of
 from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
-from tidings.testing.environment import BROKER_VARIABLES
+from tidings.testing.environment import BROKER_VARIABLES, SPRING_REFERENCES
 from tidings.testing.real_broker import TEST_SETTINGS, RunningBroker
 from tidings.testing.trouble.supervision.services import Service
 from tidings.testing.trouble.supervision.task import Task
@@ -104,6 +105,8 @@ def launched_search(
     broker = _described_broker([*words, *context.meta[_BROKER_WORDS]])
     if task.promise is None:
         broker.declare(task.topics)  # A suite may reset the broker.
+        task = task.with_application(environment=SPRING_REFERENCES)
+    check_registry_variables(context.params["registry_variables"], broker.values)
     if not broker.values["schema_registry"]:
         task = task._replace(registry_variables=())
     is_local = broker.settings.every_listener[0].host == "127.0.0.1"

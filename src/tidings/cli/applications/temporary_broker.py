@@ -4,14 +4,14 @@ import copy
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 import click
 from click.core import ParameterSource
 
 import tidings
+from tidings.cli.applications.usage import HttpUsage
 from tidings.cli.broker.serve import serve, validated_settings, web_parts
 from tidings.cli.broker.serve_output import prepare_files
 from tidings.cli.settings.resolution import is_given, settings_of, variable_of
@@ -21,7 +21,6 @@ from tidings.inputs.addresses import write_address
 from tidings.inputs.file_permissions import warn_of_readable
 from tidings.inputs.paths import MEMORY_URL
 from tidings.inputs.setting_keys import ResolvedValue
-from tidings.kafka.broker import Broker
 from tidings.kafka.serve import Ready
 from tidings.kafka.server.listeners import Listening
 from tidings.kafka.settings import DeclaredTopic
@@ -31,12 +30,13 @@ from tidings.kafka.web.parts import WebPart
 from tidings.services.registry import web_part as registry
 from tidings.system import extras
 from tidings.testing.broker_thread import BrokerThread, Hosting
-from tidings.testing.environment import BROKER_VARIABLES, REGISTRY_VARIABLES, reachable_host
+from tidings.testing.environment import (
+    BROKER_VARIABLES,
+    REGISTRY_VARIABLES,
+    SPRING_REFERENCES,
+    reachable_host,
+)
 from tidings.testing.schema_registry import RegistryAddress
-from tidings.web.lazy_server import MakeApplication
-
-if TYPE_CHECKING:
-    from starlette.types import ASGIApp, Receive, Scope, Send
 
 DEFAULTS = {
     "port": 0,
@@ -104,7 +104,10 @@ def registry_stand_ins(values: Mapping[str, object]) -> list[WebPart]:
 
 
 def variables_for(
-    listening: Sequence[Listening], parts: Mapping[str, WebAddress], more_names: Sequence[str]
+    listening: Sequence[Listening],
+    parts: Mapping[str, WebAddress],
+    more_names: Sequence[str],
+    registry_names: Sequence[str],
 ) -> dict[str, str]:
     """Return the variables in which a command finds a broker and its schema registry."""
     listener = listening[0].advertised
@@ -113,8 +116,10 @@ def variables_for(
     if web := parts.get(registry.NAME):
         scheme = "https" if web.is_encrypted else "http"
         url = f"{scheme}://{write_address(reachable_host(web.host), web.port)}"
-        variables |= dict.fromkeys((*REGISTRY_VARIABLES, "TIDINGS_SCHEMA_REGISTRY"), url)
-    return variables
+        variables |= dict.fromkeys(
+            (*REGISTRY_VARIABLES, "TIDINGS_SCHEMA_REGISTRY", *registry_names), url
+        )
+    return SPRING_REFERENCES | variables
 
 
 class TemporaryBroker:
@@ -131,8 +136,8 @@ class TemporaryBroker:
         self.settings = validated_settings(context, values, None)
         self.host_names: Sequence[str] = ()
         """Further names under which clients reach the HTTP services."""
-        self.has_had_requests = False
-        """Whether a client has used an HTTP service, such as the schema registry."""
+        self.has_three_nodes = False
+        self.http_usage = HttpUsage()
 
     def fall_back_to(self, defaults: Mapping[str, ResolvedValue]) -> None:
         """Use values for the broker's settings that the user has not given, by key.
@@ -179,6 +184,7 @@ class TemporaryBroker:
             return [part for part in self._parts() if not (has_trouble and _is_registry(part))]
 
         thread = BrokerThread(settings, None, Hosting(parts, address, "--port"))
+        thread.trouble.has_three_nodes = self.has_three_nodes
         thread.start()
         try:
             addresses = dict(thread.parts)
@@ -195,24 +201,9 @@ class TemporaryBroker:
     def _parts(self) -> list[WebPart]:
         parts = web_parts(self.context, self.values, self.settings)
         parts += registry_stand_ins(self.values)
-        return [
-            part._replace(
-                names=(*part.names, *self.host_names), application=partial(self._observed, part)
-            )
-            for part in parts
-        ]
-
-    def _observed(
-        self, part: WebPart, broker: Broker, listeners: Sequence[Listening]
-    ) -> MakeApplication:
-        make_application = part.application(broker, listeners)
-        return lambda: partial(self._serve, make_application())
-
-    async def _serve(
-        self, application: "ASGIApp", scope: "Scope", receive: "Receive", send: "Send"
-    ) -> None:
-        self.has_had_requests |= scope["type"] == "http"
-        await application(scope, receive, send)
+        return self.http_usage.observe(
+            part._replace(names=(*part.names, *self.host_names)) for part in parts
+        )
 
 
 def _is_registry(part: WebPart) -> bool:

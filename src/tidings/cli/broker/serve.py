@@ -71,7 +71,7 @@ def run_broker(
     values: dict[str, object],
     on_ready: Callable[[broker.Ready], None],
     more_topics: Sequence[DeclaredTopic] = (),
-    more_parts: Sequence[WebPart] = (),
+    adapt_parts: Callable[[list[WebPart]], list[WebPart]] = list,
     *,
     intercept: Callable[[broker.Interceptor | None], broker.Interceptor] | None = None,
 ) -> None:
@@ -94,7 +94,7 @@ def run_broker(
             location = location or _data(context, values)
             settings = validated_settings(context, values, location)
             settings = replace(settings, declared_topics=(*more_topics, *settings.declared_topics))
-            parts = [*web_parts(context, values, settings), *more_parts]
+            parts = adapt_parts(web_parts(context, values, settings))
             warn_of_readable(secret_files(values, settings))
             between = _trouble(values, location)
             if intercept is not None:

@@ -250,6 +250,7 @@ def _replication_factor(broker: Broker, topic: Entity) -> int:
         )
     count = broker_count(broker.brokers)
     if factor > count:
+        broker.refused_replicas = factor
         raise ItemError(
             ErrorCode.invalid_replication_factor,
             f"Unable to replicate the partition {factor} time(s): The target replication factor of "

@@ -10,7 +10,13 @@ from typing import Any
 
 import click
 
-from tidings.cli.applications.command_options import TopicCounts, topic_option, variable_option
+from tidings.cli.applications.command_options import (
+    TopicCounts,
+    registry_variable_option,
+    three_nodes_option,
+    topic_option,
+    variable_option,
+)
 from tidings.cli.applications.launcher import system_options
 from tidings.cli.applications.search_launcher import (
     TakesBrokerSettings,
@@ -176,6 +182,8 @@ class _Replayable(TakesBrokerSettings):
     help="Partition count of new topics. Default: 1, but seeds vary it for the input.",
 )
 @variable_option
+@registry_variable_option
+@three_nodes_option(expose_value=False, hidden=True)
 @system_options
 @click.option(
     "--port", type=click.IntRange(0, 65535), default=0, help="Broker port; 0 picks a free one."
@@ -266,6 +274,7 @@ def task_of(
     topics: TopicCounts,
     partitions: int | None,
     variables: tuple[str, ...],
+    registry_variables: tuple[str, ...],
     output: Path | None,
     command: tuple[str, ...],
 ) -> Task:
@@ -387,7 +396,9 @@ def task_of(
         setup=setup or "",
         check=check or "",
         schemas=contents.schemas,
-        registry_variables=_registry_variables(has_input_schemas=bool(contents.schemas)),
+        registry_variables=_registry_variables(
+            registry_variables, has_input_schemas=bool(contents.schemas)
+        ),
         learns_sinks=sink_count > 1 and not any_sink and not promised.each_sink,
         restarts_if_set_up=bool(setup) and not no_restart,
         preset=preset,
@@ -397,11 +408,11 @@ def task_of(
     )
 
 
-def _registry_variables(*, has_input_schemas: bool) -> Sequence[str]:
-    """Return the variables for a run's registry; none if the user's environment names another."""
+def _registry_variables(names: Sequence[str], *, has_input_schemas: bool) -> Sequence[str]:
+    """Return the variables for a run's registry; only `names` if the environment has another."""
     has_own = any(os.environ.get(name) for name in REGISTRY_VARIABLES) and not has_input_schemas
     is_offered = extras.REGISTRY.is_installed() and not has_own
-    return (*REGISTRY_VARIABLES, "TIDINGS_SCHEMA_REGISTRY") if is_offered else ()
+    return (*REGISTRY_VARIABLES, "TIDINGS_SCHEMA_REGISTRY", *names) if is_offered else names
 
 
 def _named(role: str, commands: Sequence[str]) -> dict[str, str]:

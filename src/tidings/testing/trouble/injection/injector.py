@@ -326,6 +326,8 @@ class Trouble:
         self._disconnect_node = disconnect_node
         self._run = _Run(Setup(), disconnect_node)
         self._inner = inner
+        self.has_three_nodes = False
+        """Whether the broker looks like a cluster even without a plan."""
         self._instance_count = 1
         self._has_input_ports = False
 
@@ -391,7 +393,7 @@ class Trouble:
         cluster = self._run.cluster
         cluster.broker = broker
         cluster.instances = Instances(self._instance_count)
-        if self._run.setup.plan is None:
+        if self._run.setup.plan is None and not self.has_three_nodes:
             return [first]
         listeners = with_nodes(first, self._instance_count + self._has_input_ports)
         ports = [listener.address.port for listener in listeners]
