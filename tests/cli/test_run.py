@@ -159,7 +159,8 @@ class Shell:
         while until not in self._unread:
             assert select.select([self._terminal], [], [], WAIT_TIMEOUT_S)[0], self._unread
             self._unread += os.read(self._terminal, 4096).decode()
-        self._unread = self._unread.partition(until)[2]
+        output, _, self._unread = self._unread.partition(until)
+        return output
 
 
 @pytest.fixture
@@ -195,6 +196,16 @@ def test_command_reads_the_terminal_and_obeys_ctrl_z_and_ctrl_c(shell, caller):
     shell.type("fg\nb\n", until="got B")
     shell.type("\x03", until="prompt>")
     shell.type("echo status $?\n", until="status 130")
+
+
+@pytest.mark.real
+def test_slots_and_format_levels_are_logged_but_not_shown_on_a_terminal(shell, tmp_path):
+    line = shlex.join([*RUN, f"--data={tmp_path}", "--log-level=info", "true"])
+    shown = shell.type(f"{line}; echo status $?\n", until="status 0")
+    logged = shell.type(f"{line} 2>&1 | cat; echo status $?\n", until="status 0")
+    assert "INFO" in shown
+    for term in (" slots,", "format levels"):
+        assert (term in shown, term in logged) == (False, True)
 
 
 @pytest.fixture
@@ -237,6 +248,8 @@ def test_stored_data_is_used_only_if_the_command_line_names_it(start, tmp_path):
         ("--topic a,b true", "Repeat the option"),
         ("--topic a:1 --topic a:2 true", "given twice"),
         ("--topic a.b --topic a_b true", "differ only in"),
+        ("--three-nodes --data folder true", "--three-nodes needs a temporary broker"),
+        ("--no-schema-registry --registry-variable A true", "needs the registry"),
         ("--variable A=b true", "without a value"),
     ],
 )

@@ -435,7 +435,11 @@ async def _check_recovery(log: Log, settings: BrokerSettings) -> None:
             "remove --hold-format-level, or restore a backup"
         )
     counts = {"slots": int(state.next_slot), "topics": len(state.topics)}
-    logger.info("read the journal: %d slots, %d topics", *counts.values(), extra={"fields": counts})
+    logger.info(
+        "read the journal: %d slots, %d topics",
+        *counts.values(),
+        extra={"fields": counts, "is_detail": True},
+    )
     versions = {
         "version": tidings.__version__,
         "format_level_max": NEWEST_LEVEL,
@@ -444,7 +448,7 @@ async def _check_recovery(log: Log, settings: BrokerSettings) -> None:
     logger.info(
         "Tidings %s supports format levels up to %d; the journal has level %d",
         *versions.values(),
-        extra={"fields": versions},
+        extra={"fields": versions, "is_detail": True},
     )
 
 
