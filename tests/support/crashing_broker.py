@@ -6,6 +6,7 @@ Their background tasks also fail once. Each server prints a line when it starts 
 import asyncio
 import os
 import signal
+import socket
 
 from tidings.cli import main
 from tidings.services.console.lag_history import LagHistory
@@ -23,6 +24,8 @@ def crash_servers() -> None:
 
 
 async def run_until_signal(listening, connection) -> None:
+    if listening.family == socket.AF_INET6:
+        await run_server(listening, connection)  # It ends with the IPv4 socket of its server.
     asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, crash_servers)
     crash_events.append(crash := asyncio.Event())
     os.write(1, b"serving\n")

@@ -7,6 +7,7 @@
 - `foreground` runs a `process` with our terminal and signals, as a shell runs a job.
 - `local_ports` finds out which addresses are local, and which ports are in use.
 - `log_throttle` limits how often a recurring problem is logged.
+- `loopback` makes the two addresses of localhost act as one.
 - `memory_limit` reads the limit of the process's cgroup.
 - `open_files` keeps some file descriptors in reserve.
 - `process` starts and stops a user's command, and `process_group` signals all that it has started.

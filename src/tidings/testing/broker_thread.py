@@ -6,7 +6,6 @@ The time from one start to the next is called an incarnation.
 import asyncio
 import logging
 import shutil
-import socket
 import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from concurrent.futures import Future
@@ -15,9 +14,11 @@ from contextlib import (
     AsyncExitStack,
     ExitStack,
     asynccontextmanager,
+    closing,
     suppress,
 )
 from dataclasses import replace
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
@@ -37,6 +38,7 @@ from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.web.guard import WebAddress
 from tidings.kafka.web.parts import ListeningPart, WebPart, listen_for, serving_parts
 from tidings.stores.folder import BLOBS_FOLDER, IDENTITY_FILE, JOURNAL_FILE
+from tidings.system.loopback import ServerSocket, sockets_of
 from tidings.testing.environment import reachable_host
 from tidings.testing.faults import Faults
 from tidings.testing.full_disk import Disk, on_disk
@@ -103,6 +105,7 @@ class BrokerThread:
         self._clears_data = False
         # Whether the next restart is a client's reset, and whether any client came before that.
         self._continues_run = self._had_clients = False
+        self._refused_replicas = 0
         # Whether the current clients are quarantined at the next restart.
         self._quarantines_clients = False
         self._quarantine = Quarantine(self.faults.request_handler)
@@ -189,6 +192,10 @@ class BrokerThread:
         """Whether any client has connected since the last start, or before a client's reset."""
         return self._had_clients or self._server.connections.arrivals > 0
 
+    def refused_replicas(self) -> int:
+        """Return the latest replication factor that was too high, in any incarnation, or 0."""
+        return self._broker.refused_replicas or self._refused_replicas
+
     def _disconnect_node(self, port: int) -> None:
         self._server.connections.end_at(port)
 
@@ -268,14 +275,15 @@ class BrokerThread:
         # The sockets stay open across restarts, so that no other process gets the ports.
         with ExitStack() as sockets:
             self.listening = open_listeners(self._settings, self._hosting.port_option)
-            for listener in self.listening:
-                sockets.enter_context(listener.socket)
+            for bound in chain(*(sockets_of(listener.socket) for listener in self.listening)):
+                sockets.enter_context(bound)
                 # A forked worker process has a copy of the socket, on which clients would wait.
-                sockets.callback(shut_down, listener.socket.fileno())
+                sockets.callback(shut_down, bound.fileno())
             self.port = self.listening[0].address.port
             named = [listener.settings for listener in self.listening if listener.settings.name]
             self._settings = replace(self._settings, listeners=tuple(named))
-            web = [sockets.enter_context(part.socket) for part in listen_for(self._hosting.parts())]
+            parts = listen_for(self._hosting.parts())
+            web = [sockets.enter_context(closing(part.socket)) for part in parts]
             async with asyncio.TaskGroup() as requests, AsyncExitStack() as stack:
                 self._requests = requests
                 try:
@@ -292,7 +300,7 @@ class BrokerThread:
             raise failure
 
     async def _serve_incarnation(
-        self, web: Sequence[socket.socket], requests: asyncio.TaskGroup, stack: AsyncExitStack
+        self, web: Sequence[ServerSocket], requests: asyncio.TaskGroup, stack: AsyncExitStack
     ) -> None:
         """Serve until a restart or stop. `stack` holds the resources that outlast a restart."""
         self._shutdown = asyncio.Event()
@@ -317,6 +325,7 @@ class BrokerThread:
             self._log, self._broker = EmbeddedLog(broker.log, broker.clock, Lifetime()), broker
             self._started.set_result(None)
             await self._shutdown.wait()
+            self._refused_replicas = self.refused_replicas()
             self.trouble.detach()
             server.stop_accepting()
             await asyncio.sleep(0)

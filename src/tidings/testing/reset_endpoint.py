@@ -6,7 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 from tidings.errors import InvalidRequest
-from tidings.kafka.server.listeners import listen
+from tidings.kafka.server.listeners import listen_for_clients
 from tidings.web.lazy_server import serving
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ class ResetEndpoint:
         """Listen on a free port. `reset` is called in another thread, and may refuse."""
         self._reset = reset
         self._turn = asyncio.Lock()
-        self._socket = listen(_HOST, 0)
+        self._socket = listen_for_clients(_HOST, 0)
         # Only the processes that were given the URL can use it.
         self._path = f"/reset/{secrets.token_urlsafe(12)}"
         self.url = f"http://{_HOST}:{self._socket.getsockname()[1]}{self._path}"

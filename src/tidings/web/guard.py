@@ -21,6 +21,7 @@ from starlette.requests import HTTPConnection
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
+from tidings.system.loopback import canonical_host
 from tidings.web.users import IsUser, User
 
 _KEY = "tidings.user"
@@ -74,14 +75,16 @@ class Guard:
         names: Sequence[str] = (),
         *,
         knows_logins: bool = False,
+        bound_host: str = "::",
     ) -> None:
         """Require a login unless `is_user` is None. `names` are additional allowed host names.
 
         With `knows_logins`, the application receives unauthenticated requests and authenticates
-        them itself, using `check_of`.
+        them itself, using `check_of`. `bound_host` is where the server listens.
         """
         self._application = application
         self._is_user = is_user
+        self._bound_host = bound_host
         self._knows_logins = knows_logins
         self._names = {name.lower() for name in names}
 
@@ -90,7 +93,8 @@ class Guard:
         if scope["type"] != "http":
             await self._application(scope, receive, send)
             return
-        scope["client"] = _plain(scope["client"])
+        if client := _plain(scope["client"]):
+            scope["client"] = canonical_host(client[0], self._bound_host), client[1]
         refusal = await self._refusal(scope)
         await (refusal or self._application)(scope, receive, send)
 

@@ -2,13 +2,13 @@
 
 import asyncio
 import logging
-import socket
 import ssl
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, closing
 from functools import partial
 from typing import TYPE_CHECKING
 
+from tidings.system.loopback import ServerSocket, sockets_of
 from tidings.web.limits import BODY_BYTES_MAX
 from tidings.web.supervision import supervised
 from tidings.web.users import IsUser
@@ -26,7 +26,7 @@ MakeApplication = Callable[[], "ASGIApp"]
 
 @asynccontextmanager
 async def serving(
-    listening: socket.socket,
+    listening: ServerSocket,
     make_application: MakeApplication,
     *,
     body_bytes_max: int = BODY_BYTES_MAX,
@@ -50,7 +50,9 @@ async def serving(
         from tidings.web.guard import Guard  # noqa: PLC0415 -- only when a client asks
         from tidings.web.server import HttpServer  # noqa: PLC0415
 
-        guard = Guard(make_application(), is_user, names, knows_logins=knows_logins)
+        guard = Guard(
+            make_application(), is_user, names, knows_logins=knows_logins, bound_host=host
+        )
         return HttpServer(guard, body_bytes_max)
 
     host, port = listening.getsockname()[:2]
@@ -62,7 +64,7 @@ async def serving(
 
 
 async def _serve(
-    listening: socket.socket, load: Callable[[], "HttpServer"], tls: ssl.SSLContext | None
+    listening: ServerSocket, load: Callable[[], "HttpServer"], tls: ssl.SSLContext | None
 ) -> None:
     await _first_client(listening)
     try:
@@ -77,15 +79,17 @@ async def _serve(
         await server.run(duplicate, tls)
 
 
-async def _first_client(listening: socket.socket) -> None:
+async def _first_client(listening: ServerSocket) -> None:
     loop = asyncio.get_running_loop()
     came = asyncio.Event()
     try:
-        loop.add_reader(listening, came.set)
+        for bound in sockets_of(listening):
+            loop.add_reader(bound, came.set)
     except NotImplementedError:
         # Windows' event loop cannot report a waiting client, so load the server immediately.
         return
     try:
         await came.wait()
     finally:
-        loop.remove_reader(listening)
+        for bound in sockets_of(listening):
+            loop.remove_reader(bound)

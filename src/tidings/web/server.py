@@ -22,6 +22,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from uvicorn.protocols.http.h11_impl import H11Protocol, RequestResponseCycle
 from uvicorn.server import ServerState
 
+from tidings.system.loopback import ServerSocket, sockets_of
 from tidings.system.open_files import is_reserved
 from tidings.web.limits import CONNECTIONS_MAX
 from tidings.web.request_head import HEAD_BYTES_MAX, CheckedHead
@@ -69,8 +70,9 @@ class HttpServer:
         self._state = ServerState()
         # Connections that are waiting for their client, longest wait first.
         self._waiting: dict[_Connection, None] = {}
+        self._handshakes: dict[asyncio.Task[None], None] = {}
 
-    async def run(self, listening: socket.socket, tls: ssl.SSLContext | None = None) -> None:
+    async def run(self, listening: ServerSocket, tls: ssl.SSLContext | None = None) -> None:
         """Serve until cancelled; then close all connections, and cancel their requests.
 
         The application's lifespan starts before serving and shuts down after this cleanup.
@@ -84,10 +86,13 @@ class HttpServer:
             return _Connection(self._config, self._state, lifespan.state, loop, self._waiting)
 
         try:
-            if tls is None:
-                await self._run_open(listening, connection)
-            else:
-                await self._run_encrypted(listening, connection, tls)
+            async with asyncio.TaskGroup() as acceptors:
+                for bound in sockets_of(listening):
+                    acceptors.create_task(
+                        self._run_open(bound, connection)
+                        if tls is None
+                        else self._run_encrypted(bound, connection, tls)
+                    )
         finally:
             await self._end()
             await lifespan.shutdown()
@@ -101,14 +106,13 @@ class HttpServer:
         finally:
             server.close()
 
-    @staticmethod
     async def _run_encrypted(
-        listening: socket.socket, connection: "MakeConnection", tls: ssl.SSLContext
+        self, listening: socket.socket, connection: "MakeConnection", tls: ssl.SSLContext
     ) -> None:
         """Serve over TLS. If too many handshakes are in progress, the oldest one is aborted."""
         loop = asyncio.get_running_loop()
         listening.settimeout(0)
-        arriving: dict[asyncio.Task[None], None] = {}
+        arriving = self._handshakes
 
         async def shake_hands(client: socket.socket) -> None:
             with suppress(OSError):

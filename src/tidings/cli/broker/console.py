@@ -1,7 +1,6 @@
 """`tidings console`: serves the web console for any Kafka cluster."""
 
 import asyncio
-import socket
 import sys
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING
@@ -20,6 +19,7 @@ from tidings.errors import InvalidRequest, Unavailable
 from tidings.inputs.addresses import write_address
 from tidings.inputs.urls import read_http_url
 from tidings.kafka.server.listeners import listen_or_explain
+from tidings.system.loopback import ServerSocket
 from tidings.web.lazy_server import MakeApplication, serving
 from tidings.web.limits import UPLOAD_BYTES_MAX
 
@@ -101,7 +101,7 @@ def console(
 
 
 async def _serve(
-    listening: socket.socket,
+    listening: ServerSocket,
     names: Sequence[str],
     make: MakeApplication,
     reach_brokers: Callable[[], Awaitable[Cluster]],

@@ -1,7 +1,6 @@
 """Instruments a broker and serves its metrics."""
 
 import asyncio
-import socket
 import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, nullcontext, suppress
@@ -23,6 +22,7 @@ from tidings.kafka.security.rights import DESCRIBE_CLUSTER
 from tidings.kafka.server.connections import Connections
 from tidings.kafka.web.guard import Protection, WebAddress, protection
 from tidings.ports import BlobStore, room_of
+from tidings.system.loopback import ServerSocket
 from tidings.web.lazy_server import serving
 from tidings.web.prometheus import CONTENT_TYPE, render
 from tidings.web.supervision import supervised
@@ -44,7 +44,7 @@ class Metrics:
     @asynccontextmanager
     async def serve(
         self,
-        listening: socket.socket,
+        listening: ServerSocket,
         broker: Broker,
         connections: Connections,
         around: ClusterMembership,

@@ -5,7 +5,6 @@ server starts. It does not insist on the port, which a broker that is being repl
 """
 
 import asyncio
-import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from functools import partial
@@ -16,6 +15,7 @@ from tidings.kafka.metrics.http import PlainResponse, pages_application
 from tidings.kafka.server.listeners import listen_or_explain
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.web.guard import tls_context
+from tidings.system.loopback import ServerSocket
 from tidings.web.lazy_server import serving
 
 LOOPBACK = "127.0.0.1"
@@ -30,7 +30,7 @@ class StartupServer:
 
     def __init__(self, settings: BrokerSettings) -> None:
         self._settings = settings
-        self._socket: socket.socket | None = None
+        self._socket: ServerSocket | None = None
         self._task: asyncio.Task[None] | None = None
         self._has_stopped = asyncio.Event()
         self._reason = "starting"
@@ -39,7 +39,7 @@ class StartupServer:
         """Record why the broker is waiting for its stores."""
         self._reason = f"waiting for the stores: {reason}"
 
-    def listen(self) -> socket.socket:
+    def listen(self) -> ServerSocket:
         """Return the socket of the metrics port, now that the stores are open.
 
         Raises:
@@ -48,7 +48,7 @@ class StartupServer:
         self._reason = "reading the journal"
         return self._bind()
 
-    def _bind(self) -> socket.socket:
+    def _bind(self) -> ServerSocket:
         settings = self._settings
         assert settings.metrics_port is not None, "metrics require a port"
         if self._socket is None:

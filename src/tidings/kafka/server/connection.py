@@ -26,6 +26,7 @@ from typing import cast
 
 import msgspec
 
+from tidings.engine.calls.base import submitter_of
 from tidings.errors import InvalidRequest, Unavailable
 from tidings.kafka.apis import API_OF_KEY, Api
 from tidings.kafka.broker import Broker, Turn
@@ -171,10 +172,11 @@ class Connection(asyncio.Protocol):
         is_encrypted = wire.get_extra_info("sslcontext") is not None
         self._transport = wire = EncryptedOutput(wire) if is_encrypted else wire
         self._send = wire.writelines
-        reached = plain_address(wire.get_extra_info("sockname"))
+        bound_host = self._listener.host
+        reached = plain_address(wire.get_extra_info("sockname"), bound_host)
         # A health check may have reset the connection already, in which case it has no peer
         # address. The transport detects the disconnect by itself.
-        client = plain_address(wire.get_extra_info("peername") or (UNKNOWN_HOST, 0))
+        client = plain_address(wire.get_extra_info("peername") or (UNKNOWN_HOST, 0), bound_host)
         network = self._settings.container_network
         is_forwarded = network is not None and network.is_forwarded(client.host, reached.host)
         advertised = self._listener.reached_at(reached, is_forwarded=is_forwarded)
@@ -461,7 +463,7 @@ class Connection(asyncio.Protocol):
     def _end_burst(self) -> None:
         self._is_in_burst = False
         if len(self._slots) == IDEMPOTENT_REQUESTS_MAX:
-            self._broker.log.submitter.note_stall(self._turn)
+            submitter_of(self._broker.log).note_stall(self._turn)
 
     def _begin(self, slot: PendingResponse, pending: Pending) -> None:
         """Start handling a request: inline if possible, otherwise in an asyncio task."""

@@ -31,6 +31,7 @@ from tidings.protocol.login.exchange import LoginRefused
 from tidings.protocol.security.principal import ANONYMOUS, Client, user
 from tidings.protocol.security.settings import LoginSettings
 from tidings.protocol.wire.codec import Buffers
+from tidings.system.loopback import sockets_of
 
 logger = logging.getLogger(__name__)
 
@@ -146,9 +147,13 @@ class Entrance:
         """Start accepting clients on a listener."""
         warn_of_weakness(self._broker.settings, listening)
         self._open.append(listening)
-        acceptor = self._tasks.create_task(self._receive(listening))
+        for bound in sockets_of(listening.socket):
+            self._accept_on(bound, listening)
+
+    def _accept_on(self, bound: socket.socket, listening: Listening) -> None:
+        acceptor = self._tasks.create_task(self._receive(bound, listening))
         # A callback, so that the socket is closed even if the task is cancelled before it starts.
-        acceptor.add_done_callback(lambda _: listening.socket.close())
+        acceptor.add_done_callback(lambda _: bound.close())
         self._doors.append(acceptor)
 
     def _warn(self, tls: ListenerTls) -> None:
@@ -174,12 +179,12 @@ class Entrance:
         for tls in self._tls_by_listener.values():
             tls.certificates.renew()
 
-    async def _receive(self, listening: Listening) -> None:
+    async def _receive(self, bound: socket.socket, listening: Listening) -> None:
         loop = asyncio.get_running_loop()
-        listening.socket.settimeout(0)
+        bound.settimeout(0)
         while True:
             try:
-                client, address = await loop.sock_accept(listening.socket)
+                client, address = await loop.sock_accept(bound)
             except OSError as error:
                 # The client has already disconnected, or the process is out of file descriptors.
                 logger.info("cannot accept a client: %s", error)
@@ -190,7 +195,8 @@ class Entrance:
                 # Otherwise idle guests could lock out all clients. This one will reconnect.
                 self._displace_oldest()
                 continue
-            peer = Peer(Client(plain_address(address).host), listening.advertised)
+            host = plain_address(address, listening.settings.host).host
+            peer = Peer(Client(host), listening.advertised)
             self._welcome(client, self._admit_guest(client, peer, listening.settings))
 
     def _welcome(self, client: socket.socket, coming: Coroutine[Any, Any, None]) -> None:

@@ -1,8 +1,9 @@
 """Opens a broker's listeners, and determines their advertised addresses."""
 
 import errno
+import logging
 import socket
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from typing import Any, NamedTuple
@@ -11,6 +12,12 @@ from tidings.errors import InvalidRequest
 from tidings.kafka.known_brokers import Address, Listener
 from tidings.kafka.server.request_handler import REQUEST_HANDLER, RequestHandler
 from tidings.kafka.settings import BrokerSettings, ListenerSettings
+from tidings.system.loopback import IPV4, IPV6, LoopbackPair, ServerSocket, canonical_host
+
+logger = logging.getLogger(__name__)
+
+BIND_ATTEMPTS_MAX = 10
+"""How many free IPv4 ports are tried, to find one that is free on ::1 too."""
 
 BACKLOG = 1024
 """The length of the kernel's accept queue."""
@@ -26,7 +33,7 @@ class Listening(NamedTuple):
     """A listener with its open socket."""
 
     settings: ListenerSettings
-    socket: socket.socket
+    socket: ServerSocket
     request_handler: RequestHandler = REQUEST_HANDLER
     """Handles the listener's requests, including those of in-process services."""
 
@@ -57,15 +64,39 @@ def listen(host: str, port: int) -> socket.socket:
     )
 
 
-def plain_address(address: Sequence[Any]) -> Address:
-    """Return the host and port of a socket address.
+def listen_for_clients(host: str, port: int) -> ServerSocket:
+    """Like `listen`, but an IPv4 address that serves 127.0.0.1 also serves ::1, if possible."""
+    attempts_left = 1 if port else BIND_ATTEMPTS_MAX
+    while True:
+        bound = listen(host, port)
+        address = plain_address(bound.getsockname())
+        if ":" in host or address.host not in (IPV4, "0.0.0.0"):  # noqa: S104 -- the user's choice
+            return bound
+        try:
+            return LoopbackPair(bound, listen(IPV6, address.port))
+        except OSError as error:
+            if error.errno != errno.EADDRINUSE:
+                return bound  # This machine has no IPv6.
+        attempts_left -= 1
+        if not attempts_left:
+            logger.warning(
+                "another program listens on [::1]:%d, and clients of localhost may reach it "
+                "instead; stop it, or connect to 127.0.0.1",
+                address.port,
+            )
+            return bound
+        bound.close()
+
+
+def plain_address(address: Sequence[Any], bound_host: str = "::") -> Address:
+    """Return the host and port of a socket address, for a listener on `bound_host`.
 
     IPv4 addresses on an IPv6 socket become plain IPv4, which clients can use.
     """
     host, port = address[:2]
     if host.startswith(_MAPPED) and "." in host:
         host = host.removeprefix(_MAPPED)
-    return Address(host, port)
+    return Address(canonical_host(host, bound_host), port)
 
 
 def open_listeners(settings: BrokerSettings, port_option: str = "--port") -> Sequence[Listening]:
@@ -76,23 +107,28 @@ def open_listeners(settings: BrokerSettings, port_option: str = "--port") -> Seq
     """
     with ExitStack() as stack:
         opened = []
+        ipv6_ports = {other.port for other in settings.every_listener if ":" in other.host} - {0}
         for listener in settings.every_listener:
             option = NAMED if listener.name else port_option
-            bound = stack.enter_context(listen_or_explain(listener.host, listener.port, option))
+            bind = listen if listener.port in ipv6_ports else listen_for_clients
+            bound = listen_or_explain(listener.host, listener.port, option, bind)
+            stack.callback(bound.close)
             port = int(bound.getsockname()[1])
             opened.append(Listening(replace(listener, port=port), bound))
         stack.pop_all()
         return opened
 
 
-def listen_or_explain(host: str, port: int, option: str) -> socket.socket:
+def listen_or_explain(
+    host: str, port: int, option: str, bind: Callable[[str, int], ServerSocket] = listen_for_clients
+) -> ServerSocket:
     """Listen on an address. `option` names the option that sets the port, for error messages.
 
     Raises:
         InvalidRequest: The address cannot be bound. The message says what to do.
     """
     try:
-        return listen(host, port)
+        return bind(host, port)
     except OSError as error:
         raise InvalidRequest(_advice(error, f"{host}:{port}", option)) from error
 

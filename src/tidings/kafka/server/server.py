@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from functools import partial
 from typing import TYPE_CHECKING
 
+from tidings.engine.calls.base import submitter_of
 from tidings.kafka.broker import Broker
 from tidings.kafka.server.connection import Connection
 from tidings.kafka.server.connections import Connections
@@ -16,6 +17,7 @@ from tidings.kafka.server.request_handler import REQUEST_HANDLER, RequestHandler
 from tidings.kafka.settings import ListenerSettings
 from tidings.protocol.security.principal import ANONYMOUS
 from tidings.protocol.security.protocols import SecurityProtocol
+from tidings.system.loopback import sockets_of
 
 if TYPE_CHECKING:
     from tidings.kafka.security.login import Login
@@ -70,10 +72,11 @@ class Server:
                 self._open_entrance(listener)
                 continue
             connection = partial(self._connection, listener.settings)
-            server = await asyncio.get_running_loop().create_server(
-                connection, sock=listener.socket, backlog=BACKLOG
-            )
-            self._listeners.append(server)
+            for bound in sockets_of(listener.socket):
+                server = await asyncio.get_running_loop().create_server(
+                    connection, sock=bound, backlog=BACKLOG
+                )
+                self._listeners.append(server)
         self._sweep = self._tasks.create_task(self.connections.sweep(), name="sweep")
 
     async def _begin_when_recovered(self) -> None:
@@ -162,7 +165,7 @@ class Server:
 
         Call this before leaving the cluster, after which clients send newer records elsewhere.
         """
-        submitter = self._broker.log.submitter
+        submitter = submitter_of(self._broker.log)
         if not submitter.may_linger:
             return
         await self._accept_pending(self._broker.settings.shutdown_patience_s)

@@ -1,16 +1,21 @@
 """Runs a broker's HTTP services (*parts*), such as the console, each on its own port."""
 
 import errno
-import socket
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
-from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, closing
 from functools import partial
 from typing import NamedTuple
 
 from tidings.errors import InvalidRequest
 from tidings.kafka.broker import Broker
-from tidings.kafka.server.listeners import Listening, listen, listen_or_explain, plain_address
+from tidings.kafka.server.listeners import (
+    Listening,
+    listen_for_clients,
+    listen_or_explain,
+    plain_address,
+)
 from tidings.kafka.web.guard import WebAddress, protection_like
+from tidings.system.loopback import ServerSocket
 from tidings.web.lazy_server import MakeApplication, serving
 from tidings.web.limits import BODY_BYTES_MAX
 from tidings.web.supervision import supervised
@@ -43,7 +48,7 @@ class ListeningPart(NamedTuple):
     """An HTTP service with its listening socket."""
 
     part: WebPart
-    socket: socket.socket
+    socket: ServerSocket
 
 
 def listen_for(parts: Sequence[WebPart]) -> Sequence[ListeningPart]:
@@ -53,19 +58,21 @@ def listen_for(parts: Sequence[WebPart]) -> Sequence[ListeningPart]:
         InvalidRequest: An address cannot be bound. The message says what to do.
     """
     with ExitStack() as stack:
-        listening = [ListeningPart(part, stack.enter_context(_listen(part))) for part in parts]
+        listening = [
+            ListeningPart(part, stack.enter_context(closing(_listen(part)))) for part in parts
+        ]
         stack.pop_all()
         return listening
 
 
-def _listen(part: WebPart) -> socket.socket:
+def _listen(part: WebPart) -> ServerSocket:
     try:
         return listen_or_explain(part.host, part.port, part.option)
     except InvalidRequest as error:
         in_use = isinstance(error.__cause__, OSError) and error.__cause__.errno == errno.EADDRINUSE
         if not (in_use and part.takes_any_port):
             raise
-        return listen(part.host, 0)
+        return listen_for_clients(part.host, 0)
 
 
 @asynccontextmanager

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 from tidings.core.levels import NEWEST_LEVEL
 from tidings.kafka.known_brokers import KnownBroker, KnownBrokers, Listener, transaction_key
-from tidings.kafka.server.listeners import Listening, listen
+from tidings.kafka.server.listeners import Listening, listen_for_clients
 from tidings.types import TopicPartition
 
 NODES = 3
@@ -23,7 +23,9 @@ def with_nodes(first: Listening, instance_count: int) -> Sequence[Listening]:
     Raises:
         OSError: There is no free port.
     """
-    sockets = [listen(first.settings.host, 0) for _ in range(NODES * instance_count - 1)]
+    sockets = [
+        listen_for_clients(first.settings.host, 0) for _ in range(NODES * instance_count - 1)
+    ]
     return [first, *(first._replace(socket=socket) for socket in sockets)]
 
 
