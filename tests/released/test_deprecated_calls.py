@@ -23,7 +23,8 @@ async def test_batch_follows_an_upload_of_its_partition_until_that_is_stored():
             assert len(keys | keys) == 1
             assert log.follows_upload([other, same], "client")
             assert not log.follows_upload([other], "client")
-        await asyncio.wait([large, log.append_soon([same], senders=["client"])])
+        await log.append_soon([same], senders=["client"])
+        assert large.done()
         log.successors.forget("client")
         assert not keys
         assert not log.follows_upload([same], "client")
