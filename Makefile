@@ -89,13 +89,17 @@ collection: setup
 imports: setup
 	$(BIN)/lint-imports
 
+HALVES := real-tests other-tests
+
 unit: setup
 	tests/support/servers/install_from_debian
-	@$(MAKE) --no-print-directory --jobs 2 --keep-going real-tests other-tests
+	@rm -rf build/skipped
+	@$(MAKE) --no-print-directory --jobs 2 --keep-going $(HALVES) SKIPPED=build/skipped; status=$$?; \
+	  $(BIN)/python -m tests.support.skip_summary $(HALVES:%=build/skipped/%.json); exit $$status
 
 # More workers than cores, because tests with real servers and clients mostly wait.
 WORKERS := 6
-PYTEST := $(BIN)/pytest --dist worksteal --durations 20 -ra
+PYTEST = $(BIN)/pytest --dist worksteal --durations 20 $(SKIPPED:%=--skipped-to=%/$@.json) $(TESTS)
 # Both suites show their progress at once, so each prints only whole lines.
 IN_LINES := bash -o pipefail -c '"$$@" 2>&1 | grep --text --line-buffered ""' --
 

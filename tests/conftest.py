@@ -11,6 +11,11 @@ import pytest
 from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 
+from tests.support import skip_summary
+
+pytest_addoption = skip_summary.pytest_addoption
+pytest_terminal_summary = pytest.hookimpl(trylast=True)(skip_summary.pytest_terminal_summary)
+
 settings.register_profile("repeatable", derandomize=True, database=None, deadline=None)
 settings.load_profile("repeatable")
 

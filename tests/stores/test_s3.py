@@ -8,7 +8,7 @@ import obstore
 import pytest
 
 from tests.support.servers import databases
-from tests.support.servers.skipping import start_or_skip
+from tests.support.servers.skipping import skip_if_missing, start_or_skip
 from tests.support.stores.real_loop import run_real
 from tests.support.stores.remote_stores import LONG_TIMEOUT_S, s3_blobs
 from tests.support.stores.server_faults import TIMEOUT_S, FaultyBlobStore, with_faults
@@ -204,7 +204,8 @@ def test_wrong_bucket_or_credentials_fail_on_open(
 
 
 def test_s3_over_tls_requires_a_trusted_certificate(tmp_path: Path) -> None:
-    cert, key = databases.make_certificate(tmp_path)
+    with skip_if_missing():
+        cert, key = databases.make_certificate(tmp_path)
 
     async def main(url: str) -> None:
         async with open_s3(f"{url}&ca={cert}") as store:

@@ -1,6 +1,5 @@
 """The console against Apache Kafka and kfake."""
 
-import os
 from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
@@ -10,7 +9,7 @@ from confluent_kafka import Consumer, Producer
 
 from tests.support.servers import brokers
 from tests.support.servers.consoles import running_console
-from tests.support.servers.dependencies import Missing
+from tests.support.servers.skipping import skip_if_missing
 from tidings.clock import SystemClock
 
 pytestmark = pytest.mark.real
@@ -32,12 +31,8 @@ def wait_until(condition: Callable[[], bool]) -> None:
 )
 def test_console_works_with_other_kafka_brokers(start) -> None:
     with ExitStack() as stack:
-        try:
+        with skip_if_missing():
             broker = stack.enter_context(start())
-        except Missing as missing:
-            if os.environ.get("CI") == "true":
-                raise
-            pytest.skip(str(missing))
         console = stack.enter_context(running_console("--broker", broker.address))
         console.send("POST", "topics", {"name": "news", "partitions": 2, "replicas": 1})
         producer = Producer({"bootstrap.servers": broker.address})

@@ -7,7 +7,7 @@ import pytest
 import trustme
 
 from tests.support.servers import databases
-from tests.support.servers.skipping import start_or_skip
+from tests.support.servers.skipping import skip_if_missing, start_or_skip
 from tests.support.stores.real_loop import run_real
 from tests.support.stores.remote_stores import (
     NotificationRecorder,
@@ -64,7 +64,8 @@ async def enable_auth(client: EtcdClient) -> None:
 
 
 def test_mutual_tls_requires_client_certificate(tmp_path: Path) -> None:
-    cert, key = databases.make_certificate(tmp_path)
+    with skip_if_missing():
+        cert, key = databases.make_certificate(tmp_path)
 
     async def main(address: str) -> None:
         query = f"ca={cert}&cert={cert}&key={key}"

@@ -47,7 +47,7 @@ def find_browser() -> str:
     """
     executable = next((path for name in EXECUTABLE_NAMES if (path := shutil.which(name))), None)
     if executable is None:
-        reason = "Chromium is not installed: apt-get install chromium"
+        reason = "Chromium is not installed"
         pytest.fail(reason) if os.environ.get("CI") == "true" else pytest.skip(reason)
     return executable
 

@@ -10,9 +10,8 @@ import asyncpg
 import pytest
 
 from tests.support.servers import databases
-from tests.support.servers.dependencies import Missing
 from tests.support.servers.mysql import mysql
-from tests.support.servers.skipping import start_or_skip
+from tests.support.servers.skipping import skip_if_missing, start_or_skip
 from tests.support.trouble.forced_trouble import kind_named
 from tests.support.trouble.own_databases import own_server, shell
 from tidings.testing.trouble.cluster.model import Cluster
@@ -28,10 +27,8 @@ pytestmark = pytest.mark.real
 @pytest.fixture(scope="module")
 def postgres_url() -> Iterator[str]:
     with ExitStack() as stack:
-        try:
+        with skip_if_missing():
             server = stack.enter_context(databases.postgres("fsync=off"))
-        except Missing as error:
-            pytest.skip(str(error))
         yield databases.postgres_url(server.address)
 
 
@@ -145,10 +142,8 @@ def test_mysql_rolls_back_the_transaction_and_keeps_the_connection() -> None:
             return await asyncio.get_running_loop().run_in_executor(None, work, int(relay_port))
 
     with ExitStack() as stack:
-        try:
+        with skip_if_missing():
             server = stack.enter_context(mysql())
-        except Missing as error:
-            pytest.skip(str(error))
         assert asyncio.run(main(server.address.rpartition(":")[2])) == [3]
 
 

@@ -14,8 +14,8 @@ from click.testing import CliRunner
 
 from tests import ROOT
 from tests.support.servers import databases
-from tests.support.servers.dependencies import Missing
 from tests.support.servers.ports import free_port
+from tests.support.servers.skipping import skip_if_missing
 from tests.support.trouble.forced_trouble import forced, kind_named
 from tests.testing.trouble.test_plugin import run_pytest
 from tidings.cli import main
@@ -131,10 +131,8 @@ def test_database_example_detects_marker_written_before_invoice(tmp_path, monkey
     Path("billing").chmod(0o755)
     Path("orders.jsonl").write_text('{"order_id": 1}\n{"order_id": 2}\n')
     with ExitStack() as stack:
-        try:
+        with skip_if_missing():
             server = stack.enter_context(databases.postgres("fsync=off"))
-        except Missing as error:
-            pytest.skip(str(error))
         host, _, port = server.address.rpartition(":")
         for name, value in {
             "HOST": host,

@@ -1,7 +1,5 @@
 """Tests for the run report in headless Chromium. Skipped if Chromium is not installed."""
 
-import os
-
 import pytest
 
 from tests.support.servers.browser import Browser, find_browser
@@ -23,11 +21,7 @@ WAIT_FOR_TIMELINE = """new Promise((resolve) => {
 
 @pytest.fixture
 def browser(tmp_path):
-    executable = find_browser()
-    if executable is None:
-        assert os.environ.get("CI") != "true", "no Chromium is installed, and CI must have one"
-        pytest.skip("no Chromium is installed; try: apt-get install chromium")
-    with Browser(executable, tmp_path / "profile") as instance:
+    with Browser(find_browser(), tmp_path / "profile") as instance:
         yield instance
 
 

@@ -1,0 +1,80 @@
+"""Summarizes skipped tests by cause, each with its remedy.
+
+As a program, it combines the files that several runs wrote with `pytest --skipped-to=FILE`.
+"""
+
+import json
+import re
+import sys
+from collections import defaultdict
+from collections.abc import Iterable
+from pathlib import Path
+
+Skip = tuple[str, str]
+"""The file of a skipped test, and the reason."""
+
+DEBIAN_INSTALLER = "tests/support/servers/install_from_debian"
+
+REMEDIES = {
+    r"^go is not installed": "Install Go 1.26 or newer.",
+    r"^micromamba is not installed": "Install micromamba, which fetches servers from conda-forge.",
+    r"^systemd is not installed": "Install systemd. It need not run.",
+    r"^initdb failed": "Set POSTGRES_BIN to the `bin` folder of a working PostgreSQL.",
+    r"… failed|did not finish": "Check the package registry; `pytest -rs` has details.",
+    r"is (not )?installed": f"Install it. On Debian: sudo {DEBIAN_INSTALLER}",
+    r"\broot\b|^cannot (create|mount)|privileges": "Run as root; a container needs --privileged.",
+    r"C extension": "Install a C compiler, then run `make clean setup`.",
+    r"could not import|make setup": "Run `make setup`.",
+    r"^IPv6": "Enable IPv6 on the loopback interface.",
+}
+"""The first pattern that matches a reason gives its remedy."""
+
+NO_REMEDY = "Nothing to install: this needs another system or server."
+
+
+def summarize(skips: Iterable[Skip]) -> list[str]:
+    """Return a line for each cause, and one remedy below all the causes that share it."""
+    groups: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
+    for file, reason in sorted(skips):
+        cause = reason.removeprefix("Skipped: ").partition("\n")[0].removesuffix(":")
+        remedies = (remedy for pattern, remedy in REMEDIES.items() if re.search(pattern, cause))
+        groups[next(remedies, NO_REMEDY)][cause].append(file)
+    lines = []
+    for remedy, causes in groups.items():
+        for cause, files in causes.items():
+            others = len(set(files)) - 1
+            more = f" and {others} more" if others else ""
+            lines.append(f"{len(files):5} skipped: {cause} ({files[0]}{more})")
+        lines.append(f"      -> {remedy}")
+    return lines
+
+
+def pytest_addoption(parser):
+    parser.addoption(
+        "--skipped-to", type=Path, help="Write the skipped tests to a file instead of a summary."
+    )
+
+
+def pytest_terminal_summary(terminalreporter, config):
+    reports = terminalreporter.stats.get("skipped", [])
+    skips = [(report.nodeid.partition("::")[0], report.longrepr[2]) for report in reports]
+    if hasattr(config, "workerinput"):
+        return
+    if path := config.option.skipped_to:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(json.dumps(skips))
+    elif skips:
+        terminalreporter.section("skipped tests")
+        terminalreporter.line("\n".join(summarize(skips)))
+
+
+def main(paths: list[Path]) -> None:
+    """Print one summary for several runs."""
+    skips = [skip for path in paths if path.exists() for skip in json.loads(path.read_text())]
+    unfinished = [f"{path.stem} did not finish." for path in paths if not path.exists()]
+    lines = [*summarize(skips), *unfinished] or ["No test was skipped."]
+    sys.stdout.write("\n".join(["", *lines, ""]))
+
+
+if __name__ == "__main__":
+    main([Path(name) for name in sys.argv[1:]])

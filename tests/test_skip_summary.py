@@ -1,0 +1,62 @@
+"""A test run ends with what it skipped, and how to get it."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from tests import ROOT
+from tests.support import skip_summary
+from tests.support.servers.dependencies import Missing, run
+
+SUITE = """
+import pytest
+from tests.support.servers.dependencies import find_program
+from tests.support.servers.skipping import skip_if_missing
+
+@pytest.mark.parametrize("program", ["etcd", "go", "etcd", "kcat"])
+def test_server(program):
+    with skip_if_missing():
+        find_program(program)
+"""
+
+
+def run_without_programs(folder, *options):
+    (folder / "test_servers.py").write_text(SUITE)
+    command = [sys.executable, "-m", "pytest", "-p", skip_summary.__name__, *options]
+    variables = {
+        "PATH": "",
+        "CI": "",
+        "PYTHONPATH": str(ROOT),
+        "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
+    }
+    return subprocess.check_output(command, cwd=folder, env=os.environ | variables, text=True)
+
+
+def test_run_ends_with_each_cause_and_its_remedy(tmp_path):
+    assert run_without_programs(tmp_path).splitlines()[-7:-2] == [
+        "    2 skipped: etcd is not installed (test_servers.py)",
+        "    1 skipped: kcat is not installed (test_servers.py)",
+        "      -> Install it. On Debian: sudo tests/support/servers/install_from_debian",
+        "    1 skipped: go is not installed (test_servers.py)",
+        "      -> Install Go 1.26 or newer.",
+    ]
+    assert (ROOT / skip_summary.DEBIAN_INSTALLER).exists()
+
+
+def test_runs_are_combined_and_an_unfinished_one_is_named(tmp_path, capsys):
+    path = tmp_path / "skipped" / "first.json"
+    assert "etcd" not in run_without_programs(tmp_path, f"--skipped-to={path}")
+    skip_summary.main([path, path, path.with_stem("second")])
+    output = capsys.readouterr().out
+    assert "4 skipped: etcd is not installed" in output
+    assert output.endswith("second did not finish.\n")
+
+
+def test_failed_download_takes_one_line():
+    with pytest.raises(Missing) as raised:
+        run(["sh", "-c", "seq 50; false"])
+    cause, remedy = skip_summary.summarize([(file, str(raised.value)) for file in "aab"])
+    assert cause == "    3 skipped: sh -c seq 50; false … failed (a and 1 more)"
+    assert "package registry" in remedy
