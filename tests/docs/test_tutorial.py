@@ -1,55 +1,40 @@
 """Follow the README and then the tutorial, as a new user would, with one checkout and one broker.
 
-By default the checkout reuses the test's virtual environment. If FRESH_CLONE_PYTHON is set, as by
-`make first-use`, the test clones the repository and `make run` installs everything with that
-Python.
+Every command but `make test` runs as printed, on the default ports of a network namespace.
 """
 
 import os
 import re
-import shlex
 import signal
 import subprocess
-import sys
 from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 
 from tests import ROOT
-
-FRESH_CLONE_PYTHON = os.environ.get("FRESH_CLONE_PYTHON")
-FREE_PORTS = "--port 0 --console-port 0 --schema-registry-port 0 --no-tables"
+from tests.support.checkout import create_checkout
+from tests.support.servers.private_network import private_network
 
 
 def code_blocks(page):
     return re.findall(r"^```(\w+)\n(.*?)^```", (ROOT / page).read_text(), re.DOTALL | re.MULTILINE)
 
 
-def create_checkout(folder):
-    """Create a checkout in `folder`; return the command that starts its broker."""
-    if FRESH_CLONE_PYTHON:
-        subprocess.run(["git", "clone", "--quiet", ROOT, folder], check=True)
-        return ["make", "run", f"PYTHON={FRESH_CLONE_PYTHON}", f"OPTIONS={FREE_PORTS}"]
-    bin_folder = Path(sys.executable).parent
-    (folder / ".venv" / "bin").mkdir(parents=True)
-    (folder / ".venv" / "bin" / "activate").write_text(f"PATH={shlex.quote(str(bin_folder))}:$PATH")
-    for name in ("examples", "pyproject.toml"):
-        (folder / name).symlink_to(ROOT / name)
-    return [bin_folder / "tidings", "serve", *FREE_PORTS.split()]
-
-
 @contextmanager
-def running_broker(command, folder):
-    """Start the broker and yield the address that it prints."""
+def running_broker(folder, environment):
+    """Run `make run` until the block ends."""
     with subprocess.Popen(
-        command, cwd=folder, stdout=subprocess.PIPE, text=True, start_new_session=True
+        ["make", "run"],
+        cwd=folder,
+        env=environment,
+        stdout=subprocess.PIPE,
+        text=True,
+        start_new_session=True,
     ) as broker:
         try:
-            while not (ready := re.search(r"listens on (\S+);", line := broker.stdout.readline())):
+            while "listens on 127.0.0.1:9092;" not in (line := broker.stdout.readline()):
                 assert line, "the broker did not start"
-                sys.stdout.write(line)
-            yield ready[1]
+            yield
         finally:
             if broker.poll() is None:
                 os.killpg(broker.pid, signal.SIGTERM)
@@ -63,15 +48,11 @@ def apply_diff(file, diff):
         file.write_text(file.read_text().replace(old, new))
 
 
-def follow_page(page, folder, address, programs):
+def follow_page(page, folder, environment, programs):
     """Run a page's code blocks and return the results; `programs` names its Python files."""
-    variables = {"TIDINGS_BROKER": address, "KAFKA_BOOTSTRAP_SERVERS": address}
-    environment = os.environ | variables | {"TMPDIR": str(folder)}
     names, results = iter(programs), []
 
     def run(script):
-        if not FRESH_CLONE_PYTHON:
-            script = script.replace("--time-limit 20", "--time-limit 1 --recovery-time 0")
         command = ["sh", "-ec", f". .venv/bin/activate\n{script}"]
         result = subprocess.run(
             command, cwd=folder, env=environment, capture_output=True, text=True, check=False
@@ -80,8 +61,7 @@ def follow_page(page, folder, address, programs):
 
     for language, text in code_blocks(page):
         match language:
-            # `make recipes` runs the line with npm.
-            case "sh" if not re.search(r"^make run|npm test", text):
+            case "sh" if text not in ("make run\n", "make run\nmake test\n"):
                 run(text)
             case "text":
                 pattern = re.escape(text).replace(re.escape("..."), ".*")
@@ -98,14 +78,15 @@ def follow_page(page, folder, address, programs):
 
 @pytest.mark.real
 def test_readme_and_tutorial_work_in_order(tmp_path):
-    folder = tmp_path / "checkout"
-    with running_broker(create_checkout(folder), folder) as address:
-        readme = follow_page("README.md", folder, address, ["test_orders.py", "news.py"])
-        steps = follow_page("docs/guides/tutorial.md", folder, address, ["billing.py"])
+    folder, environment = create_checkout(tmp_path)
+    with private_network(), running_broker(folder, environment):
+        readme = follow_page("README.md", folder, environment, ["test_orders.py", "news.py"])
+        steps = follow_page("docs/guides/tutorial.md", folder, environment, ["billing.py"])
     *tutorial, buggy, fixed, transactional = steps
-    query, search, pytest_example, library_example, challenge = readme
+    query, search, suite, pytest_example, library_example, challenge = readme
     for step in (
         query,
+        suite,
         pytest_example,
         library_example,
         challenge,
@@ -114,9 +95,9 @@ def test_readme_and_tutorial_work_in_order(tmp_path):
         transactional,
     ):
         assert step.returncode == 0, (step.args, step.stdout, step.stderr)
-    assert "1 passed" in pytest_example.stdout
+    assert all("1 passed" in step.stdout for step in (suite, pytest_example))
     assert library_example.stdout == "[b'hello']\n"
-    assert challenge.stdout.endswith("\nVALID\n")
+    assert challenge.stdout.count("\nVALID\n") == 2
     assert (search.returncode, buggy.returncode) == (1, 1)
     assert re.search(r"lost: invoices(?s:.*)\[failed delivery\]", buggy.stdout), buggy.stdout
     assert all("3 runs passed" in step.stdout for step in (fixed, transactional))
