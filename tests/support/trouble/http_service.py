@@ -1,4 +1,7 @@
-"""An API that stores orders and publishes them. Arguments: a port, and `outbox` or `dual-write`."""
+"""An API that stores orders and publishes them.
+
+Arguments: a port, `outbox` or `dual-write`, and `serial` if the database is to generate the ids.
+"""
 
 import json
 import os
@@ -11,6 +14,7 @@ from confluent_kafka import Producer
 
 SCHEMA = """
 create table if not exists orders (id text primary key, item, payments);
+create table if not exists ids (id integer primary key autoincrement);
 create table if not exists outbox (event);
 """
 
@@ -22,10 +26,15 @@ class Api(BaseHTTPRequestHandler):
         with database:
             if self.path == "/orders":
                 event = {"id": secrets.token_hex(), **json.loads(body), "state": "placed"}
+                if "serial" in sys.argv:
+                    event["id"] = str(database.execute("insert into ids values (null)").lastrowid)
                 database.execute("insert into orders values (:id, :item, 0)", event)
             else:
                 event = {"id": self.path.split("/")[2], "state": "paid"}
-                database.execute("update orders set payments = payments + 1 where id = :id", event)
+                update = "update orders set payments = payments + 1 where id = :id"
+                if not database.execute(update, event).rowcount:
+                    self.send_error(404)
+                    return
             if sys.argv[2] == "outbox":
                 database.execute("insert into outbox values (?)", [json.dumps(event)])
         if sys.argv[2] != "outbox":

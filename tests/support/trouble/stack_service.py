@@ -26,6 +26,8 @@ class Orders(BaseHTTPRequestHandler):
 
 
 async def store(url: str, order: str) -> None:
+    if not url:
+        return
     if url.startswith("redis"):
         with redis.from_url(url) as client:
             client.sadd("orders", order)
@@ -39,9 +41,12 @@ async def store(url: str, order: str) -> None:
 def main() -> None:
     stopped = threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: stopped.set())
+    if key := os.environ.get("REQUIRED_KEY"):
+        with redis.from_url(os.environ["STORE"]) as client:
+            assert client.exists(key)
     if state := os.environ.get("STATE"):
         sys.stderr.write(f"files in the volume: {len(list(Path(state).iterdir()))}\n")
-        Path(state, os.urandom(4).hex()).touch()
+        Path(state, os.urandom(4).hex() + os.environ.get("SUFFIX", "")).touch()
     if port := os.environ.get("PORT"):
         server = HTTPServer((os.environ.get("HOST", "127.0.0.1"), int(port)), Orders)
         threading.Thread(target=server.serve_forever, daemon=True).start()

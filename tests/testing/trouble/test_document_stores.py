@@ -20,7 +20,9 @@ from tests.support.servers import document_stores
 from tests.support.servers.ports import free_port
 from tests.support.servers.skipping import start_or_skip
 from tidings.cli import main
+from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest
+from tidings.testing.certificates import CertificateAuthority
 from tidings.testing.trouble.databases import Database, RunDatabase, changes_of, engine
 
 pytestmark = pytest.mark.real
@@ -168,6 +170,22 @@ def test_service_reaches_only_its_copy_of_mongodb(mongodb_url, statement, is_den
     start = "import pymongo; client = pymongo.MongoClient(url, compressors='zlib')"
     output = search(mongodb_url, f"{start}; own = client.get_database(); {statement}", tmp_path)
     assert ("That was denied" if is_denied else "exit status 7") in output
+
+
+def test_mongodb_with_tls_is_guarded_too(tmp_path) -> None:
+    authority = CertificateAuthority(tmp_path, SystemClock())
+    options = "--tlsMode=requireTLS", "--tlsAllowConnectionsWithoutCertificates"
+    key = f"--tlsCertificateKeyFile={authority.issue('127.0.0.1', ['127.0.0.1'])}"
+    root = f"tlsCAFile={authority.certificate}"
+    script = (
+        "import pymongo; client = pymongo.MongoClient(url); "
+        "client.get_database().orders.insert_one({}); client.shop.orders.insert_one({})"
+    )
+    with start_or_skip(lambda: document_stores.mongodb(*options, key, f"--{root}")) as server:
+        url = f"mongodb://{server.address}/shop?tls=true&{root}"
+        assert "That was denied" in search(url, script, tmp_path)
+        with MongoClient(url) as client:
+            assert "shop" not in client.list_database_names()
 
 
 def test_written_store_that_is_not_read_is_inconclusive_until_ignored(tmp_path, monkeypatch):

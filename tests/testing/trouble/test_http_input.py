@@ -9,6 +9,7 @@ import threading
 from contextlib import closing
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from click.testing import CliRunner
@@ -17,14 +18,17 @@ from tests import ROOT
 from tests.support.servers.ports import free_port
 from tests.support.trouble import http_service
 from tests.support.trouble.forced_trouble import forced, kind_named
+from tests.support.trouble.remedies import refused_remedies
 from tests.support.trouble.table_service import shorten_runs
 from tidings.cli import main
 from tidings.errors import InvalidRequest
 from tidings.testing.trouble.cluster.moments import At
 from tidings.testing.trouble.history import Recorder
 from tidings.testing.trouble.http_input.listeners import Forwarding, Listeners
-from tidings.testing.trouble.http_input.sender import Sender
+from tidings.testing.trouble.http_input.sender import Sender, accepted_writes
 from tidings.testing.trouble.http_input.variables import read_requests
+from tidings.testing.trouble.supervision import phases, request_phase
+from tidings.testing.trouble.supervision.application import Application
 
 PAGE = (ROOT / "docs/reference/request-files.md").read_text()
 
@@ -32,6 +36,8 @@ PAGE = (ROOT / "docs/reference/request-files.md").read_text()
 @pytest.fixture(autouse=True)
 def short_runs(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     shorten_runs(monkeypatch, tmp_path)
+    monkeypatch.setattr(request_phase, "WARM_UP_S", 0)
+    monkeypatch.setattr(request_phase, "FIRST_WARM_UP_S", 0.5)
 
 
 @pytest.fixture
@@ -104,6 +110,31 @@ def test_failed_request_is_not_repeated_and_its_dependents_are_left_out(path: st
     )
     assert [entry[1] for entry in seen] == [f"/{path}"]
     assert "line 5 was not sent: it needs body.* of a.http, line 3" in notes[1]
+
+
+def test_invalid_request_shows_the_reason_without_secrets() -> None:
+    assert send("POST {{s}}/422")[1][0].endswith('422: {"items": [{"id": 7}], "token": "…"}.')
+
+
+@pytest.mark.parametrize(("method", "indexes"), [("POST", {1}), ("GET", {0, 1})])
+def test_get_counts_as_a_write_only_without_other_methods(method, indexes) -> None:
+    assert accepted_writes(requests_of(f"GET http://a\n###\n{method} http://a"), ()) == indexes
+
+
+def test_file_from_intellij_has_json_paths_split_queries_and_random_words() -> None:
+    seen, _, _ = send(
+        "POST {{s}}/200\n\n"
+        '> {% client.global.set("id", jsonPath(response.body, "$.items[0].id")) %}'
+        "\n###\nPOST {{s}}/200?\n  id={{id}}&\n  name={{$random.alphabetic(3)}}"
+    )
+    assert re.fullmatch(r"/200\?id=7&name=[A-Za-z]{3}", seen[1][1])
+
+
+def test_each_start_has_a_warm_up_before_the_next_request() -> None:
+    times_s, stack = [0, 1, 1.4, 1.5, 9, 9.5], Mock(is_ready=iter([False, *[True] * 5]).__next__)
+    deployment = Mock(now_s=iter(times_s).__next__)
+    phase = request_phase.RequestPhase(Application((), stack=stack), Mock(), deployment, None)
+    assert [time_s for time_s in times_s if phase.is_serving()] == [1.5, 9.5]
 
 
 def test_redirects_and_returned_urls_stay_within_the_search(stranger: int) -> None:
@@ -191,3 +222,33 @@ def test_killed_request_needs_all_of_its_results_or_none(design, moment, positio
     assert result.exit_code == status, result.output
     assert "seed 1, 1 event" in Path("runs/search.log").read_text()
     assert design == "outbox" or "orders.http, line 10 got no response" in result.output
+
+
+@pytest.mark.real
+def test_request_may_name_an_id_that_the_database_generates() -> None:
+    port = str(free_port())
+    orders = [f'\n\n{{"item": "{item}"}}' for item in ("apples", "pears", "plums")]
+    requests = (f"POST http://localhost:{port}/orders{end}\n" for end in (*orders, "/2/payments"))
+    Path("orders.http").write_text("###\n".join(requests))
+    words = ["--input=orders.http", "--database=DATABASE_FILE=shop.db", "--seed=1", "--strict"]
+    words += ["--no-shrink", "--idle-timeout=1", "--output=runs"]
+    words += [sys.executable, http_service.__file__, port, "dual-write", "serial"]
+    with forced(kind_named("killed application", at=At.SQLITE), position=2):
+        result = CliRunner().invoke(main, ["trouble", *words])
+    assert result.exit_code == 0, result.output
+    assert "line 13 was not sent: it may need an id" in result.output
+
+
+@pytest.mark.real
+def test_consumer_without_a_visible_result_is_inconclusive_until_stated(monkeypatch) -> None:
+    monkeypatch.setenv("PORT", port := str(free_port()))
+    monkeypatch.setenv("STORE", "")
+    monkeypatch.setattr(phases, "SETTLE_S", 2)
+    Path("orders.http").write_text(f"POST http://localhost:{port}/\n\napples")
+    words = ["--input=orders.http", "--runs=1", "--strict", "--output=runs", "--topic=orders"]
+    words += [sys.executable, str(ROOT / "tests/support/trouble/stack_service.py")]
+    result = CliRunner().invoke(main, ["trouble", *words])
+    assert (result.exit_code, "add: --sink orders" in result.output) == (3, True), result.output
+    assert not refused_remedies(words, Path("runs/search.log").read_text())
+    result = CliRunner().invoke(main, ["trouble", "--sink=orders", *words])
+    assert result.exit_code == 0, result.output

@@ -120,12 +120,14 @@ def chosen_system(context: click.Context) -> SystemOptions:
     """
     options = SystemOptions(**context.meta.get(_OPTIONS, {}))
     if options.compose and options.procfile:
-        raise click.UsageError("Use either --compose or --procfile, not both.")
+        raise click.UsageError(
+            "Use either --compose or --procfile, not both. Beside a compose file, start local "
+            "services with one command that ends when any of them does, such as `honcho start`."
+        )
     if (options.role or options.no_build) and not options.compose:
         raise click.UsageError("--role and --no-build need --compose.")
-    names = [choice.partition("=")[0] for choice in options.role if "=" in choice]
-    if len(set(names)) < len(options.role):
-        raise click.UsageError("Each --role needs NAME=ROLE, with a service of its own.")
+    if not all("=" in choice for choice in options.role):
+        raise click.UsageError("Each --role needs NAME=ROLE.")
     return options
 
 

@@ -99,6 +99,10 @@ def launched_search(
     options, command = chosen_system(context), task.application.command
     if options.option and (port or broker_count > 1):
         raise click.UsageError(f"{options.option} cannot be combined with --port or --jobs.")
+    if options.compose and (task.application.dependencies or task.databases):
+        raise click.UsageError(
+            "--compose finds the dependencies itself: omit --relay and --database."
+        )
     if options.option and not (command or task.promise):
         raise click.UsageError(f"{options.option} needs --input, or a COMMAND that runs tests.")
     words = [f"--port={port}"] * bool(port) + [f"--partitions={partitions}"] * bool(partitions)
@@ -110,7 +114,8 @@ def launched_search(
     if not broker.values["schema_registry"]:
         task = task._replace(registry_variables=())
     is_local = broker.settings.every_listener[0].host == "127.0.0.1"
-    if command and (advice := advice_on(command, is_broker_local=is_local)):
+    facts = {"is_broker_local": is_local, "has_compose_file": bool(options.compose)}
+    if command and (advice := advice_on(command, **facts)):
         say(advice, err=True)
     with (
         broker_logs(broker.values),
@@ -119,7 +124,8 @@ def launched_search(
         if system is not None:
             task = _with_services(task, system, threads[0])
         # A compose file's services have shown that they connect.
-        with nullcontext() if options.compose else _notice_of_silence(threads):
+        remedies = "--variable" if options.option else "--variable, --port and --compose"
+        with nullcontext() if options.compose else _notice_of_silence(threads, remedies):
             yield task, [RunningBroker(thread, thread.host) for thread in threads]
 
 
@@ -163,7 +169,7 @@ def _with_services(task: Task, system: System, thread: BrokerThread) -> Task:
 
 
 @contextmanager
-def _notice_of_silence(threads: Sequence[BrokerThread]) -> Iterator[None]:
+def _notice_of_silence(threads: Sequence[BrokerThread], remedies: str) -> Iterator[None]:
     is_over = threading.Event()
 
     def watch() -> None:
@@ -172,7 +178,7 @@ def _notice_of_silence(threads: Sequence[BrokerThread]) -> Iterator[None]:
                 return
         say(
             f"No client has connected in {SILENCE_NOTICE_S:g} s; still waiting. The broker's "
-            f"address is in {BROKER_VARIABLES[0]}: see --variable, --port and --compose.",
+            f"address is in {BROKER_VARIABLES[0]}: see {remedies}.",
             err=True,
         )
 

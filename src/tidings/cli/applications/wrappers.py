@@ -9,10 +9,12 @@ from tidings.testing.trouble.supervision.services import engine_arguments
 
 _HOST_NETWORK = re.compile(r"--net(?:work)?[= ](?:host|container:)")
 
-_BACKGROUND_JOBS = re.compile(r"(?<![&>])&(?![&>]).*\bwait\b", re.DOTALL)
+_BACKGROUND_JOBS = re.compile(r"(?<![&>])&(?![&>]).*\bwait\b(?! -n)", re.DOTALL)
 
 
-def advice_on(command: Sequence[str], *, is_broker_local: bool) -> str:
+def advice_on(
+    command: Sequence[str], *, is_broker_local: bool, has_compose_file: bool = False
+) -> str:
     """Return a warning about a command, or an empty string.
 
     Raises:
@@ -32,8 +34,9 @@ def advice_on(command: Sequence[str], *, is_broker_local: bool) -> str:
             "use --compose FILE."
         )
     if program in ("sh", "bash", "dash", "zsh") and any(map(_BACKGROUND_JOBS.search, words)):
-        return (
-            "If the command starts several services, one that exits is not restarted. Name them "
-            "in a Procfile, and use --procfile FILE."
+        return "If the command starts several services, one that exits is not restarted. " + (
+            "End it with `wait -n` in Bash."
+            if has_compose_file
+            else "Name them in a Procfile, and use --procfile FILE."
         )
     return ""

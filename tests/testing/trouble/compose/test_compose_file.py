@@ -3,24 +3,29 @@
 import json
 import re
 import socket
+import time
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from tests.support.cli.compose_files import COMPOSE_FILES
 from tidings.cli.applications.compose import settings_of
+from tidings.cli.applications.wrappers import advice_on
 from tidings.errors import InvalidRequest
 from tidings.testing.trouble.compose.databases import is_store, login_of, protocol_of
 from tidings.testing.trouble.compose.isolation import LABEL, Isolation
 from tidings.testing.trouble.compose.model import Model, write_document
 from tidings.testing.trouble.compose.replaced import describe_replaced
 from tidings.testing.trouble.compose.roles import Role, declared_roles, dispensable, seems_client
-from tidings.testing.trouble.compose.startup import needs_of
+from tidings.testing.trouble.compose.startup import SERVER_SILENCE_S, SILENCE_S, Startup, needs_of
 from tidings.testing.trouble.compose.survey import (
     Behavior,
+    endless_writers,
     generators,
     observed_roles,
-    request_handlers,
+    roles_for_requests,
+    unrelayed_stores,
 )
 
 KAFKA = {"image": "apache/kafka:4.1.0"}
@@ -210,6 +215,13 @@ def test_service_that_cannot_be_isolated_is_refused(spec, tmp_path, monkeypatch)
             isolated(tmp_path, model_of(app=spec))
 
 
+def test_advice_on_background_jobs_can_be_followed_beside_a_compose_file():
+    def advice(script):
+        return advice_on(["bash", "-c", script], is_broker_local=True, has_compose_file=True)
+
+    assert ("`wait -n`" in advice("a & b & wait"), advice("a & b & wait -n")) == (True, "")
+
+
 def test_values_are_not_interpolated_again(tmp_path):
     write_document({"password": "pa$word"}, tmp_path / "file")
     assert (tmp_path / "file").read_text() == '{"password": "pa$$word"}'
@@ -241,6 +253,14 @@ def test_generator_is_a_writer_without_any_source(has_commands, expected):
     behaviors = {name: behavior for name, (_, behavior) in services.items()}
     roles = observed_roles(model, declared_roles(model, {}), behaviors)
     assert generators(model, roles, behaviors, has_commands=has_commands) == expected
+
+
+@pytest.mark.parametrize(
+    ("ports", "growing", "names"), [([], ["orders"], ["app"]), ([80], ["orders"], []), ([], [], [])]
+)
+def test_writer_that_keeps_filling_the_input_is_a_generator(ports, growing, names):
+    behaviors = {"app": Behavior(ports, has_records=True)}
+    assert endless_writers({"app": Role.SERVICE}, behaviors, lambda: growing) == names
 
 
 def test_consumer_waits_for_servers_that_do_not_wait_for_it():
@@ -307,7 +327,46 @@ def test_own_server_with_a_database_handles_requests_without_kafka():
         "api": {"build": {}, "environment": {"URL": "mysql://db/shop"}},
         "login": {"image": "keycloak", "depends_on": {"db": {}}},
         "payment-mock": {"build": {}},
+        "lazy": {"depends_on": {"kafka": {}}, "ports": [{"target": 80, "published": "8080"}]},
     }
     behaviors = dict.fromkeys(services, Behavior([80])) | {"db": Behavior([3306])}
     roles = dict.fromkeys(services, Role.DEPENDENCY)
-    assert request_handlers(model_of(**services), roles, behaviors) == ["api"]
+    model, roles = model_of(kafka=KAFKA, **services), roles | {"kafka": Role.KAFKA}
+    changes = roles_for_requests(model, roles, behaviors, [("localhost", 8080)])
+    assert changes == {"api": Role.SERVICE, "lazy": Role.SERVICE}
+
+
+@pytest.mark.parametrize(
+    ("connect_role", "names"),
+    [(Role.SERVICE, ["clickhouse"]), (Role.DEPENDENCY, ["clickhouse", "search"])],
+)
+def test_store_that_gets_records_past_the_relays_is_a_doubt(connect_role, names):
+    reader = Behavior(has_fetched=True)
+    behaviors = {"clickhouse": Behavior([8123]), "search": Behavior([9200]), "connect": reader}
+    roles = {"clickhouse": Role.SERVICE, "search": Role.DEPENDENCY, "connect": connect_role}
+    model = model_of(clickhouse={}, search={}, connect={})
+    assert list(unrelayed_stores(model, roles, behaviors, ())) == names
+
+
+@pytest.mark.parametrize(
+    ("spec", "runs_java", "age_s", "is_ready"),
+    [
+        ({}, False, SILENCE_S, True),
+        ({}, True, SILENCE_S, False),
+        ({"ports": [{"target": 80}]}, False, SILENCE_S, False),
+        ({}, True, SERVER_SILENCE_S, True),
+        ({"image": "postgres"}, False, SERVER_SILENCE_S, False),
+    ],
+)
+def test_silent_container_is_awaited_if_it_may_be_slow(spec, runs_java, age_s, is_ready):
+    model = model_of(slow=spec)
+    container = Mock(definition=model.services["slow"], runs_java=runs_java, start_count=1)
+    container.configure_mock(wait=lambda _: None, listening_ports=list, is_healthy=lambda: True)
+    container.started_s = time.perf_counter() - age_s - 1
+    project = Mock(model=model, started=[container.definition], routes=Mock(clients=()))
+    assert Startup(project, [container], {"slow": None}, Mock()).is_ready(container) is is_ready
+
+
+def test_collector_on_the_machine_is_no_reason_to_refuse(tmp_path):
+    model = model_of(app={"environment": {"JAEGER": "host.docker.internal:6831"}})
+    assert "host.docker.internal:127.0.0.1" in isolated(tmp_path, model)[1]["app"]["extra_hosts"]

@@ -19,9 +19,13 @@ from tests.support.servers.databases import postgres_bin_folder
 from tests.support.servers.document_stores import redis_program
 from tests.support.servers.ports import free_port
 from tests.support.servers.skipping import skip_if_missing
+from tests.support.trouble.remedies import refused_remedies
 from tidings.cli import main
+from tidings.testing.trouble.compose import stack as compose_stack
+from tidings.testing.trouble.compose import survey
 from tidings.testing.trouble.compose.engine import docker
 from tidings.testing.trouble.compose.sandbox import Sandbox
+from tidings.testing.trouble.supervision import phases, request_phase
 
 pytestmark = [pytest.mark.real, pytest.mark.skipif(sys.platform != "linux", reason="mounts /usr")]
 
@@ -30,6 +34,8 @@ IMAGE = f"tidings-test-empty-{os.getpid()}"
 KAFKA_PORT = free_port()
 
 SERVICE = [sys.executable, "-c", (ROOT / "tests/support/trouble/stack_service.py").read_text()]
+
+WORKER = [sys.executable, "-c", (ROOT / "tests/support/trouble/connect_worker.py").read_text()]
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -71,6 +77,10 @@ def container(*command: str, volumes=(), **settings) -> dict:
 @pytest.fixture
 def search(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(survey, "SETTLING_S", 1)
+    monkeypatch.setattr(request_phase, "FIRST_WARM_UP_S", 0)
+    monkeypatch.setattr(phases, "SETTLE_S", 2)
+    monkeypatch.setattr(compose_stack, "SNAPSHOT_S", 0)
     Path("orders").write_text("".join(f"order-{number}\n" for number in range(4)))
 
     def search(services: dict, *words: str):
@@ -78,7 +88,10 @@ def search(tmp_path, monkeypatch):
         document = {"services": {"kafka": kafka, **services}, "volumes": {"state": {}}}
         Path("compose.json").write_text(json.dumps(document).replace("$", "$$"))
         options = "--compose=compose.json", "--output=runs", "--no-shrink"
-        return CliRunner().invoke(main, ["trouble", *options, *words])
+        result = CliRunner().invoke(main, ["trouble", *options, *words])
+        logs = [path.read_text() for path in Path("runs").glob("search.log")]
+        assert not refused_remedies([*options, *words], "".join((result.output, *logs)))
+        return result
 
     return search
 
@@ -130,6 +143,28 @@ def test_service_on_the_host_is_told_of_its_migration_and_gets_faults(search, mo
     setup = "--setup=psql -X $STORE -c 'create table orders (name text primary key)'"
     result = search(services, "--input=orders=orders", setup, "--only=dependency-outage", *SERVICE)
     assert (result.exit_code, "to DB_5432" in result.output) == (1, True), result.output
+
+
+def test_set_up_serves_a_service_and_connect_and_a_database_file_is_a_doubt(search) -> None:
+    Path("orders.http").write_text("POST http://billing/\n\napples")
+    variables = {"KAFKA_BROKERS": "kafka:9092", "STORE": "redis://cache", "HOST": "", "PORT": "80"}
+    variables |= {"REQUIRED_KEY": "schema", "STATE": "/tmp", "SUFFIX": ".sqlite3"}
+    with skip_if_missing():
+        redis = redis_program()
+    services = {
+        "cache": container(str(redis), "--protected-mode", "no", ports=["6379"]),
+        "billing": container(*SERVICE, environment=variables, depends_on=["cache", "connect"]),
+        "connect": container(*WORKER, environment={"OFFSET_STORAGE_TOPIC": "at"}, ports=["8083"]),
+    }
+    setup = (
+        f"--setup={redis.with_name('redis-cli')} -u redis://$CACHE_6379 set schema 1 && "
+        "curl --noproxy '*' -X POST $CONNECT_8083/connectors"
+    )
+    output = search(services, "--input=orders.http", "--runs=1", setup).output
+    assert "(dependency): cache, connect" in output, output
+    assert "whatever matches at (" in output, output
+    assert "The connector out box is FAILED. No such table\n" in output, output
+    assert re.search(r"its file /tmp/\w+.sqlite3.\n.* add: --ignore billing\n", output), output
 
 
 def test_search_removes_abandoned_projects_and_spares_live_ones() -> None:

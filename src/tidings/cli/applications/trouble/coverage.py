@@ -29,9 +29,11 @@ INPUTS_PER_WORKER = 4
 
 
 def describe_coverage(
-    task: Task, baseline: Run[Result], events: Sequence[TroubleEvent], *, has_selected_kinds: bool
+    task: Task, baseline: Run[Result], events: Sequence[TroubleEvent], options: Sequence[str]
 ) -> Iterator[str]:
-    """Yield the lines that end a search in which these events have happened."""
+    """Yield the lines that end a search with some `options`, which has had these events."""
+    has_only = any(option.startswith("--only") for option in options)
+    has_selected_kinds = has_only or any(option.startswith("--exclude") for option in options)
     pairs = pairs_of(baseline.classes, baseline.opportunities)
     applicable = dict.fromkeys(pair.kind.name for pair in pairs)
     if task.promise is not None and pairs:
@@ -45,6 +47,8 @@ def describe_coverage(
     for kind, omission, reason in _reasons(task, baseline):
         if kind not in applicable and kind not in occurred:
             is_excluded = has_selected_kinds and kind in task.scope.excluded_kinds - OPTIONAL_KINDS
+            # --only refuses the options that add kinds.
+            is_excluded |= has_only and kind in task.scope.excluded_kinds
             yield f"{omission}, because {'that is excluded' if is_excluded else reason}."
     # Other listeners' topics are foreseen too, but would only confuse here.
     sinks = task.promise.sinks if task.promise else ()
@@ -85,6 +89,8 @@ def _reasons(task: Task, baseline: Run[Result]) -> Iterator[tuple[str, str, str]
         unkilled = "there is no promise: add --source, --sink and --input for a service"
     elif result.is_restarted:
         unkilled = "it made no request at which that could happen"
+    elif application.requests:
+        unkilled = "--no-restart is set"
     elif application.inputs or application.input_command or task.listings or task.setup:
         unkilled = "it is not restarted: see --no-restart and --input"
     else:
@@ -109,7 +115,7 @@ def _reasons(task: Task, baseline: Run[Result]) -> Iterator[tuple[str, str, str]
         is_database = any(server.protocol in (POSTGRESQL, MYSQL) for server in servers)
         if is_database and Deadlock.name not in task.scope.excluded_kinds:
             yield Deadlock.name, "No deadlocks", "no relay could read a write, as with TLS"
-    elif (task.listings or task.check) and not task.databases:
+    elif (task.listings or task.check) and not (task.databases or application.stack):
         yield CutDependency.name, "No dependency failed", "there is no --relay"
     if any(event.what is What.FETCHED for event in result.history):
         yield SecondMemberJoins.name, "No rebalances", "no consumer group reads its input"

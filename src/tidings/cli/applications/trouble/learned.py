@@ -32,6 +32,8 @@ def describe_learned(baselines: Baselines) -> str:
         lines.append(f"and {counted(len(baseline.outputs) - OUTPUTS_SHOWN_MAX, 'more output')}")
     if baseline.rules.ignored:
         lines.append(f"ignored: whatever matches {_listed(baseline.rules.ignored)} (--ignore)")
+    if task.application.essential_requests:
+        lines.append("the requests seem to name generated ids, so none follows one that has failed")
     if baseline.key:
         lines += _describe_skipped(Flow(promise, samples[0].details.history))
     lines += _describe_commits(promise, baseline, is_listed=promise.source in task.listings)

@@ -80,7 +80,6 @@ class Session:
         self._shrinks = shrinks
         self._has_saved_failure = False
         self._options = options
-        self._has_selected_kinds = any(o.startswith(("--only", "--exclude")) for o in options)
         self._events: list[TroubleEvent] = []
         self._warnings: set[str] = set()
         self._learned: list[str] = []
@@ -222,9 +221,7 @@ class Session:
         return "\n".join(("Only you can judge this:", *lines)) if doubts else ""
 
     def _coverage(self, baseline: Run[Result]) -> Iterator[str]:
-        return describe_coverage(
-            self._task, baseline, self._events, has_selected_kinds=self._has_selected_kinds
-        )
+        return describe_coverage(self._task, baseline, self._events, self._options)
 
     def _remedy(self, note: str) -> str:
         if note == UNSORTED_LISTING:

@@ -9,6 +9,6 @@
 - A `project` creates `containers`, and a `startup` starts them in order. The first start is the
   `survey`, which observes the roles that the file does not show.
 - `system` puts this together for both commands. For trouble, `stack` gives every run the same
-  state, and `databases` names the tables to compare.
+  state, `databases` names the tables to compare, and `connectors` asks Kafka Connect.
 - `published_ports` leads a suite to the test's services, and away from the user's own.
 """

@@ -36,6 +36,10 @@ _KILLED_STATUS = 137
 _POSTGRES_CHECK = ("sh", "-c", "pg_isready; [ $? != 1 ]")
 """PostgreSQL listens a moment before it accepts logins. The status is 1 during that time."""
 
+_JAVA = re.compile(r"\b(?:java|mvnw?|gradlew?)\b")
+
+_DATABASE_SUFFIXES = (".db", ".sqlite", ".sqlite3")
+
 _LISTENING = re.compile(r"^\s*\d+: (\w+):(\w{4}) \w+:\w+ 0A ", re.MULTILINE)
 _LOOPBACK = re.compile(r"\w*7F|0{24}01000000")
 
@@ -55,6 +59,8 @@ class Container:
             int(port[:-4]) for port in config.get("ExposedPorts") or () if port.endswith("/tcp")
         ]
         self.grace_period_s: float = config.get("StopTimeout") or GRACE_PERIOD_S
+        command = " ".join((*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ())))
+        self.runs_java = bool(_JAVA.search(command))
         self.ignores_stop = False
         """Whether it would not react to its stop signal, so that it is killed instead."""
         self.start_count = 0
@@ -66,6 +72,8 @@ class Container:
         )
         if not self._health_check and "PG_MAJOR" in self._environment:
             self._health_check = _POSTGRES_CHECK
+        mounts = description.get("Mounts") or ()
+        self._writable_mounts: list[str] = [entry["Destination"] for entry in mounts if entry["RW"]]
         self._gateway = gateway
         self._client: Process | None = None
         self._signals = ThreadPoolExecutor(1, f"signals for {label}")
@@ -163,6 +171,19 @@ class Container:
         if file := self._environment.get(f"{name}_FILE"):
             return docker("exec", "--user=0", self.name, "cat", "--", file).rstrip("\n")
         return self._environment.get(name, "")
+
+    def database_files(self) -> list[str]:
+        """Return the files of SQLite or H2 that it has created, or has near the top of a mount."""
+        changes = docker("diff", self.name).splitlines()
+        paths = [line[2:] for line in changes if not line.startswith("D")]
+        if self._writable_mounts:
+            script = 'for m; do printf "%s\\n" "$m" "$m"/* "$m"/*/*; done'
+            with suppress(EngineError):  # Its image has no shell.
+                listing = docker(
+                    "exec", self.name, "sh", "-c", script, "sh", *self._writable_mounts
+                )
+                paths += listing.splitlines()
+        return [path for path in paths if path.endswith(_DATABASE_SUFFIXES) and "/." not in path]
 
     def listening_ports(self) -> list[int] | None:
         """Return the TCP ports that it offers to others; None if its image cannot tell."""

@@ -40,6 +40,9 @@ _HOST_NAMES = re.compile(r"host\.(?:docker|containers)\.internal|host-gateway|\b
 
 _GATEWAY = re.compile(r"host-gateway|\b172\.17\.0\.1\b")
 
+_COLLECTOR_PORTS = (4317, 4318, 9411, 6831, 6832, 14268, 8125, 8126)
+"""Those of OTLP, Zipkin, Jaeger, StatsD and Datadog. A service works if they lead nowhere."""
+
 _SYSTEM_FOLDERS = ("/dev", "/proc", "/sys", "/run", "/var/run", "/var/lib/docker")
 
 _DATA_FOLDERS = re.compile(
@@ -78,7 +81,7 @@ def _problems(definition: Definition, model: Model) -> Iterator[str]:
             yield f"uses the fixed IP address {address}"
     published = [port for other in model.services.values() for port in other.published.values()]
     for port in definition.machine_ports:
-        if port not in published:
+        if port not in (*published, *_COLLECTOR_PORTS):
             yield f"connects to port {port} of your machine, which no service publishes"
     if match := _GATEWAY.search(definition.text):
         yield f"connects to your machine as {match[0]}"

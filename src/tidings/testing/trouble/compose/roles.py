@@ -1,7 +1,7 @@
 """What each service of a compose file is for, as far as the file shows it."""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from enum import StrEnum
 
 from tidings.errors import InvalidRequest
@@ -45,6 +45,8 @@ _DASHBOARD_IMAGES = (
     *("kafka-exporter", "kafka-lag-exporter", "kminion", "node-exporter", "cadvisor", "promtail"),
     *("pgadmin4", "pgweb", "adminer", "phpmyadmin", "mongo-express", "redisinsight"),
     *("redis-commander", "grafana", "prometheus", "kibana", "portainer", "portainer-ce"),
+    *("grafana-oss", "grafana-enterprise", "alertmanager", "postgres-exporter", "redis_exporter"),
+    *("mysqld-exporter", "mongodb_exporter", "cp-ksql-cli", "cp-ksqldb-cli", "ksqldb-cli"),
 )
 """The images of tools for people, which no service needs."""
 
@@ -64,7 +66,6 @@ _STARTS_BROKER = re.compile(
     r"|(?:^|tidings\s+)serve\b"
 )
 _STARTS_CLIENT = re.compile(r"connect-(?:distributed|standalone|mirror)|kafka-mirror-maker")
-_CONNECT_TOPIC = re.compile("(?:CONNECT_)?(?:CONFIG|OFFSET|STATUS)_STORAGE_TOPIC")
 _RUNS_SCRIPT = re.compile(r"^(?:\S*/)?(?:ba|a)?sh\s|^\S+\.sh\b")
 _RUNS_APPLICATION = re.compile(r"kafka-run-class|\bjava\s")
 USES_TOOL = re.compile(r"kafka-(?:topics|configs|acls|console|consumer)|\brpk\s+(?:-|topic)")
@@ -94,7 +95,8 @@ def declared_roles(model: Model, chosen: Mapping[str, str]) -> Roles:
     if Role.KAFKA not in roles.values():
         raise InvalidRequest(
             "the compose file has no Kafka broker to replace. If one of its services is the "
-            "broker, add --role NAME=kafka. If it is in another file, add --compose FILE."
+            "broker, add --role NAME=kafka. If it is in another file, add --compose FILE. If "
+            "it has a profile, set COMPOSE_PROFILES."
         )
     return roles
 
@@ -170,9 +172,3 @@ def dispensable(model: Model, roles: Roles) -> dict[str, str]:
         for service in with_role(model, roles, None)
         if (problem := why_not_isolated(service, model)) and not is_needed(service)
     }
-
-
-def connect_topics(services: Sequence[Definition]) -> list[str]:
-    """Return the topics in which workers of Kafka Connect keep their state."""
-    variables = (variable for service in services for variable in service.environment.items())
-    return sorted({value for name, value in variables if _CONNECT_TOPIC.fullmatch(name)})

@@ -5,9 +5,11 @@ all volumes and the broker's topics are saved then, and restored for each run. O
 may keep their state in memory, so they start anew in each run, and so do the jobs that use them.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
+from itertools import chain
 from pathlib import Path
 from typing import IO
 
@@ -15,8 +17,14 @@ from tidings.embedded import EmbeddedLog, NewRecord, Record, TopicInfo
 from tidings.errors import InvalidRequest
 from tidings.inputs.addresses import read_address
 from tidings.testing.broker_thread import BrokerThread
+from tidings.testing.trouble.compose.connectors import (
+    State,
+    api_port,
+    connector_states,
+    describe_problems,
+)
 from tidings.testing.trouble.compose.containers import Container
-from tidings.testing.trouble.compose.databases import keeps_state_in_files, protocol_of
+from tidings.testing.trouble.compose.databases import is_store, keeps_state_in_files, protocol_of
 from tidings.testing.trouble.compose.engine import BUILD_TIMEOUT_S, EngineError, docker
 from tidings.testing.trouble.compose.gateway import HOST, StandIn
 from tidings.testing.trouble.compose.model import Definition, variable_for
@@ -30,6 +38,14 @@ from tidings.testing.trouble.supervision.services import Service
 
 SHUTDOWN_TIMEOUT_S = 60.0
 """How long a database may take to stop before its files are saved."""
+
+CONNECT_TIMEOUT_S = 60.0
+"""How long Kafka Connect may take to answer once it listens, and to start its connectors."""
+
+CONNECT_POLL_S = 0.3
+
+SNAPSHOT_S = 5.0
+"""The time for a connector's snapshot of the new database, whose end Connect does not show."""
 
 RECORDS_MAX = 10_000
 """How many records the jobs may write."""
@@ -66,6 +82,13 @@ class ComposeStack:
             for definition in self._with_role(Role.DEPENDENCY, Role.JOB)
             for plan in project.plan(definition, is_saved=definition.name in self._databases)
         ]
+        self.unread_stores = survey.unread_stores
+        self._workers = {
+            definition.name: project.local_port(definition.name, port)
+            for definition in self._with_role(Role.DEPENDENCY)
+            if (port := api_port(definition, self._ports[definition.name]))
+            and set(tested).isdisjoint(reached_from(definition.name, self._needs))
+        }
         self._topics: dict[str, tuple[TopicInfo, list[Record]]] = {}
         self._keeper: Mirror | None = None
         # Set for each run.
@@ -88,7 +111,8 @@ class ComposeStack:
             address = f"{HOST}:{project.local_port(server.name, port)}"
             dependency = read_dependency(variable_for(server, port), address)
             protocol = protocol_of(server, port, clients)
-            self.relayed.append(dependency._replace(protocol=protocol))
+            has_data = is_store(server, clients, ports)
+            self.relayed.append(dependency._replace(protocol=protocol, is_store=has_data))
 
         def route(container: str, port: int) -> tuple[str, int] | None:
             relay_port = project.relay_ports.get((container, variable_for(server, port)))
@@ -196,19 +220,46 @@ class ComposeStack:
                 if not tested.isdisjoint(reached_from(container.definition.name, self._needs))
             ]
             self._startup.complete([entry for entry in others if entry not in self._late])
+            for worker in self._workers:  # It listens long before it accepts a connector.
+                self._await_worker(worker, lambda _: True)
             yield
             self._check_dependencies(others)
 
+    def await_connectors(self) -> list[str]:
+        """See `Stack`."""
+        hints: list[str] = []
+        for worker in self._workers:
+            connectors = self._await_worker(worker, lambda state: not state.is_starting)
+            hints += () if connectors is None else describe_problems(worker, connectors)
+            time.sleep(SNAPSHOT_S if connectors else 0)
+        return hints
+
+    def _await_worker(
+        self, worker: str, is_final: Callable[[State], bool]
+    ) -> dict[str, list[State]] | None:
+        deadline_s = time.perf_counter() + CONNECT_TIMEOUT_S
+        while True:
+            connectors = connector_states(self._workers[worker])
+            is_done = connectors is not None and all(map(is_final, chain(*connectors.values())))
+            if is_done or time.perf_counter() > deadline_s:
+                return connectors
+            time.sleep(CONNECT_POLL_S)
+
     def _check_dependencies(self, containers: Sequence[Container]) -> None:
         """Raise InvalidRequest if the survey has missed a client, which then got no trouble."""
-        for container in containers:
-            name, survey = container.definition.name, self._survey
-            is_guessed = survey.roles[name] is Role.DEPENDENCY and not survey.declared[name]
-            if is_guessed and container.name in self._project.routes.clients:
-                raise InvalidRequest(
-                    f"{name} seemed to be a dependency, but has now connected to Kafka. Add "
-                    f"--role {name}=service to test it, or --role {name}=dependency."
-                )
+        survey, clients = self._survey, self._project.routes.clients
+        names = [
+            name
+            for name in sorted({e.definition.name for e in containers if e.name in clients})
+            if survey.roles[name] is Role.DEPENDENCY
+            and not (survey.declared[name] or survey.behaviors[name].has_connected)
+        ]
+        if names:
+            options = " ".join(f"--role {name}=service" for name in names)
+            raise InvalidRequest(
+                f"{' and '.join(names)} seemed to be a dependency, but has now connected to Kafka. "
+                f"Add {options} to test it, or --role {names[0]}=dependency."
+            )
 
     def _may_start(self, number: int) -> bool:
         return self._startup.may_start(self._startup.containers[number])

@@ -32,7 +32,7 @@ SILENCE_S = 20.0
 """A container counts as ready after this time, even if it neither listens nor connects."""
 
 SERVER_SILENCE_S = 120.0
-"""The same for one that depends on Kafka and publishes a port, and so is probably only slow."""
+"""The same for one that publishes a port or runs a JVM, and so is probably only slow."""
 
 STARTS_MAX = 3
 STARTS_WITH_POLICY_MAX = 20
@@ -211,9 +211,8 @@ class Startup:
         if is_store(container.definition, self._project.started):
             return bool(self.open_ports(container))
         is_client = container.name in self._project.routes.clients
-        definition = container.definition
-        needs_kafka = any(self._roles.get(name) is Role.KAFKA for name in definition.needs)
-        silence_s = SERVER_SILENCE_S if needs_kafka and definition.published else SILENCE_S
+        may_be_slow = container.definition.published or container.runs_java
+        silence_s = SERVER_SILENCE_S if may_be_slow else SILENCE_S
         return is_client or _age_s(container) > silence_s or bool(self.open_ports(container))
 
     def open_ports(self, container: Container) -> list[int]:

@@ -5,13 +5,14 @@ it only generates records or is a database. Any other is a dependency.
 """
 
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import cache, partial
 from typing import NamedTuple
 
 from tidings.embedded import EmbeddedLog
 from tidings.errors import InvalidRequest
 from tidings.testing.broker_thread import BrokerThread
+from tidings.testing.trouble.compose.connectors import api_port
 from tidings.testing.trouble.compose.containers import Container
 from tidings.testing.trouble.compose.databases import (
     DatabaseServer,
@@ -30,14 +31,13 @@ from tidings.testing.trouble.compose.roles import (
     with_role,
 )
 from tidings.testing.trouble.compose.startup import POLL_S, SILENCE_S, STARTS_MAX, Startup
+from tidings.testing.trouble.http_input.listeners import LOCALHOST, Endpoint
+from tidings.testing.trouble.http_input.variables import endpoints
 from tidings.testing.trouble.relays.addresses import HTTP, REDIS
 from tidings.testing.trouble.supervision.task import Task
 
 SETTLING_S = 4.0
 """How long a ready container is watched. It may yet exit, or connect to Kafka."""
-
-_CONNECT_PORT = 8083
-"""Where Kafka Connect has its API."""
 
 LOG_NAME = "survey.log"
 
@@ -75,6 +75,8 @@ class Survey(NamedTuple):
     ignoring_stop: Sequence[str]
     """The services under test that outlasted their grace period."""
     notes: Sequence[str]
+    unread_stores: Mapping[str, str]
+    """See `Stack`."""
 
 
 def take_survey(
@@ -101,16 +103,19 @@ def take_survey(
         behaviors = _observe(project, startup, thread, stores, cache(set_up))
         roles = observed_roles(project.model, declared, behaviors)
         if task.application.requests:
-            writers = request_handlers(project.model, roles, behaviors)
-            roles |= {name: Role.SERVICE for name in writers if declared[name] is None}
+            targets = [endpoint for _, endpoint in endpoints(task.application.requests)]
+            changes = roles_for_requests(project.model, roles, behaviors, targets)
+            roles |= {name: role for name, role in changes.items() if declared[name] is None}
         notes: list[str] = []
         if task.promise is not None and not task.application.command:
             has_commands = bool(
                 task.application.input_command or task.application.requests or task.setup
             )
             names = generators(project.model, roles, behaviors, has_commands=has_commands)
+            growing_inputs = cache(partial(_growing_inputs, thread, task))
+            names = names or endless_writers(roles, behaviors, growing_inputs)
             roles |= {name: Role.OFF for name in names if declared[name] is None}
-            notes += _unprompted_records(roles, behaviors, partial(_growing_inputs, thread, task))
+            notes += _unprompted_records(roles, behaviors, growing_inputs)
         compared: list[Compared] = []
         for name, container in {entry.definition.name: entry for entry in containers}.items():
             if task.preset.compares_all and roles[name] is Role.DEPENDENCY:
@@ -118,9 +123,14 @@ def take_survey(
             elif roles[name] is Role.SERVICE:
                 notes += _remarks_on(container.definition, behaviors[name])
         tested = [entry for entry in containers if roles[entry.definition.name] is Role.SERVICE]
+        unread = unrelayed_stores(project.model, roles, behaviors, compared) | {
+            container.definition.name: f"Tidings does not read its file {path}"
+            for container in tested
+            for path in container.database_files()[:1]
+        }
         ignoring = list(dict.fromkeys(_ignoring_stop(tested)))
         notes += [f"{name} ignores its stop signal, so each stop kills it." for name in ignoring]
-        return Survey(declared, roles, behaviors, compared, ignoring, notes)
+        return Survey(declared, roles, behaviors, compared, ignoring, notes, unread)
 
 
 def _observe(
@@ -183,17 +193,49 @@ def observed_roles(model: Model, declared: Roles, behaviors: Mapping[str, Behavi
     return {name: role or role_of(name) for name, role in declared.items()}
 
 
-def request_handlers(model: Model, roles: Roles, behaviors: Mapping[str, Behavior]) -> list[str]:
-    """Return the team's own servers that use a database but not Kafka, as with an outbox."""
+def roles_for_requests(
+    model: Model, roles: Roles, behaviors: Mapping[str, Behavior], targets: Collection[Endpoint]
+) -> Roles:
+    """Return the roles that differ if the input are requests to some `targets`.
+
+    The team's own servers are under test, although they may use an outbox, or connect to Kafka only
+    for a request. Kafka Connect is not, so that it runs when the set-up registers a connector.
+    """
     servers = with_role(model, roles, Role.DEPENDENCY)
     stores = [entry for entry in servers if is_store(entry, servers, behaviors[entry.name].ports)]
-    return [
-        server.name
-        for server in servers
-        if "build" in server.spec
-        and server not in stores
-        and any(server.names(store) or store.name in server.needs for store in stores)
-    ]
+
+    def handles_requests(server: Definition) -> bool:
+        is_own = "build" in server.spec or Role.KAFKA in map(roles.get, server.needs)
+        is_target = any(
+            port in server.published.values() if host == LOCALHOST else host in server.host_names
+            for host, port in targets
+        )
+        has_store = any(server.names(store) or store.name in server.needs for store in stores)
+        return server not in stores and is_own and (is_target or has_store)
+
+    changes: Roles = {server.name: Role.SERVICE for server in filter(handles_requests, servers)}
+    for service in with_role(model, roles, Role.SERVICE):
+        if api_port(service, behaviors[service.name].ports):
+            changes[service.name] = Role.DEPENDENCY
+    return changes
+
+
+def unrelayed_stores(
+    model: Model, roles: Roles, behaviors: Mapping[str, Behavior], compared: Sequence[Compared]
+) -> dict[str, str]:
+    """Return the stores that may get results which no relay sees, each with the reason."""
+    running = with_role(model, roles, Role.SERVICE, Role.DEPENDENCY)
+    stores = [entry.name for entry in running if is_store(entry, (), behaviors[entry.name].ports)]
+    dependencies = with_role(model, roles, Role.DEPENDENCY)
+    readers = [entry.name for entry in dependencies if behaviors[entry.name].has_fetched]
+    read = [entry.definition.name for entry in compared]
+    reasons = {}
+    for name in stores:
+        if roles[name] is Role.SERVICE:
+            reasons[name] = "it is under test"
+        elif readers and name not in read:
+            reasons[name] = f"Tidings does not read its data, which {readers[0]} may write"
+    return reasons
 
 
 def generators(
@@ -215,6 +257,19 @@ def generators(
         return behavior.has_records and not has_source
 
     return [entry.name for entry in with_role(model, roles, Role.SERVICE) if is_generator(entry)]
+
+
+def endless_writers(
+    roles: Roles, behaviors: Mapping[str, Behavior], growing_inputs: Callable[[], list[str]]
+) -> list[str]:
+    """Return the only writer if it keeps filling the input topic, whichever servers it names."""
+    writers = [
+        name
+        for name, behavior in behaviors.items()
+        if roles[name] is Role.SERVICE and behavior.has_records and not behavior.has_fetched
+    ]
+    is_plain = len(writers) == 1 and not behaviors[writers[0]].ports
+    return writers if is_plain and growing_inputs() else []
 
 
 def _growing_inputs(thread: BrokerThread, task: Task) -> list[str]:
@@ -244,7 +299,8 @@ def _unprompted_records(
     if active and all(roles[name] is Role.SERVICE for name in active):
         writers = [name for name in active if not behaviors[name].has_fetched] or active
         subject = " or ".join(writers)
-        advice = "turn them off with the service's own settings, or with --role NAME=off."
+        name = writers[0] if len(writers) == 1 else "NAME"
+        advice = f"turn them off with the service's own settings, or with --role {name}=off."
         if topics := growing_inputs():
             raise InvalidRequest(
                 f"{subject} keeps writing records to {topics[0]}, so no run could end: {advice}"
@@ -256,7 +312,7 @@ def _remarks_on(tested: Definition, behavior: Behavior) -> Iterator[str]:
     name = tested.name
     if is_store(tested, (), behavior.ports):
         yield f"The data in {name} is not compared, because it is under test."
-    if "connect" in tested.image_name and _CONNECT_PORT in behavior.ports:
+    if api_port(tested, behavior.ports):
         yield f"If --setup is to register a connector, add --role {name}=dependency."
 
 
@@ -267,9 +323,7 @@ def _compared(
     definition, problem = container.definition, "Tidings cannot read such a server"
     for port in ports:
         protocol = protocol_of(definition, port, project.started)
-        if protocol == HTTP:
-            return  # Its requests are compared.
-        if not protocol:
+        if protocol in ("", HTTP):
             continue
         login = login_of(protocol, container.variable, definition.command)
         # A server may get a password from a shared `env_file`, and ignore it.

@@ -16,6 +16,7 @@ from tidings.system.local_ports import is_taken
 from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.environment import BROKER_VARIABLES, REGISTRY_VARIABLES
+from tidings.testing.trouble.compose.connectors import connect_topics
 from tidings.testing.trouble.compose.databases import served_protocol
 from tidings.testing.trouble.compose.engine import Compose
 from tidings.testing.trouble.compose.gateway import HOST
@@ -26,7 +27,6 @@ from tidings.testing.trouble.compose.replaced import describe_replaced
 from tidings.testing.trouble.compose.roles import (
     STARTED,
     Role,
-    connect_topics,
     declared_roles,
     dispensable,
     with_role,
@@ -163,10 +163,6 @@ class ComposeSystem:
     def under_trouble(self, thread: BrokerThread, task: Task) -> Task:
         """See `System`."""
         project, application = self._project, task.application
-        if application.dependencies or task.databases:
-            raise InvalidRequest(
-                "--compose finds the dependencies itself: omit --relay and --database"
-            )
         commands = [*application.command, application.input_command, task.setup, task.check]
         commands += task.listings.values()
         self._connect(thread)

@@ -224,7 +224,7 @@ class RunDatabase:
     def advance_sequences(self, step: int) -> list[Column]:
         """Skip some generated ids; return the generated columns for which that is impossible.
 
-        Each sequence skips its own amount. Steps should be multiples of `SEQUENCE_GAP`.
+        Each sequence skips its own amount. Steps are multiples of `SEQUENCE_GAP`; 0 skips none.
 
         Raises:
             InvalidRequest: The schema cannot be read.
@@ -277,7 +277,7 @@ def advance_sequences_of(databases: Sequence[RunDatabase], step: int) -> list[Co
         (_prefix_of(database, databases) + table, column)
         for index, database in enumerate(databases)
         for table, column in database.advance_sequences(
-            step + index * SEQUENCE_GAP // len(databases)
+            step and step + index * SEQUENCE_GAP // len(databases)
         )
     ]
 

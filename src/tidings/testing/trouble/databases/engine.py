@@ -125,7 +125,7 @@ def shift_of(step: int, rank: int, count: int, room: int) -> int:
 
     Shifts differ for all ranks and steps. They are small, since ids may be formatted to a width.
     """
-    shift = step * count + rank * SEQUENCE_GAP
+    shift = step and step * count + rank * SEQUENCE_GAP
     return next((amount for amount in (shift, shift // 10) if 2 * amount < room), 0)
 
 

@@ -135,6 +135,7 @@ class Sqlite:
         with _recovered(Path(location.name)) as connection:
             aliases = connection.execute(_ROWID_ALIASES).fetchall()
         counted = [table for table, _, sql in aliases if re.search(r"(?i)\bautoincrement\b", sql)]
+        counted = counted if step else []
         try:
             if counted:
                 with closing(sqlite3.connect(location.name)) as connection, connection:

@@ -11,7 +11,7 @@ import socket
 import ssl
 import urllib.request
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, suppress
 from http import HTTPStatus
@@ -34,6 +34,9 @@ RESPONSE_BYTES_MAX = 16 * 1024 * 1024
 
 REDIRECTS_MAX = 5
 
+EXCERPT_CHARS_MAX = 200
+"""How much of the response to an invalid request is shown."""
+
 _REPEATING_REDIRECTS = (HTTPStatus.TEMPORARY_REDIRECT, HTTPStatus.PERMANENT_REDIRECT)
 _READING_METHODS = ("GET", "HEAD", "OPTIONS")
 
@@ -46,6 +49,17 @@ def record_of(request: Request) -> NewRecord:
     return NewRecord(body.encode() or None, f"{request.method} at {request.place}".encode())
 
 
+def accepted_writes(requests: Sequence[Request], history: Sequence[Event]) -> set[int]:
+    """Return the indexes of the requests that may change something, and have not failed."""
+    return _writes(requests) - {event.first for event in history if event.topic == FAILED_REQUESTS}
+
+
+def _writes(requests: Sequence[Request]) -> set[int]:
+    """An input of nothing but GET requests shows that the service writes on those."""
+    indexes = range(len(requests))
+    return {i for i in indexes if requests[i].method not in _READING_METHODS} or set(indexes)
+
+
 class Sender:
     """The client of one run. Call `close` in the end."""
 
@@ -55,8 +69,11 @@ class Sender:
         indexes: Iterable[int],
         listeners: Listeners,
         recorder: Recorder,
+        essential: Collection[int] = (),
     ) -> None:
         """Prepare to send some of the requests, before the services start.
+
+        If one of the `essential` ones fails, the rest is left out.
 
         Raises:
             InvalidRequest: One of them would go to a server that this search does not start.
@@ -70,6 +87,9 @@ class Sender:
             except InvalidRequest as error:
                 raise InvalidRequest(f"{request.place}: {error}") from error
         self._requests = requests
+        self._writes = _writes(requests)
+        self._essential = essential
+        self._why_ended = ""
         self._left = deque(indexes)
         self._listeners = listeners
         self._recorder = recorder
@@ -101,8 +121,8 @@ class Sender:
         self._thread.shutdown()
 
     def _send(self, index: int) -> None:
-        request, connection = self._requests[index], None
-        failure = self._why_incomplete(request)
+        request, connection, excerpt = self._requests[index], None, ""
+        failure = self._why_ended or self._why_incomplete(request)
         if not failure:
             request = completed(request, self._responses)
             endpoint = endpoint_of(request.url)
@@ -116,13 +136,16 @@ class Sender:
                 response = self._redirected(request, self._exchange(request, connection))
                 failure = f"got status {response.status}" * (not _is_accepted(response))
                 self._responses |= {} if failure else {index: response}
+                excerpt = _excerpt_of(response)
             except (OSError, http.client.HTTPException) as error:
                 failure = f"got no response ({type(error).__name__})"
             except ValueError as error:
                 raise InvalidRequest(f"{request.place}: a header is invalid") from error
         if failure:
-            self.notes.append(f"The request at {request.place} {failure}.")
-            has_no_effect = connection is None or request.method in _READING_METHODS
+            self.notes.append(f"The request at {request.place} {failure}{excerpt}.")
+            if index in self._essential and not self._why_ended:
+                self._why_ended = f"was not sent: it may need an id from {request.place}"
+            has_no_effect = connection is None or index not in self._writes
             self._note(What.APPEARED, FAILED_REQUESTS, index, failure + NO_EFFECT * has_no_effect)
         self._note(What.DISAPPEARED, SENT_REQUESTS, index, failure or "was accepted")
 
@@ -196,6 +219,13 @@ class Sender:
                 return Response(
                     reply.status, headers, reply.read(RESPONSE_BYTES_MAX).decode(errors="replace")
                 )
+
+
+def _excerpt_of(response: Response) -> str:
+    """Return the service's reason for calling a request invalid, to follow the status."""
+    text = " ".join(_SECRET.sub(r"\1…", response.body[:EXCERPT_CHARS_MAX]).split())
+    is_invalid = response.status in (HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY)
+    return f": {text}" if is_invalid and text and text.isprintable() else ""
 
 
 def _is_accepted(response: Response) -> bool:

@@ -26,6 +26,7 @@ _AFTERWORD = re.compile(r"(?:>>?!?|<>)(?:\s|\{%)")
 _CAPTURE = re.compile(
     rf"""client\.global\.set\(\s*["']([^"']+)["']\s*,\s*response\.({SELECTOR})\s*\)"""
 )
+_JSON_PATH = re.compile(r"""jsonPath\(\s*response\.body\s*,\s*["']\$([^"']*)["']\s*\)""")
 
 _HARMLESS_TAGS = ("name", "no-redirect", "no-cookie-jar", "no-log", "note")
 
@@ -105,7 +106,7 @@ class _Parser:
                 else "expected a request, such as POST http://localhost:8080/orders",
             )
         url = start[2]
-        while lines and re.match(r"\s*[?&]|\s+/(?!/)", lines[0][1]):
+        while lines and _continues(url, lines[0][1]):
             url = _VERSION.sub("", url) + lines.popleft()[1].strip()
         headers = self._headers(lines)
         media_type = next((v.lower() for name, v in headers if name.lower() == "content-type"), "")
@@ -171,11 +172,17 @@ class _Parser:
         while lines:
             number, line = lines.popleft()
             code = re.sub(r"^\s*>\s*\{%|%\}\s*$|^<>.*|\s//.*", "", line)
+            code = _JSON_PATH.sub(r"response.body\1", code)
             captures.update(_CAPTURE.findall(code))
             if _CAPTURE.sub("", code).strip("; \t"):
                 raise self._error(number, _SCRIPT)
             self._preamble(lines)
         return captures
+
+
+def _continues(url: str, line: str) -> bool:
+    is_open = url.endswith(("?", "&")) and re.match(r"\s+\S", line)
+    return bool(is_open or re.match(r"\s*[?&]|\s+/(?!/)", line))
 
 
 def _is_remark(line: str) -> bool:

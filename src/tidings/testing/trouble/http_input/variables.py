@@ -8,6 +8,7 @@ import json
 import os
 import re
 import secrets
+import string
 import uuid
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
@@ -27,6 +28,14 @@ DEPTH_MAX = 16
 _PLACEHOLDER = re.compile(r"\{\{\s*([^{}]+?)\s*\}\}")
 _OF_RESPONSE = re.compile(rf"([\w-]+)\.response\.({SELECTOR})")
 _PENDING = re.compile(r"\{\{#(\d+) ([^{}]+)\}\}")
+
+_LITERAL_ID = re.compile(r"""(?im)/\d+(?:[/?]|$)|ids?(?:=|"\s*:[\s"\[]*)\d+\b""")
+
+_ALPHABETS = {
+    "$random.alphabetic": string.ascii_letters,
+    "$random.alphanumeric": string.ascii_letters + string.digits,
+    "$random.hexadecimal": "0123456789abcdef",
+}
 
 _ENVIRONMENT_FILES = ("http-client.env.json", "http-client.private.env.json")
 _SHARED = "$shared"
@@ -71,6 +80,11 @@ def needs_of(request: Request) -> list[tuple[int, str]]:
     """Return the index of each earlier request from which one takes a value, with the selector."""
     text = "\n".join((request.url, request.body, *(value for _, value in request.headers)))
     return [(int(index), selector) for index, selector in _PENDING.findall(text)]
+
+
+def has_literal_id(request: Request) -> bool:
+    """Whether a request has a number that a database may have generated, as in /orders/1."""
+    return bool(_LITERAL_ID.search(f"{request.url}\n{request.body}"))
 
 
 def completed(request: Request, responses: Mapping[int, Response]) -> Request:
@@ -146,7 +160,8 @@ class _Expansion:
             return value
         raise InvalidRequest(
             f"{request.place}: {{{{{name}}}}} is undefined or not supported. Define it with a "
-            "line such as @name = value, or take it from an earlier response."
+            "line such as @name = value, or take it from an earlier response. If another file "
+            "sets it, name that first, with an --input of its own."
         )
 
     def _system_value(self, name: str) -> str | None:
@@ -164,6 +179,10 @@ class _Expansion:
                 return str(secrets.randbelow(1000))
             case ["$randomInt" | "$random.integer", low, high] if f"{low}{high}".isdecimal():
                 return str(int(low) + secrets.randbelow(max(1, int(high) - int(low))))
+            case ["$random.email"]:
+                return f"{secrets.token_hex(6)}@example.com"
+            case [kind, length] if kind in _ALPHABETS and re.fullmatch("[0-9]{1,3}", length):
+                return "".join(secrets.choice(_ALPHABETS[kind]) for _ in range(int(length)))
             case ["$processEnv", variable]:
                 return os.environ.get(variable)
             case ["$dotenv", variable]:

@@ -7,7 +7,7 @@ from itertools import chain
 
 from tidings.testing.trouble.history.events import Content
 from tidings.testing.trouble.history.keys import fields_of
-from tidings.testing.trouble.history.outputs import Medium, medium_of
+from tidings.testing.trouble.history.outputs import SENT_REQUESTS, Medium, medium_of
 from tidings.testing.trouble.promises.baseline import Column, Output, Reference
 from tidings.testing.trouble.promises.comparison import RowKey, key_of
 from tidings.testing.trouble.promises.results import Results, copied_fields, last_number
@@ -62,6 +62,9 @@ def add_row_numbers(
         for column in output.columns
         if not copied_fields([full, partial], name, column)
     }
+    for name, column in unshifted if full.flow.promise.source == SENT_REQUESTS else ():
+        if name in outputs:  # Requests are few, so both runs may have the same ids.
+            outputs[name].generated.setdefault(column, [])
     for ids, fewer_ids in (numbers[column] for column in unshifted if column in numbers):
         for (name, column), (values, fewer) in numbers.items() if "0" not in ids else ():
             if values <= ids and fewer <= fewer_ids and not values <= fewer_ids:

@@ -149,7 +149,7 @@ def _remark_on_topics(promise: Promise, events: Sequence[Event], verdict: Verdic
     """Name the topics that clients used instead, in case the source or sink is misspelled."""
     read = [name for name in topics_with(What.FETCHED, events) if name not in promise.sinks]
     written = [name for name in topics_with(What.PRODUCED, events) if name not in promise.sources]
-    if read and not set(promise.sources) & set(read):
+    if read and promise.source != SENT_REQUESTS and not set(promise.sources) & set(read):
         verdict.remarks.append(f"No client read {verdict.source}. Clients read {', '.join(read)}.")
     elif written and promise.sinks and not set(promise.sinks) & set(written):
         names = ", ".join(written)

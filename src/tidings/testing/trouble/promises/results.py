@@ -14,6 +14,7 @@ from tidings.testing.trouble.history.events import What
 from tidings.testing.trouble.history.keys import HEADER
 from tidings.testing.trouble.history.outputs import FAILED_REQUESTS, Medium, medium_of
 from tidings.testing.trouble.promises.baseline import Rules
+from tidings.testing.trouble.promises.change_events import without_log_position
 from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.promises.records import LoggedRecord
 from tidings.testing.trouble.promises.rows import Row, rows_of, rows_without
@@ -62,7 +63,7 @@ class Results:
             for row in () if record.is_withdrawn or record.removed else rows_of(record):
                 key = row.get(_IDEMPOTENCY_KEY) if is_request else None
                 if key is None or first.setdefault(key, record) is record:
-                    yield row, record
+                    yield without_log_position(row), record
 
     def values(self, name: str, column: str) -> list[str]:
         """Return the values of a column that are not null."""

@@ -105,6 +105,8 @@ class Dependency(NamedTuple):
     """A parameter with which the driver may reach another server or database."""
     is_copy: bool = False
     """Whether `database` is a scratch copy, which provides its own variables."""
+    is_store: bool = False
+    """Whether it is a database, so that HTTP requests do not show what it ends with."""
 
     def __repr__(self) -> str:
         return f"Dependency({self.variable}, {write_address(self.host, self.port)})"

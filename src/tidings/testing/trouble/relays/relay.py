@@ -5,10 +5,12 @@ responded. `request_shapes` tells requests apart.
 """
 
 import asyncio
+import re
 import zlib
 from collections.abc import Awaitable, Callable
 from http import HTTPStatus
 from typing import NamedTuple
+from urllib.parse import unquote_plus
 
 from tidings.testing.trouble.cluster.model import Cluster
 from tidings.testing.trouble.cluster.moments import At, Moment, RequestShape
@@ -29,6 +31,11 @@ REPEATS_MAX = 3
 """After this many consecutive requests that were seen before, the application is only polling."""
 
 FINGERPRINTS_MAX = 100_000
+
+_QUERY = re.compile(r"(?i)/_(?:m?search|count|mget)\b|(?:^|\bquery=)\s*(?:select|show)\b")
+"""Matches the target or body of a POST that only reads Elasticsearch or ClickHouse."""
+
+_QUERY_START_BYTES = 256
 
 _MONGODB_ID_END = 8
 """Each request to MongoDB begins with its length and a number of its own."""
@@ -60,7 +67,7 @@ class Relay(Forwarder):
         self.unread_requests = ""
         """Why the history may lack HTTP requests that the dependency has accepted, if it may."""
         self.may_have_written = False
-        """Whether a request in another protocol than HTTP may have stored something."""
+        """Whether a request may have stored something that the history does not show."""
         self._is_collector = False
         self._inject = inject
         self._follows_delivery = follows_delivery
@@ -124,12 +131,16 @@ class Relay(Forwarder):
                 status=request.status,
             )
             recorder.note(*events)
+            is_query = _QUERY.search(unquote_plus(request.target)) or _QUERY.match(
+                request.body[:_QUERY_START_BYTES].decode(errors="replace")
+            )
+            self.may_have_written |= self.dependency.is_store and bool(events) and not is_query
 
     def _note_unread(self, link: Link) -> None:
         self._is_collector |= is_grpc_collector(self.dependency, link.first_chunk, link.request)
         self.may_have_written |= link.may_have_written and not link.http.is_http
         if self._is_collector:
-            self.unread_requests = ""
+            self.unread_requests, self.may_have_written = "", False
         elif link.http.error:
             self.unread_requests = link.http.error
         elif link.http.is_http is False and self.dependency.protocol == HTTP:

@@ -12,6 +12,8 @@ _PATHS = re.compile(
     r"/api/v[12]/spans$"  # Zipkin
     r"|/loki/api/v1/push$|/api/prom/push$"
     r"|/eureka/+(?:v2/)?apps(?:/|$)"
+    r"|^/v1/agent/(?:service|check)/"  # Consul
+    r"|^/metrics/job/"  # Prometheus's Pushgateway
 )
 
 _OTLP_PATH = re.compile(r"/v1/(?:traces|metrics|logs)$")
@@ -23,11 +25,13 @@ _HTTP2_PREFACE = b"PRI * HTTP/2"
 
 
 def is_telemetry(request: HttpRequest) -> bool:
-    """Whether a request has the protocol of Zipkin, OTLP, Loki or Eureka."""
+    """Whether a request has the protocol of a collector or a service registry."""
     path = request.target.partition("?")[0]
+    media_type = dict(request.headers).get("content-type", b"")
+    if path == "/api/traces":  # Jaeger
+        return b"thrift" in media_type
     if _OTLP_PATH.search(path):  # Any API may have such a path.
-        is_protobuf = b"protobuf" in dict(request.headers).get("content-type", b"")
-        return is_protobuf or bool(_OTLP_JSON.match(request.body))
+        return b"protobuf" in media_type or bool(_OTLP_JSON.match(request.body))
     return bool(_PATHS.search(path))
 
 

@@ -1,6 +1,6 @@
 """The description of an application, and the environment variables that it gets."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from tidings.system.process import STOP_TIMEOUT_S
@@ -37,6 +37,8 @@ class Application(NamedTuple):
     """A shell command that writes the input once the application is ready."""
     requests: Sequence[Request] = ()
     """The input, if it arrives by HTTP."""
+    essential_requests: Collection[int] = ()
+    """If requests name generated ids, the indexes of those whose failure could change the ids."""
     forwardings: Mapping[Endpoint, Forwarding] = {}
     """The addresses at which requests reach its containers."""
     dependencies: Sequence[Dependency] = ()

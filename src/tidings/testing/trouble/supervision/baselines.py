@@ -10,6 +10,8 @@ from msgspec.structs import replace
 from tidings.testing.trouble.databases.engine import SEQUENCE_GAP
 from tidings.testing.trouble.history import Event, What
 from tidings.testing.trouble.history.outputs import medium_of
+from tidings.testing.trouble.http_input.sender import accepted_writes
+from tidings.testing.trouble.http_input.variables import has_literal_id
 from tidings.testing.trouble.planning.plan import BASELINE, Plan
 from tidings.testing.trouble.promises import Promise
 from tidings.testing.trouble.promises.baseline import Baseline, Output
@@ -123,6 +125,8 @@ class Baselines:
         self.samples.append(_usable(paced))
         self._adopt(self._lesson())
         self.samples.insert(0, _usable(self._first_run(BASELINE, variation)))
+        if self.task.application.requests and self.task.databases:
+            self._allow_literal_ids()
         lesson, plain = self._investigate(needs_partial=False), self.samples[0]
         if lesson.conflicts:
             conflicts = [
@@ -143,6 +147,17 @@ class Baselines:
         if (run := rejudged(plain, self.promise)).has_failed:
             raise BaselineFailed(run)
         return run
+
+    def _allow_literal_ids(self) -> None:
+        """Stop skipping generated ids if the requests count on them, as /orders/1 does."""
+        requests = self.task.application.requests
+        plain, shifted = (accepted_writes(requests, run.details.history) for run in self.samples)
+        lesson = self._lesson()
+        if plain - shifted or (lesson.disputed and any(map(has_literal_id, requests))):
+            self.task = self.task.with_application(essential_requests=plain)
+            self.samples.pop()
+            self._adopt(self._lesson())
+            self.samples.append(_usable(self._paced(self.order)))
 
     def _find_sources(self) -> list[str]:
         """Start the application without input; return the topics that it reads besides its own."""
@@ -276,7 +291,8 @@ class Baselines:
         task, words = self.task, PACED.words if self.order else "the same input"
         gaps = -(-IDS_PER_RECORD_MAX * len(self.order) // SEQUENCE_GAP) or 1
         step = SEQUENCE_GAP * gaps * next(self._shifts) if order == self.order else 0
-        role = self._role(PACED._replace(order=order, sequence_step=step or SEQUENCE_GAP))
+        step = 0 if task.application.essential_requests else step or SEQUENCE_GAP
+        role = self._role(PACED._replace(order=order, sequence_step=step))
         if order != self.order:
             words = "fewer records" if len(order) < len(self.order) else "another order of records"
             has_stages = (self.promise.baseline or Baseline()).has_stages

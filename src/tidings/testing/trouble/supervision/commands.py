@@ -148,6 +148,7 @@ class CommandRunner:
             application = application._replace(shell=shell)
             run_shell = partial(shell.run, variables=variables)
             _set_up(task, broker, run_shell)
+            hints = application.stack.await_connectors() if application.stack else []
             if task.promise is not None:
                 _record(task, broker, run_shell, databases)
                 if task.restarts_if_set_up and any(
@@ -177,7 +178,9 @@ class CommandRunner:
             )
             result = supervisor.run(task.folder / f"{name}.log")
             events, opportunities = broker.trouble(), broker.opportunities()
-            result = _checked(result, task, broker, run_shell)
+            result = _checked(
+                result._replace(hints=[*result.hints, *hints]), task, broker, run_shell
+            )
         with suppress(OSError):  # The folder stays if the run has used it.
             folder.rmdir()
         if result.end is End.EXITED:

@@ -99,6 +99,9 @@ class Examiner:
                     )
             if not (doubts or promise.sinks or (promise.baseline and promise.baseline.outputs)):
                 doubts[()] = _NO_RESULT
+            is_explained = run.details.unread_stores or task.rules.topics or task.listings
+            if task.application.requests and not (doubts or is_explained):
+                doubts = _unseen_results(promise, task.application.stages)
         self._doubts = doubts | self._doubts
         return run
 
@@ -183,13 +186,23 @@ class Examiner:
         """Repeat a run in one partition, so that its order is certain."""
         task = self.baselines.task
         inputs = task.application.inputs
-        if len(inputs) > 1 or not inputs[0].may_add_partitions:
+        if len(inputs) != 1 or not inputs[0].may_add_partitions:
             return run
         self._doubts.setdefault(("--partitions", "1"), doubt)
         source = inputs[0]._replace(partition_count=1, may_add_partitions=False)
         return self._explained(
             self._execute(task.with_application(inputs=[source]), run.plan, execute)
         )
+
+
+def _unseen_results(promise: Promise, stages: Sequence[str]) -> Doubts:
+    """Return a doubt if requests lead only to records that the application consumes itself."""
+    outputs = [o.name for o in (promise.baseline or Baseline()).outputs if not o.precedes_input]
+    doubt = (
+        f"the application reads {', '.join(outputs)}, but no result of that could be seen. If it "
+        "has any, list them with --sink-command"
+    )
+    return {("--sink", name): doubt for name in outputs if set(outputs) <= set(stages)}
 
 
 def _doubting(run: Run[Result], subjects: Iterable[str], reason: str) -> Run[Result]:

@@ -2,7 +2,8 @@
 
 Kafka Connect fails a task by design after an error that it does not retry, and Kafka Streams shuts
 down its client. Both say so, and rely on an operator or a health check to restart them. That is the
-same valid reaction as exiting, unlike hanging in silence.
+same valid reaction as exiting, unlike hanging in silence. Nodemon, with which many compose files
+start a service, likewise outlives its crash.
 """
 
 import re
@@ -16,6 +17,7 @@ LINE_BYTES_MAX = 300
 
 _ANNOUNCEMENT = re.compile(
     rb"will not recover until manually restarted|State transition from PENDING_ERROR to ERROR"
+    rb"|\[nodemon\] app crashed"
 )
 
 

@@ -27,6 +27,8 @@ def second_half(order: Order, requests: Sequence[Request]) -> Order:
     topics = [[entry for entry in order if entry[0] == topic] for topic in dict(order)]
     kept = {entry for entries in topics for entry in entries[len(entries) // 2 :]}
     for topic, index in reversed(order) if requests else ():
+        if "connector.class" in requests[index].body:  # It sets up Kafka Connect.
+            kept.add((topic, index))
         if (topic, index) in kept:
             kept.update((topic, needed) for needed, _ in needs_of(requests[index]))
     return tuple(entry for entry in order if entry in kept)

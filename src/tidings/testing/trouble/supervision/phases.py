@@ -131,6 +131,8 @@ class Phases:
             self._work.read_listings()  # Its migrations have run by now.
             columns = advance_sequences_of(self._wiring.databases, variation.sequence_step)
             self.unshifted = [(TABLE_PREFIX + table, column) for table, column in columns]
+        if self._application.requests and not self._has_begun_input:
+            self._wiring.note_first_request()
         self._has_begun_input = True
         # The first requests may only log in or read, so they prove nothing about the database.
         count = int if self._application.requests else self._work.committed_count

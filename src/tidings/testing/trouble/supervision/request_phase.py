@@ -1,6 +1,7 @@
 """The phase of a run in which an application gets its input as HTTP requests."""
 
 from collections.abc import Callable, Iterator
+from math import inf
 
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.trouble.http_input.listeners import Listeners
@@ -12,6 +13,12 @@ from tidings.testing.trouble.supervision.variations import Variation
 GAP_S = 0.1
 GAP_MAX_S = 2.0
 """A request waits until the application has been idle for the first time, or at most the second."""
+
+WARM_UP_S = 1.0
+"""How long a service listens before it gets a request. Many connect their clients only then."""
+
+FIRST_WARM_UP_S = 5.0
+"""The same in the first run, which does not know yet which consumers to wait for."""
 
 
 class RequestPhase:
@@ -28,15 +35,28 @@ class RequestPhase:
         self._application = application
         self._thread = thread
         self._deployment = deployment
+        self._warm_up_s = WARM_UP_S if application.timing.start_s else FIRST_WARM_UP_S
+        self._serving_since_s = inf
         is_local = application.command or not application.stack
         listeners = Listeners(
             application.forwardings, deployment.process_groups if is_local else None
         )
         selected = [index for _, index in variation.order] if variation else []
         requests = application.requests
-        self.sender = Sender(requests, selected or range(len(requests)), listeners, thread.record())
+        essential = () if selected else application.essential_requests
+        self.sender = Sender(
+            requests, selected or range(len(requests)), listeners, thread.record(), essential
+        )
 
     def is_serving(self) -> bool:
+        """Whether the current start has been complete for a moment. Poll this until it is."""
+        now_s = self._deployment.now_s()
+        since_s = min(self._serving_since_s, now_s) if self._has_started() else inf
+        is_warm = now_s >= since_s + self._warm_up_s
+        self._serving_since_s = inf if is_warm else since_s
+        return is_warm
+
+    def _has_started(self) -> bool:
         """Whether all servers listen, and all consumers that an earlier run has shown read."""
         stack, instances = self._application.stack, self._thread.trouble.cluster.instances
         are_reading = all(map(instances.is_stage_ready, self._application.stages))

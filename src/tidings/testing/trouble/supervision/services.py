@@ -63,6 +63,12 @@ class Service:
 class Stack(Protocol):
     """What an application's services need around them: databases, and jobs that prepare them."""
 
+    unread_stores: Mapping[str, str]
+    """Why a store is not compared whose writes pass no relay, by the name of its service."""
+
+    def await_connectors(self) -> list[str]:
+        """Wait for those that the set-up has registered; return a hint for each that is amiss."""
+
     def running(self, thread: BrokerThread, log: Path) -> AbstractContextManager[object]:
         """Provide all this for one run, on an empty broker, with its output in the file `log`.
 

@@ -1,5 +1,6 @@
 """Connects the instances of one run to their broker, their dependencies and their databases."""
 
+import re
 from collections.abc import Sequence
 from contextlib import ExitStack
 from functools import partial
@@ -9,11 +10,16 @@ from tidings.inputs.addresses import write_address
 from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.trouble.databases import RunDatabase
+from tidings.testing.trouble.relays.gate import Gate
 from tidings.testing.trouble.relays.relay import Relay
 from tidings.testing.trouble.supervision.application import INSTANCE_VARIABLE, Application
 from tidings.testing.trouble.supervision.database_guard import DatabaseGuard
 from tidings.testing.trouble.supervision.deployment import Deployment
 from tidings.testing.trouble.supervision.input_command import InputCommand
+
+_SCHEMA_ERROR = re.compile("does not exist|doesn't exist|Unknown column")
+
+_MIGRATION = "If a migration has to run first, add it with --setup"
 
 
 class Wiring:
@@ -38,6 +44,7 @@ class Wiring:
             application, databases, self.relays, self._note_transaction, needs_use=needs_use
         )
         self.input_command: InputCommand | None = None
+        self._errors_at_start: dict[str, str] = {}
         self.deployment: Deployment
 
     def deploy(self, output: IO[bytes], stack: ExitStack, *, follows_delivery: bool) -> None:
@@ -103,21 +110,40 @@ class Wiring:
         compared = {database.relay_variable for database in self.databases}
         used = {relay.dependency.variable for relay in self.relays if relay.connection_count}
         # A service on the host may have failed to reach its database, or have used another one.
-        is_on_host = self._application.stack and self._application.command
+        stack = self._application.stack
+        is_on_host = stack and self._application.command
         unused = sorted(compared) if is_on_host and compared.isdisjoint(used) else []
-        return dict.fromkeys(unused, "the application never connected to it") | {
+        reasons = dict.fromkeys(unused, "the application never connected to it")
+        reasons.update(stack.unread_stores if stack else {})
+        for variable, error in self._schema_errors().items():
+            reasons[variable] = f"it has refused some: {error}. {_MIGRATION}"
+        return reasons | {
             relay.dependency.variable: relay.unread_requests or "Tidings does not read its data"
             for relay in self.relays
             if relay.unread_requests
             or (relay.may_have_written and relay.dependency.variable not in compared)
         }
 
+    def note_first_request(self) -> None:
+        """Set the databases' errors so far apart, since a migration may look for its tables."""
+        for variable, gate in self._gates().items():
+            self._errors_at_start[variable], gate.database_error = gate.database_error, ""
+
+    def _gates(self) -> dict[str, Gate]:
+        return {relay.dependency.variable: relay.gate for relay in self.relays if relay.gate}
+
+    def _schema_errors(self) -> dict[str, str]:
+        """Return the error of each database that lacked a table or a column for a request."""
+        gates = self._gates() if self._errors_at_start and not self._thread.trouble.events else {}
+        errors = {variable: gate.database_error for variable, gate in gates.items()}
+        return {name: error for name, error in errors.items() if _SCHEMA_ERROR.search(error)}
+
     def database_errors(self) -> list[str]:
-        """Return a sentence for each database that has failed a request, and stayed unchanged."""
+        """Return a sentence for each database whose error may explain missing results."""
         changed = {database.relay_variable for database in self.databases if database.has_changed}
         return [
-            f"{relay.dependency.variable} gave the application this error: "
-            f"{relay.gate.database_error}. If a migration has to run first, add it with --setup."
-            for relay in self.relays
-            if relay.gate and relay.gate.database_error and relay.dependency.variable not in changed
+            f"{variable} gave the application this error: {error}. {_MIGRATION}."
+            for variable, gate in self._gates().items()
+            if (error := gate.database_error or self._errors_at_start.get(variable))
+            and (variable not in changed or variable in self._schema_errors())
         ]
