@@ -175,7 +175,7 @@ class ProducerClient:
 def open_producer(context: ClientContext, topic: str, linger_ms: int) -> Producer:
     """Return a producer with this topic's configuration."""
     config = {
-        **_client_config(context),
+        **client_config(context),
         **_PRODUCER_CONFIGS[topic],
         "request.timeout.ms": context.request_timeout_ms,
     }
@@ -424,10 +424,14 @@ def end_offset(consumer: Consumer, key: Key) -> int:
             return ends[1]
 
 
-def create_topics(address: str, names: Sequence[str], partition_count: int) -> None:
+def create_topics(
+    address: str, names: Sequence[str], partition_count: int, configs: dict[str, str] | None = None
+) -> None:
     """Create topics and wait for the response."""
     admin = AdminClient({**_COMMON_CONFIG, "bootstrap.servers": address})
-    topics = [NewTopic(name, num_partitions=partition_count) for name in names]
+    topics = [
+        NewTopic(name, num_partitions=partition_count, config=configs or {}) for name in names
+    ]
     for future in admin.create_topics(topics).values():
         future.result(WAIT_TIMEOUT_S)
 
@@ -452,10 +456,11 @@ def open_consumer(address: str, group: str, config: dict[str, Any]) -> Consumer:
 
 
 def _open(context: ClientContext, group: str, config: dict[str, Any] | None = None) -> Consumer:
-    return open_consumer(context.address, group, {**_client_config(context), **(config or {})})
+    return open_consumer(context.address, group, {**client_config(context), **(config or {})})
 
 
-def _client_config(context: ClientContext) -> dict[str, Any]:
+def client_config(context: ClientContext) -> dict[str, Any]:
+    """Return the settings that all clients of a run share."""
     return {
         **_COMMON_CONFIG,
         "bootstrap.servers": context.address,

@@ -23,7 +23,7 @@ RecordsByKey = dict[str, list[tuple[int, Json]]]
 def read_through_broker(name: str, address: str, recorder: Recorder) -> None:
     """Read everything from one broker as a new process, and report missing records."""
     try:
-        returned = asyncio.run(_read_all_topics(address))
+        returned = read_all_topics(address)
     except (TidingsError, TimeoutError) as error:
         recorder.report_violation(f"the final read from {name} failed: {error!r}")
         return
@@ -39,6 +39,11 @@ def read_through_broker(name: str, address: str, recorder: Recorder) -> None:
         recorder.record_event("ok", process, f, value)
     for text in missing(recorder.events(), returned):
         recorder.report_violation(f"{name} {text}")
+
+
+def read_all_topics(address: str) -> RecordsByKey:
+    """Return the records of `TOPICS` from the broker at an address."""
+    return asyncio.run(_read_all_topics(address))
 
 
 async def _read_all_topics(address: str) -> RecordsByKey:

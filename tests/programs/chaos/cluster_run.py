@@ -12,7 +12,8 @@ violation the exit status is 1, and the folder with the history and logs is kept
 
 With --never-heal, the faults are instead small and permanent (`lasting_faults`). With
 --slow-uploads, they are only those that keep batches waiting, so that applications often abort.
-With --zones, topics linger and merge, and each broker dies together with a member of etcd.
+With --zones, each broker dies together with a member of etcd. Topics linger and merge, some are
+compacted or expire (`upkeep`), and the run ends with a backup under load and its `restore`.
 With --upgrade-from, the brokers start as that commit, and one is upgraded before each third of the
 faults.
 """
@@ -70,6 +71,8 @@ from tests.programs.chaos.java_clients import java_aborter, java_clients, java_c
 from tests.programs.chaos.judge import Judgement, judge
 from tests.programs.chaos.lasting_faults import LastingFaults
 from tests.programs.chaos.load import Load, running_clients, wait_for_commit
+from tests.programs.chaos.restore import Backup, back_up, check_restore
+from tests.programs.chaos.upkeep import UpkeepClient
 from tests.support.servers import dependencies, old_versions
 from tests.support.servers.dependencies import Missing
 from tests.support.servers.hosts import Network, in_namespaces, namespaces_unavailable_reason
@@ -151,6 +154,7 @@ class ClusterChaos:
         self._settings = settings
         self._print_line = print_line
         self._recorder = Recorder()
+        self._upkeep: UpkeepClient | None = None
 
     def run(self) -> Judgement:
         """Execute the run and check its history."""
@@ -184,6 +188,9 @@ class ClusterChaos:
         aborters = [aborter("librdkafka", PYTHON_ABORTER, keeps_epoch=True)]
         if self._settings.has_java:
             aborters.append(aborter("java", java_aborter(), keeps_epoch=False))
+        if self._settings.has_zones:
+            self._upkeep = UpkeepClient(context, servers.s3_conditions)
+            extra_clients.append(self._upkeep)
         rng = Random(f"{load.seed}/faults")
         lasting = LastingFaults(servers, self._recorder, self._print_progress, rng)
         with running_clients(context, load, [*extra_clients, *copier_clients, *aborters]):
@@ -198,18 +205,40 @@ class ClusterChaos:
             nemesis.await_all()
             wait_for_commit(self._recorder)
             wait_for_transactions(context, aborters)
+            backup = self._back_up(servers)
         self._print_progress("reading all records from every broker")
         finish(context, copier_clients)
         for line in check_transactions(context, aborters):
             self._print_line(line)
+        self._read_all(servers, context)
+        if backup:
+            self._print_progress("restoring the backup")
+            check_restore(servers, backup, context)
+        if self._settings.never_heals:
+            lasting.finish([*TOPICS, COPIES, ORDERS])
+
+    def _back_up(self, servers: Cluster) -> Backup | None:
+        if self._upkeep is None:
+            return None
+        self._upkeep.wait_for_upkeep(servers.members[0].name)
+        self._print_progress("backing up")
+        folder = self._settings.folder / "backup"
+        return back_up(servers, folder, self._recorder, self._upkeep.acknowledged)
+
+    def _read_all(self, servers: Cluster, context: ClientContext) -> None:
         try:
             read_all_partitions(context)
         except KafkaException as error:
             self._recorder.report_violation(f"the final read failed: {error}")
         for member in servers.members:
             read_through_broker(member.name, member.broker.address, self._recorder)
-        if self._settings.never_heals:
-            lasting.finish([*TOPICS, COPIES, ORDERS])
+            self._replay_through(member)
+
+    def _replay_through(self, member: Member) -> None:
+        if self._upkeep and self._upkeep.acknowledged:
+            counts = self._upkeep.check(member.name)
+            listed = ", ".join(f"{count:,} {kind}" for kind, count in counts.items())
+            self._print_progress(f"replayed through {member.name}: {listed}")
 
     def _set_topic_defaults(self, member: Member, *, is_old: bool) -> None:
         """Configure a broker's next start. Version 0.2.0 can only read what others have merged."""
@@ -223,6 +252,8 @@ class ClusterChaos:
             nemesis.run(plan(rng, settings.seconds, BROKERS, settings.kinds))
             return
         for member in servers.members:
+            nemesis.await_all()
+            self._replay_through(member)
             self._set_topic_defaults(member, is_old=False)
             nemesis.upgrade(member)
             nemesis.run(plan(rng, settings.seconds / BROKERS, BROKERS, settings.kinds))

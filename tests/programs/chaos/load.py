@@ -18,8 +18,9 @@ from tests.programs.chaos.clients import (
 )
 from tests.programs.chaos.copies import CopierClient
 from tests.programs.chaos.history import Recorder
+from tests.programs.chaos.upkeep import UpkeepClient
 
-Client = ProducerClient | ReaderClient | MemberClient | ObserverClient | CopierClient
+Client = ProducerClient | ReaderClient | MemberClient | ObserverClient | CopierClient | UpkeepClient
 
 
 @dataclass(frozen=True, slots=True)
