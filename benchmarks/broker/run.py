@@ -177,6 +177,8 @@ class Benchmark:
 
 
 def _takes_part(peer: Peer, row: grid.Row) -> bool:
+    if peer in OPTIONAL_PEERS and isinstance(row, grid.Consume) and row.is_cold:
+        return False
     return peer.name == row.reference or peer.name not in (grid.KAFKA, grid.KAFKA_WITH_FLUSH)
 
 

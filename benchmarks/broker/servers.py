@@ -55,6 +55,16 @@ def tidings_on_postgres(_folder: Path) -> Iterator[brokers.Broker]:
             yield broker
 
 
+@contextmanager
+def tidings_on_s3(_folder: Path) -> Iterator[brokers.Broker]:
+    """Start Tidings with metrics, on a new etcd and a new S3 server."""
+    with databases.etcd() as etcd, databases.s3() as s3:
+        os.environ.update(databases.S3_ENVIRONMENT)
+        stores = "--order", f"etcd://{etcd.address}", "--blobs", databases.s3_url(s3.address)
+        with brokers.tidings(*stores, "--metrics-port", str(brokers.free_port())) as broker:
+            yield broker
+
+
 def at_commit(current: Peer, commit: str) -> Peer:
     """Return Tidings as it was at a commit, started with the same options."""
     package = old_versions.install(commit)
@@ -86,8 +96,8 @@ PEERS = (
 Tansu keeps everything in memory, because its prebuilt binary lacks SQLite.
 """
 
-OPTIONAL_PEERS = (Peer("PostgreSQL, 5 ms", tidings_on_postgres),)
-"""Peers that are measured only if `--peers` names them."""
+OPTIONAL_PEERS = (Peer("PostgreSQL, 5 ms", tidings_on_postgres), Peer("etcd and S3", tidings_on_s3))
+"""Peers that are measured only if `--peers` names them. Their data does not survive a restart."""
 
 
 def with_tls(folder: Path) -> Sequence[Peer]:
