@@ -60,7 +60,7 @@ def check_bounds(log: Log) -> None:
     assert journal.state.index_size <= INDEX_ENTRIES_BOUND
     assert journal.entries.size <= SETTINGS.entry_cache_bytes
     assert reader.sections.size_bytes <= SETTINGS.page_cache_bytes
-    assert reader._bytes.size_bytes <= SETTINGS.blob_cache_bytes
+    assert reader.blob_cache.size_bytes <= SETTINGS.blob_cache_bytes
     assert len(journal.state.unwritten) <= 2
     assert len(journal.state.origins) <= 1
     assert not journal._ahead.size_bytes

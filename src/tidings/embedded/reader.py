@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from tidings.embedded.lifetime import Lifetime
 from tidings.embedded.records import Record
 from tidings.engine.log import Log
-from tidings.engine.read.reader import RecordBatch
+from tidings.engine.read.batches import RecordBatch
 from tidings.errors import Corrupt, InvalidRequest, UnknownTopicOrPartition
 from tidings.protocol.batches.record_batch import read_header
 from tidings.protocol.batches.records import decode_batch

@@ -10,7 +10,6 @@ from tidings.core.pages import PageFormat
 from tidings.core.rewriting import MERGED
 from tidings.engine.journal import Journal, Jumped
 from tidings.engine.read.background_reads import BackgroundReads
-from tidings.engine.read.fresh_blobs import FreshBlobs
 from tidings.engine.read.reader import Reader
 from tidings.engine.read.watch import Watchers
 from tidings.engine.retries import RetryingBlobStore
@@ -62,9 +61,8 @@ class Parts:
 
         # The folded journal and the read path.
         journal = self.journal = Journal(store, blobs, settings, page_format)
-        fresh = FreshBlobs(settings, blobs)
         is_intact = batch_format.is_intact if batch_format else None
-        reader = self.reader = Reader(journal, blobs, fresh, settings, is_intact)
+        reader = self.reader = Reader(journal, blobs, settings, is_intact)
 
         # The write path.
         self.publisher = Publisher(
@@ -73,7 +71,7 @@ class Parts:
         rivals = peers.node_ids if settings.gossip else [peers.node_id]
         preference = Preference(peers.node_id, rivals, journal_name, settings)
         self.preference = preference
-        self.blob_gossip = BlobGossip(peers, fresh, settings)
+        self.blob_gossip = BlobGossip(peers, reader.blob_cache, settings)
         self.gossip = Gossip(
             incarnation, peers, journal, self.blob_gossip, preference=preference, settings=settings
         )

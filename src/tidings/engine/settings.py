@@ -125,13 +125,16 @@ class Settings:
     page_cache_bytes: int = 16 * MIB
     blob_cache_bytes: int = 64 * MIB
     read_ahead_share: float = 0.0
-    """The share of the blob cache that holds the batches which sequential readers need next."""
+    """The share of the blob cache that holds the batches which sequential readers need next.
+
+    Their verified copies briefly take as much memory again.
+    """
     has_remote_blobs: bool = False
     """Whether each read of a blob is slow and costs money. Partitions then share blocks, and slow
-    reads continue in the background, where their results briefly take the read-ahead memory again.
+    reads continue in the background.
     """
     fresh_blob_bytes: int = 16 * MIB
-    """The cache size for blobs that this node recently stored or received."""
+    """The additional size of the blob cache for blobs that were just stored."""
     index_entries_max: int = 200_000
     """The maximum number of index entries in memory.
 

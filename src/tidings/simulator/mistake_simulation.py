@@ -25,7 +25,6 @@ from tidings.deployment.ownership import Owner, StorePair, WrongBlobStore
 from tidings.deployment.standalone import NoPeers
 from tidings.engine.journal import CHECKPOINT_CELL, Journal
 from tidings.engine.log import Log
-from tidings.engine.read.fresh_blobs import FreshBlobs
 from tidings.engine.read.reader import Reader
 from tidings.errors import Corrupt, TidingsError
 from tidings.maintenance.verify.cluster import verify_cluster
@@ -302,7 +301,7 @@ class _Operator:
             return False
         # The index entries of durable pages leave a node's memory sooner or later.
         journal.state.prune(index_entries_max=0)
-        reader = Reader(journal, self._bucket, FreshBlobs(plan.settings), plan.settings, is_intact)
+        reader = Reader(journal, self._bucket, plan.settings, is_intact)
         async with asyncio.TaskGroup() as tasks:
             following = tasks.create_task(journal.run())
             for name in PARTITIONS:

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from tidings.core.isolation import AbortedTransaction
-from tidings.engine.read.reader import RecordBatch
+from tidings.engine.read.batches import RecordBatch
 from tidings.protocol.batches.record_batch import read_header
 
 

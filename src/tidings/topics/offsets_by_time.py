@@ -13,7 +13,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from tidings.engine.log import Log
-from tidings.engine.read.reader import RecordBatch
+from tidings.engine.read.batches import RecordBatch
 from tidings.errors import InvalidRequest, OffsetOutOfRange
 from tidings.protocol.batches.record_times import record_times
 from tidings.topics.workers import NO_THREADS, Workers

@@ -11,7 +11,6 @@ from tidings.core.pages import IndexEntry, Page, PageSection, Section, encode_pa
 from tidings.engine.read.blob_cache import BlobCache
 from tidings.engine.read.cache import Cache
 from tidings.engine.read.footprint import entry_footprint, page_footprint
-from tidings.engine.read.fresh_blobs import FreshBlobs
 from tidings.engine.settings import Settings
 from tidings.stores.memory import MemoryBlobStore
 from tidings.types import Offset, Slot, TopicPartition
@@ -79,7 +78,7 @@ async def test_estimated_size_of_blob_ranges_matches_memory_use(size_bytes: int)
     store, names = MemoryBlobStore(), [f"segment/{number}" for number in range(500)]
     for name in names:
         await store.put(name, bytes(1000 + size_bytes))
-    cache = BlobCache(store, FreshBlobs(Settings()), Settings())
+    cache = BlobCache(store, Settings())
     tracemalloc.start()
     for name in names:
         await cache.read([cache.add(InBlob(name, 1000, size_bytes), None)])

@@ -18,11 +18,11 @@ from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import InBlob
 from tidings.core.pages import PageFormat
 from tidings.engine.log import Log
-from tidings.engine.read.fresh_blobs import FreshBlobs
+from tidings.engine.read.blob_cache import BlobCache
 from tidings.engine.settings import Settings
 from tidings.engine.write.blob_gossip import Blob
 from tidings.engine.write.gossip import GossipMessage
-from tidings.stores.memory import MemoryOrderStore
+from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.loop import run
 from tidings.types import Offset
 
@@ -150,16 +150,23 @@ async def test_blob_is_gossiped_to_peers_only_after_it_is_stored() -> None:
             assert (blob.name, blob.data) == (blobs.names()[0], LARGE)
 
 
-def test_cache_keeps_newest_blobs_within_size_limit() -> None:
-    fresh = FreshBlobs(Settings(fresh_blob_bytes=10))
+def test_fresh_blobs_are_evicted_only_by_newer_ones() -> None:
+    cache = BlobCache(MemoryBlobStore(), Settings(fresh_blob_bytes=12_000, blob_cache_bytes=12_000))
     for name in ("a", "b", "c"):
-        fresh.hold(name, name.encode() * 5)
-    fresh.hold("too large", bytes(11))
-    parts = {name: fresh.part(InBlob(name, 1, 3)) for name in ("a", "b", "c", "too large")}
-    assert parts == {"a": None, "b": b"bbb", "c": b"ccc", "too large": None}
+        cache.hold(name, bytes(5000))
+    cache.hold("too large", bytes(12_001))
+    for number in range(20):
+        cache.add(InBlob("old", 5000 * number, 5000), None)
+        cache.announce(f"unread {number}", 5000, 0)
+    names = "a", "b", "c", "too large", "unread 0", "unread 19"
+    assert [name for name in names if cache.is_fresh(InBlob(name, 1, 3))] == ["b", "c", "unread 19"]
 
 
-def test_range_past_end_of_cached_blob_is_a_miss() -> None:
-    fresh = FreshBlobs(Settings())
-    fresh.hold("a", b"12345")
-    assert fresh.part(InBlob("a", 3, 3)) is None
+@on_virtual_time
+async def test_batch_past_the_end_of_a_fresh_blob_is_read_from_the_store() -> None:
+    order = WatchedOrder(inline_bytes_max=3)
+    blobs = CountingBlobs(order)
+    async with running(log := make_log(order, blobs)):
+        await log.append(A, LARGE, create_topic=True)
+        log._reader.blob_cache.hold(blobs.names()[0], LARGE[:-1])
+        assert (await read_one(log), blobs.gets) == (LARGE, 1)

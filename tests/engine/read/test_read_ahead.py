@@ -74,7 +74,7 @@ async def test_read_ahead_hides_latency_from_sequential_reader(cache_bytes):
         fetch_count = BATCH_COUNT // 2
         assert now_s() - start_s < fetch_count * 0.01 / 0.8
         assert blobs.get_count < fetch_count / 2
-        assert broker.log._reader._bytes.size_bytes <= cache_bytes
+        assert broker.log._reader.blob_cache.size_bytes <= cache_bytes
 
 
 @on_virtual_time

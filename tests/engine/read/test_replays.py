@@ -20,8 +20,7 @@ from tests.support.engine.replay import (
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import InBlob
 from tidings.core.pages import PageFormat, covers
-from tidings.engine.read.blob_cache import BlobCache
-from tidings.engine.read.fresh_blobs import FreshBlobs
+from tidings.engine.read.blob_cache import EAGER_BLOCKS, BlobCache
 from tidings.engine.settings import MIB
 from tidings.errors import Corrupt
 from tidings.types import TopicPartition
@@ -52,7 +51,36 @@ async def test_requests_do_not_grow_with_the_partitions(member_count, density, m
     async with history.broker() as broker:
         assert await replay(broker, PARTITIONS, member_count) == history.size_bytes
         assert history.blobs.counts["gets"] <= gets_max
-        assert broker.log._reader._bytes.size_bytes <= SMALL.blob_cache_bytes < history.size_bytes
+        assert (
+            broker.log._reader.blob_cache.size_bytes <= SMALL.blob_cache_bytes < history.size_bytes
+        )
+
+
+@on_virtual_time
+async def test_leading_partition_reads_blocks_only_while_another_follows():
+    store = History(0, 0, 0).blobs
+    cache = BlobCache(store, SMALL)
+
+    async def is_read_as_block(blob_number, partition):
+        await store.put(f"{blob_number}", b"01")
+        wanted = cache.add(InBlob(f"{blob_number}", partition, 1), TopicPartition(TOPIC, partition))
+        await cache.read([wanted])
+        return wanted.is_block
+
+    for number in range(21):
+        await is_read_as_block(number, 0)
+        await is_read_as_block(number, 1)
+    assert store.counts["gets"] <= 1.25 * 21
+    assert sum([await is_read_as_block(number, 0) for number in range(21, 40)]) == EAGER_BLOCKS
+
+
+def test_blocks_that_wait_for_the_store_do_not_evict_each_other():
+    cache = BlobCache(History(0, 0, 0).blobs, SMALL)
+    pieces = [InBlob(f"{number}", 0, 1) for number in range(100)]
+    for piece in pieces:
+        for partition in range(2):
+            cache.add(InBlob(piece.name, partition, 1), TopicPartition(TOPIC, partition))
+    assert all(map(cache.find, pieces))
 
 
 @on_virtual_time
@@ -88,7 +116,7 @@ async def test_damage_in_a_shared_block_costs_only_its_batch():
 async def test_reader_takes_over_a_shared_read_that_is_cancelled():
     store = History(0, 0, 0).blobs
     await store.put("blob", b"0123456789")
-    cache = BlobCache(store, FreshBlobs(SMALL), SMALL)
+    cache = BlobCache(store, SMALL)
     ranges = [cache.add(InBlob("blob", n, 1), TopicPartition(TOPIC, n)) for n in (2, 5)]
     async with asyncio.TaskGroup() as tasks:
         first, _ = [tasks.create_task(cache.read([wanted])) for wanted in ranges]

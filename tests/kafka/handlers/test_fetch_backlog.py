@@ -13,8 +13,10 @@ from tests.support.engine.single_node import A, running
 from tests.support.kafka.broker_in_memory import CLUSTER_ID, call
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.pages import PageFormat
-from tidings.engine.read import read_ahead
+from tidings.engine.read import record_bytes
+from tidings.engine.read.batches import size_of_batches
 from tidings.engine.read.joining import IS_COMPILED, JOINED_BYTES_MAX
+from tidings.engine.read.streams import IDLE_S
 from tidings.kafka.broker import Broker
 from tidings.kafka.settings import BrokerSettings
 from tidings.protocol.batches.fetched import batches_of, end_of
@@ -201,10 +203,44 @@ async def test_stream_is_not_served_after_its_records_are_gone(change):
 @on_virtual_time
 async def test_streams_stay_within_their_memory_and_expire():
     async with broker_with_backlog(blob_cache_bytes=40 * 1024) as (broker, _):
-        streams = broker.log._reader.read_ahead
+        streams = broker.log._reader.streams
         for offset in range(300, 0, -20):
             await fetch(broker, offset, 500)
             assert 0 < streams.entry_count <= 40
-        assert streams.find(A, 20, joins=True)
-        await asyncio.sleep(read_ahead.IDLE_S + 1)
-        assert not streams.find(A, 20, joins=True)
+        assert streams.resume(A, 20, joins=True)
+        await asyncio.sleep(IDLE_S + 1)
+        assert not streams.resume(A, 20, joins=True)
+
+
+@on_virtual_time
+async def test_next_fetch_is_verified_before_it_arrives(monkeypatch):
+    async with broker_with_backlog() as (broker, _):
+        await fill(broker.log, bytes(5000))
+        offset = end_of((await fetch(broker, 0, 300_000)).records)
+        monkeypatch.setattr(record_bytes, "crc32c", checksum := Mock(wraps=record_bytes.crc32c))
+        for _ in range(3):
+            await asyncio.sleep(0.01)
+            assert checksum.called
+            checksum.reset_mock()
+            batches = broker.log.held(A, offset, 300_000, joins=True)
+            assert size_of_batches(batches) >= 300_000
+            assert not checksum.called
+            offset = batches[-1].last_offset + 1
+
+
+@pytest.mark.skipif(not IS_COMPILED, reason="the C extension is not built")
+@on_virtual_time
+async def test_small_batches_in_the_journal_are_read_as_one():
+    async with broker_with_backlog() as (broker, _):
+        offset = broker.log.state.partitions[A].sealed_offset
+        assert len(await broker.log.fetch(A, offset, 10**6, joins=True)) == 1
+        assert await consume(broker, offset, 10**6) == await one_by_one(broker.log, offset)
+
+
+@on_virtual_time
+async def test_consumer_that_has_caught_up_is_no_longer_read_ahead():
+    async with broker_with_backlog() as (broker, _):
+        offset = end_of((await consume(broker, 0, 5000))[0])
+        await fill(broker.log, b"new", 20)
+        await consume(broker, offset, 200)
+        assert broker.log._reader.streams.size_bytes == 0

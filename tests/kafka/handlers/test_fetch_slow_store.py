@@ -12,7 +12,7 @@ from tests.support.kafka.broker_in_memory import call, read_response, request_fr
 from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.client.security import OPEN
-from tidings.engine.read import background_reads
+from tidings.engine.read.streams import KEPT_S, PARTITION_STREAMS_MAX
 from tidings.engine.settings import KIB, Settings
 from tidings.kafka.handlers import fetch
 from tidings.stores.memory import MemoryOrderStore
@@ -124,10 +124,11 @@ async def test_results_respect_the_size_limit_and_expire():
     async with cold_broker(0.1) as (broker, _):
         served, _ = await Consumer(broker).fetch(max_bytes=25 * KIB)
         assert 1 <= len(served) <= 2
-        reads = broker.log.background_reads
-        assert reads._result_bytes == FRESH.partition * len(OLD)
-        await asyncio.sleep(background_reads.KEPT_S + 2)
-        assert (reads._result_bytes, reads._promised_bytes, reads._results) == (0, 0, {})
+        streams = broker.log._reader.streams
+        assert streams.size_bytes == FRESH.partition * len(OLD)
+        await asyncio.sleep(KEPT_S + 2)
+        assert (streams.size_bytes, streams.awaited_bytes) == (0, 0)
+        assert not broker.log.background_reads._promised_bytes
 
 
 @on_virtual_time
@@ -177,3 +178,15 @@ async def test_read_without_memory_goes_on_once_a_request_depends_on_it():
         assert reads.begin(names[1], Offset(0), KIB, is_urgent=True)
         await asyncio.sleep(1)
         assert [reads.has_read(name, Offset(0)) for name in names] == [False, True]
+
+
+@on_virtual_time
+async def test_results_for_many_offsets_of_a_partition_all_wait_for_their_fetches():
+    async with cold_broker(0.1) as (broker, _):
+        reads = broker.log.background_reads
+        offsets = [await broker.log.append(FRESH, OLD) for _ in range(3 * PARTITION_STREAMS_MAX)]
+        for offset in offsets:
+            reads.begin(FRESH, offset, 3 * len(OLD), is_urgent=False)
+        await asyncio.sleep(1)
+        for offset in reversed(offsets):
+            assert reads.poll(FRESH, offset, KIB)[0].base_offset == offset

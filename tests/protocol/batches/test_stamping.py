@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.batch_builders import SampleRecord, batch_of
-from tidings.engine.read.reader import RecordBatch
+from tidings.engine.read.batches import RecordBatch
 from tidings.errors import Corrupt
 from tidings.protocol.batches import stamping
 from tidings.protocol.batches.record_batch import stamped

@@ -16,7 +16,7 @@ from tidings.core.shared_documents import SharedDocuments
 from tidings.core.transactions import Transactions
 from tidings.engine.log import NewBatch
 from tidings.engine.read.background_reads import BackgroundReads
-from tidings.engine.read.reader import RecordBatch
+from tidings.engine.read.batches import RecordBatch
 from tidings.engine.read.watch import Watch, Watchers
 from tidings.errors import OffsetOutOfRange, TidingsError
 from tidings.protocol.batches.record_batch import read_header

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from tidings.engine.calls.base import Calls
 from tidings.engine.read.background_reads import BackgroundReads
-from tidings.engine.read.reader import RecordBatch
+from tidings.engine.read.batches import RecordBatch
 from tidings.engine.read.watch import Watch, Watchers
 from tidings.errors import OffsetOutOfRange, UnknownTopicOrPartition
 from tidings.types import Offset, TopicPartition
@@ -40,8 +40,6 @@ class ReadCalls(Calls):
         """Return the result of `fetch` if it is available immediately, otherwise None."""
         if not self.has_recovered:
             return None
-        if joins and (batches := self._parts.background_reads.held(name, offset, size_bytes_max)):
-            return batches
         return self._reader.held(name, offset, size_bytes_max, joins=joins)
 
     def backlog_bytes(self, name: TopicPartition, offset: Offset, *, is_committed: bool) -> float:

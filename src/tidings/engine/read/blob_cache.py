@@ -2,26 +2,32 @@
 
 A lone partition reads exactly its batches. But a blob may hold a small *piece* of each of hundreds
 of partitions, and a remote store charges by the request. So when a second partition misses a piece
-in the same *block* of a blob, the whole block is read for all of them.
+in the same *block* of a blob, the whole block is read for all of them. If the first
+piece has been requested by then, partitions are leading others, and their next misses read blocks.
+
+A *fresh* blob is one that a node has just stored. It is cached whole, and no replay evicts it. The
+copy of most comes from their writer. A blob that must stay in its zone is only *announced* to the
+other zones. There, the first read of a batch loads it, through one node of the zone.
 
 The oldest range is evicted first, even if it was just used: readers move on, and what was read
-ahead of them has not been used yet. The bytes are not verified here, because a block has batches
+ahead of them has not been used yet. Only fresh blobs are verified here, because a block has batches
 whose checksums nobody has looked up.
 """
 
 import asyncio
+import sys
 from bisect import bisect_left, bisect_right
 from collections import OrderedDict
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext
 from operator import attrgetter
-from typing import Final
+from typing import Final, NamedTuple
 
 from tidings.core.entry import InBlob
+from tidings.crc import crc32c
 from tidings.engine.journal import Missing
 from tidings.engine.read.cache import Cache
 from tidings.engine.read.footprint import RANGE_BYTES
-from tidings.engine.read.fresh_blobs import FreshBlobs
 from tidings.engine.settings import MIB, Settings
 from tidings.errors import TidingsError
 from tidings.pacing import slices
@@ -42,6 +48,18 @@ BLOCK_READS_MAX: Final = 16
 MISSES_MAX: Final = 4096
 """The number of blocks whose first miss is remembered."""
 
+EAGER_BLOCKS: Final = 4
+EAGER_BLOCKS_MAX: Final = 32
+"""Each piece that was read again with its block lets this many blocks be read at their first miss.
+So few are read in vain once partitions stop sharing.
+"""
+
+ANNOUNCED_MAX: Final = 1024
+ANNOUNCED_CACHES: Final = 4
+"""Unread announcements are remembered up to this number, and this many times the memory for fresh
+blobs. The readers of older ones lag.
+"""
+
 SLOW_READ_S: Final = 2.0
 """After a read that takes longer, fewer bytes may be in flight. On a slow link they would
 delay each other until all time out.
@@ -53,16 +71,36 @@ _start_of = attrgetter("start")
 _end_of = attrgetter("end")
 
 
+class _Pool:
+    """A part of the cache whose ranges evict only each other."""
+
+    def __init__(self, size_bytes_max: int) -> None:
+        self.size_bytes_max = size_bytes_max
+        self.size_bytes = 0
+        self.sizes: OrderedDict[BlobRange, int] = OrderedDict()
+        """The size of each range, oldest first."""
+
+
+class _Announcement(NamedTuple):
+    size_bytes: int
+    checksum: int
+
+
 class BlobRange:
     """A part of a blob that is read in one call. It may reach beyond the end of the blob."""
 
-    __slots__ = ("data", "end", "error", "is_begun", "is_block", "lock", "name", "start")
+    __slots__ = (
+        *("announcement", "data", "end", "error", "is_begun", "is_block", "is_verified"),
+        *("lock", "name", "pool", "start"),
+    )
 
     def __init__(self, where: InBlob) -> None:
         self.name = where.name
         self.start = where.position
         self.end = where.position + where.size_bytes
-        self.is_block = self.is_begun = False
+        self.is_block = self.is_begun = self.is_verified = False
+        self.announcement: _Announcement | None = None
+        self.pool: _Pool | None = None
         self.data: bytes | None = None
         self.error: TidingsError | None = None
         self.lock = asyncio.Lock()
@@ -70,29 +108,36 @@ class BlobRange:
 
 
 class BlobCache:
-    """The ranges that a node has read or is reading."""
+    """The ranges that a node has, or is reading."""
 
-    def __init__(self, store: BlobStore, fresh: FreshBlobs, settings: Settings) -> None:
+    def __init__(self, store: BlobStore, settings: Settings) -> None:
         self._store = store
-        self._fresh = fresh
         self._size_bytes_max = settings.blob_cache_bytes
-        self.size_bytes = 0
+        self._old = _Pool(settings.blob_cache_bytes)
+        self._fresh = _Pool(settings.fresh_blob_bytes)
+        self._announced = _Pool(ANNOUNCED_CACHES * settings.fresh_blob_bytes)
+        self.from_zone: Callable[[str, int], Awaitable[bytes | None]] | None = None
+        """Returns another node's copy of the announced blob with this name and size, if any."""
         self._block_bytes = 0
         if settings.has_remote_blobs:
             self._block_bytes = min(BLOCK_BYTES_MAX, settings.blob_cache_bytes // BLOCKS_MIN)
         self.recent_block_bytes: int | None = None
         """The size that recent blocks turned out to have. The index has no sizes of blobs."""
-        # The size of each range, oldest first.
-        self._sizes: OrderedDict[BlobRange, int] = OrderedDict()
         # No range of a blob contains another, so they are sorted by both start and end.
         self._by_blob: dict[str, list[BlobRange]] = {}
         self._misses: Cache[tuple[str, int], tuple[TopicPartition, InBlob]] = Cache(MISSES_MAX)
+        self._eager_count = 0
         self._flying_bytes = 0
         self._flying_bytes_max = max(self._size_bytes_max, FLYING_BYTES_MIN)
         # Separate, so that new records never wait behind old ones.
         self._live_reads = asyncio.Semaphore(settings.concurrent_reads_max)
         self._old_reads = asyncio.Semaphore(settings.concurrent_reads_max)
         self._block_reads = asyncio.Semaphore(BLOCK_READS_MAX)
+
+    @property
+    def size_bytes(self) -> int:
+        """The current size of the cache."""
+        return self._old.size_bytes + self._fresh.size_bytes
 
     @property
     def expected_block_bytes(self) -> int:
@@ -118,6 +163,32 @@ class BlobCache:
             return found if where.position + where.size_bytes <= found.end else None
         return None
 
+    def is_fresh(self, where: InBlob) -> bool:
+        """Whether a location is in a fresh blob. It may only be announced."""
+        found = self.find(where)
+        return found is not None and found.pool is not self._old
+
+    def hold(self, name: str, data: bytes) -> None:
+        """Cache a blob that was just stored, unless it is too large."""
+        if len(data) <= self._fresh.size_bytes_max:
+            blob = BlobRange(_whole(name))
+            blob.data, blob.is_verified = data, True
+            self._insert(blob, self._fresh, len(data))
+
+    def announce(self, name: str, size_bytes: int, checksum: int) -> None:
+        """Note a blob that was just stored, so that it is read as a whole."""
+        if 0 < size_bytes <= self._fresh.size_bytes_max and not self.find(_whole(name)):
+            blob, pool = BlobRange(_whole(name)), self._announced
+            blob.announcement = _Announcement(size_bytes, checksum)
+            self._insert(blob, pool, max(size_bytes, pool.size_bytes_max // ANNOUNCED_MAX))
+
+    async def load_fresh(self, name: str) -> bytes | None:
+        """Return a fresh blob without asking another node; None if it is unknown or unreadable."""
+        if (blob := self.find(_whole(name))) is None:
+            return None
+        await self._read_once(blob, is_live=True, may_ask=False)
+        return blob.data if blob.is_verified else None
+
     def add(self, piece: InBlob, sharer: TopicPartition | None) -> BlobRange:
         """Return a range for a piece. It may be a block if the piece's partition is given."""
         if found := self.find(piece):
@@ -127,9 +198,14 @@ class BlobCache:
             miss = self._misses.get(key)
             if miss is not None and miss[0] != sharer:
                 self._misses.drop(key)
+                if (first := self.find(miss[1])) and first.is_begun:
+                    self._eager_count = min(self._eager_count + EAGER_BLOCKS, EAGER_BLOCKS_MAX)
                 return self._add_block(miss[1])
+            if self._eager_count:
+                self._eager_count -= 1
+                return self._add_block(piece)
             self._misses.put(key, (sharer, piece), 1)
-        return self._insert(BlobRange(piece))
+        return self._insert(BlobRange(piece), self._old, piece.size_bytes)
 
     def _add_block(self, first_piece: InBlob) -> BlobRange:
         start = first_piece.position - first_piece.position % self._block_bytes
@@ -140,30 +216,34 @@ class BlobCache:
             block = BlobRange(first_piece)
         self.drop(block)
         block.start, block.end, block.is_block = start, end, True
-        return self._insert(block)
+        # A guess of its size could evict blocks that are still being read, which frees nothing.
+        return self._insert(block, self._old, 0)
 
-    def _insert(self, new: BlobRange) -> BlobRange:
+    def _insert(self, new: BlobRange, pool: _Pool, size_bytes: int) -> BlobRange:
         ranges = self._by_blob.get(new.name, [])
         first = bisect_left(ranges, new.start, key=_start_of)
         for contained in ranges[first : bisect_right(ranges, new.end, key=_end_of)]:
             self.drop(contained)
         self._by_blob.setdefault(new.name, []).insert(first, new)
-        self._resize(new, self._expected_bytes(new))
+        self._resize(new, pool, size_bytes)
         return new
 
     def _expected_bytes(self, wanted: BlobRange) -> int:
         return self.expected_block_bytes if wanted.is_block else wanted.end - wanted.start
 
-    def _resize(self, cached: BlobRange, size_bytes: int) -> None:
-        self.size_bytes += RANGE_BYTES + size_bytes - self._sizes.get(cached, 0)
-        self._sizes[cached] = RANGE_BYTES + size_bytes
-        while self.size_bytes > self._size_bytes_max and len(self._sizes) > 1:
-            self.drop(next(iter(self._sizes)))
+    def _resize(self, cached: BlobRange, pool: _Pool, size_bytes: int) -> None:
+        if cached.pool is not None and cached.pool is not pool:
+            cached.pool.size_bytes -= cached.pool.sizes.pop(cached)
+        pool.size_bytes += RANGE_BYTES + size_bytes - pool.sizes.get(cached, 0)
+        cached.pool, pool.sizes[cached] = pool, RANGE_BYTES + size_bytes
+        while pool.size_bytes > pool.size_bytes_max and len(pool.sizes) > 1:
+            self.drop(next(iter(pool.sizes)))
 
     def drop(self, cached: BlobRange) -> None:
         """Remove a range, if it is in the cache. Those who have it can still read it."""
-        if cached in self._sizes:
-            self.size_bytes -= self._sizes.pop(cached)
+        if cached.pool is not None:
+            cached.pool.size_bytes -= cached.pool.sizes.pop(cached)
+            cached.pool = None
             ranges = self._by_blob[cached.name]
             del ranges[bisect_left(ranges, cached.start, key=_start_of)]
             if not ranges:
@@ -173,7 +253,8 @@ class BlobCache:
         """Wait until each range has its data or an error. `is_live` is for new records."""
         unread = [wanted for wanted in ranges if wanted.data is None]
         unclaimed = [wanted for wanted in unread if not wanted.lock.locked()]
-        size_bytes = sum([wanted.end - wanted.start for wanted in unclaimed if not wanted.is_block])
+        pieces = [wanted for wanted in unclaimed if not (wanted.is_block or wanted.announcement)]
+        size_bytes = sum([piece.end - piece.start for piece in pieces])
         self._flying_bytes += size_bytes
         try:
             if unclaimed and len(unread) > 1:
@@ -187,40 +268,53 @@ class BlobCache:
         finally:
             self._flying_bytes -= size_bytes
 
-    async def _read_once(self, wanted: BlobRange, *, is_live: bool) -> None:
+    async def _read_once(self, wanted: BlobRange, *, is_live: bool, may_ask: bool = True) -> None:
         async with wanted.lock:
             if wanted.data is not None or wanted.error is not None:
                 return
             wanted.is_begun = True
             try:
-                wanted.data = data = await self._get(wanted, is_live=is_live)
+                if wanted.announcement:
+                    await self._get_announced(wanted, wanted.announcement, may_ask=may_ask)
+                else:
+                    await self._get(wanted, is_live=is_live)
             except TidingsError as error:
                 wanted.error = error
-                self.drop(wanted)
-                return
-        if wanted.is_block:
-            self.recent_block_bytes = max(len(data), 7 * (self.recent_block_bytes or 0) // 8)
-        if wanted in self._sizes:
-            self._resize(wanted, len(data))
+        self._settle(wanted)
 
-    async def _get(self, wanted: BlobRange, *, is_live: bool) -> bytes:
-        name, loop = wanted.name, asyncio.get_running_loop()
-        if (blob := await self._fresh.load(name)) is not None:
-            return blob[wanted.start : wanted.end]
+    def _settle(self, read: BlobRange) -> None:
+        if read.data is None:
+            read.error = read.error or Missing(
+                f"the journal refers to blob {read.name}, which is missing from the blob store"
+            )
+            self.drop(read)
+            return
+        if read.is_block:
+            self.recent_block_bytes = max(len(read.data), 7 * (self.recent_block_bytes or 0) // 8)
+        if read.pool is not None:
+            self._resize(read, self._fresh if read.announcement else self._old, len(read.data))
+
+    async def _get_announced(
+        self, blob: BlobRange, announcement: _Announcement, *, may_ask: bool
+    ) -> None:
+        data = None
+        if may_ask and self.from_zone is not None:
+            data = await self.from_zone(blob.name, announcement.size_bytes)
+        blob.data = data = data or await self._store.get(blob.name)
+        # Otherwise each batch is verified, because most may be intact.
+        blob.is_verified = data is not None and (len(data), crc32c(data)) == announcement
+
+    async def _get(self, wanted: BlobRange, *, is_live: bool) -> None:
+        size_bytes, loop = wanted.end - wanted.start, asyncio.get_running_loop()
         async with (
             self._block_reads if wanted.is_block and not is_live else nullcontext(),
             self._live_reads if is_live else self._old_reads,
         ):
             begun_s = loop.time()
             try:
-                data = await self._store.get_range(name, wanted.start, wanted.end - wanted.start)
+                wanted.data = await self._store.get_range(wanted.name, wanted.start, size_bytes)
             finally:
                 self._note_duration(wanted, loop.time() - begun_s)
-        if data is None:
-            raise Missing(
-                f"the journal refers to blob {name}, which is missing from the blob store"
-            )
-        return data
 
     def _note_duration(self, read: BlobRange, duration_s: float) -> None:
         if duration_s < SLOW_READ_S:
@@ -228,3 +322,8 @@ class BlobCache:
         else:
             limit = min(self._flying_bytes_max, max(self._flying_bytes, read.end - read.start)) // 2
         self._flying_bytes_max = max(limit, FLYING_BYTES_MIN)
+
+
+def _whole(name: str) -> InBlob:
+    """Return the location of a fresh blob, which contains every other range of that blob."""
+    return InBlob(name, 0, sys.maxsize)

@@ -22,11 +22,15 @@ from tidings.core.pages import IndexEntry, InEntry, Section
 JOINED_BYTES_MAX: Final = 16 * 1024
 """The maximum size of joined batches in a section. A fetch may end this far below its limit."""
 
-CHOSEN_BYTES_MAX: Final = 1024 * 1024
+CHOSEN_BYTES_MAX: Final = 256 * 1024
 """The maximum size of joined batches that a fetch has chosen."""
 
 ENTRIES_MIN: Final = 4
 """Fewer entries are not worth joining."""
+
+JOURNAL_ENTRIES_MIN: Final = 32
+COPIED_BYTES_MAX: Final = 4096
+"""Batches from the journal are joined by a copy if they are this many and this small on average."""
 
 _NATIVE_VERSION = 2
 """The version of `_joining.c` that matches this module."""
@@ -41,14 +45,12 @@ def join_section(stored: msgspec.Raw) -> msgspec.Raw:
     return stored.copy() if joined is None else msgspec.Raw(joined)
 
 
-def join_entries(
-    entries: list[IndexEntry], size_bytes_max: int = CHOSEN_BYTES_MAX
-) -> list[IndexEntry]:
+def join_entries(entries: list[IndexEntry]) -> list[IndexEntry]:
     """Join the consecutive entries that a fetch has chosen."""
     # If the oldest is still in the journal, so are the others.
     if not IS_COMPILED or len(entries) < ENTRIES_MIN or isinstance(entries[0].where, InEntry):
         return entries
-    joined = _join(_encode(Section(entries, None, None)), size_bytes_max)
+    joined = _join(_encode(Section(entries, None, None)), CHOSEN_BYTES_MAX)
     return entries if joined is None else _decode(joined)[0]
 
 

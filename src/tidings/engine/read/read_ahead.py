@@ -1,35 +1,26 @@
-"""Follows consumers that catch up, and reads their next batches before they ask.
+"""Reads the next batches of consumers that catch up, before they ask.
 
-A *stream* is a series of fetches, each of which begins where another ended or was announced. It
-keeps the index entries ahead of it, and has their bytes read into the cache. So most fetches need
-neither a search of the index nor a store. The faster a stream advances, the more is read ahead.
+A client sends its next fetch only when it has processed the previous one. In that time, its stream
+gets further index entries, their bytes are read into the cache, and the batches of the next fetch
+are verified. The faster a stream advances, the more is read ahead.
 """
 
 import asyncio
 import math
-from bisect import bisect_left
-from collections import OrderedDict
-from collections.abc import Callable
 from contextlib import suppress
-from itertools import takewhile
 from typing import Final, Protocol
 
 from tidings.core.entry import InBlob
-from tidings.core.pages import IndexEntry, end_within, last_offset_of, size_of
+from tidings.core.pages import IndexEntry, size_of
+from tidings.engine.journal import Journal
+from tidings.engine.read.batches import RecordBatch, batches_of, size_of_batches
 from tidings.engine.read.joining import CHOSEN_BYTES_MAX, JOINED_BYTES_MAX
 from tidings.engine.read.record_bytes import RecordBytes
+from tidings.engine.read.streams import Stream, Streams, now_s
 from tidings.engine.settings import KIB, MIB, Settings
 from tidings.errors import TidingsError
+from tidings.pacing import yield_to_requests
 from tidings.types import Offset, TopicPartition
-
-PARTITION_STREAMS_MAX: Final = 8
-"""The number of streams of one partition, for consumers at different offsets."""
-
-AHEAD_BYTES_PER_ENTRY: Final = 768
-"""Streams keep one index entry for this much read-ahead memory. That adds about a third to it."""
-
-STREAM_ENTRIES: Final = 8
-"""A stream itself takes about as much memory as this many index entries."""
 
 AHEAD_FACTOR: Final = 8
 """A stream is read ahead by this multiple of the bytes that it consumed in the last `RECENT_S`."""
@@ -39,72 +30,38 @@ RECENT_S: Final = 0.5
 AHEAD_BYTES_MIN: Final = 512 * KIB
 """A read has a fixed cost, so even a slow stream is read ahead by this much."""
 
-LOCAL_AHEAD_BYTES_MAX: Final = 4 * MIB
+LOCAL_AHEAD_BYTES_MAX: Final = 2 * MIB
 """The most that is read ahead of a stream if the store has no latency to hide."""
 
-IDLE_S: Final = 30.0
-"""The time after which an idle stream is forgotten."""
+PREPARED_BYTES_MAX: Final = 2 * MIB
+"""The most that is verified ahead of a stream, which takes one step."""
 
 
 class Locate(Protocol):
     """See `Reader._locate`."""
 
     async def __call__(
-        self,
-        name: TopicPartition,
-        offset: Offset,
-        size_bytes_max: int,
-        *,
-        joins: bool,
-        joined_bytes_max: int,
+        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool
     ) -> list[IndexEntry]:
         """Return the index entries from an offset on, up to a size."""
 
 
-class Stream:
-    """The position of a reader in a partition, and the index entries from there on."""
+class ReadAhead:
+    """Fills the streams of a node's readers."""
 
     def __init__(
-        self, name: TopicPartition, offset: Offset, is_current: Callable[[], bool], *, joins: bool
+        self,
+        journal: Journal,
+        streams: Streams,
+        record_bytes: RecordBytes,
+        locate: Locate,
+        settings: Settings,
     ) -> None:
-        self.name = name
-        self.joins = joins
-        self.is_current = is_current
-        self.offset = offset
-        """The offset of the latest fetch, which a request may repeat before it responds."""
-        self.entries: list[IndexEntry] = []
-        self.next_offset = offset
-        """The end of the latest fetch."""
-        self.refill_offset = offset
-        self.recent_bytes = 0.0
-        self.used_s = 0.0
-        self.is_locating = False
-
-    @property
-    def end_offset(self) -> Offset:
-        """The end of the entries."""
-        return Offset(self.entries[-1].last_offset + 1) if self.entries else self.offset
-
-    def entries_from(self, offset: Offset, size_bytes_max: int) -> list[IndexEntry]:
-        """Return the entries of a fetch, as far as the stream has them."""
-        entries = self.entries
-        first = bisect_left(entries, offset, key=last_offset_of)
-        if first == len(entries):
-            return []
-        return entries[first : end_within(entries, first, size_bytes_max)]
-
-
-class ReadAhead:
-    """The streams of a node's readers."""
-
-    def __init__(self, record_bytes: RecordBytes, locate: Locate, settings: Settings) -> None:
+        self._journal = journal
+        self._streams = streams
         self._bytes = record_bytes
         self._locate = locate
         self._settings = settings
-        self._by_partition: dict[TopicPartition, list[Stream]] = {}
-        # Each stream's part of `entry_count`. The least recently used come first.
-        self._counts: OrderedDict[Stream, int] = OrderedDict()
-        self.entry_count = 0
         self._tasks: asyncio.TaskGroup | None = None
 
     async def run(self) -> None:
@@ -113,89 +70,92 @@ class ReadAhead:
             async with asyncio.TaskGroup() as tasks:
                 self._tasks = tasks
                 try:
-                    await asyncio.Event().wait()
+                    await self._streams.run()
                 finally:
                     self._tasks = None
-
-    def find(self, name: TopicPartition, offset: Offset, *, joins: bool) -> Stream | None:
-        """Return the stream that a fetch continues, if any."""
-        found = None
-        for stream in self._by_partition.get(name, ()):
-            is_nearer = found is None or found.offset < stream.offset
-            if is_nearer and stream.joins is joins and stream.offset <= offset <= stream.end_offset:
-                found = stream
-        if found is not None and not (found.is_current() and _now_s() < found.used_s + IDLE_S):
-            self._remove(found)
-            return None
-        return found
 
     def follow(self, stream: Stream, offset: Offset, index: list[IndexEntry]) -> None:
         """Begin or continue a stream with the entries that a fetch has looked up."""
         # A reader that does not join searches the index itself, so it could only save latency.
         if self._tasks is None or not (stream.joins or self._settings.has_remote_blobs):
             return
-        if stream not in self._counts:
-            stream.used_s = _now_s()
-            streams = self._by_partition.setdefault(stream.name, [])
-            streams.append(stream)
-            if len(streams) > PARTITION_STREAMS_MAX:
-                self._remove(min(streams, key=lambda other: other.used_s))
-        if index and index[-1].last_offset >= stream.end_offset:
-            if stream.offset < offset <= stream.end_offset:
-                del stream.entries[bisect_left(stream.entries, offset, key=last_offset_of) :]
-                stream.entries += index
-            else:
-                stream.offset, stream.entries = offset, list(index)
-        self._count(stream)
+        if stream not in self._streams:
+            self._streams.add(stream)
+        is_further = index and (stream.joins or index[-1].last_offset >= stream.entries_end)
+        if is_further and stream.offset == offset:
+            self._set_entries(stream, list(index))
+
+    def _set_entries(self, stream: Stream, entries: list[IndexEntry]) -> None:
+        stream.entries = entries
+        stream.has_caught_up = stream.entries_end >= self._journal.state.end_offset(stream.name)
+        self._streams.recount(stream)
 
     def expect(self, stream: Stream, size_bytes: int) -> None:
         """Begin a stream, and read what its first fetch is about to ask for."""
         self.follow(stream, stream.offset, [])
         self._bytes.note_reader(stream.name)
-        self._fill(stream, size_bytes, size_bytes)
+        self._fill(stream, size_bytes, 0)
 
-    def advance(self, stream: Stream, offset: Offset, returned: list[IndexEntry]) -> None:
-        """Move a stream past a fetch. From the second fetch on, read ahead of it."""
-        if stream not in self._counts or offset < stream.offset:
+    def entries_of(self, stream: Stream, offset: Offset, size_bytes_max: int) -> list[IndexEntry]:
+        """Return as many of a stream's entries as one fetch may have."""
+        count_max = self._settings.fetch_batches_max
+        size_bytes_max = min(size_bytes_max, count_max * JOINED_BYTES_MAX)
+        return stream.entries_from(offset, size_bytes_max)[:count_max]
+
+    def take(self, stream: Stream, size_bytes_max: int) -> list[RecordBatch]:
+        """Return the batches for a fetch that joins, as far as they are in memory."""
+        if stream.batches and self._streams.is_awaited(stream):
+            self._streams.keep(stream, stream.batches)
+        batches, missing_bytes = _covering(stream, stream.offset, size_bytes_max)
+        if missing_bytes > 0 and self._prepare(stream, missing_bytes):
+            batches, _ = _covering(stream, stream.offset, size_bytes_max)
+        if batches and batches[-1].last_offset >= stream.next_offset:
+            self.advance(stream, batches, size_bytes_max)
+        return batches
+
+    def advance(self, stream: Stream, returned: list[RecordBatch], size_bytes_max: int) -> None:
+        """Note what a fetch has returned, and read ahead of it."""
+        new = [batch for batch in returned if batch.last_offset >= stream.next_offset]
+        if not new:
             return
-        stream.next_offset = Offset(returned[-1].last_offset + 1)
-        if offset == stream.offset:
+        stream.next_offset = Offset(new[-1].last_offset + 1)
+        before_s, stream.used_s = stream.used_s, now_s()
+        stream.recent_bytes *= math.exp((before_s - stream.used_s) / RECENT_S)
+        stream.recent_bytes += size_of_batches(new)
+        if stream.has_caught_up and stream.next_offset >= stream.entries_end:
             return
-        now_s, fetch_bytes = _now_s(), size_of(returned)
-        stream.recent_bytes *= math.exp((stream.used_s - now_s) / RECENT_S)
-        stream.recent_bytes += fetch_bytes
-        stream.offset, stream.used_s = offset, now_s
-        del stream.entries[: bisect_left(stream.entries, offset, key=last_offset_of)]
-        self._count(stream)
+        is_remote = self._settings.has_remote_blobs
+        # Readers of fresh blobs have no entries. A single fetch is not worth further requests.
+        if not stream.entries or (is_remote and stream.offset == stream.first_offset):
+            return
         self._bytes.note_reader(stream.name)
-        if stream.next_offset >= stream.refill_offset:
-            ahead_bytes = max(AHEAD_BYTES_MIN, int(AHEAD_FACTOR * stream.recent_bytes))
-            if not self._settings.has_remote_blobs:
-                ahead_bytes = min(ahead_bytes, LOCAL_AHEAD_BYTES_MAX)
-            streams = self._by_partition[stream.name]
-            share_bytes = self._bytes.share_bytes // sum(
-                other.used_s > now_s - RECENT_S for other in streams
-            )
-            self._fill(stream, min(ahead_bytes, share_bytes), fetch_bytes)
+        ahead_bytes = max(AHEAD_BYTES_MIN, int(AHEAD_FACTOR * stream.recent_bytes))
+        if not is_remote:
+            ahead_bytes = min(ahead_bytes, LOCAL_AHEAD_BYTES_MAX)
+        share_bytes = self._bytes.share_bytes // sum(
+            other.used_s > stream.used_s - RECENT_S
+            for other in self._streams.by_partition[stream.name]
+        )
+        self._fill(stream, min(ahead_bytes, share_bytes), size_bytes_max)
 
-    def forget(self, name: TopicPartition) -> None:
-        """Drop the streams of a partition whose batches may have moved."""
-        for stream in list(self._by_partition.get(name, ())):
-            self._remove(stream)
+    def _prepare(self, stream: Stream, size_bytes: int) -> bool:
+        """Add batches from memory to a stream; return whether there were any."""
+        room = self._settings.fetch_batches_max - len(stream.batches)
+        if room <= 0 or self._streams.is_awaited(stream):
+            return False
+        index = self.entries_of(stream, stream.batches_end, size_bytes + CHOSEN_BYTES_MAX)[:room]
+        if not (data := self._bytes.held(index, 1)):
+            return False
+        batches = batches_of(index[: len(data)], data, joins=True)
+        self._streams.keep(stream, stream.batches + batches)
+        return True
 
-    def _count(self, stream: Stream) -> None:
-        count = STREAM_ENTRIES + len(stream.entries)
-        self.entry_count += count - self._counts.pop(stream, 0)
-        self._counts[stream] = count
-        count_max = self._settings.read_ahead_bytes // AHEAD_BYTES_PER_ENTRY
-        while self.entry_count > count_max and len(self._counts) > 1:
-            self._remove(next(iter(self._counts)))
-
-    def _remove(self, stream: Stream) -> None:
-        self.entry_count -= self._counts.pop(stream)
-        self._by_partition[stream.name].remove(stream)
-        if not self._by_partition[stream.name]:
-            del self._by_partition[stream.name]
+    def _prepare_next(self, stream: Stream, size_bytes: int) -> None:
+        streams = self._streams
+        if stream.joins and size_bytes > 0 and stream in streams:
+            _, missing_bytes = _covering(stream, stream.next_offset, size_bytes)
+            if 0 < missing_bytes <= streams.size_bytes_max - streams.size_bytes:
+                self._prepare(stream, missing_bytes)
 
     def _fill(self, stream: Stream, size_bytes: int, fetch_bytes: int) -> None:
         if self._tasks is not None and not stream.is_locating:
@@ -203,38 +163,49 @@ class ReadAhead:
             self._tasks.create_task(self._read(stream, size_bytes, fetch_bytes))
 
     async def _read(self, stream: Stream, size_bytes: int, fetch_bytes: int) -> None:
+        # The client waits for the response that is being built, and not for this.
+        await yield_to_requests()
         await self._bytes.take_turn()
-        # The fetch that needs these batches meets the same error, and reports it.
-        with suppress(TidingsError):
-            await self._extend(stream, size_bytes, fetch_bytes)
+        fetch_bytes = min(fetch_bytes, size_bytes // 2, PREPARED_BYTES_MAX)
+        if stream.next_offset < stream.refill_offset:
+            stream.is_locating = False
+            self._prepare_next(stream, fetch_bytes)
+            return
+        if not stream.has_caught_up:
+            # The fetch that needs these batches meets the same error, and reports it.
+            with suppress(TidingsError):
+                await self._extend(stream, size_bytes)
         stream.is_locating = False
         index = stream.entries_from(stream.next_offset, size_bytes)
-        stream.refill_offset = Offset(stream.next_offset + 1)
+        index = [entry for entry in index if type(entry.where) is InBlob]
         if index := self._bytes.window(index, is_ahead=True):
             # Wait until a good part is used up, so that reads are large.
-            parts = 4 if self._settings.has_remote_blobs else 2
-            stream.refill_offset = Offset(index[len(index) // parts].base_offset + 1)
+            stream.refill_offset = Offset(index[len(index) // 4].base_offset + 1)
+            if self._settings.has_remote_blobs:
+                self._prepare_next(stream, fetch_bytes)
             await self._bytes.preload(stream.name, index)
+        self._prepare_next(stream, fetch_bytes)
 
-    async def _extend(self, stream: Stream, size_bytes: int, fetch_bytes: int) -> None:
+    async def _extend(self, stream: Stream, size_bytes: int) -> None:
         """Look up further entries, until the stream has `size_bytes` ahead of it."""
-        ahead, end = stream.entries_from(stream.next_offset, size_bytes), stream.end_offset
+        ahead, end = stream.entries_from(stream.next_offset, size_bytes), stream.entries_end
         if ahead and (
             ahead[-1] is not stream.entries[-1] or len(ahead) > self._settings.fetch_batches_max
         ):
             return
-        index = await self._locate(
-            stream.name,
-            end,
-            size_bytes - (size_of(ahead) if ahead else 0),
-            joins=stream.joins,
-            # A fetch takes whole entries, so they must be small enough to nearly fill it.
-            joined_bytes_max=min(max(JOINED_BYTES_MAX, fetch_bytes // 8), CHOSEN_BYTES_MAX),
-        )
-        if stream.end_offset == end and stream in self._counts:
-            stream.entries += takewhile(lambda entry: isinstance(entry.where, InBlob), index)
-            self._count(stream)
+        size_bytes -= size_of(ahead) if ahead else 0
+        index = await self._locate(stream.name, end, size_bytes, joins=stream.joins)
+        if stream.entries_end == end and stream in self._streams:
+            self._set_entries(stream, stream.entries + index)
 
 
-def _now_s() -> float:
-    return asyncio.get_running_loop().time()
+def _covering(stream: Stream, offset: Offset, size_bytes: int) -> tuple[list[RecordBatch], int]:
+    """Return enough of a stream's batches for a size from an offset on, and the size they lack."""
+    missing_bytes = size_bytes if size_bytes > 0 else 1
+    for count, batch in enumerate(stream.batches, 1):
+        # Only the response finds out how much is left of the item that contains the offset.
+        if batch.base_offset >= offset:
+            missing_bytes -= len(batch.data)
+            if missing_bytes <= 0:
+                return stream.batches[:count], 0
+    return stream.batches, missing_bytes

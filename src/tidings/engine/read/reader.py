@@ -9,11 +9,9 @@ import asyncio
 import logging
 import math
 from bisect import bisect_left
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from operator import attrgetter
 from typing import Protocol, TypeVar
-
-import msgspec
 
 from tidings.core.entry import InBlob
 from tidings.core.extents import Extent, find_in_extent
@@ -31,18 +29,15 @@ from tidings.core.partition import Partition
 from tidings.core.steps import ENTRIES_PER_STEP
 from tidings.core.topics import Topic
 from tidings.engine.journal import Journal, Missing
+from tidings.engine.read.batches import RecordBatch, batches_of
+from tidings.engine.read.blob_cache import BlobCache
 from tidings.engine.read.cache import Cache
-from tidings.engine.read.fresh_blobs import FreshBlobs
 from tidings.engine.read.index_pages import IndexPages
-from tidings.engine.read.joining import (
-    CHOSEN_BYTES_MAX,
-    JOINED_BYTES_MAX,
-    join_entries,
-    unjoined_count,
-)
-from tidings.engine.read.read_ahead import ReadAhead, Stream
+from tidings.engine.read.joining import JOINED_BYTES_MAX, join_entries, unjoined_count
+from tidings.engine.read.read_ahead import ReadAhead
 from tidings.engine.read.record_bytes import IsIntact, RecordBytes
 from tidings.engine.read.sections import SectionFinder
+from tidings.engine.read.streams import Stream, Streams
 from tidings.engine.settings import Settings
 from tidings.errors import Corrupt, OffsetOutOfRange, Unavailable, UnknownTopicOrPartition
 from tidings.pacing import pause_after, with_pauses
@@ -67,6 +62,8 @@ LIVE_MS = 2000
 LOGGED_LOSSES_MAX = 1000
 """The number of losses that are remembered, so that each is logged once although clients retry."""
 
+_UNWRITTEN = Partition()
+
 _timestamp = attrgetter("max_timestamp_ms")
 
 
@@ -77,18 +74,6 @@ class Admit(Protocol):
         """Return False to end the read without batches."""
 
 
-class RecordBatch(msgspec.Struct, frozen=True, gc=False):
-    """A record batch as it was appended."""
-
-    base_offset: Offset
-    last_offset: Offset
-    appended_ms: int
-    """The append time by the publisher's wall clock, in milliseconds since the Unix epoch."""
-    data: bytes
-    max_timestamp_ms: int = -1
-    """The highest record timestamp in the batch."""
-
-
 class Reader:
     """Reads the records of the folded journal."""
 
@@ -96,7 +81,6 @@ class Reader:
         self,
         journal: Journal,
         blobs: BlobStore,
-        fresh: FreshBlobs,
         settings: Settings,
         is_intact: IsIntact | None = None,
     ) -> None:
@@ -105,15 +89,16 @@ class Reader:
         self._settings = settings
         self._logged: Cache[str, bool] = Cache(LOGGED_LOSSES_MAX)
         self._index_pages = IndexPages(blobs)
-        self._fresh = fresh
+        self.blob_cache = BlobCache(blobs, settings)
         self.failure_counts = {"unavailable": 0, "lost": 0}
         """The number of reads that failed, by reason."""
         page_reads = asyncio.Semaphore(settings.concurrent_reads_max)
         self.sections = SectionFinder(
             journal, self._index_pages, page_reads, settings.page_cache_bytes
         )
-        self._bytes = RecordBytes(journal, blobs, fresh, settings=settings, is_intact=is_intact)
-        self.read_ahead = ReadAhead(self._bytes, self._locate, settings)
+        self._bytes = RecordBytes(journal, self.blob_cache, settings=settings, is_intact=is_intact)
+        self.streams = Streams(settings.read_ahead_bytes)
+        self.read_ahead = ReadAhead(journal, self.streams, self._bytes, self._locate, settings)
 
     async def fetch(
         self,
@@ -130,8 +115,8 @@ class Reader:
         as they fit in `size_bytes_max`.
 
         With `joins`, an item may hold several batches, even ones that precede `offset` or that the
-        previous item has, and the result may end before the limit. That is much faster for small
-        batches and small limits, and lets many partitions share their reads.
+        previous item has, and the result may end before or after the limit. That is much faster for
+        small batches and small limits, and lets many partitions share their reads.
 
         Raises:
             UnknownTopicOrPartition: This node does not know the partition.
@@ -147,13 +132,13 @@ class Reader:
         async def read() -> list[RecordBatch]:
             nonlocal attempts
             attempts += 1
-            is_current = self.watch_validity(name, offset)
+            is_current = self._watch_validity(name, offset)
             if attempts == 1:
                 batches = await self._read_from(name, offset, size_bytes_max, admit, joins=joins)
             else:
                 # Of many batches, another may move during each attempt, or be the damaged one.
                 index = await self._locate(name, offset, 0)
-                batches = _batches(index, await self.load(index))
+                batches = batches_of(index, await self.load(index))
             if not is_current():
                 raise Missing(
                     f"offset {offset} of {name} was compacted or deleted while it was read, before "
@@ -175,17 +160,18 @@ class Reader:
         if offset == self._readable(name, offset).end_offset:
             return []
         live = self._live_entry(name, offset)
-        is_fresh = live and isinstance(live.where, InBlob) and self._fresh.knows(live.where.name)
+        is_fresh = live and isinstance(live.where, InBlob) and self.blob_cache.is_fresh(live.where)
         if not is_fresh:
             self._bytes.note_reader(name)
         if not live:
             self._prefer_rewritten_pages(name, offset)
         if admit and not live:
             await self._bytes.take_turn()
-        stream = self.read_ahead.find(name, offset, joins=joins)
-        index = self._entries_in(stream, offset, size_bytes_max)
-        stream = stream or self._new_stream(name, offset, joins=joins)
-        if not index:
+        stream = self.streams.resume(name, offset, joins=joins)
+        stream = stream or self.new_stream(name, offset, joins=joins)
+        index = self.read_ahead.entries_of(stream, offset, size_bytes_max) if joins else []
+        # Batches that were in the journal may have moved to a segment since.
+        if not (index and isinstance(index[-1].where, InBlob)):
             index = await self._locate(name, offset, size_bytes_max, joins=joins)
             if not is_fresh:
                 self.read_ahead.follow(stream, offset, index)
@@ -197,8 +183,12 @@ class Reader:
         await pause_after(len(index))
         data = await self._bytes.load(index, sharer, is_live=bool(live))
         await pause_after(len(index))
-        self._advance(stream, offset, index)
-        return _batches(index, data)
+        batches = batches_of(index, data, joins=joins)
+        if stream in self.streams and stream.offset == offset:
+            if joins and not stream.batches:
+                self.streams.keep(stream, batches)
+            self.read_ahead.advance(stream, batches, size_bytes_max)
+        return batches
 
     def _prefer_rewritten_pages(self, name: TopicPartition, offset: Offset) -> None:
         """Entries in memory name the blobs from before a merge, and each would cost a request."""
@@ -216,46 +206,35 @@ class Reader:
         entry = entries[bisect_left(entries, offset, key=last_offset_of)]
         return entry if entries[-1].appended_ms - entry.appended_ms <= LIVE_MS else None
 
-    def _new_stream(self, name: TopicPartition, offset: Offset, *, joins: bool) -> Stream:
-        state, is_valid = self._journal.state, self.watch_validity(name, offset)
+    def new_stream(self, name: TopicPartition, offset: Offset, *, joins: bool) -> Stream:
+        """Return a stream that is current as long as batches that are read now may be returned."""
+        state, is_valid = self._journal.state, self._watch_validity(name, offset)
         return Stream(
             name, offset, lambda: self._journal.state is state and is_valid(), joins=joins
         )
 
-    def _entries_in(
-        self, stream: Stream | None, offset: Offset, size_bytes_max: int
-    ) -> list[IndexEntry]:
-        """Return a stream's entries for a fetch. Only a fetch that joins may end early."""
-        if stream is None or not stream.joins:
-            return []
-        count_max = self._settings.fetch_batches_max
-        size_bytes_max = min(size_bytes_max, count_max * JOINED_BYTES_MAX)
-        return stream.entries_from(offset, size_bytes_max)[:count_max]
-
-    def _advance(self, stream: Stream, offset: Offset, returned: list[IndexEntry]) -> None:
-        if returned[-1].last_offset + 1 < self._journal.state.end_offset(stream.name):
-            self.read_ahead.advance(stream, offset, returned)
-
     def expect(self, name: TopicPartition, offset: Offset, size_bytes_max: int) -> None:
         """Begin to read from a remote store what a fetch that joins is about to ask for."""
-        if self._settings.has_remote_blobs and not self.read_ahead.find(name, offset, joins=True):
-            self.read_ahead.expect(self._new_stream(name, offset, joins=True), size_bytes_max)
+        if self._settings.has_remote_blobs and not self.streams.resume(name, offset, joins=True):
+            self.read_ahead.expect(self.new_stream(name, offset, joins=True), size_bytes_max)
 
-    def watch_validity(self, name: TopicPartition, offset: Offset) -> Callable[[], bool]:
+    def _watch_validity(self, name: TopicPartition, offset: Offset) -> Callable[[], bool]:
         """Return a function that tells whether batches that are read now may still be returned."""
-        topic = self._journal.state.topics.get(name.topic)
-        compacted = self._compacted_offset(name)
+        journal = self._journal
+        topic = journal.state.topics.get(name.topic)
+        compacted = journal.state.partitions.get(name, _UNWRITTEN).compacted_offset
 
         def is_current() -> bool:
+            state = journal.state
+            partition = state.partitions.get(name, _UNWRITTEN)
             # After records are deleted, the state may no longer know which of them were aborted.
-            now = self._compacted_offset(name)
-            return (now == compacted or offset >= now) and self._still_contains(name, topic, offset)
+            if partition.extents and offset < partition.compacted_offset != compacted:
+                return False
+            if topic is not None and state.topics.get(name.topic) is topic:
+                return offset >= partition.log_start_offset
+            return self._still_contains(name, topic, offset)
 
         return is_current
-
-    def _compacted_offset(self, name: TopicPartition) -> int:
-        partition = self._journal.state.partitions.get(name)
-        return partition.compacted_offset if partition else 0
 
     def backlog_bytes(self, name: TopicPartition, offset: Offset, *, is_committed: bool) -> float:
         """Return the size of the batches from the one that contains `offset` to the log end.
@@ -300,29 +279,27 @@ class Reader:
             return None
         if not partition.log_start_offset <= offset < partition.end_offset:
             return None
+        stream = None
+        if name in self.streams.by_partition:
+            stream = self.streams.resume(name, offset, joins=joins)
+            if stream and joins and (batches := self.read_ahead.take(stream, size_bytes_max)):
+                return batches
         entries = partition.entries
-        is_in_memory = partition.start_offset <= offset and not (
+        if offset < partition.start_offset or (
             partition.extents and offset < partition.compacted_offset
-        )
-        if is_in_memory and entries[-1].base_offset <= offset:
+        ):
+            return None
+        if entries[-1].base_offset <= offset:
             # The common case for consumers, which avoids a search.
             chosen = entries[-1:]
-            data = self._bytes.held(chosen, 1)
-            return None if data is None else _batches(chosen, data)
-        stream = self.read_ahead.find(name, offset, joins=joins)
-        if stream and (chosen := self._entries_in(stream, offset, size_bytes_max)):
-            count_min = 1
-        elif is_in_memory:
-            chosen = self._entries_among(entries, offset, size_bytes_max, count_max, joins=joins)
-            count_min = len(chosen)
         else:
+            chosen = self._entries_among(entries, offset, size_bytes_max, count_max, joins=joins)
+        if not (data := self._bytes.held(chosen, len(chosen))):
             return None
-        if not (data := self._bytes.held(chosen, count_min)):
-            return None
-        del chosen[len(data) :]
+        batches = batches_of(chosen, data, joins=joins)
         if stream:
-            self._advance(stream, offset, chosen)
-        return _batches(chosen, data)
+            self.read_ahead.advance(stream, batches, size_bytes_max)
+        return batches
 
     def _entries_among(
         self,
@@ -362,7 +339,7 @@ class Reader:
                 failures[str(error)] = None
             await self._journal.barrier()
             self._journal.state.forget_places(name)
-            self.read_ahead.forget(name)
+            self.streams.forget_entries(name)
         raise Unavailable(
             f"the records of {name} were moved {MOVES_MAX} times during the read: try again"
         )
@@ -451,7 +428,6 @@ class Reader:
         size_bytes_max: int,
         *,
         joins: bool = False,
-        joined_bytes_max: int = CHOSEN_BYTES_MAX,
     ) -> list[IndexEntry]:
         """Return the index entries of the batches that a fetch returns."""
         chosen: list[IndexEntry] = []
@@ -472,7 +448,7 @@ class Reader:
             if chosen and entries[0].where.size_bytes > size_bytes_max:
                 break
             fitting = entries[: end_within(entries, 0, size_bytes_max)]
-            joined = join_entries(fitting, joined_bytes_max) if joins else fitting
+            joined = join_entries(fitting) if joins else fitting
             chosen += joined
             if len(fitting) < len(entries):
                 break
@@ -598,20 +574,7 @@ class Reader:
         return await self._bytes.load_uncached(index)
 
     async def _read_one(self, entry: IndexEntry) -> RecordBatch:
-        return _batches([entry], await self._bytes.load([entry], None, is_live=False))[0]
-
-
-def _batches(index: Sequence[IndexEntry], read: Sequence[bytes]) -> list[RecordBatch]:
-    return [
-        RecordBatch(
-            entry.base_offset,
-            entry.last_offset,
-            entry.appended_ms,
-            data,
-            entry.max_timestamp_ms,
-        )
-        for entry, data in zip(index, read, strict=True)
-    ]
+        return batches_of([entry], await self._bytes.load([entry], None, is_live=False))[0]
 
 
 def _from(start: Offset, reaches: IndexPredicate) -> IndexPredicate:

@@ -18,11 +18,9 @@ from tidings.core.pages import IndexEntry, InEntry
 from tidings.crc import crc32c
 from tidings.engine.journal import Journal
 from tidings.engine.read.blob_cache import BlobCache, BlobRange
-from tidings.engine.read.fresh_blobs import FreshBlobs
 from tidings.engine.settings import MIB, Settings
 from tidings.errors import Corrupt, TidingsError
 from tidings.pacing import slices
-from tidings.ports import BlobStore
 from tidings.types import TopicPartition
 
 ACTIVE_S: Final = 2.0
@@ -59,26 +57,19 @@ class RecordBytes:
     def __init__(
         self,
         journal: Journal,
-        blobs: BlobStore,
-        fresh: FreshBlobs,
+        cache: BlobCache,
         *,
         settings: Settings,
         is_intact: IsIntact | None = None,
     ) -> None:
         self._journal = journal
-        self._fresh = fresh
-        self._cache = BlobCache(blobs, fresh, settings)
+        self._cache = cache
         self._settings = settings
         self._entry_reads = asyncio.Semaphore(settings.concurrent_reads_max)
         self._turns = asyncio.Semaphore(READS_PER_TURN)
         self._is_intact = is_intact
         # The loop time of each partition's latest fetch of old records, oldest first.
         self._active: OrderedDict[TopicPartition, float] = OrderedDict()
-
-    @property
-    def size_bytes(self) -> int:
-        """The current size of the cache."""
-        return self._cache.size_bytes
 
     # Windows ------------------------------------------------------------------------------------
 
@@ -148,8 +139,10 @@ class RecordBytes:
             # The common case for consumers that keep up.
             return [source]
         sources = self._in_memory(index)
+        if len(sources) < count_min:
+            return None
         try:
-            return None if len(sources) < count_min else list(map(self._cut, index, sources))
+            return self._cut_all(zip(index, sources, strict=False))
         except Corrupt:
             return None
 
@@ -171,7 +164,7 @@ class RecordBytes:
         return await self._load_from(index, self._sources_of(index, sharer), is_live=is_live)
 
     async def load_uncached(self, index: Sequence[IndexEntry]) -> list[bytes]:
-        """Like `load`, but read exactly these batches, and neither use nor fill the cache."""
+        """Like `load`, but read exactly these batches unless they are fresh, and cache nothing."""
         sources: list[_Source | None] = [None] * len(index)
         in_blobs = sorted(
             (entry.where.name, entry.where.position, position)
@@ -179,7 +172,9 @@ class RecordBytes:
             if isinstance(entry.where, InBlob)
         )
         for piece, positions in self._pieces(index, [position for _, _, position in in_blobs]):
-            source = BlobRange(piece)
+            source = self._cache.find(piece)
+            if source is None or not source.is_verified:
+                source = BlobRange(piece)
             for position in positions:
                 sources[position] = source
         return await self._load_from(index, sources, is_live=False)
@@ -191,18 +186,26 @@ class RecordBytes:
 
     def _source_of(self, where: InEntry | InBlob) -> _Source | None:
         if isinstance(where, InBlob):
-            return self._fresh.part(where) or self._cache.find(where)
+            return self._cache.find(where)
         cached = self._journal.entries.get(where.slot)
         return inline_data(cached[1], where) if cached else None
 
     def _in_memory(self, index: Sequence[IndexEntry]) -> list[_Source]:
         """Return the sources of the leading batches that need no store."""
         sources: list[_Source] = []
+        slot, cached = -1, None
         for entry in index:
-            source = self._source_of(entry.where)
-            if source is None or (type(source) is BlobRange and source.data is None):
+            where = entry.where
+            if isinstance(where, InEntry):
+                if where.slot != slot:
+                    slot, cached = where.slot, self._journal.entries.get(where.slot)
+                if cached is None:
+                    break
+                sources.append(inline_data(cached[1], where))
+            elif (found := self._cache.find(where)) and found.data is not None:
+                sources.append(found)
+            else:
                 break
-            sources.append(source)
         return sources
 
     def _sources_of(
@@ -245,7 +248,7 @@ class RecordBytes:
             await self._load_inline(index, sources)
         batches: list[bytes] = []
         async for chunk in slices(zip(index, sources, strict=True)):
-            batches += [self._cut(entry, source) for entry, source in chunk]
+            batches += self._cut_all(chunk)
         return batches
 
     async def _load_inline(
@@ -269,6 +272,9 @@ class RecordBytes:
         if failures:
             raise failures[0]
 
+    def _cut_all(self, pairs: Iterable[tuple[IndexEntry, _Source | None]]) -> list[bytes]:
+        return [one if type(one) is bytes else self._cut(entry, one) for entry, one in pairs]
+
     def _cut(self, entry: IndexEntry, source: _Source | None) -> bytes:
         """Return a verified batch from a source that has been read."""
         assert source is not None
@@ -281,6 +287,8 @@ class RecordBytes:
         assert source.data is not None
         start = where.position - source.start
         data = source.data[start : start + where.size_bytes]
+        if source.is_verified and len(data) == where.size_bytes:
+            return data
         try:
             verify_batches(data, (where,), self._is_intact)
         except Corrupt:

@@ -29,7 +29,8 @@ from tidings.core.pages import IndexEntry
 from tidings.core.results import Done
 from tidings.core.steps import ENTRIES_PER_STEP, Steps, release
 from tidings.crc import crc32c
-from tidings.engine.read.reader import Reader, RecordBatch
+from tidings.engine.read.batches import RecordBatch
+from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
 from tidings.engine.write.lane import Lane
 from tidings.engine.write.sizes import ALL_IN_BLOB

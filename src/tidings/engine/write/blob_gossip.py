@@ -12,9 +12,8 @@ from typing import Final
 import msgspec
 
 from tidings.crc import crc32c
-from tidings.engine.read.fresh_blobs import FreshBlobs
+from tidings.engine.read.blob_cache import BlobCache
 from tidings.engine.settings import Settings
-from tidings.errors import TidingsError
 from tidings.ports import Peers
 
 WANTED_MAX: Final = 64
@@ -22,6 +21,9 @@ WANTED_MAX: Final = 64
 
 READS_MAX: Final = 8
 """The maximum number of such requests that are served at once."""
+
+ZONE_WAIT_S: Final = 0.5
+"""How long a node waits for a copy from its zone before it reads the blob itself."""
 
 
 class Blob(msgspec.Struct, frozen=True, array_like=True, tag=4):
@@ -53,18 +55,19 @@ _encode = msgspec.msgpack.Encoder().encode
 class BlobGossip:
     """Sends, announces and receives blobs."""
 
-    def __init__(self, peers: Peers, fresh: FreshBlobs, settings: Settings) -> None:
+    def __init__(self, peers: Peers, cache: BlobCache, settings: Settings) -> None:
         self._peers = peers
-        self._fresh = fresh
+        self._cache = cache
         self._settings = settings
         self.zone: Sequence[str] | None = None
         """The nodes in this node's zone, in the same order on each of them; None for all nodes."""
         self._wanted: asyncio.Queue[tuple[str, str]] = asyncio.Queue(WANTED_MAX)
-        fresh.ask_zone = self._ask_zone
+        self._awaited: dict[str, asyncio.Future[bytes]] = {}
+        cache.from_zone = self._from_zone
 
     def spread(self, name: str, data: bytes, *, stays_in_zone: bool) -> None:
         """Cache a newly stored blob, and send or announce it to all peers."""
-        self._fresh.hold(name, data)
+        self._cache.hold(name, data)
         peers = [peer for peer in self._peers.node_ids if peer != self._peers.node_id]
         if not (peers and self._settings.gossip):
             return
@@ -79,9 +82,11 @@ class BlobGossip:
         """Handle a message from a peer."""
         match message:
             case Blob(name, data):
-                self._fresh.hold(name, data)
+                self._cache.hold(name, data)
+                if (copy := self._awaited.get(name)) is not None and not copy.done():
+                    copy.set_result(data)
             case Announce(name, size_bytes, checksum):
-                self._fresh.announce(name, size_bytes, checksum)
+                self._cache.announce(name, size_bytes, checksum)
             case Want(name):
                 with suppress(asyncio.QueueFull):
                     self._wanted.put_nowait((source, name))
@@ -98,20 +103,26 @@ class BlobGossip:
 
     async def _reply(self, source: str, name: str) -> None:
         # Without a reply, the other node reads the blob itself, and reports any error.
-        with suppress(TidingsError):
-            if (data := await self._fresh.load(name, may_ask=False)) is not None:
-                self._send([source], Blob(name, data))
+        if (data := await self._cache.load_fresh(name)) is not None:
+            self._send([source], Blob(name, data))
 
-    def _ask_zone(self, name: str, size_bytes: int) -> bool:
+    async def _from_zone(self, name: str, size_bytes: int) -> bytes | None:
         """Ask the zone's reader of a blob, unless that is this node or the blob is too large."""
         zone = self._zone()
         if not zone or size_bytes > self._settings.gossip_blob_bytes_max:
-            return False
+            return None
         reader = zone[crc32c(name.encode()) % len(zone)]
-        if reader == self._peers.node_id:
-            return False
+        if reader == self._peers.node_id or name in self._awaited:
+            return None
+        self._awaited[name] = asyncio.get_running_loop().create_future()
         self._send([reader], Want(name))
-        return True
+        try:
+            async with asyncio.timeout(ZONE_WAIT_S):
+                return await self._awaited[name]
+        except TimeoutError:
+            return None
+        finally:
+            del self._awaited[name]
 
     def _zone(self) -> Sequence[str]:
         return self._peers.node_ids if self.zone is None else self.zone

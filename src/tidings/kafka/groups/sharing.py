@@ -16,7 +16,7 @@ from tidings.core.isolation import AbortedTransaction
 from tidings.core.membership.assignors import TopicIdPartition
 from tidings.core.sharing import Acknowledgement, AcknowledgeType, Acquired
 from tidings.engine.log import Log
-from tidings.engine.read.reader import RecordBatch
+from tidings.engine.read.batches import RecordBatch
 from tidings.errors import Conflict, OffsetOutOfRange, TidingsError
 from tidings.kafka.configs.group_configs import GroupConfigs, GroupSettings
 from tidings.kafka.errors import code_of

@@ -25,7 +25,7 @@ import msgspec
 from kio.schema.errors import ErrorCode
 
 from tidings.engine.log import Log
-from tidings.engine.read.reader import RecordBatch
+from tidings.engine.read.batches import RecordBatch
 from tidings.engine.read.watch import Watch
 from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context

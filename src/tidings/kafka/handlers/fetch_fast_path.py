@@ -19,7 +19,7 @@ import msgspec
 
 from tidings.core.partition import Partition
 from tidings.core.state import State
-from tidings.engine.read.reader import RecordBatch
+from tidings.engine.read.batches import RecordBatch
 from tidings.kafka.broker import Broker
 from tidings.kafka.handlers.fetch_partition import read_from
 from tidings.kafka.handlers.fetch_redirects import is_from_other_rack

@@ -12,7 +12,7 @@ from typing import TypeVar
 from tidings.deployment.memory_budget import scaled_engine
 from tidings.deployment.standalone import ENGINE, NoPeers
 from tidings.engine.log import Log, NewBatch
-from tidings.engine.read.reader import RecordBatch
+from tidings.engine.read.batches import RecordBatch
 from tidings.engine.settings import MIB
 from tidings.errors import Corrupt, TidingsError
 from tidings.maintenance.copy.stores import CONCURRENT_BLOBS_MAX, Destination, for_each

@@ -10,7 +10,7 @@ from itertools import chain, islice
 from tidings.client.consumer import Fetched
 from tidings.client.errors import BrokerRefused
 from tidings.engine.log import Log, NewBatch
-from tidings.engine.read.reader import RecordBatch
+from tidings.engine.read.batches import RecordBatch
 from tidings.errors import Unavailable
 from tidings.maintenance.copy.stores import CONCURRENT_BLOBS_MAX, for_each
 from tidings.maintenance.kafka_copy.batches import (

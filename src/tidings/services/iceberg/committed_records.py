@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from tidings.core.isolation import AbortedTransaction
 from tidings.engine.log import Log
-from tidings.engine.read.reader import RecordBatch
+from tidings.engine.read.batches import RecordBatch
 from tidings.errors import OffsetOutOfRange, UnknownTopicOrPartition
 from tidings.protocol.batches.record_batch import read_header
 from tidings.services.iceberg.format import StoredBatch

@@ -14,7 +14,7 @@ from typing import Final
 from tidings.core.entry import InTransaction, ProducerStamp
 from tidings.core.isolation import AbortedTransaction
 from tidings.engine.log import Log, NewBatch
-from tidings.engine.read.reader import RecordBatch
+from tidings.engine.read.batches import RecordBatch
 from tidings.engine.settings import Settings
 from tidings.errors import Corrupt, OffsetOutOfRange, TidingsError
 from tidings.protocol.batches.record_batch import TRANSACTIONAL, Compression, read_header

@@ -8,8 +8,8 @@ from typing import Final
 from tidings.core.entry import decode_entry
 from tidings.core.pages import PageFormat
 from tidings.engine.journal import CHECKPOINT_CELL, Journal
-from tidings.engine.read.fresh_blobs import FreshBlobs
-from tidings.engine.read.reader import Reader, RecordBatch
+from tidings.engine.read.batches import RecordBatch
+from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
 from tidings.maintenance.copy.claim import decode_mark
 from tidings.maintenance.copy.copier import Copier
@@ -137,7 +137,7 @@ async def _read_all(
     """Return the digest of the state and all batches, as a newly started node reads them."""
     settings = Settings()
     journal = Journal(stores.order, stores.blobs, settings, page_format)
-    reader = Reader(journal, stores.blobs, FreshBlobs(settings), settings)
+    reader = Reader(journal, stores.blobs, settings)
     records: dict[TopicPartition, list[RecordBatch]] = {}
     async with asyncio.TaskGroup() as tasks:
         following = tasks.create_task(journal.run())

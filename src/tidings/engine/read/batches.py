@@ -1,0 +1,58 @@
+"""The batches that a read returns."""
+
+from collections.abc import Sequence
+
+import msgspec
+
+from tidings.core.pages import IndexEntry, InEntry, size_of
+from tidings.engine.read.joining import COPIED_BYTES_MAX, IS_COMPILED, JOURNAL_ENTRIES_MIN
+from tidings.types import Offset
+
+
+class RecordBatch(msgspec.Struct, frozen=True, gc=False):
+    """A record batch as it was appended."""
+
+    base_offset: Offset
+    last_offset: Offset
+    appended_ms: int
+    """The append time by the publisher's wall clock, in milliseconds since the Unix epoch."""
+    data: bytes
+    max_timestamp_ms: int = -1
+    """The highest record timestamp in the batch."""
+
+
+def batches_of(
+    index: Sequence[IndexEntry], read: Sequence[bytes], *, joins: bool = False
+) -> list[RecordBatch]:
+    """Pair consecutive entries with their bytes.
+
+    With `joins`, many small batches from the journal become one item. Unlike those in a blob, they
+    could not be joined before they were read.
+    """
+    if joins and len(index) >= JOURNAL_ENTRIES_MIN and type(index[-1].where) is InEntry:
+        # From there on, the offsets have no gaps (P2).
+        first = next(number for number, entry in enumerate(index) if type(entry.where) is InEntry)
+        run, last = index[first:], index[-1]
+        if IS_COMPILED and size_of(run) <= COPIED_BYTES_MAX * len(run):
+            data, highest_ms = b"".join(read[first:]), max([one.max_timestamp_ms for one in run])
+            return [
+                *batches_of(index[:first], read[:first]),
+                RecordBatch(
+                    run[0].base_offset, last.last_offset, last.appended_ms, data, highest_ms
+                ),
+            ]
+    return [
+        RecordBatch(
+            entry.base_offset,
+            entry.last_offset,
+            entry.appended_ms,
+            data,
+            entry.max_timestamp_ms,
+        )
+        for entry, data in zip(index, read, strict=True)
+    ]
+
+
+def size_of_batches(batches: Sequence[RecordBatch]) -> int:
+    """Return the total size of batches."""
+    return sum([len(batch.data) for batch in batches])
