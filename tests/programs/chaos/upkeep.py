@@ -22,7 +22,7 @@ from tests.programs.chaos.clients import (
     to_value,
 )
 from tests.support.servers.distant_s3 import requests_of
-from tidings.core.rewriting import is_merged
+from tidings.core.rewriting import MERGED
 
 KEPT, COMPACTED, EXPIRING = "kept", "compacted", "expiring"
 
@@ -42,6 +42,9 @@ INTERVAL_S = 0.25
 """Each partition gets a batch this often, which fills an index page in about half a minute."""
 
 QUEUED_MAX = 2000
+
+_MERGED_KEY = f"{MERGED.removeprefix('.')}/"
+"""Marks the key of a merged blob, in which the dot is escaped."""
 
 
 class Position(NamedTuple):
@@ -94,7 +97,7 @@ class UpkeepClient:
         """Replay the topics through a zone, and report losses. Return counts of the upkeep."""
         removed = check_replay(self._context, zone, dict(self.acknowledged))
         requests = requests_of(self._s3_conditions)
-        merged = {path for _, method, path in requests if method == "PUT" and is_merged(path)}
+        merged = {path for _, method, path in requests if method == "PUT" and _MERGED_KEY in path}
         return {
             "merged blobs": len(merged),
             "compacted records": removed[COMPACTED],
@@ -113,8 +116,8 @@ class UpkeepClient:
 
 def check_replay(context: ClientContext, zone: str, acknowledged: Records) -> Counter[str]:
     """Read the topics through a zone, and report losses. Count the absent records by topic."""
-    returned = _replay(context, zone)
-    if lost := list(losses(acknowledged, returned, time.time_ns() // 1_000_000)):
+    returned = _replay(context, zone, acknowledged)
+    if lost := list(losses(acknowledged, returned, _now_ms())):
         context.recorder.report_violation(
             f"{zone} lacks or has changed {len(lost)} acknowledged records, such as {lost[0]}"
         )
@@ -139,22 +142,33 @@ def losses(acknowledged: Records, returned: Records, now_ms: int) -> Iterator[Po
             yield position
 
 
-def _replay(context: ClientContext, zone: str) -> Records:
+def _replay(context: ClientContext, zone: str, acknowledged: Records) -> Records:
+    """Read past the acknowledged records, and on to those that replaced them meanwhile."""
     config = {"client.id": f"replay,tidings_az={zone}", "enable.partition.eof": True}
-    unread = dict.fromkeys(itertools.product(CONFIGS, range(PARTITIONS)))
+    unread = {(topic, partition): offset for topic, partition, offset in sorted(acknowledged)}
     returned: Records = {}
     end_s = time.perf_counter() + WAIT_TIMEOUT_S
     with closing(open_consumer(context.address, "replay", config)) as consumer:
         consumer.assign([TopicPartition(*name, OFFSET_BEGINNING) for name in unread])
-        while unread and time.perf_counter() < end_s:
-            for message in consumer.consume(10_000, 0.2):
+        while time.perf_counter() < end_s and (
+            unread or any(losses(acknowledged, returned, _now_ms()))
+        ):
+            for message in consumer.consume(10_000, 0.5):
                 if (error := message.error()) is None:
                     _add(returned, message)
-                elif error.code() == KafkaError._PARTITION_EOF:
-                    unread.pop((message.topic(), message.partition()), None)
-                else:
+                elif error.code() != KafkaError._PARTITION_EOF:
                     context.recorder.report_violation(f"the replay through {zone} got {error}")
+                    continue
+                name = message.topic(), message.partition()
+                if name in unread and message.offset() >= unread[name]:
+                    del unread[name]
+    if unread:
+        context.recorder.report_violation(f"the replay through {zone} did not reach {unread}")
     return returned
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000
 
 
 def _add(records: Records, message: Message) -> None:
