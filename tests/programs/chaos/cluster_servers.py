@@ -95,7 +95,8 @@ def cluster(
             options = ["--store", databases.postgres_url(blobs.address)]
         if has_zones:
             options += ["--client-zones", f"b1={network.here.address}"]
-            options += ["--retention-check-interval-ms", "5000"]
+            # A replay must find the log start and fetch it before it moves again.
+            options += ["--retention-check-interval-ms", "30000"]
         members = [
             _member(folder, network, name, [*options, "--rack", name] if has_zones else options)
             for name in (f"b{number}" for number in range(1, broker_count + 1))

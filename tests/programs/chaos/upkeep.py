@@ -11,7 +11,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import NamedTuple
 
-from confluent_kafka import OFFSET_BEGINNING, KafkaError, Message, Producer, TopicPartition
+from confluent_kafka import KafkaError, Message, Producer, TopicPartition
 
 from tests.programs.chaos.clients import (
     WAIT_TIMEOUT_S,
@@ -149,7 +149,7 @@ def _replay(context: ClientContext, zone: str, acknowledged: Records) -> Records
     returned: Records = {}
     end_s = time.perf_counter() + WAIT_TIMEOUT_S
     with closing(open_consumer(context.address, "replay", config)) as consumer:
-        consumer.assign([TopicPartition(*name, OFFSET_BEGINNING) for name in unread])
+        consumer.assign([TopicPartition(*name, 0) for name in unread])
         while time.perf_counter() < end_s and (
             unread or any(losses(acknowledged, returned, _now_ms()))
         ):
