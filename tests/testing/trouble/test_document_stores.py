@@ -196,7 +196,7 @@ def test_written_store_that_is_not_read_is_inconclusive_until_ignored(tmp_path, 
     service = sys.executable, str(ROOT / "tests/support/trouble/stack_service.py")
     with start_or_skip(document_stores.redis) as server:
         line = ["trouble", "--input=orders.http", f"--relay=STORE=redis://{server.address}"]
-        line += ["--runs=1", "--strict", "--output=runs"]
+        line += ["--runs=1", "--idle-timeout=2", "--strict", "--output=runs"]
         result = CliRunner().invoke(main, [*line, *service])
         assert (result.exit_code, "--ignore STORE" in result.output) == (3, True), result.output
         result = CliRunner().invoke(main, [*line, "--ignore", "STORE", *service])

@@ -243,7 +243,7 @@ def test_request_may_name_an_id_that_the_database_generates() -> None:
 def test_consumer_without_a_visible_result_is_inconclusive_until_stated(monkeypatch) -> None:
     monkeypatch.setenv("PORT", port := str(free_port()))
     monkeypatch.setenv("STORE", "")
-    monkeypatch.setattr(phases, "SETTLE_S", 2)
+    monkeypatch.setattr(phases, "SETTLE_S", 1)
     Path("orders.http").write_text(f"POST http://localhost:{port}/\n\napples")
     words = ["--input=orders.http", "--runs=1", "--strict", "--output=runs", "--topic=orders"]
     words += [sys.executable, str(ROOT / "tests/support/trouble/stack_service.py")]

@@ -6,10 +6,12 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from tests.support.trouble.histories import SOURCE, History
 from tidings.testing.trouble.cluster.model import Cluster
 from tidings.testing.trouble.cluster.scope import UNLIMITED
-from tidings.testing.trouble.history import Recorder
+from tidings.testing.trouble.history import Recorder, What
 from tidings.testing.trouble.promises.change_events import without_log_position
+from tidings.testing.trouble.promises.habits import stuck_topics
 from tidings.testing.trouble.relays.addresses import HOST, read_dependency
 from tidings.testing.trouble.relays.relay import Relay
 from tidings.testing.trouble.supervision.application import Application
@@ -84,6 +86,13 @@ def test_schema_that_is_incomplete_after_the_start_is_a_doubt(error, is_doubt) -
     wiring.note_first_request()
     gate.database_error = error or gate.database_error
     assert bool(wiring.unread_stores()) is bool(wiring.database_errors()) is is_doubt
+
+
+def test_group_that_commits_none_of_its_records_is_stuck() -> None:
+    history = History().write_input(1).fetch(0, 0)
+    assert not stuck_topics([history.events])
+    assert stuck_topics([history.add(What.JOINED).commit(0).events]) == {SOURCE}
+    assert not stuck_topics([history.commit(1).events])
 
 
 @pytest.mark.parametrize("prefix", ["", "payload."])

@@ -208,6 +208,7 @@ def test_null_is_no_variation_of_a_timestamp() -> None:
     ("column", "usual", "outcome"),
     [
         ("attempts", 1, "--ignore invoices.attempts"),
+        ("intentos", 0, "--ignore invoices.intentos"),
         ("refunded", None, "--ignore invoices.refunded"),
         ("state", 1, "different: "),
     ],

@@ -45,6 +45,7 @@ _NO_CLIENT = (
     f"No client has connected to the broker. Its address is in {BROKER_VARIABLES[0]} and other "
     "variables: add one with --variable{}."
 )
+_SLOW = "If it is only slow, raise --time-limit."
 _NO_TROUBLE = (
     "Nothing was tested. No trouble could happen: no non-exempt client produced, consumed or "
     "joined a group, or all applicable kinds are excluded."
@@ -319,6 +320,8 @@ class Session:
         """Return advice for fixing a command line that tests nothing, or an empty string."""
         if self._task.application.requests and not all(v.inputs for v in result.verdicts):
             advice = "No request was sent: check the ports in the file, or raise --idle-timeout."
+            if result.end is End.TIME_LIMIT:
+                advice = _SLOW
             return "" if result.status else advice
         for verdict in result.verdicts:
             if verdict.source in self._task.listings and not verdict.inputs:
@@ -339,7 +342,7 @@ class Session:
                 "A command that never exits needs --source and --sink, so that it can be stopped "
                 "when it has nothing left to do."
             )
-        return ""
+        return _SLOW * (result.end is End.TIME_LIMIT)
 
     def _replay_command(self, plan: Plan) -> str:
         arguments = [f"--seed={plan}", *self._options, "--", *self._task.application.command]

@@ -196,6 +196,7 @@ class ComposeStack:
                 partial(self._may_start, number),
                 self._project.replaced.host,
                 start_s=self._survey.behaviors[plan.definition.name].start_s,
+                is_listening=partial(self._is_listening, number),
             )
             for number, plan in enumerate(self._tested)
         ]
@@ -264,8 +265,13 @@ class ComposeStack:
     def _may_start(self, number: int) -> bool:
         return self._startup.may_start(self._startup.containers[number])
 
+    def _is_listening(self, number: int) -> bool:
+        container = self._startup.containers[number]
+        return bool(self._ports[container.definition.name]) and self._startup.is_ready(container)
+
     def _start(self, number: int, variables: Mapping[str, str], output: IO[bytes]) -> Container:
         container = self._startup.containers[number]
+        self._startup.ready_s.pop(container.name, None)  # Requests may reach it through a gateway.
         container.ignores_stop = container.definition.name in self._survey.ignoring_stop
         for variable in (entry.variable for entry in self.relayed):
             port = read_address(variables[variable])[1]

@@ -48,9 +48,10 @@ class KilledApplication(_Restart):
         """See `Kind`."""
         when = "just before" if self._is_before else "after"
         verb = "written" if self.at is At.PRODUCE else "committed"
+        is_unawaited = self._is_before and self.at is At.PRODUCE and not moment.request.body.acks
         return (
             f"the application was killed {when} {moment.records} {moment.was} {verb}, and restarted"
-        )
+        ) + "; with acks=0, it had not waited for that write" * is_unawaited
 
     async def apply(self, exchange: Exchange, moment: Moment) -> Buffers:
         """See `RequestKind`."""

@@ -2,12 +2,13 @@
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from itertools import chain
 from typing import NamedTuple
 
 import msgspec
 from msgspec.structs import replace
 
-from tidings.testing.trouble.history.events import Event, What
+from tidings.testing.trouble.history.events import Event, What, is_empty_fetch
 from tidings.testing.trouble.history.keys import RECORD_KEY, key_of
 from tidings.testing.trouble.history.outputs import SENT_REQUESTS, Medium, medium_of
 from tidings.testing.trouble.promises import comparison
@@ -67,12 +68,28 @@ def learn_habits(lesson: Lesson, histories: Sequence[Sequence[Event]]) -> None:
     if promise.source == SENT_REQUESTS:  # Any result may follow the response.
         lesson.promise = lesson.promise.with_baseline(has_stages=True)
         if not any(event.what is What.PRODUCED and event.client for event in histories[0]):
-            lesson.doubts[()] = "no request led to a record in Kafka: see the application's log"
+            lesson.doubts[()] = (
+                "no request led to a record in Kafka: see the application's log. If it polls an "
+                "outbox rarely, raise --idle-timeout"
+            )
+        if promise.offsets and (stuck := stuck_topics(histories).intersection(baseline.names)):
+            lesson.doubts[("--any-offsets",)] = (
+                f"the consumer of {min(stuck)} never committed an offset: see the application's log"
+            )
     elif promise.commits is not Commits.REQUIRED:
         _learn_commits(lesson, baseline, flows)
         lesson.conflicts += _unfinished_work(Flow(lesson.promise, stopped[0].events))
         if promise.once and len({r.content for r in flows[0].inputs}) == len(flows[0].inputs):
             lesson.conflicts += _repeats(baseline)
+
+
+def stuck_topics(histories: Sequence[Sequence[Event]]) -> set[str]:
+    """Return the topics whose records a member of a group has read, but never committed."""
+    events = list(chain(*histories))
+    members = {event.client for event in events if event.what is What.JOINED}
+    fetches = (e for e in events if e.what is What.FETCHED and not is_empty_fetch(e))
+    committed = {event.topic for event in events if event.what is What.COMMITTED and event.first}
+    return {event.topic for event in fetches if event.client in members} - committed
 
 
 def _before_stop(history: Sequence[Event]) -> list[Event]:

@@ -11,6 +11,7 @@ _POSITION = re.compile(r"(^|_)(partition|offset)s?($|_)")
 
 _DELIVERY = re.compile(
     r"(^|_)(attempts?|retry|retries|tries|deliveries|redeliver\w*|errors?|exception|stacktrace"
+    r"|(re)?intentos|tentativ(as|es|i)|versuche|(try|fail|failure)_count"
     r"|locked|claimed|lease|instance|worker|hostname|pid|epoch|generation"
     r"|duration|elapsed|latency|took|processing_ms|processing_time)($|_)"
     r"|^(delivery_count|version|revision|lock_version|row_version)$"

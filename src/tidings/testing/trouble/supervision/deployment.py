@@ -4,6 +4,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Mapping
 from functools import partial
+from math import inf
 from typing import IO
 
 from tidings.errors import InvalidRequest
@@ -63,6 +64,8 @@ class Instance:
         """Whether trouble had to kill or pause it, but could only have reached a client."""
         self.paused_s: float | None = None
         self.is_expired = False
+        self.listening_s = inf
+        """When it was first seen to listen, while it might still turn out to be a consumer."""
         self.is_starting = is_starting
         """Whether it is one of several services, and its first fetch is still expected."""
 
@@ -195,10 +198,13 @@ class Deployment:
         """Wait for a consumer, although the one that reads the input may have finished already."""
         elapsed_s = self.now_s() - instance.started_s
         wait_s = ROLL_WAIT_S if service.is_consumer else FIRST_FETCH_WAIT_S
+        if service.is_consumer is None and service.is_listening():
+            instance.listening_s = min(instance.listening_s, self.now_s())
+        is_only_server = self.now_s() > instance.listening_s + wait_s
         if self._cluster.instances.has_fetched(instance.number):
             instance.is_starting, service.is_consumer = False, True
             service.start_s = max(service.start_s, elapsed_s)
-        elif elapsed_s > wait_s + 2 * service.start_s:
+        elif is_only_server or elapsed_s > wait_s + 2 * service.start_s:
             instance.is_starting, service.is_consumer = False, bool(service.is_consumer)
 
     def _is_ready(self, instance: Instance) -> bool:

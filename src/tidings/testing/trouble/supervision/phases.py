@@ -48,6 +48,9 @@ PAUSE_TIMEOUT_S = 2.0
 
 A second member may visit during the application's first pause. Late input is written after it."""
 
+OUTBOX_SETTLINGS = 2
+"""How much longer the results of requests are awaited, since no commit shows their end."""
+
 
 class Phases:
     """Decides when an application with promises gets its input, and when it is stopped."""
@@ -290,6 +293,8 @@ class Phases:
         """Give outputs time to catch up, if it is unknown which ones a record has."""
         recorder, (promise,) = self._thread.record(), self._work.promises
         wait_s = max(SETTLE_S, PAUSES_PER_TIMEOUT * self._work.timing().pause_s)
+        if self._application.requests:
+            wait_s = max(wait_s, SETTLE_S * OUTBOX_SETTLINGS)
         if self._role.settles:
             wait_s = self._application.idle_timeout_s or wait_s
 

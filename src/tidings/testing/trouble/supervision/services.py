@@ -58,6 +58,8 @@ class Service:
     is_consumer: bool | None = None
     start_s: float = 0.0
     """The longest time that it has needed until its first fetch."""
+    is_listening: Callable[[], bool] = bool
+    """Whether it has opened the ports that it is known to have, if it has any."""
 
 
 class Stack(Protocol):

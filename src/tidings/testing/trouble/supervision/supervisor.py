@@ -212,6 +212,8 @@ class Supervisor:
         """Whether the time limit has passed. Restarts and waits for a CPU do not count."""
         restarts_s = self._work.readiness.restarts_s if self._work.readiness else 0.0
         elapsed_s = self._wiring.deployment.now_s() - self._started_s
+        if self._application.stack:  # Nothing shows how long a container has waited for a CPU.
+            elapsed_s -= max(service.start_s for service in self._application.services)
         return elapsed_s - restarts_s >= self._application.time_limit_s
 
     def _idle_steps(self) -> Iterator[End | None]:
