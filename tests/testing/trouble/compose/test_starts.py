@@ -4,6 +4,9 @@ from unittest.mock import Mock
 
 import pytest
 
+from tidings.testing.trouble.history import Event, What
+from tidings.testing.trouble.history.outputs import SENT_REQUESTS
+from tidings.testing.trouble.runs.idle_detection import longest_pause_s
 from tidings.testing.trouble.supervision.application import Application
 from tidings.testing.trouble.supervision.deployment import FIRST_FETCH_WAIT_S, Deployment
 from tidings.testing.trouble.supervision.fatal_errors import FatalErrors
@@ -27,3 +30,9 @@ def test_slow_service_that_listens_is_awaited_only_briefly_as_a_consumer(is_list
 def test_crash_under_nodemon_counts_as_an_exit(tmp_path) -> None:
     (log := tmp_path / "log").write_text("api | [nodemon] app crashed - waiting for file changes\n")
     assert FatalErrors(log).poll()
+
+
+def test_slow_start_does_not_prolong_the_wait_for_results() -> None:
+    writes = {0: "table migrations", 100: SENT_REQUESTS, 101: "table outbox", 106: "table bills"}
+    events = [Event(at=at, what=What.APPEARED, topic=name) for at, name in writes.items()]
+    assert longest_pause_s([Mock(origins=[SENT_REQUESTS])], events) == 5

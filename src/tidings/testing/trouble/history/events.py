@@ -25,6 +25,9 @@ BAD_RECORD_HEADER = "tidings-bad-record"
 SESSION_TIMED_OUT = "its session timed out"
 """The `words` of a member that did not leave its group by itself."""
 
+UNNAMED = "(unnamed)"
+"""Stands for an empty client id, which is the default of kafka-go's writers."""
+
 
 class What(Enum):
     """The type of an event. Unless stated otherwise, `first` and `last` are its offset range."""
@@ -112,7 +115,7 @@ class Event(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     """Seconds since the run began."""
     what: What
     client: str = ""
-    """The client id. Empty for the test itself, or for a client without an id."""
+    """The client id, or `UNNAMED`. Empty for the test itself."""
     group: str = ""
     member: str = ""
     """The member id."""

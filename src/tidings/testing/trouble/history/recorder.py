@@ -22,7 +22,13 @@ from tidings.kafka.server.request_handler import (
 )
 from tidings.protocol.wire.codec import Buffers
 from tidings.testing.trouble.history.commit_checks import COMMIT_APIS, CommitChecks
-from tidings.testing.trouble.history.events import SESSION_TIMED_OUT, Event, What, is_empty_fetch
+from tidings.testing.trouble.history.events import (
+    SESSION_TIMED_OUT,
+    UNNAMED,
+    Event,
+    What,
+    is_empty_fetch,
+)
 from tidings.testing.trouble.history.listings import PREEXISTING, Listing
 from tidings.testing.trouble.history.requests import (
     RoundTrip,
@@ -171,7 +177,7 @@ class Recorder:
                 Event(
                     at=self.now(),
                     what=What.LEFT,
-                    client=client,
+                    client=client or UNNAMED,
                     group=group,
                     member=member,
                     words=SESSION_TIMED_OUT,
@@ -185,7 +191,7 @@ class Recorder:
         if not is_recorded(request.module):
             return []
         body = messages.read_response(pending, response)
-        call = RoundTrip(self.now(), state, request.client_id, request.body, body)
+        call = RoundTrip(self.now(), state, request.client_id or UNNAMED, request.body, body)
         events = list(events_of(request.module, call))
         self.note(*events)
         return events
@@ -222,7 +228,8 @@ class Recorder:
             return await self._inner.answer(broker, peer, pending, answer_bytes_max)
         request = messages.read_request(pending)
         if api.module == "fetch":
-            self.note(*empty_fetches(self.now(), broker.log.state, request.client_id, request.body))
+            client = request.client_id or UNNAMED
+            self.note(*empty_fetches(self.now(), broker.log.state, client, request.body))
         expects_response = api.module != "produce" or bool(request.body.acks)
         if not expects_response:
             # Only a response reveals the offsets of the records.

@@ -14,6 +14,7 @@ from tidings.testing.trouble.cluster.model import Cluster
 from tidings.testing.trouble.cluster.moments import At, Moment
 from tidings.testing.trouble.cluster.transaction_writer import TransactionWriter
 from tidings.testing.trouble.history import Event, What
+from tidings.testing.trouble.history.events import UNNAMED
 from tidings.testing.trouble.kinds.kind import Effect, KindRole, RequestKind
 
 
@@ -102,7 +103,7 @@ class TransactionTimeout(RequestKind):
                 Event(
                     at=recorder.now(),
                     what=What.ABORTED,
-                    client=moment.request.client_id,
+                    client=moment.request.client_id or UNNAMED,
                     transaction=transactional_id,
                     words="it timed out",
                 )

@@ -7,12 +7,12 @@ gets the same verdict as a fast one.
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from itertools import chain, takewhile
+from itertools import chain, dropwhile, takewhile
 
 from tidings.errors import InvalidRequest
 from tidings.testing.trouble.history import Event, Recorder, What
 from tidings.testing.trouble.history.events import is_empty_fetch
-from tidings.testing.trouble.history.outputs import output_of
+from tidings.testing.trouble.history.outputs import SENT_REQUESTS, output_of
 from tidings.testing.trouble.promises import Promise
 from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.promises.progress import Progress, progress_of
@@ -52,7 +52,9 @@ def longest_pause_s(promises: Sequence[Promise], events: Sequence[Event]) -> flo
     origins = {name for promise in promises for name in promise.origins}
     writes = _WRITES if any(p.commits is not Commits.REQUIRED for p in promises) else _WRITES[:2]
     longest_s, since_s = 0.0, None
-    for event in takewhile(lambda event: event.what is not What.STOPPED, events):
+    # Migrations and connectors write long before the first request.
+    work = dropwhile(lambda e: SENT_REQUESTS in origins and e.topic != SENT_REQUESTS, events)
+    for event in takewhile(lambda event: event.what is not What.STOPPED, work):
         is_output = event.what in writes and event.topic not in origins
         if since_s is not None and (is_output or event.what is What.TROUBLE):
             longest_s = max(longest_s, event.at - since_s)
