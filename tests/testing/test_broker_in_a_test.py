@@ -250,8 +250,9 @@ def test_corrupt_data_directory_stops_broker_with_cause(
             "    async with tidings.open('memory:') as log: await log.create_topic('news')\n"
             "asyncio.run(main())"
         ),
+        "import tidings.testing.trouble.kinds",
     ],
-    ids=["broker", "library"],
+    ids=["broker", "library", "pytest plugin"],
 )
 def test_hypothesis_is_not_imported_and_creates_no_directory(tmp_path: Path, program: str) -> None:
     program += "\nimport sys; print('hypothesis' in sys.modules); import hypothesis"

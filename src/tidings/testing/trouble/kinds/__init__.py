@@ -13,6 +13,9 @@ from collections.abc import Iterable
 from difflib import get_close_matches
 from http import HTTPStatus
 
+import tidings.protocol  # noqa: F401 -- before kio, which would otherwise load Hypothesis
+
+# isort: split
 from kio.schema.errors import ErrorCode
 
 from tidings.errors import InvalidRequest

@@ -93,10 +93,14 @@ def choose_seeds(opportunities: Sequence[Opportunity], count: int) -> list[int]:
 
 def _predictions(opportunities: Sequence[Opportunity]) -> Iterator[tuple[int, list[DrawnEvent]]]:
     """Yield each usable seed with its predicted events. Avoided events disqualify a seed."""
+    # Kinds and moments are drawn independently, so those that cannot happen need no prediction.
+    possible = [kind for kind in KINDS if any(kind in entry.kinds for entry in opportunities)]
+    moments = {kind.at for kind in possible}
+    opportunities = [entry for entry in opportunities if entry.moment.at in moments]
     seed = last_with_events = 0
     while seed - last_with_events < EMPTY_SEEDS_MAX:
         seed += 1
-        schedule = Schedule(seed, KINDS)
+        schedule = Schedule(seed, possible)
         events: list[DrawnEvent] = []
         for moment, kinds, is_avoided in opportunities:
             event = schedule.draw(moment, kinds.__contains__)

@@ -1,5 +1,6 @@
 """A blocking connection to MySQL."""
 
+import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
@@ -21,6 +22,17 @@ where table_schema = database() and table_type in %s order by 1
 """
 
 
+class _Connection(pymysql.Connection):  # type: ignore[misc]  # PyMySQL declares no types
+    def _create_ssl_ctx(self, context: object) -> ssl.SSLContext:
+        # For optional TLS, PyMySQL would spend 50 ms on loading authorities that it never checks.
+        if isinstance(context, ssl.SSLContext):
+            return context
+        assert not context, "a session passes either a context or no TLS options"
+        unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
+        return unverified
+
+
 class Session:
     """A connection whose errors are `InvalidRequest`."""
 
@@ -28,7 +40,7 @@ class Session:
         tls = tls_of(server)
         has_context = tls.has_root_file or tls.certificate or tls.is_required
         with _translated_errors():
-            self._connection = pymysql.connect(
+            self._connection = _Connection(
                 host=server.host,
                 port=server.port,
                 user=server.user or None,
