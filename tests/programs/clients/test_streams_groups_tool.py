@@ -5,6 +5,7 @@ import subprocess
 from typing import Any
 
 import pytest
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
 from tests.support.servers import dependencies
 from tests.support.servers.skipping import skip_if_missing
@@ -14,6 +15,9 @@ from tidings.testing import broker
 pytestmark = pytest.mark.real
 
 TOOL = "org.apache.kafka.tools.streams.StreamsGroupCommand"
+
+MEMBER_TIMEOUT_MS = 3_600_000
+"""The member sends no heartbeats while the tool runs, so its session must outlast the test."""
 
 TOPOLOGY: dict[str, Any] = {
     "epoch": 0,
@@ -57,7 +61,7 @@ def heartbeat(address: str, epoch: int) -> Any:
         member_id="m1",
         member_epoch=epoch,
         endpoint_information_epoch=-1,
-        rebalance_timeout=60_000,
+        rebalance_timeout=MEMBER_TIMEOUT_MS,
         topology=TOPOLOGY if epoch == 0 else None,
         process_id="p1",
         active_tasks=[],
@@ -66,6 +70,17 @@ def heartbeat(address: str, epoch: int) -> Any:
     )
     assert response.error_code == 0, response.error_message
     return response.active_tasks
+
+
+def extend_sessions(address: str) -> None:
+    entry = ConfigEntry(
+        "streams.session.timeout.ms",
+        str(MEMBER_TIMEOUT_MS),
+        incremental_operation=AlterConfigOpType.SET,
+    )
+    resource = ConfigResource("group", "app", incremental_configs=[entry])
+    client = AdminClient({"bootstrap.servers": address})
+    client.incremental_alter_configs([resource])[resource].result()
 
 
 def commit(address: str) -> None:
@@ -96,6 +111,7 @@ def test_tool_describes_resets_and_deletes_streams_group() -> None:
         address = running.bootstrap_servers
         running.create_topic("lines")
         running.append("lines", [b"a", b"b"])
+        extend_sessions(address)
         while not heartbeat(address, 0):
             pass  # The first assignment is delayed so that more members can join.
         description = run_tool(address, "--describe", "--group", "app", "--members", "--verbose")
