@@ -23,8 +23,8 @@ STOP_TIMEOUT_S = 15.0
 
 HEAP = "-Xmx1g"
 
-_POLL_S = 0.002
-"""The polling interval, which is short so that startup time can be measured."""
+_POLL_S = 0.02 if "PYTEST_VERSION" in os.environ else 0.002
+"""The polling interval, which is short for benchmarks, because they measure startup time."""
 
 
 class Broker:

@@ -10,6 +10,7 @@ import email.utils
 import hmac
 import http.client
 import os
+import secrets
 import shutil
 import signal
 import socket
@@ -247,7 +248,7 @@ def postgres(*settings: str, on: Host = LOOPBACK) -> Iterator[Server]:
     user = "postgres" if os.geteuid() == 0 else None
     with _folder(user) as folder, tempfile.TemporaryFile() as output:
         data, port = folder / "data", free_port()
-        _initdb(programs, data, user)
+        _create_cluster(programs, data, user)
         options = [f"listen_addresses={on.address}", f"port={port}", "unix_socket_directories="]
         options += ["shared_buffers=32MB", "restart_after_crash=off", *settings]
         command = [str(programs / "postgres"), "-D", str(data)]
@@ -305,6 +306,29 @@ def postgres_bin_folder() -> Path:
     if servers:
         return servers[-1].parent
     return Path(dependencies.find_program("postgres")).parent
+
+
+def _create_cluster(programs: Path, data: Path, user: str | None) -> None:
+    """Copy a cached data folder, which takes a tenth of the CPU time of `initdb`."""
+
+    def build(template: Path) -> None:
+        with _folder(user) as folder:
+            _initdb(programs, folder / "data", user)
+            shutil.copytree(
+                folder / "data", template / "data", ignore=shutil.ignore_patterns("0000000100*")
+            )
+
+    recipe = [str(programs), programs / "initdb"]
+    template = dependencies.cached_build("postgres-data", recipe, build)
+    subprocess.run(["cp", "-R", template / "data", data], check=True)
+    if user:
+        subprocess.run(["chown", "-R", f"{user}:{user}", data], check=True)
+    # Tidings tells servers apart by the system identifier, which is the control file's first field.
+    with (data / "global" / "pg_control").open("r+b") as control:
+        control.write(secrets.randbits(63).to_bytes(8, sys.byteorder))
+    # This writes the file's checksum, and a first WAL segment with the new identifier.
+    reset = [programs / "pg_resetwal", "--force", data]
+    subprocess.run(reset, check=True, capture_output=True, user=user, group=user, cwd="/")
 
 
 def _initdb(programs: Path, data: Path, user: str | None) -> None:
