@@ -58,15 +58,15 @@ endef
 
 ## Development
 
-test: static unit  ## Run all checks, with real servers and clients.
+test: static unit  ## Run the static checks and the tests, with real servers and clients.
 
 quick: setup imports  ## Run the linter and all tests without a server; TESTS=tests/kafka selects one area.
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/pytest -q -n 2 --dist worksteal -m "not real" $(TESTS)
 
-static: setup  ## Check style, types and import rules in parallel.
-	@$(MAKE) --no-print-directory --jobs 5 types lint imports collection
+static: setup  ## Check style, types for Linux, and import rules in parallel.
+	@$(MAKE) --no-print-directory --jobs 4 types-linux lint imports collection
 
 lint: setup
 	$(BIN)/ruff check .
@@ -101,7 +101,8 @@ unit: setup
 WORKERS := 6
 PYTEST = $(BIN)/pytest --dist worksteal --durations 20 $(SKIPPED:%=--skipped-to=%/$@.json) $(TESTS)
 # Both suites show their progress at once, so each prints only whole lines.
-IN_LINES := bash -o pipefail -c '"$$@" 2>&1 | grep --text --line-buffered ""' --
+# Status 5 means that TESTS has nothing for this half.
+IN_LINES := bash -o pipefail -c '"$$@" 2>&1 | grep --text --line-buffered ""$(if $(TESTS), || [ $$? = 5 ])' --
 
 # Query and table processes lower their own priority by 10, and would starve beside the other
 # workers. From 15, they can fall only to 19.

@@ -2,6 +2,12 @@
 
 ## Simulation and fuzzing
 
+# These targets run whole sweeps, of which `make test` runs samples.
+sweeps sanitizers isolation: export TIDINGS_TEST_SWEEPS := 1
+
+sweeps: setup  ## Run the tests with all their seeds and combinations; TESTS=tests/engine selects one area.
+	@$(MAKE) --no-print-directory unit
+
 SIM_DESIGNS := journal gossip offset-list naive
 SIM_SEEDS := 2000
 SIM_CLUSTER_SEEDS := 500

@@ -1,5 +1,6 @@
 """Setup for every test: deterministic Hypothesis examples and logs, and garbage collection."""
 
+import atexit
 import gc
 import logging
 import os
@@ -12,11 +13,14 @@ from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 
 from tests.support import skip_summary
+from tests.support.sweeps import IS_SWEEPING, sample
 
 pytest_addoption = skip_summary.pytest_addoption
 pytest_terminal_summary = pytest.hookimpl(trylast=True)(skip_summary.pytest_terminal_summary)
 
-settings.register_profile("repeatable", derandomize=True, database=None, deadline=None)
+settings.register_profile(
+    "repeatable", derandomize=True, database=None, deadline=None, max_examples=sample(40, sweep=100)
+)
 settings.load_profile("repeatable")
 
 # Hypothesis would parse all imported modules, and mix their literals into its examples. Any edit,
@@ -30,6 +34,8 @@ if os.access(SHARED_MEMORY, os.W_OK) and shutil.disk_usage(SHARED_MEMORY).free >
 
 # With the default thresholds, scanning the collected tests takes a tenth of a worker's CPU time.
 gc.set_threshold(20_000, 10, 50)
+# Python would scan them several times more while it exits.
+atexit.register(gc.freeze)
 
 # On a busy machine any request may hold the event loop, and the warning would join a captured log.
 logging.getLogger("tidings.kafka.state.loop_holds").setLevel(logging.ERROR)
@@ -60,6 +66,16 @@ def pytest_itemcollected(item):
     """Reject a test that neither `-m real` nor `-m "not real"` would run."""
     if item.get_closest_marker("real") and not may_have_real_tests(item.path):
         raise pytest.UsageError(f"{item.nodeid}: write `pytest.mark.real` in the test's own file.")
+
+
+def pytest_collection_modifyitems(config, items):
+    """Leave the tests with the mark `sweep` to `make sweeps`, and start with the longest test."""
+    items.sort(key=lambda item: item.path.name != "test_tutorial.py")
+    if not IS_SWEEPING:
+        config.hook.pytest_deselected(
+            items=[item for item in items if item.get_closest_marker("sweep")]
+        )
+        items[:] = [item for item in items if not item.get_closest_marker("sweep")]
 
 
 @pytest.fixture(autouse=True)

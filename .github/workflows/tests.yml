@@ -5,6 +5,8 @@ on:
     branches: [main]
   pull_request:
   workflow_call:
+  schedule:
+    - cron: "17 3 * * *"
 
 permissions:
   contents: read
@@ -16,7 +18,7 @@ defaults:
 jobs:
   linux:
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: ${{ github.event_name == 'schedule' && 300 || 90 }}
     # The tests install Debian's servers as root and create network namespaces.
     container:
       image: python:3.11-bookworm
@@ -31,7 +33,9 @@ jobs:
         with:
           node-version: 20
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: make test
+      - run: make types test
+      - if: github.event_name == 'schedule'
+        run: make sweeps sim-mutants
 
   sanitizers:
     runs-on: ubuntu-latest

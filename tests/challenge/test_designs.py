@@ -8,6 +8,7 @@ import msgspec
 import pytest
 
 from tests import ROOT
+from tests.support.sweeps import sample
 from tidings.challenge.node.designs import MODULES
 from tidings.types import Json
 
@@ -36,7 +37,9 @@ def assert_valid(results: Json) -> None:
         assert results["verdict"]["tallies"][kind]["ok"] > 0, results["verdict"]["tallies"]
 
 
-@pytest.mark.parametrize("design", ["naive", "offset-list", "gossip", "journal"])
+@pytest.mark.parametrize(
+    "design", sample(["gossip", "journal"], sweep=["naive", "offset-list", "gossip", "journal"])
+)
 def test_design_with_latency_and_partitions_is_valid(design: str, tmp_path: Path) -> None:
     # This seed isolates one node, then creates a ring. Other seeds may only separate nodes that
     # never communicate.
@@ -47,7 +50,7 @@ def test_design_with_latency_and_partitions_is_valid(design: str, tmp_path: Path
         assert results["messages"]["lost"] > 0, "the partitions dropped no messages"
 
 
-@pytest.mark.parametrize("design", ["gossip", "journal"])
+@pytest.mark.parametrize("design", sample(["journal"], sweep=["gossip", "journal"]))
 def test_design_with_kills_and_pauses_is_valid(design: str, tmp_path: Path) -> None:
     # This seed always leaves a node alive. Clients of dead nodes wait until they time out.
     options = "--node-count 3 --concurrency 2n --rate 60 --latency 2 --nemesis kill,pause --seed 5"

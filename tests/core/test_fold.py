@@ -10,6 +10,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from tests.support.core.builders import EMPTY, create, read_index, topic_id_of
 from tests.support.core.naive_log import Location, NaiveLog
+from tests.support.sweeps import sample
 from tidings.core.checkpoint import (
     CheckpointInSteps,
     checkpoint_of,
@@ -248,7 +249,7 @@ def record_locations(entries: list[IndexEntry]) -> list[Location]:
 
 
 TestFold = FoldMachine.TestCase
-TestFold.settings = settings(max_examples=80, stateful_step_count=40)
+TestFold.settings = settings(max_examples=sample(20, sweep=80), stateful_step_count=40)
 
 FOLD_AND_STORE = """
 import zlib

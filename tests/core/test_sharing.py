@@ -7,6 +7,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
+from tests.support.sweeps import sample
 from tidings.core.sharing import (
     Acknowledgement,
     AcknowledgeType,
@@ -218,7 +219,7 @@ class SharingMachine(RuleBasedStateMachine):
 
 
 TestSharingMachine = SharingMachine.TestCase
-TestSharingMachine.settings = settings(max_examples=150, stateful_step_count=40)
+TestSharingMachine.settings = settings(max_examples=sample(35, sweep=150), stateful_step_count=40)
 
 
 def test_poison_record_is_archived_without_its_neighbors() -> None:

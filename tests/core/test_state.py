@@ -20,6 +20,7 @@ from tests.support.core.builders import (
     submission,
     topic_id_of,
 )
+from tests.support.sweeps import sample
 from tidings.core.checkpoint import (
     decode_checkpoint,
     encode_checkpoint,
@@ -462,7 +463,7 @@ extreme_entries = st.builds(
 )
 
 
-@settings(max_examples=300)
+@settings(max_examples=sample(75, sweep=300))
 @given(
     st.sampled_from([2, PAGE_SLOTS - 1, PAGE_SLOTS, PAGE_SLOTS + 1, 2 * PAGE_SLOTS]),
     st.lists(extreme_entries, min_size=1, max_size=4),

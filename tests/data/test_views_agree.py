@@ -12,6 +12,7 @@ import pyarrow as pa
 import pytest
 
 from tests.support import generated_records as generated
+from tests.support.sweeps import sample
 from tidings.data.columns.batches import RAW
 from tidings.data.columns.cells import is_same, restored
 from tidings.data.columns.column import ColumnPurpose
@@ -24,7 +25,7 @@ from tidings.data.schemas.parsed_schema import JsonDialect
 from tidings.data.schemas.record_types import TYPE
 from tidings.data.schemas.topic_records import SCHEMA, RecordKey, SchemaVersion
 
-TOPICS = int(os.environ.get("TIDINGS_SCHEMAS", "25"))
+TOPICS = int(os.environ.get("TIDINGS_SCHEMAS", sample("8", sweep="25")))
 RECORDS = 25
 
 

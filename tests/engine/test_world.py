@@ -6,6 +6,7 @@ Each run ends by checking that all nodes serve every acknowledged record within 
 from collections import Counter
 from typing import Any
 
+from tests.support.sweeps import seeds
 from tidings.core.pages import PAGE_SLOTS
 from tidings.engine.settings import Settings
 from tidings.simulator.plan import CHANCES, TROUBLES, Plan
@@ -39,15 +40,16 @@ ALL_FAULT_INTERVALS_S = dict.fromkeys(TROUBLES, 3.0)
 
 
 def run_seeds(count: int, expected: tuple[str, ...] = (), **conditions: Any) -> None:
-    """Run many seeds, and assert that each expected kind of fault occurred."""
+    """Run up to `count` seeds, and assert that each expected kind of fault occurred."""
     counts: Counter[str] = Counter()
     defaults = {"on_services": False, "client_count": 6, "call_timeout_s": 0.5}
-    for seed in range(count):
+    expected = (*expected, "send ok", "poll ok")
+    for seed in seeds(count, until=lambda: all(map(counts.get, expected))):
         plan = Plan(design="journal", seed=seed, **(defaults | conditions))
         outcome = simulate(plan)
         assert outcome.failure is None, f"{plan}\n{outcome.failure}"
-        counts += outcome.counts
-    assert not [trouble for trouble in (*expected, "send ok", "poll ok") if not counts[trouble]]
+        counts.update(outcome.counts)
+    assert not [trouble for trouble in expected if not counts[trouble]]
 
 
 def test_world_without_faults_is_valid() -> None:

@@ -35,7 +35,11 @@ def run_emulated(platform: str, *command: str) -> subprocess.CompletedProcess[st
 @pytest.mark.real
 @pytest.mark.parametrize(
     ("platform", "suite"),
-    [("macos", "stores"), ("macos", "library"), *(("windows", suite) for suite in SUITES)],
+    [
+        ("macos", "stores"),
+        pytest.param("macos", "library", marks=pytest.mark.sweep),
+        *(("windows", suite) for suite in SUITES),
+    ],
 )
 def test_portable_suite_passes_on_emulated_platform(platform: str, suite: str) -> None:
     result = run_emulated(platform, *PYTEST, *SUITES[suite])

@@ -1,7 +1,10 @@
 """Each kind of focused run passes on a few seeds and covers its target events."""
 
+from collections import Counter
+
 import pytest
 
+from tests.support.sweeps import seeds
 from tidings.simulator.batch import run_seeds
 from tidings.simulator.delivery_simulation import DELIVERY
 from tidings.simulator.focused_plans import PUBLISHING, UPKEEP
@@ -23,7 +26,10 @@ SEEDS = {DELIVERY: 10, LIVENESS: 1, PUBLISHING: 5, UPKEEP: 4}
 
 @pytest.mark.parametrize("kind", EVENTS)
 def test_focused_runs_are_valid(kind: str) -> None:
-    batch = run_seeds(kind, range(SEEDS[kind]))
-    assert not batch.failures, "\n".join(f"{kind} {item}" for item in batch.failures.items())
-    assert batch.counts["backup compared"] == SEEDS[kind]
-    assert [event for event in EVENTS[kind] if not batch.counts[event]] == []
+    counts: Counter[str] = Counter()
+    for seed in seeds(SEEDS[kind], until=lambda: all(map(counts.get, EVENTS[kind]))):
+        batch = run_seeds(kind, [seed])
+        assert not batch.failures, f"{kind} {seed}\n{batch.failures[seed]}"
+        assert batch.counts["backup compared"] == 1
+        counts.update(batch.counts)
+    assert [event for event in EVENTS[kind] if not counts[event]] == []

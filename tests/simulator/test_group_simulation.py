@@ -2,10 +2,11 @@
 
 import pytest
 
+from tests.support.sweeps import sample
 from tidings.simulator.group_simulation import GROUPS
 from tidings.simulator.runs import draw_plan, simulate
 
-SEEDS = 8
+SEEDS = sample(2, sweep=8)
 
 
 @pytest.mark.parametrize("seed", range(SEEDS))

@@ -2,12 +2,13 @@
 
 from collections import Counter
 
+from tests.support.sweeps import sample
 from tidings.simulator.rollback_simulation import FAILOVER, FAILOVER_EXPECTED, RESTORED
 from tidings.simulator.runs import draw_plan, simulate
 
-SEEDS = 30
+SEEDS = sample(8, sweep=30)
 
-FAILOVER_SEEDS_MIN, FAILOVER_SEEDS_MAX = 10, 60
+FAILOVER_SEEDS_MIN, FAILOVER_SEEDS_MAX = sample(1, sweep=10), 60
 """Further seeds run only until the rare events have occurred."""
 
 

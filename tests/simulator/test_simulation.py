@@ -7,12 +7,13 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.sweeps import sample
 from tidings.simulator.batch import run_seeds
 from tidings.simulator.cluster_plan import CLUSTER
 from tidings.simulator.plan import CORRECT_DESIGNS
 
 REGRESSION_SEEDS_FILE = Path(__file__).with_name("seeds.txt")
-SEEDS_PER_TEST = 6
+SEEDS_PER_TEST = sample(2, sweep=6)
 
 
 def assert_valid(design: str, seeds: list[int]) -> None:
@@ -26,14 +27,19 @@ def assert_valid(design: str, seeds: list[int]) -> None:
     assert batch.counts["poll ok"]
 
 
-@pytest.mark.parametrize("first", [0, SEEDS_PER_TEST])
+@pytest.mark.parametrize("first", sample([0], sweep=[0, SEEDS_PER_TEST]))
 @pytest.mark.parametrize("design", [*CORRECT_DESIGNS, CLUSTER])
 def test_fixed_seeds_are_valid(design: str, first: int) -> None:
     assert_valid(design, list(range(first, first + SEEDS_PER_TEST)))
 
 
 @pytest.mark.parametrize(
-    "line", [x for x in REGRESSION_SEEDS_FILE.read_text().splitlines() if x[0] != "#"]
+    "line",
+    [
+        pytest.param(line, marks=[pytest.mark.sweep] if "simulator bug" in line else [])
+        for line in REGRESSION_SEEDS_FILE.read_text().splitlines()
+        if line[0] != "#"
+    ],
 )
 def test_regression_seed_is_valid(line: str) -> None:
     design, seed, _reason = line.split(maxsplit=2)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.sweeps import sample
 from tidings.engine.settings import Settings
 from tidings.simulator.faults.sweep import sweep
 from tidings.simulator.plan import Plan
@@ -40,10 +41,10 @@ WITH_UPKEEP = Plan(
 PLANS = {"on services": ON_SERVICES, "with upkeep": WITH_UPKEEP}
 
 
-ONCE_STEP = 2
-"""Every call is failed in some run: alternately before and after it takes effect."""
+ONCE_STEP = sample(12, sweep=2)
+"""A sweep fails every call in some run: alternately before and after it takes effect."""
 
-PERMANENT_STEP = 5
+PERMANENT_STEP = sample(20, sweep=5)
 """A permanent failure affects all later calls, so adjacent starting points give similar runs."""
 
 

@@ -7,6 +7,7 @@ import pytest
 
 from tests.support.stores.real_loop import file_blobs, packed_blobs, run_real, sqlite_order
 from tests.support.stores.slow_services import blob_stores, order_stores
+from tests.support.sweeps import sample
 from tidings.ports import BlobStore, OrderStore
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.contract import blob_store_checks, order_store_checks
@@ -18,8 +19,8 @@ BLOB_CHECKS = blob_store_checks()
 
 each_order_check = pytest.mark.parametrize("name", ORDER_CHECKS)
 each_blob_check = pytest.mark.parametrize("name", BLOB_CHECKS)
-a_few_seeds = pytest.mark.parametrize("seed", range(3))
-many_seeds = pytest.mark.parametrize("seed", range(8))
+a_few_seeds = pytest.mark.parametrize("seed", range(sample(1, sweep=3)))
+many_seeds = pytest.mark.parametrize("seed", range(sample(2, sweep=8)))
 
 LATE_CHANCE = 0.05
 """The fraction of messages that arrive after their caller's timeout."""

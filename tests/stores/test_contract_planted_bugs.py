@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 import pytest
 
 from tests.support.stores import memory_network, planted_blob_bugs, planted_order_bugs
+from tests.support.sweeps import seeds
 from tidings import ports
 from tidings.ports import BlobStore, OrderStore
 from tidings.testing.contract import (
@@ -54,7 +55,7 @@ def cases(bugs: Sequence[tuple[str, str, object]]) -> list[Any]:
 def violations(check: Check[T], factory_for_seed: Callable[[int], Make[T]]) -> list[str]:
     """Return a check's violations for several seeds."""
     errors = []
-    for seed in range(SEEDS):
+    for seed in seeds(SEEDS, until=lambda: errors):
         try:
             run(check(factory_for_seed(seed), seed))
         except ContractError as error:

@@ -18,6 +18,7 @@ from tests.support.challenge.simulated_cluster import (
     SimulatedCluster,
     simulate,
 )
+from tests.support.sweeps import sample
 from tidings.challenge.checker.commits import check_commits
 from tidings.challenge.node.designs import gossip
 from tidings.challenge.node.records import TOMBSTONE, Record
@@ -26,8 +27,8 @@ from tidings.challenge.workbench.runner import RunOutcome
 from tidings.challenge.workbench.settings import Fault, LatencyDistribution
 
 CORRECT = ["naive", "offset-list", "gossip"]
-SEEDS = range(3)
-SEEDS_WITH_LIVE_NODE = (0, 1, 3)
+SEEDS = range(sample(1, sweep=3))
+SEEDS_WITH_LIVE_NODE = sample((0,), sweep=(0, 1, 3))
 """Seeds in which kills and pauses always leave a node that can respond."""
 EXPONENTIAL = LatencyDistribution.EXPONENTIAL
 
@@ -137,7 +138,7 @@ def crash_before_write(seed: int, *, share: float = 0.05) -> tuple[Intercept, li
     return intercept, crashes
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", range(sample(2, sweep=6)))
 @pytest.mark.parametrize("design", ["offset-list", "gossip"])
 def test_design_with_crashes_before_write_is_valid(design: str, seed: int) -> None:
     intercept, crashes = crash_before_write(seed)

@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from tests.support.challenge.simulated_cluster import simulate
+from tests.support.sweeps import sample
 from tidings.challenge.checker.commits import check_commits
 from tidings.challenge.checker.verdict import Verdict
 from tidings.challenge.node.design import Polled
@@ -23,7 +24,7 @@ def simulate_transactions(seed: int, **conditions: Any) -> Verdict:
     return verdict
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(sample(1, sweep=3)))
 @pytest.mark.parametrize("conditions", [{}, KILLS, {**KILLS, "faults": (Fault.PARTITION,)}])
 def test_journal_transactions_are_valid(conditions: Any, seed: int) -> None:
     verdict, outcome = simulate("journal", seed, txn=True, **conditions)

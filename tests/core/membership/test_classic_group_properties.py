@@ -5,6 +5,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
 from tests.support.core.group_driver import Driver, protocols, subscription
+from tests.support.sweeps import sample
 from tidings.core.membership.classic_group import NEW_MEMBER_JOIN_MS, GroupLimits, GroupState
 from tidings.core.membership.document import MemberProtocol
 from tidings.core.membership.messages import (
@@ -215,4 +216,4 @@ class GroupMachine(RuleBasedStateMachine):
 
 
 TestGroupMachine = GroupMachine.TestCase
-TestGroupMachine.settings = settings(max_examples=100, stateful_step_count=40)
+TestGroupMachine.settings = settings(max_examples=sample(25, sweep=100), stateful_step_count=40)

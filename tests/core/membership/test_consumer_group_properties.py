@@ -12,6 +12,7 @@ from tests.support.core.consumer_clients import (
     Client,
     check_owners,
 )
+from tests.support.sweeps import sample
 from tidings.core.membership.classic_group import GroupState
 
 TOPICS = st.sampled_from([("a",), ("b",), ("a", "b")])
@@ -104,7 +105,9 @@ class ConsumerGroupMachine(RuleBasedStateMachine):
 
 
 TestConsumerGroupMachine = ConsumerGroupMachine.TestCase
-TestConsumerGroupMachine.settings = settings(max_examples=100, stateful_step_count=30)
+TestConsumerGroupMachine.settings = settings(
+    max_examples=sample(25, sweep=100), stateful_step_count=30
+)
 
 
 def test_new_partition_of_a_topic_that_only_a_follower_reads_is_assigned() -> None:

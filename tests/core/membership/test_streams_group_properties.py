@@ -11,6 +11,7 @@ from tests.support.core.streams_clients import (
     Thread,
     check_owners,
 )
+from tests.support.sweeps import sample
 from tidings.core.membership.classic_group import GroupState
 from tidings.core.membership.task_assignor import Role
 
@@ -97,4 +98,6 @@ class StreamsGroupMachine(RuleBasedStateMachine):
 
 
 TestStreamsGroupMachine = StreamsGroupMachine.TestCase
-TestStreamsGroupMachine.settings = settings(max_examples=100, stateful_step_count=30)
+TestStreamsGroupMachine.settings = settings(
+    max_examples=sample(25, sweep=100), stateful_step_count=30
+)

@@ -13,6 +13,7 @@ import pytest
 from tests.support import generated_records as generated
 from tests.support.realistic_records import MONEY, TOPICS, record
 from tests.support.schema_catalogs import batch_of, catalog_of, converted, framed
+from tests.support.sweeps import sample
 from tidings.data.columns.column import Column, ColumnPurpose
 from tidings.data.columns.registered import wire
 from tidings.data.columns.registered.schemas import Schemas
@@ -22,7 +23,7 @@ from tidings.data.schemas.lookup import Origin
 
 pytestmark = pytest.mark.skipif(not wire.is_available(), reason="the C extension is not built")
 
-SCHEMAS = int(os.environ.get("TIDINGS_SCHEMAS", "20"))
+SCHEMAS = int(os.environ.get("TIDINGS_SCHEMAS", sample("8", sweep="20")))
 
 HINTS = [
     *("long", "float", "double", "string", "boolean", "decimal(12,1)", "decimal(3,0)"),

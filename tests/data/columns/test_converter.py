@@ -9,6 +9,7 @@ import pyarrow as pa
 import pytest
 
 from tests.support.row_oracle import random_records, recoverable
+from tests.support.sweeps import sample
 from tidings.data.columns import column, inference
 from tidings.data.columns.batches import RAW
 from tidings.data.columns.column import ColumnPurpose
@@ -162,7 +163,7 @@ def test_timestamp_after_year_9999_goes_to_raw_time_with_warning():
     ]
 
 
-SEEDS = range(40)
+SEEDS = range(sample(10, sweep=40))
 
 
 @pytest.mark.parametrize("target", ColumnPurpose)

@@ -18,6 +18,7 @@ import pytest
 from tests.support.iceberg.in_memory_table import InMemoryTable
 from tests.support.realistic_records import record
 from tests.support.schema_catalogs import batch_of, catalog_of, framed
+from tests.support.sweeps import sample
 from tidings.data.columns.column import ColumnPurpose
 from tidings.data.columns.converter import Converter
 from tidings.data.columns.registered.schemas import Schemas
@@ -25,7 +26,7 @@ from tidings.data.schemas.decoding import Decoder
 
 QUERY, TABLE, EXPORT = ColumnPurpose
 
-TOPICS = int(os.environ.get("TIDINGS_SCHEMAS", "40"))
+TOPICS = int(os.environ.get("TIDINGS_SCHEMAS", sample("10", sweep="40")))
 
 
 def decimal(precision, scale):

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
+from tests.support.sweeps import sample
 from tidings.data.schemas import avro_reader
 from tidings.data.schemas.avro import AvroSchema
 from tidings.data.schemas.parsed_schema import SchemaSource
@@ -97,7 +98,7 @@ def draw_value(data, avro_type):
     return {field["name"]: draw_value(data, field["type"]) for field in avro_type["fields"]}
 
 
-@settings(max_examples=400)
+@settings(max_examples=sample(100, sweep=400))
 @given(schema_pairs(), st.data())
 def test_compatible_avro_reader_decodes_every_value(pair, data):
     writer, reader = pair

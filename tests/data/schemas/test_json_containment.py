@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 from jsonschema import Draft7Validator
 
 from tests.support.json_values import changed, schemas, values
+from tests.support.sweeps import sample
 from tidings.data.schemas.json_schema import JsonSchema
 from tidings.data.schemas.parsed_schema import SchemaSource
 
@@ -20,7 +21,7 @@ def is_valid_schema(schema):
     return not list(Draft7Validator(Draft7Validator.META_SCHEMA).iter_errors(schema))
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=sample(35, sweep=150), deadline=None)
 @given(st.data())
 def test_proven_schema_accepts_every_value_of_old_schema(data):
     old = data.draw(schemas())

@@ -6,6 +6,7 @@ from google.protobuf.message_factory import GetMessageClass
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.support.sweeps import sample
 from tidings.data.schemas.proto_compatibility import incompatibilities
 
 VALUES = dict.fromkeys(
@@ -79,7 +80,7 @@ def normalize(value):
     return value.encode() if isinstance(value, str) else value
 
 
-@settings(max_examples=500)
+@settings(max_examples=sample(125, sweep=500))
 @given(pairs(), st.data())
 def test_compatible_protobuf_reader_decodes_every_shared_field(pair, data):
     writer, reader = (file_descriptor(message) for message in pair)

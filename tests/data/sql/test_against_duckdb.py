@@ -16,10 +16,11 @@ import duckdb
 import pyarrow as pa
 
 import tidings
+from tests.support.sweeps import sample
 from tidings.data.sql.async_session import open_session
 from tidings.embedded import NewRecord
 
-QUERY_COUNT = int(os.environ.get("TIDINGS_SQL_QUERIES", "120"))
+QUERY_COUNT = int(os.environ.get("TIDINGS_SQL_QUERIES", sample("30", sweep="120")))
 PARTITIONS, BATCHES, BATCH_RECORDS = 3, 4, 10
 DAY_MS = 86_400_000
 START_MS = 1_700_000_000_000

@@ -12,15 +12,19 @@ import pytest
 
 from tests.support.servers.dependencies import duckdb_2
 from tests.support.servers.skipping import skip_if_missing
+from tests.support.sweeps import sample
 
-SUITE = [
+FURTHER_FILES = [
     "test_topics_as_tables.py",
-    "test_against_duckdb.py",
     "test_printed_values.py",
     "test_side_effects.py",
     "test_latest.py",
     "test_wide_values.py",
     "test_floats.py",
+]
+SUITE = [
+    *sample([], sweep=FURTHER_FILES),
+    "test_against_duckdb.py",
     "test_query_process.py::test_query_cannot_access_files_network_or_environment",
     "test_query_process.py::test_large_result_is_truncated",
 ]

@@ -22,6 +22,7 @@ from tests.support.engine.compacted_topic import (
     write_in_transaction,
 )
 from tests.support.engine.single_node import A, running
+from tests.support.sweeps import sample
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import CompactRecords, InTransaction, Operation, ProducerStamp
 from tidings.core.results import Done, Result
@@ -56,7 +57,7 @@ AFTER_CHECK_S = 2
         }
     ),
 )
-@settings(max_examples=60)
+@settings(max_examples=sample(15, sweep=60))
 @on_virtual_time
 async def test_compaction_matches_kafka_model(rounds, compression, retention_s, limits) -> None:
     stores = Stores()

@@ -13,6 +13,7 @@ from tests.support.engine.compacted_topic import (
     write_in_transaction,
 )
 from tests.support.engine.single_node import A, running
+from tests.support.sweeps import combinations
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.extents import Extent
 from tidings.engine.log import Log
@@ -43,8 +44,7 @@ def extents_of(log: Log) -> tuple[Extent, ...]:
     return log.state.partitions[A].extents
 
 
-@pytest.mark.parametrize("every", [1, 3])
-@pytest.mark.parametrize("keys_max", [3, 1000])
+@pytest.mark.parametrize(("every", "keys_max"), combinations([1, 3], [1000, 3]))
 @on_virtual_time
 async def test_gathered_extents_are_compacted_after_policy_change(
     every: int, keys_max: int

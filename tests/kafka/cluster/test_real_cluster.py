@@ -1,7 +1,7 @@
 """Three broker processes on real stores, under kills, restarts, pauses and store outages.
 
 Each test runs on one kind of store. `tests/stores` kills and pauses each store, and
-`tests/programs/chaos` runs clusters on both under all faults.
+`tests/programs/chaos` runs clusters under all faults.
 """
 
 import asyncio
@@ -159,7 +159,9 @@ def test_rolling_restart_causes_no_produce_errors(cluster: RealCluster, topic: s
 
 
 @pytest.mark.parametrize(
-    ("cluster", "fault"), [(POSTGRES, "pause"), (ETCD_AND_S3, "kill")], indirect=["cluster"]
+    ("cluster", "fault"),
+    [(POSTGRES, "pause"), pytest.param(ETCD_AND_S3, "kill", marks=pytest.mark.sweep)],
+    indirect=["cluster"],
 )
 def test_group_keeps_committing_after_coordinator_failure(
     cluster: RealCluster, topic: str, fault: str

@@ -7,6 +7,7 @@ from itertools import count
 import pytest
 
 from tests.support.cluster.started_brokers import Cluster, Failing
+from tests.support.sweeps import sample
 from tidings.deployment.registrations import CELL, decode_brokers
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
@@ -15,6 +16,9 @@ from tidings.stores import credential_files
 from tidings.types import TopicPartition
 
 BATCH = encode_batch([RecordFields(0, None, b"stored in a blob", ())], Compression.NONE)
+
+STEP = sample(4, sweep=1)
+"""The distance between failed requests. A lost response of the first broker is tried for all."""
 
 
 async def start_with_failure(cluster: Cluster, other: str, store: str, failing: Failing) -> bool:
@@ -56,7 +60,7 @@ def test_broker_starts_although_the_nth_request_fails(other, store, failure, mon
         failing = Failing(cluster.stores[store], number, failure)
         return await start_with_failure(cluster, other, store, failing)
 
-    for number in count():
+    for number in count(step=1 if (other, failure) == ("none", "response lost") else STEP):
         loop = new_process_loop()
         try:
             if not loop.run_until_complete(attempt(number)):

@@ -7,13 +7,14 @@ from tests.kafka.groups.test_simulated_groups import TROUBLE_S, disturb_and_sett
 from tests.support.kafka import simulated_coordinators
 from tests.support.kafka.simulated_coordinators import Coordinators
 from tests.support.kafka.simulated_group import REBALANCE_MS, REQUEST_S_MAX, SESSION_MS
+from tests.support.sweeps import seeds
 from tidings.testing.loop import run
 
 SETTLE_S = (
     4 * (SESSION_MS + REBALANCE_MS) / 1000 + 4 * REQUEST_S_MAX + simulated_coordinators.PAUSE_S_MAX
 )
 
-SEEDS = range(25)
+SEEDS = 25
 
 REQUIRED_EVENTS = [
     "COORDINATOR_NOT_AVAILABLE",
@@ -47,7 +48,7 @@ async def simulate(seed: int) -> dict[str, int]:
 
 def test_group_stabilizes_and_fences_commits_of_old_generations() -> None:
     event_counts: dict[str, int] = {}
-    for seed in SEEDS:
+    for seed in seeds(SEEDS, until=lambda: event_counts.keys() >= set(REQUIRED_EVENTS)):
         print(f"seed {seed}")  # noqa: T201 -- shown if the run fails
-        event_counts |= run(simulate(seed))
+        event_counts.update(run(simulate(seed)))
     assert [event for event in REQUIRED_EVENTS if event not in event_counts] == []

@@ -13,13 +13,14 @@ from tests.support.kafka.simulated_group import (
     Consumer,
     GroupSimulation,
 )
+from tests.support.sweeps import seeds
 from tidings.testing.loop import run
 
 TROUBLE_S = 240.0
 SETTLE_S = 4 * (SESSION_MS + REBALANCE_MS) / 1000 + 4 * REQUEST_S_MAX + 10 * HEARTBEAT_S
 """Enough fault-free time for dead members to expire and the others to agree."""
 
-SEEDS = range(25)
+SEEDS = 25
 
 REQUIRED_EVENTS = [
     "COORDINATOR_NOT_AVAILABLE",
@@ -103,7 +104,7 @@ def check_settled(world: GroupSimulation, alive: dict[Consumer, asyncio.Task[Non
 
 def test_group_stabilizes_and_never_double_assigns_a_partition() -> None:
     event_counts: dict[str, int] = {}
-    for seed in SEEDS:
+    for seed in seeds(SEEDS, until=lambda: event_counts.keys() >= set(REQUIRED_EVENTS)):
         print(f"seed {seed}")  # noqa: T201 -- shown if the run fails
-        event_counts |= run(simulate(seed))
+        event_counts.update(run(simulate(seed)))
     assert [event for event in REQUIRED_EVENTS if event not in event_counts] == []

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from tests.support.kafka.broker_in_memory import request_frame
 from tests.support.kafka.memory_transport import MemoryTransport
 from tests.support.kafka.single_broker import single_broker
+from tests.support.sweeps import sample
 from tidings.errors import InvalidRequest
 from tidings.kafka.security.authenticator import Authenticator
 from tidings.kafka.security.login import Login
@@ -121,7 +122,7 @@ def framed(frame: bytes) -> bytes:
 @example(["versions", "unsupported handshake", "PLAIN handshake", "correct password"], 7)
 @example(["PLAIN handshake v0", "raw correct password"], 1)
 @example(["PLAIN handshake", "metadata", "correct password"], 100_000)
-@settings(max_examples=150)
+@settings(max_examples=sample(35, sweep=150))
 def test_login_succeeds_only_for_a_valid_request_sequence(names: list[str], size: int) -> None:
     stream = b"".join(framed(REQUESTS[name]) for name in names)
     login = run(login_after(stream, size))
@@ -130,7 +131,7 @@ def test_login_succeeds_only_for_a_valid_request_sequence(names: list[str], size
 
 
 @given(st.binary(max_size=200), st.integers(0, 3), st.integers(1, 50))
-@settings(max_examples=150)
+@settings(max_examples=sample(35, sweep=150))
 def test_random_bytes_never_authenticate(data: bytes, prefix_count: int, size: int) -> None:
     prefix = [
         framed(REQUESTS[name]) for name in ("versions", "SCRAM handshake", "correct password")

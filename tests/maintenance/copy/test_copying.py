@@ -9,6 +9,7 @@ from typing import TypeVar
 import pytest
 
 from tests.support.migration_simulation import SMALL_PAGES, MigrationSimulation
+from tests.support.sweeps import sample
 from tidings.engine.log import Log
 from tidings.errors import Corrupt, Fenced, InvalidRequest, Unavailable
 from tidings.maintenance.verify.report import Report
@@ -106,17 +107,17 @@ async def check_records(world: MigrationSimulation) -> None:
     assert log.state.committed_offset("readers", KEPT) == world.committed[KEPT]
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(sample(1, sweep=3)))
 def test_move_under_client_load_keeps_all_records(seed: int) -> None:
     run(run_move(seed, failing=0, kill_after=None))
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(sample(1, sweep=3)))
 def test_move_survives_store_failures(seed: int) -> None:
     run(run_move(seed, failing=0.03, kill_after=None))
 
 
-@pytest.mark.parametrize("kill_after", [1, 2, 30])
+@pytest.mark.parametrize("kill_after", sample([2, 30], sweep=[1, 2, 30]))
 def test_copier_resumes_after_a_kill_at_any_step(kill_after: int) -> None:
     run(run_move(0, failing=0.02, kill_after=kill_after))
 
@@ -153,7 +154,7 @@ async def run_backup(seed: int) -> None:
     assert report.is_sound, report.lines()
 
 
-@pytest.mark.parametrize("seed", [0, 1, 24])
+@pytest.mark.parametrize("seed", sample([24], sweep=[0, 1, 24]))
 def test_backup_of_a_busy_log_is_a_consistent_snapshot(seed: int) -> None:
     run(run_backup(seed))
 

@@ -9,6 +9,7 @@ import pytest
 
 from tests.support.kafka.copied_cluster import Copy, Killed, append, begin, client_of, contents, end
 from tests.support.kafka.single_broker import working_broker
+from tests.support.sweeps import sample
 from tests.support.virtual_time import on_virtual_time
 from tidings.client.acls import acls, add_acls
 from tidings.client.errors import BrokerRefused
@@ -62,7 +63,7 @@ async def write_history(broker, rng):
     await asyncio.sleep(3)
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", range(sample(3, sweep=8)))
 @on_virtual_time
 async def test_records_keep_their_offsets_across_kills_and_lost_connections(seed, monkeypatch):
     rng, copy = Random(seed), Copy()

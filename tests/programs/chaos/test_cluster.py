@@ -41,7 +41,9 @@ def skip_unless_supported(store: str) -> None:
 
 @pytest.mark.real
 @pytest.mark.parametrize(
-    ("store", "java"), [("etcd", []), ("postgres", ["--no-java"])], ids=["etcd", "postgres"]
+    ("store", "java"),
+    [pytest.param("etcd", [], marks=pytest.mark.sweep), ("postgres", ["--no-java"])],
+    ids=["etcd", "postgres"],
 )
 def test_no_loss_or_duplicate_in_a_cluster_under_faults(
     tmp_path: Path, store: str, java: list[str]

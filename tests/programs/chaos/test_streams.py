@@ -23,6 +23,7 @@ from tests.programs.chaos.clients import WAIT_TIMEOUT_S, create_topics, open_con
 from tests.support.servers import databases, dependencies
 from tests.support.servers.members import cluster_member
 from tests.support.servers.skipping import skip_if_missing, start_or_skip
+from tests.support.sweeps import sample
 from tidings.client import admin
 from tidings.client.cluster import join
 from tidings.client.connection import connect
@@ -32,7 +33,7 @@ pytestmark = pytest.mark.real
 PARTITIONS = 2
 LINES = 400
 WORDS = ["one", "two", "three", "four"]
-KILLS = 2
+KILLS = sample(1, sweep=2)
 """How many times the broker and the application are each killed."""
 
 MEMBER_TIMEOUT_S = 120
@@ -142,7 +143,7 @@ def configure_group(address: str) -> None:
     client.incremental_alter_configs([resource])[resource].result(WAIT_TIMEOUT_S)
 
 
-@pytest.mark.parametrize("protocol", ["classic", "streams"])
+@pytest.mark.parametrize("protocol", ["classic", pytest.param("streams", marks=pytest.mark.sweep)])
 def test_streams_counts_each_word_once_despite_kills(protocol: str, tmp_path: Path) -> None:
     with skip_if_missing():
         dependencies.software_jars()

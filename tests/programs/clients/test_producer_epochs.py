@@ -46,7 +46,9 @@ def tidings() -> Iterator[list[str]]:
 CLUSTERS = {"Apache Kafka": kafka, "Tidings": tidings}
 
 
-@pytest.fixture(scope="module", params=CLUSTERS)
+@pytest.fixture(
+    scope="module", params=[pytest.param("Apache Kafka", marks=pytest.mark.sweep), "Tidings"]
+)
 def addresses(request: pytest.FixtureRequest) -> Iterator[list[str]]:
     with start_or_skip(CLUSTERS[request.param]) as cluster_addresses:
         yield cluster_addresses

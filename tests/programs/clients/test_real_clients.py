@@ -17,6 +17,7 @@ from tests.support.clients.group_scenarios import (
 from tests.support.clients.releases import RELEASES
 from tests.support.clients.scenarios import EXPECTED
 from tests.support.servers.skipping import skip_if_missing
+from tests.support.sweeps import combinations
 
 pytestmark = pytest.mark.real
 
@@ -59,8 +60,9 @@ def test_client_release_results_match_kafka(
     assert sum("unsupported" in result for result in results.values()) == unsupported_count
 
 
-@pytest.mark.parametrize("scenario", BASIC_SCENARIOS)
-@pytest.mark.parametrize("name", ["Java-4.2.0", "franz-go-1.22.4"])
+@pytest.mark.parametrize(
+    ("name", "scenario"), combinations(["franz-go-1.22.4", "Java-4.2.0"], BASIC_SCENARIOS)
+)
 def test_group_scenario_results_match_kafka_with_consumer_protocol(
     target: matrix.Target, name: str, scenario: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

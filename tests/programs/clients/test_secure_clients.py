@@ -19,6 +19,7 @@ from tests.support.clients.releases import RELEASES
 from tests.support.clients.scenarios import EXPECTED
 from tests.support.servers import dependencies
 from tests.support.servers.skipping import skip_if_missing
+from tests.support.sweeps import combinations
 from tidings.testing import broker
 from tidings.testing.real_broker import RunningBroker
 from tidings.testing.security import ClientSettings, Security
@@ -236,8 +237,10 @@ def test_java_tool_authenticates_with_properties_file(tmp_path: Path) -> None:
 SCENARIOS = ("produce-none", "idempotent", "admin-topics")
 
 
-@pytest.mark.parametrize("mechanism", ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"])
-@pytest.mark.parametrize("client", NON_PYTHON_CLIENTS)
+@pytest.mark.parametrize(
+    ("client", "mechanism"),
+    combinations(NON_PYTHON_CLIENTS, ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"]),
+)
 def test_non_python_client_passes_scenarios_over_sasl(client: str, mechanism: str) -> None:
     with skip_if_missing():
         command = RELEASES[client].command()

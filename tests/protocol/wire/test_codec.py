@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 
 from tests.support.kafka.broker_in_memory import request_frame
 from tests.support.kafka.kio_codec import entity_reader, entity_writer, kio_class
+from tests.support.sweeps import sample
 from tidings.errors import InvalidRequest
 from tidings.kafka.apis import APIS
 from tidings.protocol.wire import codec
@@ -34,7 +35,7 @@ VERSIONS = [
     for api in APIS
     for version in range(api.lowest, api.highest + 1)
 ]
-EXAMPLES = 8
+EXAMPLES = sample(4, sweep=8)
 """Kept small, because there are hundreds of message versions."""
 
 _INTEGERS = {

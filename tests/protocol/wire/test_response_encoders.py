@@ -12,6 +12,7 @@ from msgspec.structs import astuple
 from tests.support.batch_builders import SampleRecord, batch_of
 from tests.support.kafka.kio_codec import entity_reader
 from tests.support.kafka.supported_versions import versions_of
+from tests.support.sweeps import sample
 from tidings.core.isolation import AbortedTransaction
 from tidings.protocol.wire import fetch_response, produce_response
 from tidings.protocol.wire.fetch_response import FetchedPartition, FetchedTopic
@@ -70,7 +71,7 @@ def check_topics(version: int, messages: Any, topics: Any) -> None:
 
 
 @pytest.mark.parametrize("version", versions_of("produce"))
-@settings(max_examples=30)
+@settings(max_examples=sample(10, sweep=30))
 @given(st.lists(produced_topics, max_size=LIST_SIZE_MAX))
 def test_produce_response_round_trips_through_kio(
     version: int, topics: list[ProducedTopic]
@@ -97,7 +98,7 @@ def test_produce_response_round_trips_through_kio(
 
 
 @pytest.mark.parametrize("version", versions_of("fetch"))
-@settings(max_examples=30)
+@settings(max_examples=sample(10, sweep=30))
 @given(st.lists(fetched_topics, max_size=LIST_SIZE_MAX), codes, st.booleans())
 def test_fetch_response_round_trips_through_kio(
     version: int, topics: list[FetchedTopic], code: ErrorCode, lists_aborted: bool

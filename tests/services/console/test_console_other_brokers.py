@@ -26,7 +26,10 @@ def wait_until(condition: Callable[[], bool]) -> None:
 
 @pytest.mark.parametrize(
     "start",
-    [partial(brokers.kafka, is_measured=False), brokers.kfake],
+    [
+        pytest.param(partial(brokers.kafka, is_measured=False), marks=pytest.mark.sweep),
+        brokers.kfake,
+    ],
     ids=["Apache Kafka", "kfake"],
 )
 def test_console_works_with_other_kafka_brokers(start) -> None:

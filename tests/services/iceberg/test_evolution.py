@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from tests.support.iceberg.in_memory_table import InMemoryTable, batch_of
 from tests.support.row_oracle import random_records, recoverable, same
+from tests.support.sweeps import sample
 from tidings.protocol.batches.records import RecordFields
 from tidings.services.iceberg.format import Names
 from tidings.services.iceberg.worker import append, upkeep
@@ -225,7 +226,7 @@ def test_append_prepared_before_rebuild_is_discarded(table: InMemoryTable) -> No
     assert addition.onto(table.base, Names("table/b/", 1), [2], table.now_ms) is None
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", range(sample(3, sweep=10)))
 def test_every_record_is_recoverable_after_commits_merges_and_rebuilds(
     seed: int, table: InMemoryTable, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.iceberg.in_memory_table import InMemoryTable
 from tests.support.row_oracle import same
+from tests.support.sweeps import sample
 
 HINTS = [
     *("boolean", "long", "double", "decimal(10,2)", "binary", "list", "map", "list<double>"),
@@ -45,7 +46,7 @@ def cells(table: InMemoryTable) -> list:
 @pytest.mark.parametrize("hint", [*HINTS, "string"])
 def test_rebuilt_rows_equal_fresh_rows_regardless_of_earlier_hints(hint: str) -> None:
     rng = Random(hint)
-    for _ in range(3):
+    for _ in range(sample(1, sweep=3)):
         values = random_values(rng)
         table = build_table(values)
         earlier = rng.sample(HINTS, rng.randrange(3))

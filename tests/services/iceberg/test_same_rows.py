@@ -31,11 +31,12 @@ from tests.support.iceberg.table_broker import (
     running_broker,
 )
 from tests.support.row_oracle import recoverable
+from tests.support.sweeps import sample
 from tidings.cli import main
 
 pytestmark = pytest.mark.real
 
-SEEDS = range(int(os.environ.get("TIDINGS_TABLE_SEEDS", "4")))
+SEEDS = range(int(os.environ.get("TIDINGS_TABLE_SEEDS", sample("1", sweep="4"))))
 
 FORMATS = ("plain", "avro", "protobuf", "json schema")
 

@@ -9,6 +9,7 @@ import pytest
 
 from tests.support.iceberg.plain_format import BATCHES_MAX, PlainFormat
 from tests.support.iceberg.table_simulation import CONFIGS, DAY_S, TOPIC, ArchivingBlobs, TableWorld
+from tests.support.sweeps import sample
 from tidings.core.table_documents import committed_files
 from tidings.engine.write.reserve import RESERVE_BYTES
 from tidings.errors import Corrupt, UnknownTopicOrPartition
@@ -65,7 +66,7 @@ async def check_files_are_verified(world: TableWorld) -> None:
             await files.read_file(world.log, damaged, name)
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", range(sample(2, sweep=8)))
 def test_table_has_each_committed_record_once_under_faults(seed: int) -> None:
     async def main() -> None:
         async with asyncio.timeout(3600), asyncio.TaskGroup() as tasks:

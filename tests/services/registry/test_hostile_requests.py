@@ -6,6 +6,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.support.registry_client import RegistryClient
+from tests.support.sweeps import sample
 from tidings.services.registry.requests import RegistryError, Request
 from tidings.services.registry.routes import ROUTES, handle
 
@@ -109,7 +110,7 @@ valid_requests = st.builds(
 )
 
 
-@settings(max_examples=100)
+@settings(max_examples=sample(25, sweep=100))
 @given(st.lists(valid_requests | requests(), min_size=5, max_size=30))
 def test_random_requests_succeed_or_fail_with_4xx(generated):
     client = RegistryClient()

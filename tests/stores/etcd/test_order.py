@@ -57,7 +57,9 @@ CHECKS = order_store_checks()
 LINEARIZABILITY_CHECKS = [name for name in CHECKS if name.endswith("linearizable")]
 
 
-@pytest.fixture(scope="module", params=["installed", "current"])
+@pytest.fixture(
+    scope="module", params=[pytest.param("installed", marks=pytest.mark.sweep), "current"]
+)
 def url(request: pytest.FixtureRequest) -> Iterator[str]:
     """The URL of a healthy etcd server, in an old and a current version."""
     is_current = request.param == "current"

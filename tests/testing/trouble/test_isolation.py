@@ -15,6 +15,7 @@ import pytest
 from click.testing import CliRunner
 
 from tests.support.servers.skipping import start_or_skip
+from tests.support.sweeps import combinations
 from tests.support.trouble.own_databases import PASSWORD, OwnServer, own_server, shell
 from tidings.cli import main
 from tidings.system import fence
@@ -52,6 +53,15 @@ WAYS = {
 
 HOSTS = ["variables", "127.0.0.1", "::1", "::ffff:127.0.0.1", "socket"]
 """The JVM connects to the fourth, whenever it is given the second."""
+
+COMMANDS = [
+    "service",
+    "--setup",
+    "--check",
+    "--input-command",
+    "--source-command",
+    "--sink-command",
+]
 
 CONSUMER = """
 import os, signal, subprocess, sys, threading, time
@@ -127,15 +137,14 @@ def test_each_way_changes_an_unprotected_original(server: OwnServer) -> None:
 
 
 @BOTH
-@pytest.mark.parametrize(
-    "kind",
-    ["service", "--setup", "--check", "--input-command", "--source-command", "--sink-command"],
-)
+@pytest.mark.parametrize("kind", COMMANDS)
 def test_no_command_changes_the_original(server: OwnServer, kind: str) -> None:
     routes = list(product(HOSTS, (False, True)))
+    # Together, the samples of the six commands try each way on each route.
+    pairs = combinations(WAYS[server.engine], routes, shift=COMMANDS.index(kind))
     attempts = [
         piped(script, server.client(host, has_tls=has_tls), database)
-        for (database, script), (host, has_tls) in product(WAYS[server.engine], routes)
+        for (database, script), (host, has_tls) in pairs
     ]
     lines = [f"{attempt} >&2 || echo >> failures" for attempt in attempts]
     start = "test -e failures && exit; trap '' TERM; touch running"
