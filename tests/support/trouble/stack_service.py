@@ -18,8 +18,7 @@ from confluent_kafka import Consumer, Producer
 
 class Orders(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
-        # Like the writers of kafka-go, it has no client id.
-        producer = Producer({"bootstrap.servers": os.environ["KAFKA_BROKERS"], "client.id": ""})
+        producer = Producer({"bootstrap.servers": os.environ["KAFKA_BROKERS"]})
         producer.produce("orders", self.rfile.read(int(self.headers["Content-Length"])))
         producer.flush()
         self.send_response(204)

@@ -7,6 +7,8 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from tests.support.trouble.histories import SOURCE, History
+from tests.support.trouble.raw_client import batch_of, produce
+from tidings.testing import broker
 from tidings.testing.trouble.cluster.model import Cluster
 from tidings.testing.trouble.cluster.scope import UNLIMITED
 from tidings.testing.trouble.history import Recorder, What
@@ -86,6 +88,16 @@ def test_schema_that_is_incomplete_after_the_start_is_a_doubt(error, is_doubt) -
     wiring.note_first_request()
     gate.database_error = error or gate.database_error
     assert bool(wiring.unread_stores()) is bool(wiring.database_errors()) is is_doubt
+
+
+@pytest.mark.real
+def test_producer_without_a_client_id_is_not_taken_for_the_test() -> None:
+    with broker() as kafka:
+        kafka.create_topic("orders")
+        kafka.thread.record()
+        produce(kafka.bootstrap_servers, "orders", batch_of(b"apples"), client_id="")
+        events = kafka.thread.history()
+        assert [event.client for event in events if event.what is What.PRODUCED] == ["(unnamed)"]
 
 
 def test_group_that_commits_none_of_its_records_is_stuck() -> None:

@@ -125,6 +125,7 @@ def test_requests_reach_a_container_with_new_volumes_whose_redis_is_compared(sea
     assert any("to CACHE_6379" in log for log in logs)
 
 
+@pytest.mark.sweep
 def test_service_on_the_host_is_told_of_its_migration_and_gets_faults(search, monkeypatch) -> None:
     with skip_if_missing():
         programs, port = postgres_bin_folder(), free_port()
