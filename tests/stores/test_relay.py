@@ -34,7 +34,7 @@ def test_lost_connection_is_closed_after_both_ends_have_left(recwarn) -> None:
                 firewall.lose_connections()
                 accepted.close()
             while handlers := asyncio.all_tasks() - tasks:
-                await asyncio.wait(handlers)
+                await asyncio.wait(handlers)  # noqa: TID251 -- their results do not matter
 
     with socket.create_server(("127.0.0.1", 0)) as server:
         run_real(main())
