@@ -48,7 +48,7 @@ def tidings(
     port = free_port()
     command = [sys.executable, "-m", "tidings", "serve", "--port", str(port)]
     command += ["--retention-ms", "-1", *options]
-    if "--data" not in options and "--store" not in options:
+    if {"--data", "--store", "--order"}.isdisjoint(options):
         command.append("--memory")
     if advertise:
         command += ["--advertise", advertise]
