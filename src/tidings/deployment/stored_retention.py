@@ -8,7 +8,7 @@ A broker that omits an option stands for the stored value. So that value begins 
 when every broker says so explicitly.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 import msgspec
 
@@ -62,8 +62,11 @@ class StoredRetention(msgspec.Struct, frozen=True, array_like=True):
         return most_retaining(name, [*wanted, self.values.get(name, KEEP_ALL[name])])
 
 
-def most_retaining(name: str, values: Iterable[str]) -> str:
+def most_retaining(name: str, values: Sequence[str]) -> str:
     """Return the value of a config that deletes only what each of `values` would delete."""
+    # A list of policies must still be normalized.
+    if values.count(values[0]) == len(values) and (name != POLICY or values[0].isalpha()):
+        return values[0]
     if name == POLICY:
         first, *others = map(split_list, values)
         return ",".join(item for item in first if all(item in other for other in others))

@@ -90,10 +90,9 @@ class Parts:
 
         # Peers are notified of a folded entry first, then waiting readers.
         self.watchers = Watchers()
+        self._has_remote_blobs = settings.has_remote_blobs
         self.background_reads = BackgroundReads(
-            reader,
-            self.watchers.stir,
-            settings.read_ahead_bytes if settings.has_remote_blobs else 0,
+            reader, self.watchers.stir, settings.read_ahead_bytes
         )
         journal.observers += [self.gossip.observe, self.watchers.observe]
         journal.jump_observers.append(self.watchers.wake_all)
@@ -201,7 +200,7 @@ class Parts:
             "submitter": self.submitter.run,
             **({} if self.journal.store.is_exclusive else for_peers),
             "read-ahead": self.reader.read_ahead.run,
-            "background reads": self.background_reads.run,
+            **({"background reads": self.background_reads.run} if self._has_remote_blobs else {}),
             "upkeep": self.trimming.run,
             "retention": partial(self._restart_at_jumps, self.retention.run),
             "producer expiry": self.producer_expiry.run,

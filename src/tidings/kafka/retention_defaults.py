@@ -198,7 +198,10 @@ class RetentionDefaults:
         stored = self._stored
         if name not in stored.values:
             return None
-        value, effective = stored.values[name], stored.effective(name)
+        value = stored.values[name]
+        if stored.brokers == (self._own,) and value == self._explicit.get(name, BUILT_IN[name]):
+            return None
+        effective = stored.effective(name)
         applied = f"the default {name} is {effective or 'empty'}"
         option = (
             f"--topic-defaults {name}=" if name == POLICY else f"--{name.replace('.', '-')} "

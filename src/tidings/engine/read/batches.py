@@ -29,6 +29,14 @@ def batches_of(
     With `joins`, many small batches from the journal become one item. Unlike those in a blob, they
     could not be joined before they were read.
     """
+    if len(index) == 1:
+        # The common case for consumers that keep up.
+        (one,), (data,) = index, read
+        return [
+            RecordBatch(
+                one.base_offset, one.last_offset, one.appended_ms, data, one.max_timestamp_ms
+            )
+        ]
     if joins and len(index) >= JOURNAL_ENTRIES_MIN and type(index[-1].where) is InEntry:
         # From there on, the offsets have no gaps (P2).
         first = next(number for number, entry in enumerate(index) if type(entry.where) is InEntry)

@@ -102,6 +102,8 @@ class Collector:
             self._settings.collect_interval_s,
             is_alone=self._journal.store.is_exclusive,
         )
+        if schedule.skip_first_if_new(self._journal):
+            self.has_looked.set()
         is_behind = False
         while self._journal.state.page_format.has_segments:
             if not is_behind:

@@ -107,9 +107,11 @@ class Compactor:
         if self._format is None or not self._journal.state.page_format.has_segments:
             self.has_looked.set()
             return
+        if self._schedule.skip_first_if_new(self._journal):
+            self.has_looked.set()
         while True:
             await self._schedule.next()
-            if self._journal.state.level >= SHARED_LEVEL:
+            if self._journal.state.level >= SHARED_LEVEL and self._journal.state.partitions:
                 await self._chore.do(self._dirtiest(), self._compact)
             self.has_looked.set()
 

@@ -55,6 +55,7 @@ class Gatherer:
         if self._format is None or not self._journal.state.page_format.has_segments:
             return
         schedule = Schedule(self._preference, self._settings.compaction_interval_s, is_alone=False)
+        schedule.skip_first_if_new(self._journal)
         while True:
             await schedule.next()
             # Older nodes would treat gathered records as compacted.

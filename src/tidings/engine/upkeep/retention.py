@@ -70,6 +70,8 @@ class Retention:
             self._settings.retention_interval_s,
             is_alone=self._journal.store.is_exclusive,
         )
+        if schedule.skip_first_if_new(self._journal):
+            self.has_looked.set()
         while True:
             await schedule.next()
             await self._look()

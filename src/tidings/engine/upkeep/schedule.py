@@ -5,6 +5,7 @@ blob store, so they also run rounds, at a rate that decreases with their rank. R
 harmless.
 """
 
+from tidings.engine.journal import Journal
 from tidings.engine.wakeup import Wakeup
 from tidings.engine.write.preference import Preference
 
@@ -31,6 +32,16 @@ class Schedule:
         self._left_out = 0
         # Ends the current pause early.
         self._interruption = Wakeup()
+
+    def skip_first_if_new(self, journal: Journal) -> bool:
+        """Skip the early round if the recovered journal has no work for it; return whether so.
+
+        A test broker begins a new journal for each test.
+        """
+        is_new = journal.store.is_exclusive and not journal.state.next_slot
+        if is_new:
+            self._pause_s, self._early_s = self._interval_s, 0.0
+        return is_new
 
     def set_interval(self, interval_s: float) -> None:
         """Change the interval. A change ends the current pause, which may be very long."""

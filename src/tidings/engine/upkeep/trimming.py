@@ -169,7 +169,7 @@ class Upkeep:
             tasks.create_task(self._write())
             tasks.create_task(self._take_over())
             tasks.create_task(self._delete_old_checkpoints())
-            tasks.create_task(self._page_blobs.delete_late())
+            await self._page_blobs.delete_late()
 
     async def _take_over(self) -> None:
         """Write pending pages on behalf of a node that failed to write them.

@@ -5,7 +5,7 @@ settings.
 """
 
 from collections.abc import Mapping
-from functools import cache
+from functools import cache, cached_property
 
 import msgspec
 
@@ -251,13 +251,17 @@ class GroupConfigs(ConfigDocuments):
     def __init__(self, log: Log, settings: BrokerSettings) -> None:
         """`settings` provides the default values."""
         super().__init__(log, DOCUMENTS)
-        self.defaults = defaults_of_groups(settings)
+        self._settings = settings
         self.share_sessions_max = settings.group_share_max_share_sessions
-        self._maximums = {
-            name: max(getattr(settings, field_of(bound)), int(self.defaults[name]))
-            for name, bound in UPPER_BOUNDS.items()
-        }
-        self._default_settings = _settings_of(self.defaults)
+
+    @cached_property
+    def defaults(self) -> dict[str, str]:
+        """The default configs. They are derived at first use, which keeps a reset cheap."""
+        return defaults_of_groups(self._settings)
+
+    @cached_property
+    def _default_settings(self) -> GroupSettings:
+        return _settings_of(self.defaults)
 
     def of(self, group_id: str) -> GroupSettings:
         """Return the effective settings of a group."""
@@ -271,11 +275,12 @@ class GroupConfigs(ConfigDocuments):
             InvalidConfig: A config is unknown, invalid, or above this broker's maximum.
         """
         parsed = parse_group_configs(configs)
-        for name, maximum in self._maximums.items():
+        for name, bound in UPPER_BOUNDS.items():
+            maximum = max(getattr(self._settings, field_of(bound)), int(self.defaults[name]))
             if int(parsed.get(name, 0)) > maximum:
                 raise InvalidConfig(
                     f"{name} must be at most {maximum}. For a higher value, start the brokers with "
-                    f"a higher {UPPER_BOUNDS[name]}."
+                    f"a higher {bound}."
                 )
         return parsed
 
