@@ -114,6 +114,14 @@ async def test_partitions_of_a_fetch_are_read_concurrently():
 
 
 @on_virtual_time
+async def test_interleaved_batches_of_a_partition_take_one_read_for_each_blob():
+    blobs = DistantBlobs(GET_LATENCY_S)
+    async with backlog(blobs, 2) as broker:
+        assert len(await broker.log.fetch(FIRST_PARTITION, Offset(0), 4 * MIB)) == BATCH_COUNT // 2
+        assert blobs.get_count <= len(blobs.names()) < BATCH_COUNT // 4
+
+
+@on_virtual_time
 async def test_slow_link_wastes_little_bandwidth_on_timed_out_reads():
     blobs = DistantBlobs(GET_LATENCY_S)
     data = bytes(500_000)

@@ -52,11 +52,8 @@ class Upload:
         operations: dict[int, Operation] = {}
         for request in self.requests:
             operations.update(zip(request.arrivals, request.operations, strict=True))
-        arrivals = list(operations)
-        if self.lingers:
-            # Such a blob has many batches of each partition. If they are adjacent, a reader that
-            # lags needs one request for all of them.
-            arrivals.sort(key=lambda arrival: _partition_of(operations[arrival]))
+        # If the batches of a partition are adjacent, a reader that lags needs one request for them.
+        arrivals = sorted(operations, key=lambda arrival: _partition_of(operations[arrival]))
         self._contents = [operations[arrival] for arrival in arrivals]
         self._positions = dict(zip(arrivals, range(len(arrivals)), strict=True))
         self.vacancies = {}
