@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.batch_builders import SampleRecord, batch_of
 from tests.support.engine.distant_blobs import DistantBlobs
+from tests.support.engine.replay import consume
 from tests.support.kafka.broker_in_memory import call
 from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
@@ -119,6 +120,15 @@ async def test_interleaved_batches_of_a_partition_take_one_read_for_each_blob():
     async with backlog(blobs, 2) as broker:
         assert len(await broker.log.fetch(FIRST_PARTITION, Offset(0), 4 * MIB)) == BATCH_COUNT // 2
         assert blobs.get_count <= len(blobs.names()) < BATCH_COUNT // 4
+
+
+@on_virtual_time
+async def test_few_partitions_share_the_blocks_of_unsorted_blobs(monkeypatch):
+    monkeypatch.setattr("tidings.engine.write.upload._partition_of", lambda _: ("", 0))
+    blobs = DistantBlobs(GET_LATENCY_S)
+    async with backlog(blobs, 2, cache_bytes=2 * MIB) as broker:
+        await consume(broker, [0, 1], "t")
+        assert blobs.get_count < BATCH_COUNT // 4
 
 
 @on_virtual_time

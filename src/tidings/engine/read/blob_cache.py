@@ -163,6 +163,10 @@ class BlobCache:
             return found if where.position + where.size_bytes <= found.end else None
         return None
 
+    def block_of(self, piece: InBlob) -> tuple[str, int]:
+        """Identify the block in which a piece begins."""
+        return piece.name, piece.position // (self._block_bytes or BLOCK_BYTES_MAX)
+
     def is_fresh(self, where: InBlob) -> bool:
         """Whether a location is in a fresh blob. It may only be announced."""
         found = self.find(where)
@@ -189,12 +193,19 @@ class BlobCache:
         await self._read_once(blob, is_live=True, may_ask=False)
         return blob.data if blob.is_verified else None
 
-    def add(self, piece: InBlob, sharer: TopicPartition | None) -> BlobRange:
-        """Return a range for a piece. It may be a block if the piece's partition is given."""
+    def add(
+        self, piece: InBlob, sharer: TopicPartition | None, *, is_scattered: bool = False
+    ) -> BlobRange:
+        """Return a range for a piece. It may be a block if the piece's partition is given.
+
+        `is_scattered` says that the partition needs several other pieces of that block.
+        """
         if found := self.find(piece):
             return found
         if sharer is not None:
-            key = piece.name, piece.position // self._block_bytes
+            if is_scattered:
+                return self._add_block(piece)
+            key = self.block_of(piece)
             miss = self._misses.get(key)
             if miss is not None and miss[0] != sharer:
                 self._misses.drop(key)

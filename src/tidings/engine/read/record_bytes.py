@@ -11,6 +11,7 @@ Partitions share a block only if they want it while it is cached. So none may re
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import groupby
 from typing import Final
 
 from tidings.core.entry import NO_CHECKSUM, Append, EndTransaction, Entry, InBlob, Inline
@@ -29,6 +30,9 @@ ACTIVE_S: Final = 2.0
 MANY_PARTITIONS: Final = 16
 USED_SHARE_MIN: Final = 0.25
 """Fewer partitions share blocks only if they would use this much of each."""
+
+SCATTERED_PIECES: Final = 4
+"""A partition with about this many pieces in a block does not wait for another to miss it."""
 
 BLOCK_WINDOWS: Final = 3
 """The read-ahead memory holds this many windows of blocks: behind, at and ahead of the readers."""
@@ -104,11 +108,13 @@ class RecordBytes:
         if is_ahead:
             index = self._affordable(index)
         room_bytes = memory_bytes
-        for piece, positions in self._pieces(index, range(len(index))):
-            if self._is_shared(piece):
-                room_bytes -= max(block_bytes, BLOCK_WINDOWS * piece.size_bytes * len(self._active))
-            else:
+        previous = None
+        for piece, positions, shared_bytes in self._shared_pieces(index, range(len(index))):
+            if not shared_bytes:
                 room_bytes -= memory_bytes // WINDOW_PIECES_MAX
+            elif previous != (block := cache.block_of(piece)):
+                room_bytes -= max(block_bytes, BLOCK_WINDOWS * shared_bytes * len(self._active))
+                previous = block
             if room_bytes < 0 and (positions[0] or is_ahead):
                 return index[: max(positions[0], 0 if is_ahead else len(self._in_memory(index)))]
         return index
@@ -123,13 +129,23 @@ class RecordBytes:
                     return index[:count]
         return index
 
-    def _is_shared(self, piece: InBlob) -> bool:
-        """Whether a piece should be read with its block, if another partition wants that too."""
+    def _shared_pieces(
+        self, index: Sequence[IndexEntry], positions: Iterable[int]
+    ) -> Iterator[tuple[InBlob, list[int], int]]:
+        """Like `_pieces`, and add the size of all pieces in the block, or 0 if it is not shared.
+
+        A block has several if its writer did not sort it by partition, as 0.2.0 often did not.
+        """
         cache, count = self._cache, len(self._active)
-        if count <= 1 or not 0 < piece.size_bytes <= cache.shared_bytes_max:
-            return False
+        piece_bytes_max = cache.shared_bytes_max if count > 1 else 0
         used_bytes_min = USED_SHARE_MIN * (cache.recent_block_bytes or 0)
-        return count >= MANY_PARTITIONS or count * piece.size_bytes >= used_bytes_min
+        for _, group in groupby(self._pieces(index, positions), lambda one: cache.block_of(one[0])):
+            pieces = list(group)
+            size_bytes = sum([piece.size_bytes for piece, _ in pieces])
+            is_used = count >= MANY_PARTITIONS or count * size_bytes >= used_bytes_min
+            for piece, members in pieces:
+                is_shared = is_used and 0 < piece.size_bytes <= piece_bytes_max
+                yield piece, members, size_bytes if is_shared else 0
 
     # Reading ------------------------------------------------------------------------------------
 
@@ -214,8 +230,11 @@ class RecordBytes:
         """Add the missing ranges to the cache. None stands for a batch in an uncached entry."""
         sources = [self._source_of(entry.where) for entry in index]
         missing = [position for position, source in enumerate(sources) if source is None]
-        for piece, positions in self._pieces(index, missing):
-            source = self._cache.add(piece, sharer if self._is_shared(piece) else None)
+        for piece, positions, shared_bytes in self._shared_pieces(index, missing):
+            is_scattered = shared_bytes >= SCATTERED_PIECES * piece.size_bytes
+            source = self._cache.add(
+                piece, sharer if shared_bytes else None, is_scattered=is_scattered
+            )
             for position in positions:
                 sources[position] = source
         return sources
