@@ -198,7 +198,7 @@ UPKEEP_MUTANTS = [
         "former blobs are deleted before the rewrite is in the journal",
         REWRITER,
         "        (result,) = await self._lane.submit([operation], ALL_IN_BLOB)\n",
-        "        for each in rewriting.page.former: await self._blobs.delete(each)\n"
+        "        await self._deleter.delete_all(rewriting.page.former)\n"
         "        (result,) = await self._lane.submit([operation], ALL_IN_BLOB)\n",
         UPKEEP,
     ),
