@@ -97,7 +97,7 @@ def test_producer_without_a_client_id_is_not_taken_for_the_test() -> None:
         kafka.thread.record()
         produce(kafka.bootstrap_servers, "orders", batch_of(b"apples"), client_id="")
         events = kafka.thread.history()
-        assert [event.client for event in events if event.what is What.PRODUCED] == ["(unnamed)"]
+        assert [(e.client, e.is_unnamed) for e in events if e.what is What.PRODUCED] == [("", True)]
 
 
 def test_group_that_commits_none_of_its_records_is_stuck() -> None:

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from tidings.cli.output import counted
-from tidings.testing.trouble.history.events import Event, What, is_empty_fetch
+from tidings.testing.trouble.history.events import Event, What, has_client, is_empty_fetch
 from tidings.testing.trouble.history.keys import fields_of, is_missing
 from tidings.testing.trouble.promises.flow import Flow
 from tidings.testing.trouble.promises.matching import key_of_output
@@ -68,7 +68,7 @@ def _records_written(flow: Flow) -> Counter[str]:
     for event in flow.events:
         is_input = event.topic in flow.promise.origins
         if (event.what is What.APPEARED and not is_input) or (
-            event.what is What.PRODUCED and event.client and not is_input
+            event.what is What.PRODUCED and has_client(event) and not is_input
         ):
             counts[event.topic] += len(event.records)
     return counts

@@ -25,9 +25,6 @@ BAD_RECORD_HEADER = "tidings-bad-record"
 SESSION_TIMED_OUT = "its session timed out"
 """The `words` of a member that did not leave its group by itself."""
 
-UNNAMED = "(unnamed)"
-"""Stands for an empty client id, which is the default of kafka-go's writers."""
-
 
 class What(Enum):
     """The type of an event. Unless stated otherwise, `first` and `last` are its offset range."""
@@ -115,7 +112,7 @@ class Event(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     """Seconds since the run began."""
     what: What
     client: str = ""
-    """The client id, or `UNNAMED`. Empty for the test itself."""
+    """The client id. Empty for the test itself, or for a client without an id."""
     group: str = ""
     member: str = ""
     """The member id."""
@@ -134,6 +131,18 @@ class Event(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     words: str = ""
     """A human-readable detail."""
     promise: dict[str, Json] = {}
+    is_unnamed: bool = False
+    """Whether it comes from a client without an id, such as a writer of kafka-go."""
+
+
+def of_client(event: Event) -> Event:
+    """Return a client's event so that it cannot be taken for one of the test itself."""
+    return event if event.client else msgspec.structs.replace(event, is_unnamed=True)
+
+
+def has_client(event: Event) -> bool:
+    """Whether an event comes from a Kafka client."""
+    return bool(event.client) or event.is_unnamed
 
 
 def is_empty_fetch(event: Event) -> bool:

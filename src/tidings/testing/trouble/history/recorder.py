@@ -24,10 +24,10 @@ from tidings.protocol.wire.codec import Buffers
 from tidings.testing.trouble.history.commit_checks import COMMIT_APIS, CommitChecks
 from tidings.testing.trouble.history.events import (
     SESSION_TIMED_OUT,
-    UNNAMED,
     Event,
     What,
     is_empty_fetch,
+    of_client,
 )
 from tidings.testing.trouble.history.listings import PREEXISTING, Listing
 from tidings.testing.trouble.history.requests import (
@@ -177,7 +177,8 @@ class Recorder:
                 Event(
                     at=self.now(),
                     what=What.LEFT,
-                    client=client or UNNAMED,
+                    client=client,
+                    is_unnamed=not client,
                     group=group,
                     member=member,
                     words=SESSION_TIMED_OUT,
@@ -191,8 +192,8 @@ class Recorder:
         if not is_recorded(request.module):
             return []
         body = messages.read_response(pending, response)
-        call = RoundTrip(self.now(), state, request.client_id or UNNAMED, request.body, body)
-        events = list(events_of(request.module, call))
+        call = RoundTrip(self.now(), state, request.client_id, request.body, body)
+        events = list(map(of_client, events_of(request.module, call)))
         self.note(*events)
         return events
 
@@ -228,8 +229,8 @@ class Recorder:
             return await self._inner.answer(broker, peer, pending, answer_bytes_max)
         request = messages.read_request(pending)
         if api.module == "fetch":
-            client = request.client_id or UNNAMED
-            self.note(*empty_fetches(self.now(), broker.log.state, client, request.body))
+            fetches = empty_fetches(self.now(), broker.log.state, request.client_id, request.body)
+            self.note(*map(of_client, fetches))
         expects_response = api.module != "produce" or bool(request.body.acks)
         if not expects_response:
             # Only a response reveals the offsets of the records.

@@ -40,7 +40,7 @@ from tidings.testing.trouble.cluster.outages import REGISTRY_REQUESTS
 from tidings.testing.trouble.cluster.rejoins import COMMIT_LATENCY_S
 from tidings.testing.trouble.cluster.scope import UNLIMITED, Scope
 from tidings.testing.trouble.history import Event, Recorder, What
-from tidings.testing.trouble.history.events import NO_OFFSET, UNNAMED
+from tidings.testing.trouble.history.events import NO_OFFSET
 from tidings.testing.trouble.injection.consequences import Consequences
 from tidings.testing.trouble.injection.input_writer import Input
 from tidings.testing.trouble.kinds import INPUT_KINDS, KINDS, Kind
@@ -182,7 +182,8 @@ class _Run:
                 Event(
                     at=cluster.recorder.now(),
                     what=What.TROUBLE,
-                    client=moment.request.client_id or UNNAMED,
+                    client=moment.request.client_id,
+                    is_unnamed=not moment.request.client_id,
                     group=group_of(moment.request),
                     topic=moment.partition.topic,
                     partition=moment.partition.partition,

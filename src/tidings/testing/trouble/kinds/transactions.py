@@ -14,7 +14,6 @@ from tidings.testing.trouble.cluster.model import Cluster
 from tidings.testing.trouble.cluster.moments import At, Moment
 from tidings.testing.trouble.cluster.transaction_writer import TransactionWriter
 from tidings.testing.trouble.history import Event, What
-from tidings.testing.trouble.history.events import UNNAMED
 from tidings.testing.trouble.kinds.kind import Effect, KindRole, RequestKind
 
 
@@ -103,7 +102,8 @@ class TransactionTimeout(RequestKind):
                 Event(
                     at=recorder.now(),
                     what=What.ABORTED,
-                    client=moment.request.client_id or UNNAMED,
+                    client=moment.request.client_id,
+                    is_unnamed=not moment.request.client_id,
                     transaction=transactional_id,
                     words="it timed out",
                 )

@@ -8,7 +8,7 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from tidings.testing.trouble.history.events import Event, What, is_empty_fetch
+from tidings.testing.trouble.history.events import Event, What, has_client, is_empty_fetch
 from tidings.testing.trouble.history.keys import RECORD_KEY, key_of
 from tidings.testing.trouble.history.outputs import SENT_REQUESTS, Medium, medium_of
 from tidings.testing.trouble.promises import comparison
@@ -67,7 +67,7 @@ def learn_habits(lesson: Lesson, histories: Sequence[Sequence[Event]]) -> None:
     lesson.promise = promise.with_baseline(ends_at_stop=ends_at_stop)
     if promise.source == SENT_REQUESTS:  # Any result may follow the response.
         lesson.promise = lesson.promise.with_baseline(has_stages=True)
-        if not any(event.what is What.PRODUCED and event.client for event in histories[0]):
+        if not any(event.what is What.PRODUCED and has_client(event) for event in histories[0]):
             lesson.doubts[()] = (
                 "no request led to a record in Kafka: see the application's log. If it polls an "
                 "outbox rarely, raise --idle-timeout"

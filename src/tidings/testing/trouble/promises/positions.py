@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from tidings.testing.trouble.history.events import Event, What
+from tidings.testing.trouble.history.events import Event, What, has_client
 from tidings.testing.trouble.promises.records import LoggedRecord, Topics
 
 
@@ -35,7 +35,7 @@ class GroupPositions:
         self._resumed: dict[int, int] | None = None
         groups: dict[str, None] = {}
         for index, event in enumerate(events):
-            if event.what is What.RESTARTED and (not event.client or event.topic == topic):
+            if event.what is What.RESTARTED and (not has_client(event) or event.topic == topic):
                 self._resumed = {}
             if event.topic != topic:
                 continue

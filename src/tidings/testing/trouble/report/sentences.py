@@ -28,6 +28,8 @@ def actor_of(event: Event) -> str:
         return DATABASES
     if event.what in (What.APPEARED, What.DISAPPEARED, What.REQUESTED, What.CHECKED):
         return event.topic
+    if event.is_unnamed:
+        return "a client without an id"
     return event.client or ("the application" if event.what in _OF_THE_PROCESS else "the test")
 
 

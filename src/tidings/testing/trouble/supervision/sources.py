@@ -5,6 +5,7 @@ from collections.abc import Sequence
 
 from tidings.errors import InvalidRequest
 from tidings.testing.trouble.history import Event, What
+from tidings.testing.trouble.history.events import has_client
 from tidings.testing.trouble.promises import names
 from tidings.testing.trouble.promises.rows import leaf_of
 
@@ -29,13 +30,13 @@ def has_subscribed(events: Sequence[Event], now_s: float) -> bool:
     if topics_read(events):
         joins = {e.group: e.at for e in reversed(events) if e.what is What.JOINED}
         return now_s > max((*first_fetches.values(), *joins.values())) + SUBSCRIPTION_WAIT_S
-    first_s = next((event.at for event in events if event.client), None)
+    first_s = next((event.at for event in events if has_client(event)), None)
     return now_s > (START_WAIT_S if first_s is None else first_s + FIRST_FETCH_WAIT_S)
 
 
 def topics_read(events: Sequence[Event]) -> list[str]:
     """Return the topics that may be sources: no client wrote them, and none serves another."""
-    written = {event.topic for event in events if event.what is What.PRODUCED and event.client}
+    written = {event.topic for event in events if event.what is What.PRODUCED and has_client(event)}
     read = sorted({event.topic for event in events if event.what is What.FETCHED} - written)
     read = [topic for topic in read if not names.is_internal(topic)]
     return [
@@ -49,7 +50,7 @@ def topics_read(events: Sequence[Event]) -> list[str]:
 
 def stages_of(events: Sequence[Event]) -> list[str]:
     """Return the topics in which the application passes records to itself."""
-    written = {event.topic for event in events if event.what is What.PRODUCED and event.client}
+    written = {event.topic for event in events if event.what is What.PRODUCED and has_client(event)}
     read = {event.topic for event in events if event.what is What.FETCHED}
     return [topic for topic in sorted(read & written) if not names.is_internal(topic)]
 
@@ -57,7 +58,7 @@ def stages_of(events: Sequence[Event]) -> list[str]:
 def has_skipped_stage(events: Sequence[Event]) -> bool:
     """Whether the application began to read one of its stages after records that it had written."""
     stages = stages_of(events)
-    firsts = {(e.what, e.topic, e.partition): e.first for e in reversed(events) if e.client}
+    firsts = {(e.what, e.topic, e.partition): e.first for e in reversed(events) if has_client(e)}
     return any(
         offset > firsts.get((What.PRODUCED, topic, partition), offset)
         for (what, topic, partition), offset in firsts.items()
