@@ -22,6 +22,7 @@ from urllib.parse import quote, unquote
 
 from tests.support.engine.replay import LINGER_S, TOPIC, History, consume, live_delay_s, replay
 from tidings.kafka.broker import Broker
+from tidings.testing import loop as virtual_loop
 from tidings.testing.loop import run
 
 VALUE_BYTES = 5000
@@ -117,6 +118,8 @@ def main() -> None:
     parser.add_argument("--memory", action="store_true", help="measure memory instead of requests")
     options = parser.parse_args()
     if options.memory:
+        # The virtual loop keeps finished tasks, and a cancelled hedge refers to its whole blob.
+        vars(virtual_loop)["TASKS_KEPT_MIN"] = 0
         for count in options.blobs, 10 * options.blobs:
             run(measure_memory(History(options.partitions, count, VALUE_BYTES, options.density)))
         return
