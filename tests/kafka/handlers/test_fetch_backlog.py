@@ -244,3 +244,14 @@ async def test_consumer_that_has_caught_up_is_no_longer_read_ahead():
         await fill(broker.log, b"new", 20)
         await consume(broker, offset, 200)
         assert broker.log._reader.streams.size_bytes == 0
+
+
+@on_virtual_time
+async def test_consumer_that_outruns_local_read_ahead_gets_full_responses():
+    async with broker_with_backlog() as (broker, _):
+        offset = broker.log.state.end_offset(A)
+        await fill(broker.log, bytes(5000), 400)
+        for _ in range(5):
+            records = (await fetch(broker, offset, 600_000)).records
+            assert len(records) > 600_000 - JOINED_BYTES_MAX
+            offset = end_of(records)

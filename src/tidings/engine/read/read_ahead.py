@@ -108,10 +108,26 @@ class ReadAhead:
             self._streams.keep(stream, stream.batches)
         batches, missing_bytes = _covering(stream, stream.offset, size_bytes_max)
         if missing_bytes > 0 and self._prepare(stream, missing_bytes):
-            batches, _ = _covering(stream, stream.offset, size_bytes_max)
+            batches, missing_bytes = _covering(stream, stream.offset, size_bytes_max)
+        if missing_bytes > 0 and self._is_worth_a_wait(stream, size_bytes_max):
+            return []
         if batches and batches[-1].last_offset >= stream.next_offset:
             self.advance(stream, batches, size_bytes_max)
         return batches
+
+    def _is_worth_a_wait(self, stream: Stream, size_bytes: int) -> bool:
+        """Whether a fetch should wait for a local read, which is quicker than another request."""
+        if self._settings.has_remote_blobs or 2 * size_bytes > self._bytes.share_bytes:
+            return False
+        following = stream.entries_from(stream.batches_end, 0)
+        return type(following[0].where) is InBlob if following else not stream.has_caught_up
+
+    def entries_to_read(self, stream: Stream, size_bytes: int) -> list[IndexEntry]:
+        """Return the entries for a fetch that waits, or none if it should search the index."""
+        if self._settings.has_remote_blobs:
+            return self.entries_of(stream, stream.offset, size_bytes)
+        index = self.entries_of(stream, stream.offset, size_bytes + 2 * CHOSEN_BYTES_MAX)
+        return index if len(index) > 1 and size_of(index[1:]) >= size_bytes else []
 
     def advance(self, stream: Stream, returned: list[RecordBatch], size_bytes_max: int) -> None:
         """Note what a fetch has returned, and read ahead of it."""

@@ -169,7 +169,7 @@ class Reader:
             await self._bytes.take_turn()
         stream = self.streams.resume(name, offset, joins=joins)
         stream = stream or self.new_stream(name, offset, joins=joins)
-        index = self.read_ahead.entries_of(stream, offset, size_bytes_max) if joins else []
+        index = self.read_ahead.entries_to_read(stream, size_bytes_max) if joins else []
         # Batches that were in the journal may have moved to a segment since.
         if not (index and isinstance(index[-1].where, InBlob)):
             index = await self._locate(name, offset, size_bytes_max, joins=joins)
