@@ -37,6 +37,20 @@ def test_harmless_mutant_is_not_caught() -> None:
     assert catch(Mutant("harmless", "core/state.py", line, f"{line}\n"), range(1)) is None
 
 
+@pytest.mark.parametrize(
+    ("statement", "test"),
+    [
+        ("self.renamed", ""),
+        ("type(self)(renamed=1)", "tests/core/test_groups.py"),
+    ],
+)
+def test_mutant_that_uses_a_removed_name_does_not_count_as_caught(statement, test) -> None:
+    line = "        self.level = level\n"
+    mutant = Mutant("stale", "core/state.py", line, f"        {statement}\n", test=test)
+    with pytest.raises(AssertionError, match=r"out of date: \w+Error.*renamed"):
+        catch(mutant, range(1))
+
+
 def test_there_are_at_least_20_uniquely_named_mutants() -> None:
     assert len(MUTANTS) >= 20
     assert len(dict.fromkeys(NAMES)) == len(MUTANTS)

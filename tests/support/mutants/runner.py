@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -20,7 +21,11 @@ SOURCE = ROOT / "src"
 SEED_CPU_S_MAX = 30.0
 """The CPU limit per seed. It catches bugs that loop without yielding to the simulator."""
 
-STALE_MUTANT_ERRORS = ("NameError", "ImportError", "SyntaxError")
+STALE_MUTANT_ERROR = re.compile(
+    r"(?:NameError|ImportError|SyntaxError)[:(].*"
+    r"|AttributeError[:(](?!.'NoneType').*"
+    r"|TypeError[:(].*(?:positional|keyword|keyword-only) argument.*"
+)
 """These errors mean that the mutant is out of date, not that it was caught."""
 
 
@@ -54,9 +59,6 @@ def catch(mutant: Mutant, seeds: range) -> Catch | None:
     """
     result = _run_child(mutant, seeds)
     if result is not None:
-        assert not result.message.startswith(STALE_MUTANT_ERRORS), (
-            f"{mutant.description!r}: {result.message}"
-        )
         control = _run_without_bug(mutant.design, mutant.test, result.seed or 0)
         assert control is None, f"{mutant.design} fails without a planted bug: {control}"
     return result
@@ -121,11 +123,25 @@ def _finish(result: Catch | None) -> None:
     os._exit(0)
 
 
+def _reject_if_stale(failure: str) -> None:
+    """Search the whole failure, because the broker may log the error, or raise another for it."""
+    if error := STALE_MUTANT_ERROR.search(failure):
+        sys.exit(f"The mutant is out of date: {error[0]}")
+
+
 def _run_test(test: str) -> Catch | None:
     import pytest  # noqa: PLC0415 -- its plugins import Tidings, which must wait for `_plant`
 
+    failures = []
+
+    class FailureRecorder:
+        def pytest_runtest_logreport(self, report):
+            if report.failed:
+                failures.extend([report.longreprtext, report.caplog])
+
     # Otherwise pytest loads Tidings with its own loader, to rewrite assertions.
-    status = pytest.main(["-x", "-q", "--assert=plain", test])
+    status = pytest.main(["-x", "-q", "--assert=plain", test], plugins=[FailureRecorder()])
+    _reject_if_stale("\n".join(failures))
     assert status in {pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED}, status
     return Catch(None, test.partition("::")[2]) if status else None
 
@@ -138,6 +154,7 @@ def _run_seeds(design: str, seeds: range) -> Catch | None:
         signal.signal(signal.SIGPROF, lambda *_, endless=endless: _finish(endless))
         signal.setitimer(signal.ITIMER_PROF, SEED_CPU_S_MAX)
         if failure := simulate(draw_plan(design, seed)).failure:
+            _reject_if_stale(failure)
             lines = [line.strip(" |") for line in failure.splitlines() if line.strip(" |+-")]
             return Catch(seed, lines[-1])
     return None
