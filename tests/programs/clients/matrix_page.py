@@ -61,18 +61,7 @@ session timeout of 6 seconds and commit explicitly. KafkaJS gets a short fetch w
 waits for acknowledgements. Sarama gets a higher `Config.Version` only for zstd and for deleting
 groups, which it refuses otherwise.
 
-{scenarios}
-## Run a part of the matrix
-
-```sh
-.venv/bin/python -m tests.programs.clients.run_matrix 'Java-3.*' Sarama-1.33.0
-.venv/bin/python -m tests.programs.clients.run_matrix --resume
-```
-
-The first command runs only the matching releases; the second only those without a result in
-`build/clients`. The matrix needs Java, Maven, Go, Node.js, kcat, and Python 3.8 and 3.11. To add a
-release, edit `tests/support/clients/releases.py`.
-"""  # noqa: E501 -- a table and a log line
+{scenarios}"""  # noqa: E501 -- a table and a log line
 
 
 def page(stored: Mapping[str, Results]) -> str:

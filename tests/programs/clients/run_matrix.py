@@ -3,7 +3,11 @@
 Each release gets a new Tidings broker. Scenarios that fail are then repeated on Apache Kafka. The
 exit status is 1 if a scenario fails only on Tidings, or if a release cannot be fetched.
 
-Results are stored per release in build/clients, and the page shows all that are stored.
+Results are stored per release in build/clients, and the page shows all that are stored. Arguments
+such as 'Java-3.*' select releases, and `--resume` selects those without a result.
+
+The matrix needs Java, Maven, Go, Node.js, kcat, and Python 3.8 and 3.11. To add a release, edit
+tests/support/clients/releases.py.
 """
 
 import argparse
