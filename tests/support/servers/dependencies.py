@@ -276,7 +276,7 @@ def go_client(module: str, version: str, adapter: str, *more_files: str) -> Path
             (folder / source.name).write_text(text)
         lines = ["module client", "go 1.26.0", *(f"require {line}" for line in requirements)]
         (folder / "go.mod").write_text("\n".join(lines) + "\n")
-        run([find_program("go"), "build", "-mod=mod", "-tags", adapter, "."], folder=folder)
+        _build_go(folder, "-mod=mod", "-tags", adapter, ".")
 
     return cached_build(f"{adapter}-{version}", [*sources, *requirements], build) / "client"
 
@@ -352,7 +352,7 @@ def versitygw() -> Path:
 
     def build(folder: Path) -> None:
         package = "github.com/versity/versitygw/cmd/versitygw"
-        run([find_program("go"), "build", "-o", str(folder / "versitygw"), package], folder=source)
+        _build_go(source, "-o", str(folder / "versitygw"), package)
 
     return cached_build("versitygw", sorted(source.iterdir()), build) / "versitygw"
 
@@ -380,9 +380,16 @@ def go_program(name: str, source: Path) -> Path:
     """Return the program that is built from the Go module in `source`."""
 
     def build(folder: Path) -> None:
-        run([find_program("go"), "build", "-o", str(folder / name), "."], folder=source)
+        _build_go(source, "-o", str(folder / name), ".")
 
     return cached_build(name, sorted(source.iterdir()), build) / name
+
+
+def _build_go(module: Path, *arguments: str) -> None:
+    # Without debug information and with fewer garbage collections, a build takes a quarter less CPU
+    # time. The program is as fast, which the benchmarks need.
+    options = ["-gcflags=all=-dwarf=false", "-ldflags=-s"]
+    run([find_program("go"), "build", *options, *arguments], folder=module, GOGC="400")
 
 
 def kafkajs_client(version: str) -> Path:
@@ -511,12 +518,13 @@ def cached_build(name: str, recipe: Sequence[Path | str], build: Callable[[Path]
     return folder
 
 
-def run(command: Sequence[str], folder: Path | None = None) -> None:
+def run(command: Sequence[str], folder: Path | None = None, **variables: str) -> None:
     """Run a download or build command, or raise Missing with the end of its output."""
     try:
         process = subprocess.run(
             command,
             cwd=folder,
+            env=os.environ | variables,
             capture_output=True,
             text=True,
             timeout=FETCH_TIMEOUT_S,
