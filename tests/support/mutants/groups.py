@@ -56,7 +56,7 @@ GROUP_MUTANTS = [
         SHARING,
         "        expected, is_over = looked_from, False\n",
         "        expected, is_over = self.first_available(rules) or 0, False\n",
-        GROUPS,
+        test="tests/core/test_sharing.py::test_record_released_during_a_fetch_stays_available",
     ),
     Mutant(
         "an acknowledgement that arrives during a save counts as saved",
