@@ -219,7 +219,7 @@ def test_host_network_serves_http_only_beside_kafka_and_leaves_other_ports(proje
     project.write({"kafka": {"network_mode": "host", "environment": variables}})
     project.up()
     added = listening() - before
-    assert {address.partition(":")[0] for address in added} == {host}
+    assert {address.rpartition(":")[0] for address in added} == {host, "[::1]"}
     assert {f"{host}:8092", f"{host}:8082"} < added
     for port in (8081, 8181):
         socket.create_server(("127.0.0.1", port)).close()
