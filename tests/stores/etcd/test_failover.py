@@ -24,6 +24,7 @@ from tests.support.stores.remote_stores import (
     new_journal,
     with_retries,
 )
+from tests.support.sweeps import IS_SWEEPING
 from tidings.errors import Indeterminate, Unavailable
 from tidings.ports import Appended, Occupied, Unsettled
 from tidings.stores.etcd import EtcdAddress, EtcdOrderStore
@@ -54,7 +55,7 @@ class RecordingClient(EtcdClient):
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[list[databases.Server]]:
     """An etcd cluster of three members."""
-    with start_or_skip(lambda: databases.etcd_cluster(3, is_current=True)) as members:
+    with start_or_skip(lambda: databases.etcd_cluster(3, is_current=IS_SWEEPING)) as members:
         yield members
 
 

@@ -15,6 +15,7 @@ from tests.support.stores.remote_stores import (
     etcd_url,
     hang_member,
 )
+from tests.support.sweeps import IS_SWEEPING
 from tidings.stores.etcd import EtcdOrderStore
 from tidings.stores.etcd.messages import RANGE, RangeResponse, _number, range_request
 from tidings.stores.etcd.watcher import Follower
@@ -40,7 +41,7 @@ def restartable_server() -> Iterator[databases.Server]:
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[list[databases.Server]]:
     """An etcd cluster of three members."""
-    with start_or_skip(lambda: databases.etcd_cluster(3, is_current=True)) as members:
+    with start_or_skip(lambda: databases.etcd_cluster(3, is_current=IS_SWEEPING)) as members:
         yield members
 
 

@@ -58,7 +58,7 @@ LINEARIZABILITY_CHECKS = [name for name in CHECKS if name.endswith("linearizable
 
 
 @pytest.fixture(
-    scope="module", params=[pytest.param("installed", marks=pytest.mark.sweep), "current"]
+    scope="module", params=["installed", pytest.param("current", marks=pytest.mark.sweep)]
 )
 def url(request: pytest.FixtureRequest) -> Iterator[str]:
     """The URL of a healthy etcd server, in an old and a current version."""
