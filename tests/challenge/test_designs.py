@@ -37,8 +37,9 @@ def assert_valid(results: Json) -> None:
         assert results["verdict"]["tallies"][kind]["ok"] > 0, results["verdict"]["tallies"]
 
 
+# The test of the README runs `journal` in the same way.
 @pytest.mark.parametrize(
-    "design", sample(["gossip", "journal"], sweep=["naive", "offset-list", "gossip", "journal"])
+    "design", sample(["gossip"], sweep=["naive", "offset-list", "gossip", "journal"])
 )
 def test_design_with_latency_and_partitions_is_valid(design: str, tmp_path: Path) -> None:
     # This seed isolates one node, then creates a ring. Other seeds may only separate nodes that

@@ -8,7 +8,9 @@ HANDLING_S = 0.001
 """The approximate latency of a message in Maelstrom, including the node's processing."""
 
 
-@pytest.mark.parametrize(("node_count", "workers_per_node"), [(2, 2), (5, 4)])
+@pytest.mark.parametrize(
+    ("node_count", "workers_per_node"), [(2, 2), pytest.param(5, 4, marks=pytest.mark.sweep)]
+)
 def test_journal_costs_at_most_one_message_per_operation(
     node_count: int, workers_per_node: int
 ) -> None:

@@ -14,6 +14,7 @@ from kio.schema.errors import ErrorCode
 
 from tests.support.kafka.broker_in_memory import call
 from tests.support.kafka.single_broker import single_broker
+from tests.support.sweeps import sample
 from tidings.errors import Unavailable
 from tidings.kafka.broker import Broker
 from tidings.ports import AppendOutcome
@@ -341,6 +342,6 @@ async def simulate(seed: int) -> None:
     assert not committed
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", range(sample(2, sweep=5)))
 def test_v1_transactions_survive_broker_kills(seed: int) -> None:
     run(simulate(seed))

@@ -19,7 +19,7 @@ from tests.support.clients.releases import RELEASES
 from tests.support.clients.scenarios import EXPECTED
 from tests.support.servers import dependencies
 from tests.support.servers.skipping import skip_if_missing
-from tests.support.sweeps import combinations
+from tests.support.sweeps import combinations, sample
 from tidings.testing import broker
 from tidings.testing.real_broker import RunningBroker
 from tidings.testing.security import ClientSettings, Security
@@ -143,7 +143,7 @@ def silence_client_logs(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.CRITICAL, "kafka")
 
 
-@pytest.mark.parametrize("client", CLIENTS)
+@pytest.mark.parametrize("client", sample(CLIENTS[1:2], sweep=CLIENTS))
 def test_wrong_credentials_fail_authentication(client: Client) -> None:
     with broker(security=Security(users={"alice": "secret"})) as secure_broker:
         assert fails_to_connect(client, secure_broker.client("alice", password="Secret"))
@@ -153,7 +153,7 @@ def test_wrong_credentials_fail_authentication(client: Client) -> None:
         assert client(secure_broker.client("alice")) == b"apples"
 
 
-@pytest.mark.parametrize("client", CLIENTS)
+@pytest.mark.parametrize("client", sample(CLIENTS[2:], sweep=CLIENTS))
 def test_client_rejects_expired_broker_certificate(client: Client) -> None:
     with broker(security="SSL") as secure_broker:
         with secure_broker.expired_certificate():
@@ -161,7 +161,7 @@ def test_client_rejects_expired_broker_certificate(client: Client) -> None:
         assert client(secure_broker.client()) == b"apples"
 
 
-@pytest.mark.parametrize("client", CLIENTS)
+@pytest.mark.parametrize("client", sample(CLIENTS[:1], sweep=CLIENTS))
 def test_expired_oauth_token_fails_authentication(client: Client) -> None:
     with broker(security=Security(mechanism="OAUTHBEARER")) as secure_broker:
         with secure_broker.expired_tokens():

@@ -17,10 +17,13 @@ from tests.support.servers import databases
 from tests.support.servers.databases import Server
 from tests.support.servers.members import cluster_member
 from tests.support.servers.ports import free_port
+from tests.support.sweeps import sample
 
 T = TypeVar("T")
 
 BROKERS = 3
+RECORDS_PER_S = sample(40, sweep=500)
+
 PARTITIONS = 6
 WAIT_TIMEOUT_S = 180.0
 """A safety timeout. No assertion depends on it."""
@@ -235,7 +238,7 @@ class Load:
             )
             self._number += 1
             self._producer.poll(0)
-            self._should_stop.wait(0.002)
+            self._should_stop.wait(1 / RECORDS_PER_S)
         assert self._producer.flush(WAIT_TIMEOUT_S) == 0
 
     @contextlib.contextmanager
@@ -249,10 +252,10 @@ class Load:
             self._should_stop.set()
             thread.join()
 
-    def await_more(self, count: int = 300) -> None:
-        """Wait for `count` more acknowledgements."""
+    def await_more(self) -> None:
+        """Wait for the acknowledgements of another second of load."""
         before = len(self.acknowledged)
-        wait_until(lambda: len(self.acknowledged) >= before + count)
+        wait_until(lambda: len(self.acknowledged) >= before + RECORDS_PER_S)
 
 
 def end_offset_of(consumer: Consumer, topic_partition: TopicPartition) -> int:
