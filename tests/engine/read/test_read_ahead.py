@@ -164,3 +164,33 @@ async def test_damaged_batch_is_not_served_from_read_ahead():
         blobs._blobs[name] = blobs._blobs[name][:-1] + b"!"
         with pytest.raises(Corrupt, match="fail their checksum"):
             await read(broker)
+
+
+@pytest.mark.parametrize("has_caught_up", [True, False])
+@on_virtual_time
+async def test_partition_that_has_caught_up_leaves_its_share_to_others(has_caught_up):
+    blobs = DistantBlobs(GET_LATENCY_S)
+    async with backlog(blobs, 2, cache_bytes=int(8 * len(batch(0)) / 0.75)) as broker:
+        other_offset = BATCH_COUNT // 2 - 1 if has_caught_up else 0
+        await broker.log.fetch(TopicPartition("t", 1), Offset(other_offset), 1)
+        for offset in range(10):
+            await broker.log.fetch(FIRST_PARTITION, Offset(offset), 1)
+        await asyncio.sleep(2 * GET_LATENCY_S)
+        has_over_half = bool(broker.log.held(FIRST_PARTITION, Offset(14), 1))
+        assert has_over_half == has_caught_up
+
+
+@on_virtual_time
+async def test_fetch_that_overtakes_its_background_read_keeps_its_stream():
+    async with backlog(DistantBlobs(GET_LATENCY_S)) as broker:
+        log, streams = broker.log, broker.log._reader.streams
+        await log.fetch(FIRST_PARTITION, Offset(0), 1, joins=True)
+        (stream,) = streams.by_partition[FIRST_PARTITION]
+        assert log.background_reads.begin(FIRST_PARTITION, Offset(1), 200 * KIB, is_urgent=True)
+        await asyncio.sleep(GET_LATENCY_S / 2)
+        # This shares the first GET of the background read, and ends before it.
+        await log.fetch(FIRST_PARTITION, Offset(1), 1)
+        assert log.held(FIRST_PARTITION, Offset(1), 1, joins=True)
+        await asyncio.sleep(GET_LATENCY_S)
+        assert streams.resume(FIRST_PARTITION, Offset(2), joins=True) is stream
+        assert streams.awaited_bytes == 0

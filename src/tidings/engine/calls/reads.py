@@ -40,7 +40,10 @@ class ReadCalls(Calls):
         """Return the result of `fetch` if it is available immediately, otherwise None."""
         if not self.has_recovered:
             return None
-        return self._reader.held(name, offset, size_bytes_max, joins=joins)
+        batches = self._reader.held(name, offset, size_bytes_max, joins=joins)
+        if batches and joins:
+            self._parts.background_reads.note_held(name, offset)
+        return batches
 
     def backlog_bytes(self, name: TopicPartition, offset: Offset, *, is_committed: bool) -> float:
         """Return how many bytes can be read from `offset` on; see `Reader.backlog_bytes`."""

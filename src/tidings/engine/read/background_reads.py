@@ -40,6 +40,8 @@ class BackgroundReads:
         self._tasks: asyncio.TaskGroup | None = None
         # For each read in progress, whether it is sure to get its memory.
         self._running: dict[tuple[TopicPartition, Offset], bool] = {}
+        # Those of them whose first batches a request has meanwhile found in memory.
+        self._overtaken: set[tuple[TopicPartition, Offset]] = set()
         # The partitions whose watchers are not woken yet.
         self._ended: dict[TopicPartition, None] = {}
         # The size of the reads that are not overdue.
@@ -88,6 +90,14 @@ class BackgroundReads:
         self._running[name, offset] = is_urgent
         self._tasks.create_task(self._read(name, offset, size_bytes_max))
         return True
+
+    def note_held(self, name: TopicPartition, offset: Offset) -> None:
+        """Note that a request has found batches in memory, and will not poll for them.
+
+        A result that nobody takes would pin its stream, and the consumer would lose its read-ahead.
+        """
+        if (name, offset) in self._running:
+            self._overtaken.add((name, offset))
 
     def poll(
         self, name: TopicPartition, offset: Offset, size_bytes_max: int
@@ -141,7 +151,9 @@ class BackgroundReads:
                 overdue.cancel()
             withdraw()
             del self._running[name, offset]
-        if outcome:
+            is_overtaken = (name, offset) in self._overtaken
+            self._overtaken.discard((name, offset))
+        if outcome and not is_overtaken:
             self._deliver(name, offset, outcome)
         if is_admitted:
             await self._wake_soon(name)

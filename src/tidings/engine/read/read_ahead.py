@@ -139,6 +139,7 @@ class ReadAhead:
         stream.recent_bytes *= math.exp((before_s - stream.used_s) / RECENT_S)
         stream.recent_bytes += size_of_batches(new)
         if stream.has_caught_up and stream.next_offset >= stream.entries_end:
+            self._bytes.note_end(stream.name)
             return
         is_remote = self._settings.has_remote_blobs
         # Readers of fresh blobs have no entries. A single fetch is not worth further requests.

@@ -74,6 +74,8 @@ class RecordBytes:
         self._is_intact = is_intact
         # The loop time of each partition's latest fetch of old records, oldest first.
         self._active: OrderedDict[TopicPartition, float] = OrderedDict()
+        # Those of them whose latest fetch reached the log end.
+        self._finished: set[TopicPartition] = set()
 
     # Windows ------------------------------------------------------------------------------------
 
@@ -81,11 +83,17 @@ class RecordBytes:
         """Count a partition among those that divide the memory, and may share blocks."""
         active, now_s = self._active, asyncio.get_running_loop().time()
         while active and next(iter(active.values())) < now_s - ACTIVE_S:
-            active.popitem(last=False)
+            self._finished.discard(active.popitem(last=False)[0])
         if not active:
             self._cache.recent_block_bytes = None
         active[name] = now_s
         active.move_to_end(name)
+        self._finished.discard(name)
+
+    def note_end(self, name: TopicPartition) -> None:
+        """Leave a partition's share of the memory to those that still catch up."""
+        if name in self._active:
+            self._finished.add(name)
 
     async def take_turn(self) -> None:
         """Spread the work of many reads that begin at once, so that other requests can run."""
@@ -95,7 +103,7 @@ class RecordBytes:
     @property
     def share_bytes(self) -> int:
         """The read-ahead memory of each partition."""
-        return self._settings.read_ahead_bytes // max(1, len(self._active))
+        return self._settings.read_ahead_bytes // max(1, len(self._active) - len(self._finished))
 
     def window(self, index: list[IndexEntry], *, is_ahead: bool = False) -> list[IndexEntry]:
         """Return the leading entries that may be read now. A fetch gets at least one."""
