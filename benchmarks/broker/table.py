@@ -4,7 +4,7 @@ import re
 from collections.abc import Sequence
 from statistics import median
 
-_MORE_IS_BETTER = re.compile(r"(?:/s|/s, \d+ at a time|share of healthy)$")
+_MORE_IS_BETTER = re.compile(r"(?:/s|/s of \d+ B|/s, \d+ at a time|share of healthy)$")
 
 
 class Table:

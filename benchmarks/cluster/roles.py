@@ -82,7 +82,7 @@ class Costs:
     def capacity(self, size: int) -> float:
         """Return the batches per second at which the busiest broker saturates one core."""
         busiest = [self.publisher(size), *([self.other(size)] if size > 1 else [])]
-        return min((1 - ENTRIES_PER_S * cost.entry) / cost.batch for cost in busiest)
+        return min(max(0, 1 - ENTRIES_PER_S * cost.entry) / cost.batch for cost in busiest)
 
 
 @dataclass(frozen=True, slots=True)
