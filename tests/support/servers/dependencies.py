@@ -29,6 +29,20 @@ FETCH_TIMEOUT_S = 1800.0
 ERROR_CHARACTERS_MAX = 2000
 """How much of a failed command's output goes into the error."""
 
+QUICK_JIT = "-XX:TieredStopAtLevel=1"
+"""The JVM's optimizing compiler costs more than it saves in a program that runs for seconds."""
+
+UNUSED_IN_VERSITYGW = (
+    "github.com/Azure...",
+    "github.com/aws/aws-sdk-go-v2/service/...",
+    "github.com/hashicorp/...",
+    "github.com/nats-io/...",
+    "github.com/rabbitmq/...",
+    "github.com/segmentio/...",
+    "github.com/versity/versitygw/tests/...",
+)
+"""Clients of other services, which are half of its code. They are built without optimizations."""
+
 
 class Missing(Exception):
     """A dependency is unavailable on this machine; the message says which one and why."""
@@ -54,15 +68,14 @@ def find_program(name: str) -> str:
 def java(*options: str, is_measured: bool = False) -> list[str]:
     """Return the command prefix for a Java program, with JVM logging redirected to stderr.
 
-    The JVM's default compilers and collector suit long-running programs, and take 50% more CPU time
-    here. Pass `is_measured` to keep them for benchmarks.
+    Pass `is_measured` to keep the JVM's default compilers and collector, for benchmarks.
 
     Raises:
         Missing: Java is not installed.
     """
     # The JVM logs to stdout by default, for example when it starts at the same time as another.
     log = ["-Xlog:disable", "-Xlog:all=warning:stderr", "-XX:+DisplayVMOutputToStderr"]
-    tuning = [] if is_measured else ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
+    tuning = [] if is_measured else [QUICK_JIT, "-XX:+UseSerialGC"]
     return [find_program("java"), *log, *tuning, *options]
 
 
@@ -164,7 +177,7 @@ def trino() -> Path:
     def build(folder: Path) -> None:
         artifact = f"-Dartifact=io.trino:trino-server:{number}:tar.gz"
         goal = ["dependency:copy", artifact, f"-DoutputDirectory={folder}"]
-        run([find_program("mvn"), "--batch-mode", "--quiet", *goal])
+        _run_maven(*goal)
         (archive,) = folder.glob("*.tar.gz")
         run(["tar", "--extract", "--strip-components=1", "--file", str(archive)], folder=folder)
         archive.unlink()
@@ -226,7 +239,12 @@ def java_classes(source: Path, jars: Path) -> Path:
 def _copy_jars(pom: Path, folder: Path, *properties: str) -> None:
     definitions = ["includeScope=runtime", f"outputDirectory={folder}", *properties]
     goal = ["dependency:copy-dependencies", *(f"-D{definition}" for definition in definitions)]
-    run([find_program("mvn"), "--batch-mode", "--quiet", "-f", str(pom), *goal])
+    _run_maven("-f", str(pom), *goal)
+
+
+def _run_maven(*arguments: str) -> None:
+    options = " ".join([QUICK_JIT, os.environ.get("MAVEN_OPTS", "")])
+    run([find_program("mvn"), "--batch-mode", "--quiet", *arguments], MAVEN_OPTS=options)
 
 
 def python(version: str) -> str:
@@ -352,7 +370,8 @@ def versitygw() -> Path:
 
     def build(folder: Path) -> None:
         package = "github.com/versity/versitygw/cmd/versitygw"
-        _build_go(source, "-o", str(folder / "versitygw"), package)
+        flags = (f"-gcflags={unused}=-N -l -dwarf=false" for unused in UNUSED_IN_VERSITYGW)
+        _build_go(source, *flags, "-o", str(folder / "versitygw"), package)
 
     return cached_build("versitygw", sorted(source.iterdir()), build) / "versitygw"
 
