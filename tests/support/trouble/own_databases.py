@@ -52,11 +52,10 @@ class OwnServer:
     def execute(self, script: str, database: str = "") -> str:
         return shell(f"echo {shlex.quote(script)} | {self.client()} {database or self.engine}")
 
-    def reset(self) -> None:
-        """Create the databases `shop` and `reports` anew."""
-        for name in ("shop", "reports"):
-            self.execute(f"drop database if exists {name}; create database {name};")
-            self.execute("create table t (id int primary key); insert into t values (1);", name)
+    def reset(self, name: str = "shop") -> None:
+        """Create a database anew, with one row."""
+        self.execute(f"drop database if exists {name}; create database {name};")
+        self.execute("create table t (id int primary key); insert into t values (1);", name)
 
     def dump(self) -> str:
         """Return `shop` with its settings and grants, and the names of all logins."""
@@ -78,7 +77,7 @@ def shell(line: str) -> str:
 
 @contextmanager
 def own_server(engine: str) -> Iterator[OwnServer]:
-    """Run `postgres` or `mysql`, with the administrator `tidings`."""
+    """Run `postgres` or `mysql`, with the administrator `tidings` and the database `reports`."""
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         authority = CertificateAuthority(folder, SystemClock())
@@ -86,7 +85,10 @@ def own_server(engine: str) -> Iterator[OwnServer]:
         key.chmod(0o600)
         start = _postgres if engine == "postgres" else _mysql
         with start(folder, key) as (address, socket):
-            yield OwnServer(engine, int(address.rpartition(":")[2]), socket, authority.certificate)
+            port = int(address.rpartition(":")[2])
+            server = OwnServer(engine, port, socket, authority.certificate)
+            server.reset("reports")
+            yield server
 
 
 @contextmanager

@@ -134,6 +134,7 @@ def test_each_way_changes_an_unprotected_original(server: OwnServer) -> None:
         shell(piped(script, server.client(), database.replace(COPY, "reports")))
         assert server.dump() != before, script
         server.reset()
+    server.reset("reports")
 
 
 @BOTH
@@ -170,6 +171,7 @@ def test_server_alone_stops_statements(server: OwnServer, monkeypatch) -> None:
 
 @BOTH
 def test_command_reaches_the_copy_and_other_databases_on_every_route(server: OwnServer) -> None:
+    server.reset("reports")
     routes = list(product(HOSTS, (False, True), (COPY, "reports")))
     lines = [
         piped("update t set id = id + 1", server.client(host, has_tls=has_tls), database)
