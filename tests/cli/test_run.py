@@ -200,7 +200,9 @@ def test_command_reads_the_terminal_and_obeys_ctrl_z_and_ctrl_c(shell, caller):
 
 @pytest.mark.real
 def test_slots_and_format_levels_are_logged_but_not_shown_on_a_terminal(shell, tmp_path):
-    line = shlex.join([*RUN, f"--data={tmp_path}", "--log-level=info", "true"])
+    # The broker listens while it still reads its journal. Only a request waits for that.
+    client = [sys.executable, "-m", "tidings", "topics", "list"]
+    line = shlex.join([*RUN, f"--data={tmp_path}", "--log-level=info", "--", *client])
     shown = shell.type(f"{line}; echo status $?\n", until="status 0")
     logged = shell.type(f"{line} 2>&1 | cat; echo status $?\n", until="status 0")
     assert "INFO" in shown
