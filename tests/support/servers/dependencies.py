@@ -41,7 +41,7 @@ UNUSED_IN_VERSITYGW = (
     "github.com/segmentio/...",
     "github.com/versity/versitygw/tests/...",
 )
-"""Clients of other services, which are half of its code. They are built without optimizations."""
+"""Large clients of other services, which are built without optimizations."""
 
 
 class Missing(Exception):
