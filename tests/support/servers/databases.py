@@ -451,7 +451,7 @@ S3_BUCKET = "blobs"
 def s3(*options: str, on: Host = LOOPBACK) -> Iterator[Server]:
     """Run the S3 server versitygw on a folder, with one bucket.
 
-    `options` are versitygw's global options, such as `--cert=FILE`.
+    `options` are those of `versitygw/main.go`, such as `--cert=FILE`.
 
     Raises:
         Missing: See `dependencies.versitygw`.
@@ -465,9 +465,8 @@ def s3(*options: str, on: Host = LOOPBACK) -> Iterator[Server]:
         credentials = [f"--access={S3_ENVIRONMENT['AWS_ACCESS_KEY_ID']}"]
         credentials += [f"--secret={S3_ENVIRONMENT['AWS_SECRET_ACCESS_KEY']}"]
         # With a sidecar folder, the file system need not support extended attributes.
-        backend = ["posix", f"--sidecar={sidecar}", str(buckets)]
-        command = [str(program), f"--port={address}", "--keep-alive", "--quiet"]
-        command += [*options, *credentials, *backend]
+        command = [str(program), f"--address={address}", f"--sidecar={sidecar}"]
+        command += [*options, *credentials, str(buckets)]
         server = Server(command, address, ready="No IAM service", output=output, on=on)
         with _running(server):
             yield server

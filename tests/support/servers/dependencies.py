@@ -29,19 +29,19 @@ FETCH_TIMEOUT_S = 1800.0
 ERROR_CHARACTERS_MAX = 2000
 """How much of a failed command's output goes into the error."""
 
-QUICK_JIT = "-XX:TieredStopAtLevel=1"
-"""The JVM's optimizing compiler costs more than it saves in a program that runs for seconds."""
-
-UNUSED_IN_VERSITYGW = (
-    "github.com/Azure...",
-    "github.com/aws/aws-sdk-go-v2/service/...",
-    "github.com/hashicorp/...",
-    "github.com/nats-io/...",
-    "github.com/rabbitmq/...",
-    "github.com/segmentio/...",
-    "github.com/versity/versitygw/tests/...",
+QUICK_JVM = (
+    "-XX:TieredStopAtLevel=1",
+    "-XX:+UseSerialGC",
+    # Classes are not verified. That option is deprecated, so it needs the three before it.
+    "-XX:+IgnoreUnrecognizedVMOptions",
+    "-XX:+UnlockDiagnosticVMOptions",
+    "-XX:-PrintWarnings",
+    "-XX:-BytecodeVerificationRemote",
 )
-"""Large clients of other services, which are built without optimizations."""
+"""Options for programs that run for seconds, and so spend most of their time on startup."""
+
+GO_FLAGS = "-gcflags=all=-dwarf=false" + (" -l" if "PYTEST_VERSION" in os.environ else "")
+"""Debug information and inlining slow a build down. Benchmarks need inlining, and tests do not."""
 
 
 class Missing(Exception):
@@ -75,7 +75,7 @@ def java(*options: str, is_measured: bool = False) -> list[str]:
     """
     # The JVM logs to stdout by default, for example when it starts at the same time as another.
     log = ["-Xlog:disable", "-Xlog:all=warning:stderr", "-XX:+DisplayVMOutputToStderr"]
-    tuning = [] if is_measured else [QUICK_JIT, "-XX:+UseSerialGC"]
+    tuning = () if is_measured else QUICK_JVM
     return [find_program("java"), *log, *tuning, *options]
 
 
@@ -108,7 +108,7 @@ def software_jars() -> Path:
 
     def build(folder: Path) -> None:
         _copy_jars(recipe, folder)
-        run([find_program("javac"), "-cp", f"{folder}/*", "-d", str(folder), str(source)])
+        _compile_java([source], folder, folder)
 
     return cached_build("software-jars", [recipe, source], build)
 
@@ -198,7 +198,7 @@ def java_client() -> Path:
     sources = sorted((CLIENTS / "java").iterdir())
 
     def build(folder: Path) -> None:
-        run([find_program("javac"), "-cp", f"{jars}/*", "-d", str(folder), *map(str, sources)])
+        _compile_java(sources, jars, folder)
 
     return cached_build("java-client", [*sources, HERE / "kafka" / "pom.xml"], build)
 
@@ -231,9 +231,14 @@ def java_classes(source: Path, jars: Path) -> Path:
     """
 
     def build(folder: Path) -> None:
-        run([find_program("javac"), "-cp", f"{jars}/*", "-d", str(folder), str(source)])
+        _compile_java([source], jars, folder)
 
     return cached_build(source.stem, [source, jars.name], build)
+
+
+def _compile_java(sources: Sequence[Path], jars: Path, folder: Path) -> None:
+    options = [*(f"-J{option}" for option in QUICK_JVM), "-cp", f"{jars}/*", "-d", str(folder)]
+    run([find_program("javac"), *options, *map(str, sources)])
 
 
 def _copy_jars(pom: Path, folder: Path, *properties: str) -> None:
@@ -243,7 +248,7 @@ def _copy_jars(pom: Path, folder: Path, *properties: str) -> None:
 
 
 def _run_maven(*arguments: str) -> None:
-    options = " ".join([QUICK_JIT, os.environ.get("MAVEN_OPTS", "")])
+    options = os.environ.get("MAVEN_OPTS") or " ".join(QUICK_JVM)
     run([find_program("mvn"), "--batch-mode", "--quiet", *arguments], MAVEN_OPTS=options)
 
 
@@ -268,7 +273,7 @@ def python_packages(version: str, requirements: Sequence[str]) -> Path:
     """
 
     def build(folder: Path) -> None:
-        options = ["--quiet", "--only-binary=:all:", "--target", str(folder)]
+        options = ["--quiet", "--no-compile", "--only-binary=:all:", "--target", str(folder)]
         run([python(version), "-m", "pip", "install", *options, *requirements])
 
     return cached_build(requirements[0].replace("==", "-"), [version, *requirements], build)
@@ -296,7 +301,8 @@ def go_client(module: str, version: str, adapter: str, *more_files: str) -> Path
         (folder / "go.mod").write_text("\n".join(lines) + "\n")
         _build_go(folder, "-mod=mod", "-tags", adapter, ".")
 
-    return cached_build(f"{adapter}-{version}", [*sources, *requirements], build) / "client"
+    recipe = [*sources, *requirements, GO_FLAGS]
+    return cached_build(f"{adapter}-{version}", recipe, build) / "client"
 
 
 def kfake() -> Path:
@@ -366,18 +372,11 @@ def versitygw() -> Path:
     Raises:
         Missing: Go is not installed, or the registry is unreachable.
     """
-    source = HERE / "versitygw"
-
-    def build(folder: Path) -> None:
-        package = "github.com/versity/versitygw/cmd/versitygw"
-        flags = (f"-gcflags={unused}=-N -l -dwarf=false" for unused in UNUSED_IN_VERSITYGW)
-        _build_go(source, *flags, "-o", str(folder / "versitygw"), package)
-
-    return cached_build("versitygw", sorted(source.iterdir()), build) / "versitygw"
+    return go_program("versitygw", HERE / "versitygw")
 
 
 def azurite() -> Path:
-    """Return the script of Azurite, the Azure Blob Storage emulator (350 MB).
+    """Return the script of Azurite, the Azure Blob Storage emulator.
 
     Raises:
         Missing: Node.js or npm is not installed, or the registry is unreachable.
@@ -401,14 +400,12 @@ def go_program(name: str, source: Path) -> Path:
     def build(folder: Path) -> None:
         _build_go(source, "-o", str(folder / name), ".")
 
-    return cached_build(name, sorted(source.iterdir()), build) / name
+    return cached_build(name, [*sorted(source.iterdir()), GO_FLAGS], build) / name
 
 
 def _build_go(module: Path, *arguments: str) -> None:
-    # Without debug information and with fewer garbage collections, a build takes a quarter less CPU
-    # time. The program is as fast, which the benchmarks need.
-    options = ["-gcflags=all=-dwarf=false", "-ldflags=-s"]
-    run([find_program("go"), "build", *options, *arguments], folder=module, GOGC="400")
+    command = [find_program("go"), "build", GO_FLAGS, "-ldflags=-s", *arguments]
+    run(command, folder=module, GOGC="400")  # The compiler then collects garbage less often.
 
 
 def kafkajs_client(version: str) -> Path:
@@ -472,16 +469,7 @@ def testcontainers_programs() -> dict[str, list[str]]:
 
     def build_java(folder: Path) -> None:
         _copy_jars(java_source / "pom.xml", folder)
-        run(
-            [
-                find_program("javac"),
-                "-cp",
-                f"{folder}/*",
-                "-d",
-                str(folder),
-                f"{java_source}/Client.java",
-            ]
-        )
+        _compile_java([java_source / "Client.java"], folder, folder)
 
     jars = cached_build("testcontainers-java", sorted(java_source.iterdir()), build_java)
     packages = python_packages("{}.{}".format(*sys.version_info), ["testcontainers==4.15.0"])
