@@ -9,6 +9,7 @@ A new version of Python lacks wheels for some months. With `all`, such packages 
 import re
 import subprocess
 import sys
+import sysconfig
 import tempfile
 import tomllib
 from collections.abc import Callable, Iterable
@@ -24,6 +25,7 @@ _STEP = re.compile(
     r"(?P<action>Collecting|Requirement already satisfied:|Ignoring) (?P<name>[\w.-]+)"
 )
 _NO_WHEEL = re.compile(r"No matching distribution found for ([\w.-]+)")
+_RARELY_IMPORTED = r"site-packages/(.*/tests?|hive_metastore|mypyc?|pygments/lexers|setuptools)/"
 
 
 class Pin(NamedTuple):
@@ -75,7 +77,7 @@ def pip_install(pins: list[Pin], from_source: list[str]) -> str | None:
         lock = Path(folder) / "requirements.txt"
         lock.write_text("".join(pin.text for pin in pins), "utf-8")
         command = [sys.executable, "-m", "pip", "install", "--disable-pip-version-check"]
-        command += ["--require-hashes", "--no-deps", "--requirement", str(lock)]
+        command += ["--require-hashes", "--no-deps", "--no-compile", "--requirement", str(lock)]
         command += ["--only-binary=:all:", *(f"--no-binary={name}" for name in from_source)]
         log = Path(folder) / "errors.txt"
         with (
@@ -120,8 +122,16 @@ def install(
             )
 
 
+def compile_packages() -> None:
+    """Cache the bytecode of the environment. Unlike pip, this uses all cores."""
+    options = ["-qq", "--workers=0", "-x", _RARELY_IMPORTED, sysconfig.get_path("purelib")]
+    # Like pip, ignore warnings, and files that are meant for another version of Python.
+    subprocess.run([sys.executable, "-W", "ignore", "-m", "compileall", *options], check=False)
+
+
 if __name__ == "__main__":
     sys.stdout.reconfigure(line_buffering=True)
     mode, *locks = sys.argv[1:]
     all_pins = [pin for lock in locks for pin in read_pins(Path(lock).read_text("utf-8"))]
     install(all_pins, needs_all={"all": True, "available": False}[mode], pip=pip_install)
+    compile_packages()
