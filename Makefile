@@ -84,7 +84,7 @@ $(TYPE_CHECKS): types-%: setup
 
 # Caches the rewritten test modules, which each worker would otherwise compile itself.
 collection: setup
-	@$(BIN)/pytest --collect-only >/dev/null || true # `unit` reports the errors.
+	@$(BIN)/pytest --collect-only -m real >/dev/null || true # `unit` reports the errors.
 
 imports: setup
 	$(BIN)/lint-imports
@@ -109,9 +109,12 @@ IN_LINES := bash -o pipefail -c '"$$@" 2>&1 | grep --text --line-buffered ""$(if
 real-tests: setup
 	@$(IN_LINES) nice -n 15 $(PYTEST) -n $(WORKERS) -m real
 
-# These only compute, and get the CPU time that the real tests leave.
+# These only compute, and are a third of the work. Each worker would import all of their modules,
+# so on a few cores they run in one process.
+COMPUTE_WORKERS = $(shell cores=$$(getconf _NPROCESSORS_ONLN); echo $$((cores < 4 ? 0 : cores / 2)))
+
 other-tests: setup
-	@$(IN_LINES) nice -n 19 $(PYTEST) -n logical --maxprocesses $(WORKERS) -m "not real"
+	@$(IN_LINES) nice -n 14 $(PYTEST) -q -n $(COMPUTE_WORKERS) --maxprocesses $(WORKERS) -m "not real"
 
 format: setup
 	$(BIN)/ruff check --fix-only .

@@ -6,7 +6,7 @@
 sweeps sanitizers isolation: export TIDINGS_TEST_SWEEPS := 1
 
 sweeps: setup  ## Run the tests with all their seeds and combinations; TESTS=tests/engine selects one area.
-	@$(MAKE) --no-print-directory unit
+	@$(MAKE) --no-print-directory unit COMPUTE_WORKERS=logical
 
 SIM_DESIGNS := journal gossip offset-list naive
 SIM_SEEDS := 2000

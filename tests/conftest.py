@@ -1,6 +1,5 @@
 """Setup for every test: deterministic Hypothesis examples and logs, and garbage collection."""
 
-import atexit
 import gc
 import logging
 import os
@@ -34,8 +33,6 @@ if os.access(SHARED_MEMORY, os.W_OK) and shutil.disk_usage(SHARED_MEMORY).free >
 
 # With the default thresholds, scanning the collected tests takes a tenth of a worker's CPU time.
 gc.set_threshold(20_000, 10, 50)
-# Python would scan them several times more while it exits.
-atexit.register(gc.freeze)
 
 # On a busy machine any request may hold the event loop, and the warning would join a captured log.
 logging.getLogger("tidings.kafka.state.loop_holds").setLevel(logging.ERROR)
@@ -49,6 +46,12 @@ def pytest_collection():
         return (yield)
     finally:
         gc.enable()
+
+
+def pytest_unconfigure():
+    """Collect garbage once, which reports leaks. Pytest and Python would repeat it many times."""
+    gc.collect()
+    gc.freeze()
 
 
 @cache
@@ -76,6 +79,14 @@ def pytest_collection_modifyitems(config, items):
             items=[item for item in items if item.get_closest_marker("sweep")]
         )
         items[:] = [item for item in items if not item.get_closest_marker("sweep")]
+
+
+@pytest.fixture(scope="session", autouse=True)
+def quick_nested_sessions():
+    """Keep unrelated plugins out of the sessions that tests start: they triple the startup time."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PYTEST_ADDOPTS", "-p no:hypothesispytest -p no:anyio")
+        yield
 
 
 @pytest.fixture(autouse=True)

@@ -109,7 +109,7 @@ def test_unmarked(fresh_kafka):
 
 def run_pytest(folder: Path, *options: str, tests: str = TESTS, name: str = "test_it.py") -> str:
     (folder / name).write_text(tests)
-    command = [sys.executable, "-m", "pytest", "--assert", "plain", "-p", "no:hypothesispytest"]
+    command = [sys.executable, "-m", "pytest", "--assert", "plain"]
     result = subprocess.run(
         [*command, *options],
         cwd=folder,
