@@ -9,10 +9,9 @@ NAMES = [f"{mutant.design}: {mutant.description}" for mutant in MUTANTS]
 SAMPLE = (
     "results go to the wrong requests",
     "`naive` repeats an append whose outcome is unknown",
-    "a coordinator sends commits without the group's version",
-    "a queued batch is stored after an earlier one was refused",
-    "a copy omits the extents of compacted topics",
 )
+"""These show that the runner works. `make sim-mutants` runs all mutants."""
+
 SEEDS = 40
 
 

@@ -6,6 +6,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from tests.support.sweeps import sample
 from tidings.challenge.checker.history import Event, load_history
 from tidings.challenge.checker.kafka import check
 
@@ -40,7 +41,7 @@ def assert_agreement(history: list[Event], expected: Expected) -> None:
         assert verdict.valid == expected.valid
 
 
-@pytest.mark.parametrize("name", RUNS)
+@pytest.mark.parametrize("name", sample(sorted(RUNS.keys() - {"large"}), sweep=RUNS))
 def test_maelstrom_run_verdict_matches_jepsen(name: str) -> None:
     assert_agreement(load_history(ORACLE / f"{name}.edn.gz"), RUNS[name])
 

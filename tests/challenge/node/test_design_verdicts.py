@@ -18,7 +18,7 @@ from tests.support.challenge.simulated_cluster import (
     SimulatedCluster,
     simulate,
 )
-from tests.support.sweeps import sample
+from tests.support.sweeps import combinations, sample
 from tidings.challenge.checker.commits import check_commits
 from tidings.challenge.node.designs import gossip
 from tidings.challenge.node.records import TOMBSTONE, Record
@@ -56,8 +56,10 @@ def test_design_without_latency_is_valid(design: str, node_count: int, seed: int
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.parametrize("distribution", [LatencyDistribution.CONSTANT, EXPONENTIAL])
-@pytest.mark.parametrize("latency_ms", [10, 100])
+@pytest.mark.parametrize(
+    ("latency_ms", "distribution"),
+    combinations([10, 100], [LatencyDistribution.CONSTANT, EXPONENTIAL]),
+)
 @pytest.mark.parametrize("design", CORRECT)
 def test_design_with_latency_and_partitions_is_valid(
     design: str, latency_ms: float, distribution: LatencyDistribution, seed: int

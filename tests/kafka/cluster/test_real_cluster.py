@@ -1,7 +1,8 @@
 """Three broker processes on real stores, under kills, restarts, pauses and store outages.
 
 Each test runs on one kind of store. `tests/stores` kills and pauses each store, and
-`tests/programs/chaos` runs clusters under all faults.
+`tests/programs/chaos` runs clusters under all faults. The tests on PostgreSQL come first, because
+each change of store starts a new cluster.
 """
 
 import asyncio
@@ -115,35 +116,6 @@ def test_schema_ids_are_unique_across_brokers(
     for url in urls:
         with SchemaRegistryClient({"url": url}) as registry:
             assert {id_: registry.get_schema(id_).schema_str for id_ in ids} == ids
-
-
-@on_etcd_and_s3
-def test_records_written_on_any_broker_are_readable_on_all(
-    cluster: RealCluster, topic: str
-) -> None:
-    assert len(dict.fromkeys(leaders_of(cluster, topic).values())) > 1
-    with Load(cluster, topic, is_idempotent=True).running() as load:
-        load.await_more()
-    assert load.failures == []
-    for broker in cluster.brokers:
-        assert numbers(read_all(broker.address, topic)) == numbers(load.acknowledged)
-
-
-@on_etcd_and_s3
-def test_cluster_survives_a_killed_broker(cluster: RealCluster, topic: str) -> None:
-    victim = cluster.brokers[1]
-    with Load(cluster, topic, is_idempotent=True).running() as load:
-        load.await_more()
-        victim.kill()
-        wait_until(
-            lambda: all_know_broker_count([cluster.brokers[0], cluster.brokers[2]], BROKERS - 1)
-        )
-        load.await_more()
-        victim.start()
-        load.await_more()
-        wait_until(lambda: all_know_broker_count(cluster.brokers, BROKERS))
-    assert load.failures == []
-    assert numbers(read_all(cluster.bootstrap, topic)) == numbers(load.acknowledged)
 
 
 @on_postgres
@@ -290,3 +262,32 @@ def produce_error(cluster: RealCluster, topic: str) -> KafkaError | None:
     producer.produce(topic, LARGE, on_delivery=lambda error, _: errors.append(error))
     assert producer.flush(WAIT_TIMEOUT_S) == 0
     return errors[0]
+
+
+@on_etcd_and_s3
+def test_records_written_on_any_broker_are_readable_on_all(
+    cluster: RealCluster, topic: str
+) -> None:
+    assert len(dict.fromkeys(leaders_of(cluster, topic).values())) > 1
+    with Load(cluster, topic, is_idempotent=True).running() as load:
+        load.await_more()
+    assert load.failures == []
+    for broker in cluster.brokers:
+        assert numbers(read_all(broker.address, topic)) == numbers(load.acknowledged)
+
+
+@on_etcd_and_s3
+def test_cluster_survives_a_killed_broker(cluster: RealCluster, topic: str) -> None:
+    victim = cluster.brokers[1]
+    with Load(cluster, topic, is_idempotent=True).running() as load:
+        load.await_more()
+        victim.kill()
+        wait_until(
+            lambda: all_know_broker_count([cluster.brokers[0], cluster.brokers[2]], BROKERS - 1)
+        )
+        load.await_more()
+        victim.start()
+        load.await_more()
+        wait_until(lambda: all_know_broker_count(cluster.brokers, BROKERS))
+    assert load.failures == []
+    assert numbers(read_all(cluster.bootstrap, topic)) == numbers(load.acknowledged)

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from tests.support.kafka.secure_broker import LOOPS, Authority, Client, secure_broker, with_timeout
+from tests.support.sweeps import sample
 from tidings.kafka.server import entrance, guest
 from tidings.protocol.security import certificates
 from tidings.protocol.security.principal import ANONYMOUS
@@ -87,8 +88,13 @@ def test_large_requests_and_responses_work_over_tls(run: Run, authority: Authori
                 }
                 for number in range(3000)
             ]
+            # Version 5 also returns every config of every topic.
             await client.request(
-                "create_topics", 5, topics=topics, timeout=30_000, validate_only=False
+                "create_topics",
+                sample(4, sweep=5),
+                topics=topics,
+                timeout=30_000,
+                validate_only=False,
             )
             assert len((await client.request("metadata", 12, topics=None)).topics) == 3000
 

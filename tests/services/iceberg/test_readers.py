@@ -63,8 +63,13 @@ def catalog(broker: TableBroker) -> str:
     return broker.catalog
 
 
+def producer_for(broker: TableBroker) -> Producer:
+    """Return a producer that does not log, because it may outlive the broker."""
+    return Producer({"bootstrap.servers": broker.address, "log_level": 0})
+
+
 def send(broker: TableBroker, topic: str, *values: object) -> None:
-    producer = Producer({"bootstrap.servers": broker.address})
+    producer = producer_for(broker)
     for value in values:
         producer.produce(topic, json.dumps(value))
     producer.flush()
@@ -135,7 +140,7 @@ def test_duckdb_joins_two_tables_and_cannot_write(catalog: str) -> None:
 
 def test_documented_view_returns_last_record_per_key(broker: TableBroker) -> None:
     changes = [("a", {"n": 1}), ("b", {"n": 2}), ("a", {"n": 3}), ("b", None), (None, {"n": 4})]
-    producer = Producer({"bootstrap.servers": broker.address})
+    producer = producer_for(broker)
     for key, value in changes:
         producer.produce("stock", value and json.dumps(value), key)
     producer.flush()
@@ -153,7 +158,7 @@ def test_documented_view_follows_keys_across_partitions_and_schemas(broker: Tabl
 
     broker.run("topics", "create", "flat", "--partitions=2")
     changes = [(1, 0, {"n": 1}), (2, 0, {"n": 2}), (3, 0, {"n": 3}), (1, 1, {"n": 4}), (2, 1, None)]
-    producer = Producer({"bootstrap.servers": broker.address})
+    producer = producer_for(broker)
     for key, partition, row in changes:
         encoded_key = envelope(f"int{32 << partition}", {"id": key})
         producer.produce("flat", envelope("struct", row), encoded_key, partition)
@@ -171,7 +176,7 @@ def test_documented_view_keeps_keys_that_do_not_fit_or_only_resemble_envelopes(
     broker: TableBroker,
 ) -> None:
     keys = [json.dumps({"schema": name, "payload": 1}).encode() for name in ("eu", "us", "eu")]
-    producer = Producer({"bootstrap.servers": broker.address})
+    producer = producer_for(broker)
     for number, key in enumerate([*keys, *keys, b"\xff", b"\xfe", b"\xff"]):
         producer.produce("odd", json.dumps({"n": number}), key)
     producer.flush()
@@ -188,7 +193,7 @@ def test_documented_view_keeps_keys_that_do_not_fit_or_only_resemble_envelopes(
 def test_documented_view_applies_change_events_of_any_connector(
     broker: TableBroker, position: str
 ) -> None:
-    topic, producer = f"changes_{position}", Producer({"bootstrap.servers": broker.address})
+    topic, producer = f"changes_{position}", producer_for(broker)
     for number, (op, key) in enumerate(["c1", "t ", "c2", "c3", "u2", "d3"]):
         row = None if op in "dt" else {"id": key, "n": number}
         event = {"op": op, "after": row, "source": {position: number}}
@@ -210,7 +215,7 @@ def test_float_field_matches_its_literal_and_becomes_a_double(broker: TableBroke
             schema_id = registry.register_schema(
                 "reviews-value", Schema(json.dumps(schema), "AVRO")
             )
-            producer = Producer({"bootstrap.servers": broker.address})
+            producer = producer_for(broker)
             producer.produce(
                 "reviews", b"\0" + schema_id.to_bytes(4) + struct.pack(f"<{kind[0]}", 4.1)
             )
@@ -226,7 +231,7 @@ def test_renamed_field_includes_earlier_rows(broker: TableBroker) -> None:
         for count, field in enumerate([{"name": "sum"}, {"name": "total", "aliases": ["sum"]}], 1):
             schema = {"type": "record", "name": "Bill", "fields": [field | {"type": "int"}]}
             schema_id = registry.register_schema("bills-value", Schema(json.dumps(schema), "AVRO"))
-            producer = Producer({"bootstrap.servers": broker.address})
+            producer = producer_for(broker)
             producer.produce("bills", b"\0" + schema_id.to_bytes(4) + bytes([2 * count]))
             producer.flush()
             broker.alter("bills", *TABLE_CONFIGS)

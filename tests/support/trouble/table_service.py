@@ -8,6 +8,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from tidings.cli import main
+from tidings.testing.trouble.planning import seeds
 from tidings.testing.trouble.promises import progress
 from tidings.testing.trouble.runs import idle_detection, search
 from tidings.testing.trouble.supervision import phases
@@ -64,6 +65,7 @@ CORRECT_STEP = "insert(order); commit(order)"
 def shorten_runs(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """Shorten waits and repeats, and work in a temporary folder."""
     monkeypatch.setattr(search, "REPEATS", 1)
+    monkeypatch.setattr(seeds, "EMPTY_SEEDS_MAX", 200)
     monkeypatch.setattr(phases, "QUIET_S", 0.2)
     monkeypatch.setattr(phases, "PAUSE_TIMEOUT_S", 0.3)
     monkeypatch.chdir(tmp_path)
