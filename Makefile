@@ -110,11 +110,11 @@ real-tests: setup
 	@$(IN_LINES) nice -n 15 $(PYTEST) -n $(WORKERS) -m real
 
 # These only compute, and are a third of the work. Each worker would import all of their modules,
-# so on a few cores they run in one process.
+# so on a few cores they run in one process. With its higher priority, both halves end together.
 COMPUTE_WORKERS = $(shell cores=$$(getconf _NPROCESSORS_ONLN); echo $$((cores < 4 ? 0 : cores / 2)))
 
 other-tests: setup
-	@$(IN_LINES) nice -n 14 $(PYTEST) -q -n $(COMPUTE_WORKERS) --maxprocesses $(WORKERS) -m "not real"
+	@$(IN_LINES) nice -n 10 $(PYTEST) -q -n $(COMPUTE_WORKERS) --maxprocesses $(WORKERS) -m "not real"
 
 format: setup
 	$(BIN)/ruff check --fix-only .
