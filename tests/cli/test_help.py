@@ -1,6 +1,7 @@
 """Tests for help and completion, which are served from an outline without importing commands."""
 
 import os
+import re
 import shlex
 import subprocess
 import sys
@@ -52,10 +53,10 @@ def test_short_help_fits_a_screen_and_long_help_groups_every_option(outlined_mai
     assert short == CliRunner().invoke(outlined_main, [name, "-h"]).output
     assert len(short.splitlines()) <= 30
     assert "Other options:" not in full, "add the new option to SECTIONS"
-    listed = [line.split()[0] for line in full.splitlines() if line.startswith("  --")]
+    listed = re.findall(r"^  (?:-\w, )?(--[\w-]+)", full, re.MULTILINE)
     for option in COMMANDS[name].params:
         if isinstance(option, click.Option) and not option.hidden:
-            assert option.opts[0] in listed
+            assert set(option.opts) & set(listed), option.opts
 
 
 def completions(group, arguments, prefix):

@@ -6,6 +6,8 @@ import click
 
 COMMON = "Common options"
 
+_SECURITY = "tls ca-file certificate user mechanism token-file command-config"
+
 SECTIONS = {
     "serve": {
         COMMON: "port host data memory store partitions retention-ms config help",
@@ -20,6 +22,12 @@ SECTIONS = {
         "Groups": "group-* offsets-*",
         "Limits": "connection* idle-timeout stall-* *-max",
     },
+    "run": {
+        COMMON: "topic port variable three-nodes compose help",
+        "The broker": "partitions config log-level",
+        "The schema registry": "*registry-*",
+        "Services": "procfile role no-build",
+    },
     "trouble": {
         COMMON: "input database compose runs strict ignore seed help",
         "The application": "procfile role no-build instances relay setup no-fence *-timeout",
@@ -29,6 +37,39 @@ SECTIONS = {
         "Faults": "only exclude exempt-* all-faults bad-records known-bugs failed-* outage",
         "The broker": "topic partitions port *variable",
         "The search": "jobs time-limit keep-going no-shrink junit output",
+    },
+    "produce": {
+        COMMON: "file key-field header schema broker help",
+        "Input": "format json encoding",
+        "Keys and partitions": "*key key-separator *partition",
+        "Schemas": "*message key-schema",
+        "CSV files": "delimiter decimal skip-* columns type no-quoting keep-empty-rows",
+        "Delivery": "compression retry-timeout resume-at",
+        "TLS and authentication": _SECURITY,
+    },
+    "consume": {
+        COMMON: "from last follow where json broker help",
+        "Selection": "partition count group key grep uncommitted",
+        "Output": "keys format decode",
+        "TLS and authentication": _SECURITY,
+    },
+    "sql": {
+        COMMON: "format to data broker help",
+        "Output": "json overwrite exact-csv",
+        "TLS and authentication": _SECURITY,
+    },
+    "copy": {
+        COMMON: "from to keep-source yes help",
+        "Separate blob stores": "*-blobs",
+        "A copy from Kafka": f"*topic {_SECURITY}",
+    },
+    "challenge": {
+        COMMON: "bin design node-count concurrency time-limit rate nemesis help",
+        "Nodes": "compare node*",
+        "The workload": "workload *key* *txn* recovery-time test-count seed",
+        "Faults": "latency* partition nemesis-*",
+        "The verdict": "availability strict-commits",
+        "Output": "store log-*",
     },
 }
 """Patterns of option names, by command and title. An option is listed under its first match."""
@@ -60,7 +101,7 @@ class CommandBySection(click.Command):
             super().format_options(ctx, formatter)
             return
         records = {
-            record[0].partition("--")[2].split()[0]: record
+            record[0].partition("--")[2].split()[0].rstrip(","): record
             for option in self.get_params(ctx)
             if isinstance(option, click.Option) and (record := option.get_help_record(ctx))
         }

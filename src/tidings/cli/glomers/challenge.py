@@ -24,6 +24,7 @@ from tidings.challenge.workbench.settings import (
 )
 from tidings.cli.glomers.maelstrom_options import name_nodes, without_effect
 from tidings.cli.glomers.run_folders import make_run_folder
+from tidings.cli.option_list import CommandBySection
 from tidings.cli.options import (
     NOT_NEGATIVE,
     POSITIVE,
@@ -137,7 +138,7 @@ _strict_commits_option = click.option(
 )
 
 
-@click.command()
+@click.command(cls=CommandBySection)
 @click.option(
     "-w",
     "--workload",

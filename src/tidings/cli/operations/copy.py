@@ -20,6 +20,7 @@ from tidings.cli.operations.copy_from_kafka import (
     kafka_location,
     open_kafka,
 )
+from tidings.cli.option_list import CommandBySection
 from tidings.cli.output import say, show_progress
 from tidings.cli.security_options import connection_options
 from tidings.cli.settings.values import EnvironmentOption
@@ -51,7 +52,7 @@ REFRESH_INTERVAL_S = 0.2
 MEGABYTE = 1_000_000
 
 
-@click.command()
+@click.command(cls=CommandBySection)
 @click.option(
     "--from",
     "source",

@@ -12,6 +12,7 @@ from click.core import ParameterSource
 
 from tidings.cli.client_options import Brokers, broker_option, json_option, run_with_cluster
 from tidings.cli.completion import topics_argument
+from tidings.cli.option_list import CommandBySection
 from tidings.cli.output import say, say_bytes, warn
 from tidings.cli.positions import Position, offsets_of_position, position
 from tidings.cli.records.record_format import FORMAT_HELP, Formatter, read_format
@@ -49,7 +50,7 @@ LAST_MAX = 1_000_000
 _PRINTED = JsonDialect.PRINTED
 
 
-@click.command()
+@click.command(cls=CommandBySection)
 @topics_argument
 @click.option("-p", "--partition", type=click.IntRange(min=0), help="Read only this partition.")
 @click.option(

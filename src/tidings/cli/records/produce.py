@@ -12,6 +12,7 @@ import msgspec
 
 from tidings.cli.client_options import Brokers, broker_option, pairs, run_with_cluster, split_pair
 from tidings.cli.completion import topic_argument
+from tidings.cli.option_list import CommandBySection
 from tidings.cli.output import counted, progress_bar, say, show_progress, warn
 from tidings.cli.records.produce_input import (
     FORMATS,
@@ -109,7 +110,8 @@ class _SchemaChoice(NamedTuple):
         return schemas.encoder(self.reference.removesuffix("@latest"), None, self.message)
 
 
-@click.command(context_settings={"allow_extra_args": True})  # to explain them
+# Extra arguments are accepted so that the error can explain them.
+@click.command(cls=CommandBySection, context_settings={"allow_extra_args": True})
 @topic_argument
 @click.option(
     "--file",

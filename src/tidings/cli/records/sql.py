@@ -15,6 +15,7 @@ from tidings.cli.client_options import (
     json_option,
     run_with_cluster,
 )
+from tidings.cli.option_list import CommandBySection
 from tidings.cli.output import is_terminal
 from tidings.cli.settings.values import FilePath
 from tidings.client.cluster import Cluster
@@ -32,7 +33,7 @@ FORMATS = ["table", "csv", "jsonl", "parquet"]
 _Action = Callable[["QuerySession"], Awaitable[None]]
 
 
-@click.command()
+@click.command(cls=CommandBySection)
 @click.argument("query", required=False)
 @click.option(
     "--data",
